@@ -9,6 +9,7 @@ fn main() -> io::Result<()> {
     if variable("PROFILE")? == Path::new("debug") && variable("CARGO_CFG_TARGET_OS")? == Path::new("linux") {
         println!("cargo::rustc-link-arg-bins=-no-pie");
     }
+
     let root = variable("CARGO_MANIFEST_DIR")?.join("..");
     let mut paths = vec![PathBuf::from("README.md")];
     let mut directories = vec![PathBuf::from("docs")];
@@ -17,17 +18,19 @@ fn main() -> io::Result<()> {
             let path = directory.join(entry?.file_name());
             if root.join(&path).is_dir() {
                 directories.push(path);
-            } else if path.extension().is_some_and(|found| found == "md" || found == "png") {
+            } else if path.extension().is_some_and(|extension| extension == "md" || extension == "png") {
                 paths.push(path);
             }
         }
     }
     paths.sort();
+
     let entry = |path: &PathBuf| {
         let file = format!("concat!(env!(\"CARGO_MANIFEST_DIR\"), \"/../\", {path:?})");
         format!("({path:?}, include_bytes!({file})),")
     };
     let entries: String = paths.iter().map(entry).collect();
+
     println!("cargo::rerun-if-changed=../docs");
     fs::write(variable("OUT_DIR")?.join("manual.rs"), format!("&[{entries}]"))
 }

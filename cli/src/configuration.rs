@@ -24,7 +24,7 @@ const DEFAULT_PATHS: [&str; 2] = ["/etc/paasmaker/paasmaker.yml", "/etc/paasmake
 /// The keys whose values may be mappings.
 const TAGS: &str = "tags";
 const LIMITS: &str = "default_limits";
-/// The largest file that is read; one with every key has two kilobytes.
+/// The largest file that is read; a file with every key has two kilobytes.
 const FILE_MAX_BYTES: u64 = 256 * 1024;
 /// The default data directory.
 const DEFAULT_DATA_DIRECTORY: &str = "/var/lib/paasmaker";
@@ -36,9 +36,8 @@ pub(crate) fn settings(configuration: &ConfigurationArguments, overrides: NodeSe
         None => match existing_files(DEFAULT_PATHS.map(Path::new))[..] {
             [] => NodeSettings::default(),
             [path] => read(path)?,
-            [path, other, ..] => {
-                let (chosen, other) = (path.display(), other.display());
-                write_stderr(&format!("notice: ignored {other}, because {chosen} exists too"));
+            [path, ignored, ..] => {
+                write_stderr(&format!("notice: ignored {}, because {} exists too", ignored.display(), path.display()));
                 read(path)?
             }
         },
@@ -54,8 +53,7 @@ pub(crate) fn data_directory(settings: &NodeSettings) -> PathBuf {
 /// The files that exist, or whose existence cannot be checked.
 fn existing_files<'a>(paths: impl IntoIterator<Item = &'a Path>) -> Vec<&'a Path> {
     let is_absent = |error: std::io::Error| error.kind() == std::io::ErrorKind::NotFound;
-    let paths = paths.into_iter();
-    paths.filter(|path| !fs::metadata(path).is_err_and(is_absent)).collect()
+    paths.into_iter().filter(|path| !fs::metadata(path).is_err_and(is_absent)).collect()
 }
 
 fn read(path: &Path) -> CommandResult<NodeSettings> {
@@ -67,6 +65,7 @@ fn read(path: &Path) -> CommandResult<NodeSettings> {
     if bytes.len() as u64 > FILE_MAX_BYTES {
         return Err(CommandError::new(code::FILE, action, format!("the file is larger than {FILE_MAX_BYTES} bytes")));
     }
+
     let (text, faults) = match common::text::decode(&bytes) {
         Ok(text) => match parse(&text) {
             Ok(settings) => return Ok(settings),
@@ -84,27 +83,28 @@ fn parse(text: &str) -> Result<NodeSettings, Vec<Fault>> {
         // Variables were read before, and take precedence over the file.
         .mut_args(|flag| flag.env(None::<&'static str>));
     let keys: Vec<&str> = flags.get_arguments().map(|flag| flag.get_id().as_str()).collect();
+
     let mut settings = NodeSettings::default();
     let mut faults = Vec::new();
     for setting in common::manifest::settings(text, &keys)? {
-        let flag = flags.get_arguments().find(|flag| *flag.get_id() == setting.key);
-        match flag.map(|flag| value(&flags, flag, &setting)) {
-            Some(Ok(value)) => settings = settings.or(value),
-            Some(Err(reason)) => faults.push(setting.fault(reason)),
-            None => {}
+        let Some(flag) = flags.get_arguments().find(|flag| *flag.get_id() == setting.key) else { continue };
+        match parse_setting(&flags, flag, &setting) {
+            Ok(value) => settings = settings.or(value),
+            Err(reason) => faults.push(setting.fault(reason)),
         }
     }
+
     if faults.is_empty() { Ok(settings) } else { Err(faults) }
 }
 
-/// The settings with only this one set.
-fn value(flags: &Command, flag: &Arg, setting: &Setting) -> Result<NodeSettings, String> {
+/// Parses one setting of the file like its flag. Returns settings in which nothing else is set.
+fn parse_setting(flags: &Command, flag: &Arg, setting: &Setting) -> Result<NodeSettings, String> {
     let is_repeatable = matches!(flag.get_action(), ArgAction::Append);
-    let named;
+    let limit_texts;
     let texts = match &setting.value {
         SettingValue::Nothing => return Ok(NodeSettings::default()),
         SettingValue::Text(text) => std::slice::from_ref(text),
-        // A flag cannot express this.
+        // A flag cannot express an empty list.
         SettingValue::List(texts) if texts.is_empty() && is_repeatable => {
             let empty = serde_json::json!({ setting.key.as_str(): [] });
             return serde_json::from_value(empty).map_err(|_| "found an empty list".to_owned());
@@ -120,12 +120,12 @@ fn value(flags: &Command, flag: &Arg, setting: &Setting) -> Result<NodeSettings,
                 serde_json::Value::String(text) => text.clone(),
                 other => other.to_string(),
             };
-            let limits = limits.iter();
-            named = limits.map(|(name, value)| format!("{name}={}", plain(value))).collect::<Vec<_>>();
-            named.as_slice()
+            limit_texts = limits.iter().map(|(name, value)| format!("{name}={}", plain(value))).collect::<Vec<_>>();
+            limit_texts.as_slice()
         }
         SettingValue::Map(_) => return Err("found a mapping; one value is allowed".to_owned()),
     };
+
     let name = flag.get_long().unwrap_or_default();
     let words = texts.iter().map(|text| format!("--{name}={text}"));
     flags
@@ -147,12 +147,11 @@ mod tests {
 
     use super::*;
 
-    /// The only fault of a file: its position, its key and its message.
-    fn fault(text: &str) -> (u32, u32, String, String) {
+    /// The only fault of a file.
+    fn fault(text: &str) -> Fault {
         let mut faults = parse(text).expect_err(text);
         assert_eq!(faults.len(), 1, "{faults:?}");
-        let Fault { line, column, path, message } = faults.remove(0);
-        (line, column, path, message)
+        faults.remove(0)
     }
 
     #[test]
@@ -185,6 +184,7 @@ host_directories: [/srv/uploads, \"/srv/fonts:ro\"]
         let cores = settings.tags.iter().find(|tag| tag.key == "cores");
         assert_eq!(cores.unwrap().value, json!(4));
         assert_eq!(settings.access_log, Some(false));
+
         let written = serde_json::to_value(&settings).unwrap();
         let keys = written.as_object().unwrap();
         // The text above has every key of the type.
@@ -224,7 +224,7 @@ host_directories: [/srv/uploads, \"/srv/fonts:ro\"]
             ("name:one\n", (1, 1), "", "a space is missing after the colon; write `name: one`"),
             ("zone: a\nname one\n", (2, 1), "", "this line has no colon"),
         ] {
-            let (line, column, path, actual) = fault(text);
+            let Fault { line, column, path, message: actual } = fault(text);
             assert_eq!(((line, column), path.as_str()), (position, key), "{text}: {actual}");
             assert!(actual.contains(message), "{text}: {actual}");
         }

@@ -1,4 +1,5 @@
-//! The manual that the console serves. It is embedded in the last crate, so that editing a page recompiles no other.
+//! The manual that the console serves. It is embedded in the last crate, so that editing a page recompiles no other
+//! crate.
 
 use common::manual::Manual;
 

@@ -28,12 +28,14 @@ pub(crate) fn explain(Error { action, reason }: Error) -> CommandError {
         }
         _ => {}
     }
+
     let cause = match &reason {
         Reason::Lookup(error) => cause_of(error),
         other => host::error_chain(other),
     };
+
     let error = CommandError::new(code_of(&reason), action, cause);
-    match next(&reason) {
+    match next_step(&reason) {
         Some(next) => error.next(next),
         None => error,
     }
@@ -69,7 +71,7 @@ fn code_of(reason: &Reason) -> &'static str {
 }
 
 /// The next step, with the relevant flags.
-fn next(reason: &Reason) -> Option<String> {
+fn next_step(reason: &Reason) -> Option<String> {
     let next = match reason {
         Reason::ForeignDirectory => "choose a directory that is empty or does not exist with --data-dir",
         Reason::DirectoryInUse { .. } => "stop that process, or choose another --data-dir",
@@ -87,14 +89,17 @@ fn next(reason: &Reason) -> Option<String> {
         Reason::NoNetwork => "give the address where others reach this node: --advertise HOST:PORT",
         Reason::Lookup(_) => "make this machine able to resolve the name, or give an address with --instance-address",
         Reason::NotJoined { .. } => {
-            "run `pm cluster init` on the first machine, and `pm agent --join TOKEN` on every other one, with a token from `pm cluster token`"
+            "run `pm cluster init` on the first machine, and `pm agent --join TOKEN` on every other one, with a token \
+             from `pm cluster token`"
         }
         Reason::Token(_) => "create a new one with `pm cluster token`, on a machine where you are logged in",
         Reason::DamagedIdentity(_) => {
-            "restore the directory from a backup, or remove the node from the cluster and join again with another --data-dir"
+            "restore the directory from a backup, or remove the node from the cluster and join again with \
+             another --data-dir"
         }
         Reason::RoleNotGranted { .. } => {
-            "leave out the role; or remove the node, and join again with another --data-dir and a token that grants the role"
+            "leave out the role; or remove the node, and join again with another --data-dir and a token that \
+             grants the role"
         }
         Reason::NoAuthorityKey => "copy ca.key from another pacemaker, and make it readable only by the agent's user",
         Reason::NoPacemakers { .. } => "write their URLs to it as a JSON list: [\"https://10.0.0.1:4250\"]",
@@ -133,21 +138,21 @@ mod tests {
         for (settings, flags) in
             [(&["advertise", "listen"][..], "--advertise or --listen"), (&["router_port"], "--router-port")]
         {
-            let refused =
+            let error =
                 explain(Error { action: "listen".to_owned(), reason: Reason::PortInUse { port: 4253, settings } });
 
-            assert_eq!(refused.code, code::IN_USE);
-            assert_eq!(refused.reason, "port 4253 is in use by another process");
-            assert!(refused.next.as_deref().unwrap().ends_with(flags));
+            assert_eq!(error.code, code::IN_USE);
+            assert_eq!(error.reason, "port 4253 is in use by another process");
+            assert!(error.next.as_deref().unwrap().ends_with(flags));
         }
     }
 
     #[test]
     fn os_error_is_shown_without_its_number() {
-        let refused =
+        let error =
             explain(Error { action: "write a file".to_owned(), reason: std::io::Error::from_raw_os_error(28).into() });
 
-        assert_eq!(refused.code, code::FILE);
-        assert_eq!(refused.reason, "No space left on device");
+        assert_eq!(error.code, code::FILE);
+        assert_eq!(error.reason, "No space left on device");
     }
 }

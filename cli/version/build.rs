@@ -9,8 +9,10 @@ use std::process::Command;
 fn main() {
     println!("cargo::rerun-if-changed=build.rs");
     let is_optimized = env::var("OPT_LEVEL").is_ok_and(|level| level != "0");
-    let build = is_optimized.then(commit).flatten();
-    let (version, build) = (env!("CARGO_PKG_VERSION"), build.as_deref().unwrap_or("dev"));
+    let commit = if is_optimized { commit() } else { None };
+
+    let version = env!("CARGO_PKG_VERSION");
+    let build = commit.as_deref().unwrap_or("dev");
     println!("cargo::rustc-env=PM_VERSION={version}+{build}");
 }
 

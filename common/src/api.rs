@@ -71,8 +71,8 @@ pub use self::crons::{
     CRON_FAILURES_SHOWN, CronRequest, CronRunState, CronRunView, CronTrigger, CronView, FailingCron,
 };
 pub use self::endpoint::{
-    Access, AnyJson, Content, Endpoint, Form, Json, Method, Names, NoQuery, Octets, Reply, ResponseBody, Text, Watch,
-    WatchQuery,
+    Access, AnyJson, Content, Endpoint, Form, Json, Method, Names, NoQuery, Octets, Reply, RequestHeader, ResponseBody,
+    Text, Watch, WatchQuery,
 };
 pub use self::instances::InstanceLogQuery;
 pub use self::jobs::{AppendQuery, JobFilter, JobLogQuery, JobView};
@@ -102,7 +102,7 @@ pub const VISITOR: &str = "pm-visitor";
 pub const DRAINING: &str = "pm-draining";
 /// Header of requests, and of the handshake between pacemakers: the sender's
 /// [`ProtocolVersion`](crate::protocol::ProtocolVersion). The first release does not send it.
-pub const RELEASE: &str = "pm-release";
+pub const PROTOCOL_HEADER: &str = "pm-release";
 /// The longest time that a watch or a long poll blocks, in seconds.
 pub const WATCH_SECONDS: u64 = 30;
 /// The most seconds for a request that does not wait on purpose. Only a very busy machine needs that long.

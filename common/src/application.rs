@@ -72,7 +72,7 @@ impl VersionSpec {
     /// Adds the services that commands have added, unless the manifest has one of the same name.
     pub fn add_services(&mut self, added: &[ServiceSpec]) {
         for service in added {
-            if self.services.iter().all(|one| one.name != service.name) {
+            if self.services.iter().all(|existing| existing.name != service.name) {
                 self.services.push(service.clone());
             }
         }
@@ -103,7 +103,7 @@ pub fn is_debian_package(name: &str) -> bool {
     (2..=128).contains(&name.len())
         && !name.starts_with(['-', '+', '.'])
         && !name.ends_with('-')
-        && name.chars().all(|one| matches!(one, 'a'..='z' | '0'..='9' | '-' | '+' | '.'))
+        && name.chars().all(|character| matches!(character, 'a'..='z' | '0'..='9' | '-' | '+' | '.'))
 }
 
 /// Commands that run once for each release, in the application's package.

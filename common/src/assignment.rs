@@ -227,8 +227,8 @@ pub type ServiceCredentials = BTreeMap<String, Hidden<Value>>;
 
 /// The credentials of a service that consist of its parameters.
 pub fn service_credentials(services: &[ServiceSpec]) -> ServiceCredentials {
-    let services = services.iter();
     services
+        .iter()
         .map(|service| {
             let parameters = service.parameters.reveal().clone();
             with_provider(service, parameters.into_iter().collect())
@@ -249,7 +249,7 @@ pub fn with_provider(
 /// The largest source in bytes, compressed. Larger applications should be split up.
 pub const SOURCE_MAX_BYTES: u64 = 1 << 30;
 
-/// The most bytes of a release's images from registries, compressed. Those with CUDA and a model have about 10 GB.
+/// The most bytes of a release's images from registries, compressed. Images with CUDA and a model have about 10 GB.
 pub const IMAGES_MAX_BYTES: u64 = 16 << 30;
 
 /// The largest package in bytes: the images, and room for a source and what its commands add.
@@ -299,8 +299,8 @@ pub struct AssignedBuild {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_clean: bool,
     /// True for release commands. They run once in a finished package, and do not create one.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub is_release: bool,
+    #[serde(rename = "is_release", default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_release_command: bool,
     /// The service directories for release commands, as for an instance.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub directories: Vec<String>,
@@ -467,7 +467,8 @@ pub struct Usage {
     /// The paths that would keep the SQLite databases that it has created at its start.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub new_databases: Vec<String>,
-    /// The paths that would keep all its SQLite databases and generated keys; omitted until they have been searched for.
+    /// The paths that would keep all its SQLite databases and generated keys; omitted until they have been searched
+    /// for.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub data_paths: Option<Vec<KeptPath>>,
     /// The kept paths that are still empty, each with a path of the same name that it has created at its start instead.
@@ -513,8 +514,8 @@ pub struct BuildReport {
     /// The deployment that the build belongs to.
     pub job: JobId,
     /// True for its release commands.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub is_release: bool,
+    #[serde(rename = "is_release", default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_release_command: bool,
     /// How far the build has got.
     pub state: BuildState,
     /// The tools that it has chosen so far. For one without a toolchain, it uses the node's program.

@@ -1,4 +1,4 @@
-//! Estimates which variables a build reads. A process does not report that, so the manifest has to tell.
+//! Estimates which variables a build reads. A process does not report that, so the estimate relies on the manifest.
 
 use crate::application::{Program, VersionSpec};
 
@@ -19,21 +19,29 @@ const PREFIXES: [&str; 12] = [
 ];
 
 impl VersionSpec {
-    /// True if the build names a variable, if tools are known to read it, or if nothing but the build can.
+    /// True if the build names a variable, if tools are known to read it, or if only the build can read it.
     pub fn build_reads(&self, variable: &str) -> bool {
         let Some(prepare) = &self.prepare else {
             return false;
         };
-        let commands = prepare.scripts.iter().flat_map(|script| &script.commands);
-        let mut names = commands.flat_map(|command| command.split('$').skip(1)).filter_map(|rest| {
-            rest.trim_start_matches('{').split(|one: char| !one.is_ascii_alphanumeric() && one != '_').next()
+
+        let is_named = prepare
+            .scripts
+            .iter()
+            .flat_map(|script| &script.commands)
+            .flat_map(|command| command.split('$').skip(1))
+            .filter_map(|rest| {
+                rest.trim_start_matches('{')
+                    .split(|character: char| !character.is_ascii_alphanumeric() && character != '_')
+                    .next()
+            })
+            .any(|name| name == variable);
+        let is_read_by_tools = PREFIXES.iter().any(|prefix| variable.starts_with(prefix));
+        let only_serves_files = self.instance_types.iter().all(|spec| {
+            matches!(spec.runtime.program, Program::Static { .. })
+                && spec.runtime.plugin.as_str() == crate::manifest::runtime::STATIC
         });
-        let only_serves_files = self.instance_types.iter().all(|one| {
-            matches!(one.runtime.program, Program::Static { .. })
-                && one.runtime.plugin.as_str() == crate::manifest::runtime::STATIC
-        });
-        only_serves_files
-            || PREFIXES.iter().any(|prefix| variable.starts_with(prefix))
-            || names.any(|word| word == variable)
+
+        is_named || is_read_by_tools || only_serves_files
     }
 }

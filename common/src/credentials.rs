@@ -58,48 +58,47 @@ pub fn platform_variables(others: &[SettingView]) -> impl Iterator<Item = (&'sta
 /// them: half a set of credentials would be useless.
 pub fn add_variables(env: &mut BTreeMap<String, String>, services: &[ServiceSpec], credentials: &ServiceCredentials) {
     let marked = |service: &ServiceSpec, template: &str| format!("{MARKER}{}{MARKER}{template}", service.name);
+
     for service in services {
-        let text = |key: &str| {
+        let credential = |key: &str| {
             let credentials = credentials.get(service.name.as_str())?;
             credentials.reveal().get(key)
         };
-        let protocol = text("protocol").and_then(Value::as_str);
+        let protocol = credential("protocol").and_then(Value::as_str);
         let kind = KINDS.iter().find(|kind| Some(kind.protocol) == protocol);
-        let defaults = kind.iter().flat_map(|kind| kind.variables);
-        let defaults: Vec<_> = defaults.filter(|(_, key)| text(key).is_some()).collect();
+        let defaults: Vec<_> =
+            kind.iter().flat_map(|kind| kind.variables).filter(|(_, key)| credential(key).is_some()).collect();
+
         if defaults.iter().all(|(variable, _)| !env.contains_key(*variable)) {
-            let defaults = defaults.iter();
-            env.extend(defaults.map(|(variable, key)| {
+            env.extend(defaults.iter().map(|(variable, key)| {
                 let template = format!("{{{key}}}");
                 ((*variable).to_owned(), marked(service, &template))
             }));
         }
-        let custom = service.env.iter();
-        env.extend(custom.map(|(name, template)| (name.clone(), marked(service, template))));
+        env.extend(service.env.iter().map(|(name, template)| (name.clone(), marked(service, template))));
     }
 }
 
 /// The variables that programs expect for a kind of service.
 pub fn default_variables(plugin: &str) -> impl Iterator<Item = &'static str> {
-    let kind = service::kind(plugin).into_iter();
-    kind.flat_map(|kind| kind.variables).map(|(name, _)| *name)
+    service::kind(plugin).into_iter().flat_map(|kind| kind.variables).map(|(name, _)| *name)
 }
 
 /// The value of a variable that is made from credentials; none for other variables.
 pub fn fill(value: &str, credentials: &ServiceCredentials) -> Option<String> {
     let (service, template) = value.strip_prefix(MARKER)?.split_once(MARKER)?;
-    let credentials = credentials.get(service);
-    let known = credentials.and_then(|known| known.reveal().as_object());
+    let values = credentials.get(service).and_then(|hidden| hidden.reveal().as_object());
+
     let mut filled = template.to_owned();
-    for (name, value) in known.into_iter().flatten() {
+    for (name, value) in values.into_iter().flatten() {
         let text = value.as_str().map_or_else(|| value.to_string(), ToOwned::to_owned);
         filled = filled.replace(&format!("{{{name}}}"), &text);
     }
     Some(filled)
 }
 
-/// The key under which credentials name the host and the port that replace theirs: those in an instance's own network,
-/// or those to which their server has moved.
+/// The key under which credentials name a host and a port that replace their own: either the address in an instance's
+/// own network, or the address to which their server has moved.
 pub const FORWARDED: &str = "forwarded";
 
 /// The key that marks the copy of credentials which another application's manifest has written by hand.
@@ -111,8 +110,11 @@ pub fn forward(credentials: &mut Map<String, Value>) {
     let Some(Value::Object(forwarded)) = credentials.remove(FORWARDED) else {
         return;
     };
-    let addresses = address(credentials).zip(address(&forwarded));
-    if let (Some(Value::String(url)), Some((old, new))) = (credentials.get_mut("url"), addresses) {
+
+    if let Some(old) = address(credentials)
+        && let Some(new) = address(&forwarded)
+        && let Some(Value::String(url)) = credentials.get_mut("url")
+    {
         *url = url.replace(&old, &new);
     }
     credentials.extend(forwarded);
@@ -120,15 +122,16 @@ pub fn forward(credentials: &mut Map<String, Value>) {
 
 /// The host and the port of a service, as in a URL.
 pub fn address(credentials: &Map<String, Value>) -> Option<String> {
-    let (host, port) = (credentials.get("hostname")?.as_str()?, credentials.get("port")?.as_u64()?);
+    let host = credentials.get("hostname")?.as_str()?;
+    let port = credentials.get("port")?.as_u64()?;
     Some(if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") })
 }
 
 /// Replaces values in credentials. `change` gets the name of a value and returns its replacement, if any.
 pub fn replace(credentials: &mut Map<String, Value>, change: impl Fn(&str, &Value) -> Option<Value>) {
     for (name, value) in credentials.iter_mut() {
-        if let Some(other) = change(name, value) {
-            *value = other;
+        if let Some(replacement) = change(name, value) {
+            *value = replacement;
         }
     }
 }
@@ -142,12 +145,11 @@ mod tests {
     use crate::secret::Hidden;
 
     fn service(name: &str, env: &[(&str, &str)]) -> ServiceSpec {
-        let env = env.iter();
         ServiceSpec {
             name: ServiceName::parse(name).unwrap(),
             plugin: PluginName::parse("shared").unwrap(),
             parameters: Hidden::default(),
-            env: env.map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect(),
+            env: env.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect(),
             extensions: Vec::new(),
             standby: false,
             version: None,
@@ -156,23 +158,24 @@ mod tests {
 
     #[test]
     fn databases_are_found_by_the_variables_that_programs_expect() {
-        let credentials =
+        let postgres =
             |url: &str| Hidden::new(json!({ "protocol": "pgsql", "url": url, "port": 5432, "hostname": "db" }));
-        let known = ServiceCredentials::from([
-            ("one".to_owned(), credentials("postgres://one")),
-            ("two".to_owned(), credentials("postgres://two")),
+        let by_service = ServiceCredentials::from([
+            ("one".to_owned(), postgres("postgres://one")),
+            ("two".to_owned(), postgres("postgres://two")),
         ]);
         let services = [service("one", &[]), service("two", &[("REPORTS", "{hostname}:{port}/{unknown}")])];
         let mut env = BTreeMap::from([("REPORTS".to_owned(), "old".to_owned())]);
 
-        add_variables(&mut env, &services, &known);
-        let filled = env.iter().map(|(name, value)| (name.as_str(), fill(value, &known).unwrap()));
+        add_variables(&mut env, &services, &by_service);
+        let filled = env.iter().map(|(name, value)| (name.as_str(), fill(value, &by_service).unwrap()));
 
         let expected = [("DATABASE_URL", "postgres://one".to_owned()), ("REPORTS", "db:5432/{unknown}".to_owned())];
         assert_eq!(filled.collect::<Vec<_>>(), expected);
+
         let mut custom = BTreeMap::from([("DATABASE_URL".to_owned(), "mine".to_owned())]);
-        add_variables(&mut custom, &services[..1], &known);
+        add_variables(&mut custom, &services[..1], &by_service);
         assert_eq!(custom.get("DATABASE_URL").map(String::as_str), Some("mine"));
-        assert_eq!(fill("mine", &known), None);
+        assert_eq!(fill("mine", &by_service), None);
     }
 }

@@ -76,6 +76,7 @@ impl Schedule {
     pub fn next_after(&self, after: Timestamp, zone: &Zone) -> Option<Timestamp> {
         let pattern = self.pattern.as_ref()?;
         let mut minute = zone.first_minute_due_after(after)?;
+
         // The first match is the result, except for unusual clock changes that have never occurred.
         for _ in 0..CANDIDATES_MAX {
             minute = pattern.next_from(minute)?;
@@ -89,7 +90,7 @@ impl Schedule {
     }
 }
 
-/// How many matching local minutes to examine until one is due after `after`.
+/// The most matching local minutes that [`Schedule::next_after`] examines to find the next due time.
 const CANDIDATES_MAX: u32 = 64;
 
 /// Writes only the expression.

@@ -10,9 +10,21 @@ use crate::manifest::service::{self, MONGODB, MYSQL, POSTGRES, REDIS};
 
 use crate::pattern::{capture, pattern};
 
-/// The databases, each with the short name of its plugin and its usual port.
-const DATABASES: [(&str, &str, &str); 4] =
-    [(POSTGRES, "postgres", "5432"), (MYSQL, "mysql", "3306"), (MONGODB, "mongodb", "27017"), (REDIS, "redis", "6379")];
+/// A kind of database that a diagnosis can recommend.
+#[derive(Clone, Copy)]
+struct Database {
+    plugin: &'static str,
+    /// The short name of its plugin.
+    short_name: &'static str,
+    usual_port: &'static str,
+}
+
+const DATABASES: [Database; 4] = [
+    Database { plugin: POSTGRES, short_name: "postgres", usual_port: "5432" },
+    Database { plugin: MYSQL, short_name: "mysql", usual_port: "3306" },
+    Database { plugin: MONGODB, short_name: "mongodb", usual_port: "27017" },
+    Database { plugin: REDIS, short_name: "redis", usual_port: "6379" },
+];
 
 /// Python modules whose packages have other names.
 const PACKAGES: [(&str, &str); 8] = [
@@ -53,7 +65,7 @@ pub fn diagnose(failed: &Failed<'_>) -> Option<String> {
     rules.iter().find_map(|rule| rule(failed))
 }
 
-/// The port that a program insists on, by its output.
+/// The port that a program insists on, according to its output.
 pub fn fixed_port(output: &str) -> Option<u16> {
     let refused = pattern!(r"listen E(?:ADDRINUSE|ACCES)[^\n]*:(\d+)\b");
     capture(refused, output)?.parse().ok()
@@ -74,17 +86,17 @@ fn result_of_build(failed: &Failed<'_>) -> Option<String> {
     capture(pattern!(r"(?m)^pm: (the build has made .*)"), failed.output).map(str::to_owned)
 }
 
-/// The variables that a user must set, by a program's output. Empty if the program lacks a database, which comes first.
+/// The variables that a user must set, according to a program's output. Empty if the program lacks a database, which
+/// must be created first.
 pub fn variables_to_set(output: &str) -> Vec<String> {
-    let names = Some(unset_variables(output));
-    let names = names.filter(|names| database_of(names).is_none());
-    names.unwrap_or_default()
+    let names = unset_variables(output);
+    if database_of(&names).is_some() { Vec::new() } else { names }
 }
 
 /// The database whose URL is among these variables.
-fn database_of(names: &[String]) -> Option<(&'static str, &'static str, &'static str)> {
-    let is_url_of = |plugin| default_variables(plugin).any(|usual| names.iter().any(|name| name == usual));
-    DATABASES.into_iter().find(|&(plugin, ..)| is_url_of(plugin))
+fn database_of(names: &[String]) -> Option<Database> {
+    let is_listed = |variable: &str| names.iter().any(|name| name == variable);
+    DATABASES.into_iter().find(|database| default_variables(database.plugin).any(is_listed))
 }
 
 fn unset_variables(output: &str) -> Vec<String> {
@@ -101,12 +113,17 @@ fn unset_variables(output: &str) -> Vec<String> {
             .replace("NAME", "[A-Z][A-Z0-9_]+")
             .as_str()
     );
-    let groups = messages.captures_iter(output).filter_map(|all| all.iter().skip(1).flatten().next());
-    let mut names: Vec<String> = groups.map(|name| name.as_str().to_owned()).collect();
+
+    let mut names: Vec<String> = messages
+        .captures_iter(output)
+        .filter_map(|groups| groups.iter().skip(1).flatten().next())
+        .map(|name| name.as_str().to_owned())
+        .collect();
     if let Some((_, errors)) = output.split_once(" for Settings\n") {
         let fields = pattern!(r"(?m)^(\w+)\n +[Ff]ield required").captures_iter(errors);
         names.extend(fields.map(|field| field[1].to_ascii_uppercase()));
     }
+
     names.sort();
     names.dedup();
     names
@@ -115,24 +132,33 @@ fn unset_variables(output: &str) -> Vec<String> {
 fn missing_variables(failed: &Failed<'_>) -> Option<String> {
     let names = unset_variables(failed.output);
     if let Some(database) = database_of(&names) {
-        // Other databases have the same variable.
-        let doubt = if database.0 == POSTGRES { "DATABASE_URL is not set. If it is for PostgreSQL, " } else { "" };
-        return create(failed, &database).map(|advice| format!("{doubt}{advice}"));
+        // Other databases use `DATABASE_URL` too, so PostgreSQL is only a guess.
+        let doubt = if database.plugin == POSTGRES { "DATABASE_URL is not set. If it is for PostgreSQL, " } else { "" };
+        return advise_creating(failed, &database).map(|advice| format!("{doubt}{advice}"));
     }
-    let (application, names) = (failed.application, names.join(" "));
+
+    let application = failed.application;
+    let names = names.join(" ");
     let option =
         if pattern!(r"^(SECRET_KEY|JWT_SECRET|SESSION_SECRET)$").is_match(&names) { " --generate" } else { "" };
-    (!names.is_empty())
-        .then(|| format!("the application needs {names}: run `pm env set {application} {names}{option}`"))
+    if names.is_empty() {
+        return None;
+    }
+    Some(format!("the application needs {names}: run `pm env set {application} {names}{option}`"))
 }
 
 /// The advice to create a database, unless the application has it.
-fn create(failed: &Failed<'_>, (plugin, short, _): &(&str, &str, &str)) -> Option<String> {
-    let title = service::database(plugin)?.title;
+fn advise_creating(failed: &Failed<'_>, database: &Database) -> Option<String> {
+    let title = service::database(database.plugin)?.title;
+    if failed.services.iter().any(|plugin| plugin == database.plugin) {
+        return None;
+    }
+
     let application = failed.application;
-    (!failed.services.iter().any(|own| own == plugin)).then(|| {
-        format!("the application needs a {title}: run `pm service create {application} {short} --plugin {short}`")
-    })
+    let short_name = database.short_name;
+    Some(format!(
+        "the application needs a {title}: run `pm service create {application} {short_name} --plugin {short_name}`"
+    ))
 }
 
 fn database_on_localhost(failed: &Failed<'_>) -> Option<String> {
@@ -144,12 +170,15 @@ fn database_on_localhost(failed: &Failed<'_>) -> Option<String> {
     )
     .is_match(failed.output);
     let port = capture(refused, failed.output).or_else(|| is_mysql.then_some("3306"))?;
+
     // Developers who have two servers change the last digit.
-    let is_near = |usual: &str| usual.len() == port.len() && usual.get(..3) == port.get(..3);
-    let database = DATABASES.iter().find(|(.., usual)| is_near(usual))?;
-    let (title, variable) = (service::database(database.0)?.title, default_variables(database.0).next()?);
+    let is_near = |usual_port: &str| usual_port.len() == port.len() && usual_port.get(..3) == port.get(..3);
+    let database = DATABASES.iter().find(|database| is_near(database.usual_port))?;
+
+    let title = service::database(database.plugin)?.title;
+    let variable = default_variables(database.plugin).next()?;
     let advice = format!("let the application read the URL in {variable} instead of connecting to localhost");
-    Some(match create(failed, database) {
+    Some(match advise_creating(failed, database) {
         Some(create) => format!("{create}, and {advice}"),
         None => format!("its {title} is not on localhost:{port}: {advice}"),
     })
@@ -160,24 +189,33 @@ fn missing_table(failed: &Failed<'_>) -> Option<String> {
         r#"(?:^|[^f] )relation \\?"([\w.]+)\\?" does not exist|no such table: ([\w.]+)|Table '\w+\.(\w+)' doesn't exist"#
     );
     let table = capture(missing, failed.output)?;
+
     let remedy = if failed.output.contains("django.db.utils") {
         "run `python manage.py makemigrations` and commit the result; code that runs on import must not query tables"
     } else {
-        "add the command that creates the tables to the `release:` line of a Procfile; if a release command should have created them, check its output and which database it uses"
+        "add the command that creates the tables to the `release:` line of a Procfile; \
+         if a release command should have created them, check its output and which database it uses"
     };
     Some(format!("the table `{table}` does not exist: {remedy}"))
 }
 
 fn refused_host(failed: &Failed<'_>) -> Option<String> {
-    let host = |pattern| capture(pattern, failed.output);
-    let (host, line) = if let Some(host) = host(pattern!(r"Invalid HTTP_HOST header: (?:'|&#x27;|&#39;)([\w.-]+)")) {
+    let find_host = |pattern| capture(pattern, failed.output);
+    let (host, line) = if let Some(host) = find_host(pattern!(r"Invalid HTTP_HOST header: (?:'|&#x27;|&#39;)([\w.-]+)"))
+    {
         (host, format!("`ALLOWED_HOSTS = [\"{host}\"]` in its settings"))
-    } else if let Some(host) = host(pattern!(r"Blocked hosts?: ([\w.-]+)")) {
+    } else if let Some(host) = find_host(pattern!(r"Blocked hosts?: ([\w.-]+)")) {
         (host, format!("`config.hosts << \"{host}\"` in config/environments/production.rb"))
     } else {
-        let host = host(pattern!(r#"Blocked request\. This host \("([\w.-]+)"#))?;
-        (host, "the command for production in a Procfile, as `web: COMMAND`, because this is Vite's server for development".to_owned())
+        let host = find_host(pattern!(r#"Blocked request\. This host \("([\w.-]+)"#))?;
+        (
+            host,
+            "the command for production in a Procfile, as `web: COMMAND`, because this is Vite's server \
+             for development"
+                .to_owned(),
+        )
     };
+
     Some(format!("the application refuses the hostname {host}: write {line}"))
 }
 
@@ -188,22 +226,24 @@ fn missing_package(failed: &Failed<'_>) -> Option<String> {
                 format!("this version of Python has no `{module}`: write 3.11 in the file .python-version")
             }
             "pkg_resources" => "`pkg_resources` is not installed: add `setuptools<81` to the requirements".to_owned(),
-            _ if let Some((_, package)) = PACKAGES.iter().find(|(own, _)| *own == module) => {
+            _ if let Some((_, package)) = PACKAGES.iter().find(|(name, _)| *name == module) => {
                 format!("the module `{module}` is missing: add `{package}` to the requirements")
             }
             _ => format!("the module `{module}` is missing: add its package to the requirements, or commit it"),
         });
     }
+
     let package =
         capture(pattern!(r"Error[^\n]*: Cannot find (?:module|package) '((?:@[\w-]+/)?[a-z][\w-]*)'"), failed.output)?;
     Some(format!("the package `{package}` is not installed for production: run `npm install --save-prod {package}`"))
 }
 
 fn foreign_registry(failed: &Failed<'_>) -> Option<String> {
-    let unknown = pattern!(r"request to https?://([\w.-]+)\S*\.tgz failed, reason: getaddrinfo ENOTFOUND");
-    let host = capture(unknown, failed.output).filter(|host| !host.ends_with("npmjs.org"))?;
+    let unknown_host = pattern!(r"request to https?://([\w.-]+)\S*\.tgz failed, reason: getaddrinfo ENOTFOUND");
+    let host = capture(unknown_host, failed.output).filter(|host| !host.ends_with("npmjs.org"))?;
     Some(format!(
-        "the lock file has packages from {host}, which the node cannot find: if that is a mirror, run `pm env set {} NPM_CONFIG_REPLACE_REGISTRY_HOST=always`",
+        "the lock file has packages from {host}, which the node cannot find: \
+         if that is a mirror, run `pm env set {} NPM_CONFIG_REPLACE_REGISTRY_HOST=always`",
         failed.application
     ))
 }
@@ -212,6 +252,7 @@ fn own_code(failed: &Failed<'_>) -> Option<String> {
     if failed.output.contains("SystemCheckError") {
         return Some("Django refuses the project's own code: fix what `python manage.py check` reports".to_owned());
     }
+
     let places = pattern!(r"(?m)^(?:/app|\.)/(\S+?:\d+):\d+(?:: ERROR: |\nType error: )");
     let place = capture(places, failed.output).filter(|place| !place.contains("node_modules"))?;
     Some(format!("the project's own code does not compile: fix {place}"))
@@ -221,5 +262,12 @@ fn missing_header(failed: &Failed<'_>) -> Option<String> {
     let (before, _) = failed.output.rsplit_once(".h: No such file")?;
     let (_, header) = before.lines().last()?.split_once("fatal error: ")?;
     // Packages that are too old for their Python ask for this header, which no Debian package adds.
-    (header != "longintrepr").then(|| format!("the C header `{header:.80}.h` is missing: name its Debian package, which usually ends with `-dev`, in a file `Aptfile`, or in your manifest or Dockerfile if you deploy with one"))
+    if header == "longintrepr" {
+        return None;
+    }
+
+    Some(format!(
+        "the C header `{header:.80}.h` is missing: name its Debian package, which usually ends with `-dev`, in a file \
+         `Aptfile`, or in your manifest or Dockerfile if you deploy with one"
+    ))
 }

@@ -1,6 +1,6 @@
 //! Finds the line in a program's last output that says what went wrong.
 
-/// The most characters of such a line. The whole output is shown below it.
+/// The most characters of an error line. The whole output is shown below it.
 const LINE_MAX_CHARACTERS: usize = 300;
 
 /// Words that mark a line as an error, in lower case.
@@ -14,21 +14,22 @@ const EPILOGUES: [&str; 9] =
 /// The first error of a compiler in an output, or else its last exception, or else its last line with a word such as
 /// "error".
 pub fn error_line(output: &str) -> Option<String> {
-    let lines = output.lines().map(str::trim);
-    let mut lines = lines.filter(|line| !EPILOGUES.iter().any(|start| line.starts_with(start)));
-    let compiler = output.lines().find_map(compiler_error);
-    let specific = compiler.or_else(|| lines.clone().rfind(|line| is_exception(line)));
-    let line = specific.or_else(|| lines.rfind(|line| has_error_word(line)))?;
+    let mut lines = output.lines().map(str::trim).filter(|line| !EPILOGUES.iter().any(|start| line.starts_with(start)));
+    let line = output
+        .lines()
+        .find_map(compiler_error)
+        .or_else(|| lines.clone().rfind(|line| is_exception(line)))
+        .or_else(|| lines.rfind(|line| has_error_word(line)))?;
+
     Some(line.chars().take(LINE_MAX_CHARACTERS).collect())
 }
 
-/// True if a line of a log reports an error. This is stricter than [`error_line`], because the program may be well.
+/// True if a line of a log reports an error. This is stricter than [`error_line`], because the program may be healthy.
 pub fn is_error(line: &str) -> bool {
     const LEVELS: [&str; 5] = ["ERROR", "FATAL", "CRITICAL", "Traceback", "panicked"];
     const LABELS: [&str; 5] = ["error:", "fatal:", "panic:", "[error]", "level=error"];
-    let mut words = line.split([' ', '\t', ':', '=', '"', '[', ']', '.']);
     is_exception(line)
-        || words.any(|word| LEVELS.contains(&word))
+        || line.split([' ', '\t', ':', '=', '"', '[', ']', '.']).any(|word| LEVELS.contains(&word))
         || line.split(' ').any(|word| LABELS.contains(&word))
         || line.contains(r#""level":"error""#)
 }
@@ -44,8 +45,8 @@ fn compiler_error(line: &str) -> Option<&str> {
 
 /// True for `KeyError: 'A'`, `Error [CODE]: …` and `django.core.exceptions.ImproperlyConfigured: …`.
 fn is_exception(line: &str) -> bool {
-    let first = line.split_whitespace().next().unwrap_or_default();
-    let name = first.trim_end_matches(':');
+    let first_word = line.split_whitespace().next().unwrap_or_default();
+    let name = first_word.trim_end_matches(':');
     line.contains(": ") && (name.ends_with("Error") || name.ends_with("Exception") || name.contains(".exceptions."))
 }
 
@@ -82,11 +83,13 @@ mod tests {
     fn error_is_found_before_stack_frames_and_epilogues() {
         for (output, expected) in [
             (
-                "throw new Error('boom')\n^\n\nError: boom\n    at onError (/app/a.js:1)\n\nNode.js v20.1.0\nnpm error code 1",
+                "throw new Error('boom')\n^\n\nError: boom\n    at onError (/app/a.js:1)\n\nNode.js v20.1.0\n\
+                 npm error code 1",
                 "Error: boom",
             ),
             (
-                "  File \"a.py\", line 1\nKeyError: 'KEY'\n[ERROR] Worker failed to boot.\ngunicorn.errors.HaltServer: <3>",
+                "  File \"a.py\", line 1\nKeyError: 'KEY'\n[ERROR] Worker failed to boot.\n\
+                 gunicorn.errors.HaltServer: <3>",
                 "KeyError: 'KEY'",
             ),
             (

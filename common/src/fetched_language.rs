@@ -40,7 +40,7 @@ pub const LANGUAGES: [FetchableLanguage; 3] = [
 ];
 
 impl FetchableLanguage {
-    /// The language of a runtime, if this version may exist. Only numbers pass, so it is safe in a command.
+    /// The language of a runtime, if this version may exist. Only numbers pass, so the version is safe in a command.
     pub fn find(plugin: &str, version: &str) -> Option<&'static Self> {
         let numbers: Vec<u32> = version.split('.').map(|part| part.parse().ok()).collect::<Option<_>>()?;
         let language = LANGUAGES.iter().find(|language| language.plugin == plugin)?;
@@ -61,19 +61,23 @@ impl VersionSpec {
         if self.fetched_languages().any(|other| other.name == language.name) {
             return;
         }
+
         let is_match =
             |runtime: &&mut RuntimeSpec| runtime.plugin.as_str() == language.plugin && runtime.version == version;
         let mut is_needed_later = false;
-        for runtime in self.instance_types.iter_mut().map(|one| &mut one.runtime).filter(is_match) {
+        for runtime in self.instance_types.iter_mut().map(|spec| &mut spec.runtime).filter(is_match) {
             FETCHED.clone_into(&mut runtime.version);
             // Compiled programs run without the 250 MB of Go.
-            is_needed_later |= language.plugin != GO
-                || matches!(&runtime.program, Program::Command { launch_command } if launch_command.contains("go run"));
+            let compiles_at_start =
+                matches!(&runtime.program, Program::Command { launch_command } if launch_command.contains("go run"));
+            is_needed_later |= language.plugin != GO || compiles_at_start;
         }
+
         let prepare = self.prepare.get_or_insert_with(PrepareSpec::default);
         if let Some(runtime) = prepare.runtime.as_mut().filter(is_match) {
             FETCHED.clone_into(&mut runtime.version);
         }
+
         let name = language.name;
         prepare.scripts.insert(0, ShellScript::single(format!("{FETCH_COMMAND}{name} {version}")));
         // Virtual environments link to their Python, whichever runtime starts them.

@@ -98,8 +98,8 @@ pub struct Status<'a> {
 pub struct StatusRequest {
     /// The URL to send it to.
     pub url: String,
-    /// The header for the token, and the text that precedes the token in it.
-    pub authorization: (&'static str, &'static str),
+    /// The header for the token.
+    pub authorization: api::TokenHeader,
     /// The body, in JSON.
     pub body: Value,
 }
@@ -109,14 +109,13 @@ impl Forge {
     ///
     /// Gitea also sends the headers of other forges, for compatibility, so it is checked first.
     pub fn from_headers<'a>(header: impl Fn(&str) -> Option<&'a str>) -> Option<(Self, &'a str)> {
-        let known = [
+        let event_headers = [
             (Self::Gitea, "x-gitea-event"),
             (Self::Gitea, "x-forgejo-event"),
             (Self::GitLab, "x-gitlab-event"),
             (Self::GitHub, "x-github-event"),
         ];
-        let mut known = known.into_iter();
-        known.find_map(|(forge, name)| Some((forge, header(name)?)))
+        event_headers.into_iter().find_map(|(forge, name)| Some((forge, header(name)?)))
     }
 
     /// The content of a webhook; none if it does not name the repository.
@@ -133,6 +132,7 @@ impl Forge {
             name if name.starts_with("pull_request") => pull_request(payload),
             _ => None,
         };
+
         Some(Delivery { repository: repository.to_owned(), event: event.unwrap_or(Event::Other) })
     }
 
@@ -140,11 +140,11 @@ impl Forge {
         let text = |path: &str| payload.pointer(path).and_then(Value::as_str);
         let branch = text("/ref")?.strip_prefix("refs/heads/")?;
         let is_deleted = text("/after")?.bytes().all(|digit| digit == b'0');
-        let default = match self {
+        let default_branch = match self {
             Self::GitLab => text("/project/default_branch"),
             Self::GitHub | Self::Gitea => text("/repository/default_branch"),
         };
-        (!is_deleted).then(|| Event::Push { branch: branch.to_owned(), is_default: default == Some(branch) })
+        (!is_deleted).then(|| Event::Push { branch: branch.to_owned(), is_default: default_branch == Some(branch) })
     }
 
     /// The request that reports a commit's status to the forge; none for a repository URL without `https`.
@@ -153,20 +153,20 @@ impl Forge {
         let description: String = status.description.chars().take(DESCRIPTION_MAX_CHARACTERS).collect();
         let name = format!("{STATUS_NAME}: {}", status.context);
         let url = format!("{}/statuses/{commit}", self.api_of(repository)?);
-        let names = match self {
+
+        let [started, deployed, failed] = match self {
             Self::GitHub | Self::Gitea => ["pending", "success", "failure"],
             Self::GitLab => ["running", "success", "failed"],
         };
-        let [started, deployed, failed] = names;
         let state = match status.progress {
             Progress::Begun => started,
             Progress::Deployed => deployed,
             Progress::Failed => failed,
         };
+
         let target = status.url.map(|url| ("target_url", url));
         let texts = [("state", state), ("description", &description), ("context", &name)];
-        let texts = texts.into_iter().chain(target);
-        let body = texts.map(|(name, text)| (name.to_owned(), Value::from(text)));
+        let body = texts.into_iter().chain(target).map(|(name, text)| (name.to_owned(), Value::from(text)));
         Some(StatusRequest { url, authorization: self.authorization(), body: Value::Object(body.collect()) })
     }
 }
@@ -179,6 +179,7 @@ fn pull_request(payload: &Value) -> Option<Event> {
         "closed" => true,
         _ => return None,
     };
+
     let base_repo = text("/pull_request/base/repo/full_name");
     Some(Event::PullRequest(PullRequest {
         number: payload.pointer("/pull_request/number")?.as_u64()?,
@@ -200,6 +201,7 @@ fn merge_request(payload: &Value) -> Option<Event> {
         "close" | "merge" => true,
         _ => return None,
     };
+
     let base_repo = request.get("target_project_id");
     Some(Event::PullRequest(PullRequest {
         number: request.get("iid")?.as_u64()?,
@@ -221,14 +223,18 @@ pub fn path_of(address: &str) -> &str {
 }
 
 /// True if the forge's name for a repository matches this URL. Forges ignore case.
-pub fn is_at(repository: &str, address: &str) -> bool {
-    let (path, name) = (path_of(address), repository.trim_matches('/'));
-    let start = path.len().checked_sub(name.len());
-    let end = start.and_then(|start| path.split_at_checked(start));
-    // Some forges are served below a path.
-    !name.is_empty()
-        && end
-            .is_some_and(|(before, end)| (before.is_empty() || before.ends_with('/')) && end.eq_ignore_ascii_case(name))
+pub fn matches_url(repository: &str, address: &str) -> bool {
+    let path = path_of(address);
+    let name = repository.trim_matches('/');
+    if name.is_empty() {
+        return false;
+    }
+
+    // Some forges are served below a path, so only the last segments must match.
+    let Some(start) = path.len().checked_sub(name.len()) else { return false };
+    let Some((before, end)) = path.split_at_checked(start) else { return false };
+    let starts_at_segment = before.is_empty() || before.ends_with('/');
+    starts_at_segment && end.eq_ignore_ascii_case(name)
 }
 
 #[cfg(test)]

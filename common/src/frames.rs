@@ -41,8 +41,7 @@ pub struct InvalidFrame;
 
 /// Encodes a frame.
 pub fn frame(kind: FrameKind, content: &[u8]) -> Vec<u8> {
-    let number = KINDS.iter().position(|one| *one == kind);
-    let number = number.and_then(|number| u8::try_from(number).ok());
+    let number = KINDS.iter().position(|listed| *listed == kind).and_then(|index| u8::try_from(index).ok());
     let length = u32::try_from(content.len()).unwrap_or(u32::MAX);
     let head = [number.unwrap_or_default()];
     [&head[..], &length.to_be_bytes(), content].concat()
@@ -68,11 +67,13 @@ impl Frames {
         let Some((&[number, a, b, c, d], rest)) = self.buffer.split_first_chunk::<HEADER_BYTES>() else {
             return Ok(None);
         };
+
         let kind = KINDS.get(usize::from(number)).copied().ok_or(InvalidFrame)?;
         let length = usize::try_from(u32::from_be_bytes([a, b, c, d])).map_err(|_| InvalidFrame)?;
         if length > CONTENT_MAX_BYTES {
             return Err(InvalidFrame);
         }
+
         let Some((content, _)) = rest.split_at_checked(length) else {
             return Ok(None);
         };
@@ -100,12 +101,14 @@ mod tests {
         ];
         let stream = sent.iter().flat_map(|(kind, content)| frame(*kind, content));
         let mut frames = Frames::default();
-        let mut found = Vec::new();
+        let mut decoded = Vec::new();
+
         for byte in stream {
             frames.push(&[byte]);
-            found.extend(frames.next_frame().unwrap());
+            decoded.extend(frames.next_frame().unwrap());
         }
-        assert_eq!(found, sent);
+
+        assert_eq!(decoded, sent);
         assert!(frames.into_rest().is_empty());
     }
 

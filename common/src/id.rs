@@ -193,7 +193,8 @@ checked_name!(
     /// The name of an application, as written in the manifest. Hostnames contain it in lower case.
     ApplicationName,
     "application name",
-    "letters, digits, dots and hyphens, each part between dots a DNS label of at most 63 characters that does not begin or end with a hyphen, at most 128 characters in all",
+    "letters, digits, dots and hyphens, each part between dots a DNS label of at most 63 characters that does not \
+     begin or end with a hyphen, at most 128 characters in all",
     |text| text.len() <= 128 && text.split('.').all(is_label)
 );
 checked_name!(
@@ -297,6 +298,7 @@ mod tests {
     #[test]
     fn application_names_are_case_insensitive() {
         let name = ApplicationName::parse("My.App").unwrap();
+
         assert!(name.is_same("my.app") && name.is_same("MY.APP"));
         assert!(!name.is_same("my-app"));
         assert_eq!(name.as_str(), "My.App");
@@ -308,10 +310,12 @@ mod tests {
         for bad in ["", "a_b", "-a", "a-", "a..b", ".a", "a/b", "../x", "a b", "é", "$(id)"] {
             assert!(ApplicationName::parse(bad).is_err(), "{bad}");
         }
+
         assert!(HostPattern::parse("*.example.com").is_ok());
         for bad in ["*", "*.", "a.*.b", "Example.com", "a.com.", "*a.com", "a:80"] {
             assert!(HostPattern::parse(bad).is_err(), "{bad}");
         }
+
         assert!(WorkspaceStub::parse("Test").is_err());
     }
 }

@@ -86,7 +86,7 @@ pub struct FailureFields {
 }
 
 impl FailureFields {
-    /// True if the failure has none.
+    /// True if the failure has no fields.
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }
@@ -117,8 +117,8 @@ pub struct GoneInstance {
     pub at: Timestamp,
 }
 
-/// The removed instances of an application that are remembered: enough for the last few changes, which people ask
-/// about. A search finds the logs of earlier ones.
+/// How many removed instances of an application are remembered: enough for the last few changes, which people ask
+/// about. A search finds the logs of earlier instances.
 pub const GONE_INSTANCES_KEPT: usize = 20;
 
 /// The kinds of failure that hearts report.

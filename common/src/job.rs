@@ -208,12 +208,15 @@ impl JobFailure {
 impl Job {
     /// Removes the steps that succeed without a process if a release only starts during `promote`.
     pub fn hide_empty_start(&mut self) {
-        if matches!(self.kind, JobKind::Deploy | JobKind::Promote | JobKind::Rollback) {
-            self.steps.retain(|step| {
-                !matches!(step.name, StepName::Start | StepName::Healthy)
-                    || matches!(step.state, JobState::Running | JobState::Failed)
-            });
+        if !matches!(self.kind, JobKind::Deploy | JobKind::Promote | JobKind::Rollback) {
+            return;
         }
+
+        self.steps.retain(|step| {
+            let is_start = matches!(step.name, StepName::Start | StepName::Healthy);
+            let needs_attention = matches!(step.state, JobState::Running | JobState::Failed);
+            !is_start || needs_attention
+        });
     }
 
     /// True for a deployment that stops the application and backs it up.
@@ -224,10 +227,8 @@ impl Job {
 
     /// What remains of a job that was not completed, in words.
     pub fn describe_leftovers(&self) -> &'static str {
-        let has_started = |name: StepName| {
-            let mut steps = self.steps.iter();
-            steps.any(|step| step.name == name && step.started.is_some())
-        };
+        let has_started = |name: StepName| self.steps.iter().any(|step| step.name == name && step.started.is_some());
+
         if self.kind == JobKind::Run {
             "its changes remain, and it is not run again automatically"
         } else if self.application == CLUSTER {
@@ -239,7 +240,8 @@ impl Job {
         } else if self.kind == JobKind::Delete {
             "nothing was deleted"
         } else if self.kind == JobKind::Deploy && has_started(StepName::Restore) {
-            "the release is deployed, but may lack data: `pm status` shows what is stopped, and `pm service show` the backups"
+            "the release is deployed, but may lack data: `pm status` shows what is stopped, and \
+             `pm service show` the backups"
         } else if self.is_safe_update() && has_started(StepName::BackUp) {
             "the previous release stays current: `pm status` shows when it runs again"
         } else if has_started(StepName::Release) {

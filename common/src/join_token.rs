@@ -15,10 +15,10 @@ use crate::text::is_alphanumeric_or;
 
 /// The most addresses: more than the largest group of pacemakers, so that clusters can move.
 const ENDPOINTS_MAX: usize = 16;
-/// A hostname and a port.
+/// The longest address: a hostname and a port.
 const ENDPOINT_MAX_BYTES: usize = 260;
-/// The length of the secret in hexadecimal digits: at least 16 bytes, and at most more than the cluster ever
-/// generates.
+/// The length of the secret in hexadecimal digits. The minimum is 16 bytes, and the maximum is more than the cluster
+/// ever generates.
 const SECRET_CHARACTERS: std::ops::RangeInclusive<usize> = 32..=128;
 
 /// The parts of a join token.
@@ -58,21 +58,22 @@ impl FromStr for JoinToken {
     type Err = JoinTokenError;
 
     fn from_str(text: &str) -> Result<Self, JoinTokenError> {
-        let mut parts = text.trim().split('/');
-        let (Some(endpoints), Some(fingerprint), Some(secret), None) =
-            (parts.next(), parts.next(), parts.next(), parts.next())
-        else {
+        let parts: Vec<&str> = text.trim().split('/').collect();
+        let [endpoints, fingerprint, secret] = parts[..] else {
             return Err(JoinTokenError::Parts);
         };
+
         let endpoints: Vec<String> = endpoints.split(',').take(ENDPOINTS_MAX + 1).map(str::to_owned).collect();
         if endpoints.len() > ENDPOINTS_MAX || !endpoints.iter().all(|text| is_endpoint(text)) {
             return Err(JoinTokenError::Endpoints);
         }
+
         let fingerprint = fingerprint.parse::<Digest>().map_err(|_| JoinTokenError::Fingerprint)?;
-        let is_secret = secret.bytes().all(|byte| byte.is_ascii_alphanumeric());
-        if !is_secret || !SECRET_CHARACTERS.contains(&secret.len()) {
+        let is_alphanumeric = secret.bytes().all(|byte| byte.is_ascii_alphanumeric());
+        if !is_alphanumeric || !SECRET_CHARACTERS.contains(&secret.len()) {
             return Err(JoinTokenError::Secret);
         }
+
         Ok(Self { endpoints, fingerprint, secret: secret.to_owned() })
     }
 }
@@ -112,6 +113,7 @@ mod tests {
     fn errors_name_the_invalid_part_without_revealing_it() {
         let good = format!("a:1/{}/{}", Digest::of(b"authority"), "s".repeat(32));
         assert!(good.parse::<JoinToken>().is_ok());
+
         for (text, error) in [
             ("a:1".to_owned(), JoinTokenError::Parts),
             (format!("{good}/"), JoinTokenError::Parts),

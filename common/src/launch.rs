@@ -50,8 +50,7 @@ pub enum LaunchError {
 /// # Errors
 /// The first fault in the command.
 pub fn arguments(launch_command: &str, port: Option<u16>) -> Result<Vec<String>, LaunchError> {
-    let words = words(launch_command)?;
-    words.iter().map(|word| substitute(word, port)).collect()
+    words(launch_command)?.iter().map(|word| substitute(word, port)).collect()
 }
 
 /// Splits a command that a user entered into words like a POSIX shell, without replacing anything.
@@ -71,14 +70,15 @@ pub fn words(command: &str) -> Result<Vec<String>, LaunchError> {
 
 /// Quotes `text` as a single word for a shell, without any special meaning.
 pub fn quoted(text: &str) -> String {
-    let is_plain = |one: char| one.is_ascii_alphanumeric() || "-_./=:@+".contains(one);
-    match !text.is_empty() && text.chars().all(is_plain) {
-        true => text.to_owned(),
-        false => format!("'{}'", text.replace('\'', r"'\''")),
+    let is_plain = |character: char| character.is_ascii_alphanumeric() || "-_./=:@+".contains(character);
+    if !text.is_empty() && text.chars().all(is_plain) {
+        text.to_owned()
+    } else {
+        format!("'{}'", text.replace('\'', r"'\''"))
     }
 }
 
-/// We do not use the `shlex` crate, because it silently drops everything after a `#`.
+/// Splits a command into words. We do not use the `shlex` crate, because it silently drops everything after a `#`.
 pub(crate) fn split(command: &str) -> Result<Vec<String>, LaunchError> {
     let words = tokenize(command)?;
     Ok(words.iter().map(|word| word.masked(|_| true)).collect())
@@ -100,14 +100,13 @@ pub(crate) enum Quoting {
 }
 
 impl Word {
-    fn push(&mut self, character: char, written: Quoting) {
-        self.0.push((character, written));
+    fn push(&mut self, character: char, quoting: Quoting) {
+        self.0.push((character, quoting));
     }
 
     /// The word, with all unwanted characters replaced by NUL.
     pub(crate) fn masked(&self, is_wanted: impl Fn(Quoting) -> bool) -> String {
-        let characters = self.0.iter();
-        characters.map(|(character, written)| if is_wanted(*written) { *character } else { '\0' }).collect()
+        self.0.iter().map(|(character, quoting)| if is_wanted(*quoting) { *character } else { '\0' }).collect()
     }
 }
 
@@ -116,6 +115,7 @@ pub(crate) fn tokenize(command: &str) -> Result<Vec<Word>, LaunchError> {
     let mut words = Vec::new();
     let mut word: Option<Word> = None;
     let mut characters = command.chars();
+
     while let Some(character) = characters.next() {
         match character {
             ' ' | '\t' | '\n' => words.extend(word.take()),
@@ -129,6 +129,7 @@ pub(crate) fn tokenize(command: &str) -> Result<Vec<Word>, LaunchError> {
             plain => word.get_or_insert_default().push(plain, Quoting::Bare),
         }
     }
+
     words.extend(word);
     Ok(words)
 }
@@ -178,6 +179,7 @@ fn substitute(word: &str, port: Option<u16>) -> Result<String, LaunchError> {
             return Err(LaunchError::LonePercent { found });
         }
     }
+
     result.push_str(rest);
     Ok(result)
 }
@@ -218,18 +220,18 @@ mod tests {
 
     #[test]
     fn command_that_cannot_be_executed_is_refused() {
-        let found = |command, port| arguments(command, port).unwrap_err();
+        let error_of = |command, port| arguments(command, port).unwrap_err();
 
-        assert_eq!(found("", Some(1)), LaunchError::NoProgram);
-        assert_eq!(found(" \n ", Some(1)), LaunchError::NoProgram);
-        assert_eq!(found("'' a", Some(1)), LaunchError::NoProgram);
-        assert_eq!(found("a 'b", Some(1)), LaunchError::OpenQuote { quote: '\'' });
-        assert_eq!(found("a \"b\\", Some(1)), LaunchError::OpenQuote { quote: '"' });
-        assert_eq!(found("a \\", Some(1)), LaunchError::TrailingBackslash);
-        assert_eq!(found("a %(port)d", None), LaunchError::NoPort);
-        assert_eq!(found("a 5% b", Some(1)), LaunchError::LonePercent { found: "%".to_owned() });
-        assert_eq!(found("a %(prot)d/b", Some(1)), LaunchError::LonePercent { found: "%(prot)d".to_owned() });
-        assert_eq!(found(&"a ".repeat(ARGUMENTS_MAX + 1), Some(1)), LaunchError::TooManyWords);
+        assert_eq!(error_of("", Some(1)), LaunchError::NoProgram);
+        assert_eq!(error_of(" \n ", Some(1)), LaunchError::NoProgram);
+        assert_eq!(error_of("'' a", Some(1)), LaunchError::NoProgram);
+        assert_eq!(error_of("a 'b", Some(1)), LaunchError::OpenQuote { quote: '\'' });
+        assert_eq!(error_of("a \"b\\", Some(1)), LaunchError::OpenQuote { quote: '"' });
+        assert_eq!(error_of("a \\", Some(1)), LaunchError::TrailingBackslash);
+        assert_eq!(error_of("a %(port)d", None), LaunchError::NoPort);
+        assert_eq!(error_of("a 5% b", Some(1)), LaunchError::LonePercent { found: "%".to_owned() });
+        assert_eq!(error_of("a %(prot)d/b", Some(1)), LaunchError::LonePercent { found: "%(prot)d".to_owned() });
+        assert_eq!(error_of(&"a ".repeat(ARGUMENTS_MAX + 1), Some(1)), LaunchError::TooManyWords);
     }
 
     proptest! {

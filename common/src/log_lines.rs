@@ -1,4 +1,4 @@
-//! Puts the pieces in which a log is followed together into lines with their times.
+//! Assembles lines, with their times, from the chunks in which a followed log arrives.
 
 use crate::api::logs::LogTimes;
 use crate::time::Timestamp;
@@ -24,13 +24,15 @@ pub struct LineSplitter {
 }
 
 impl LineSplitter {
-    /// Adds a piece that ends at the offset `end`, and returns the lines that are complete.
+    /// Adds a chunk that ends at the offset `end`, and returns the lines that are complete.
     pub fn push(&mut self, bytes: &[u8], end: u64, times: &LogTimes) -> Vec<RawLine> {
         let mut offset = end.saturating_sub(bytes.len() as u64);
         let mut lines = Vec::new();
+
         for part in bytes.split_inclusive(|byte| *byte == b'\n') {
             if self.partial.bytes.is_empty() {
-                (self.partial.offset, self.partial.time) = (offset, times.at(offset));
+                self.partial.offset = offset;
+                self.partial.time = times.at(offset);
             }
             offset = offset.saturating_add(part.len() as u64);
             self.partial.bytes.extend_from_slice(part);
@@ -38,7 +40,8 @@ impl LineSplitter {
                 lines.extend(self.take_partial());
             }
         }
-        if self.waiting() > LINE_MAX_BYTES {
+
+        if self.partial_len() > LINE_MAX_BYTES {
             let length = complete_utf8_len(&self.partial.bytes);
             let rest = RawLine {
                 offset: self.partial.offset.saturating_add(length as u64),
@@ -47,17 +50,19 @@ impl LineSplitter {
             };
             lines.push(std::mem::replace(&mut self.partial, rest));
         }
+
         lines
     }
 
     /// The length of the incomplete line.
-    pub const fn waiting(&self) -> usize {
+    pub const fn partial_len(&self) -> usize {
         self.partial.bytes.len()
     }
 
     /// Takes the incomplete line, if there is one.
     pub fn take_partial(&mut self) -> Option<RawLine> {
-        Some(std::mem::take(&mut self.partial)).filter(|line| !line.bytes.is_empty())
+        let line = std::mem::take(&mut self.partial);
+        if line.bytes.is_empty() { None } else { Some(line) }
     }
 }
 
@@ -81,8 +86,8 @@ mod tests {
         assert_eq!(splitter.push(b"on", 12, &at(10, 1)), []);
         let lines = splitter.push(b"e\ntwo\nth", 20, &at(12, 2));
 
-        let seen: Vec<_> = lines.iter().map(|line| (line.offset, line.time)).collect();
-        assert_eq!(seen, [(10, Some(Timestamp(1))), (14, Some(Timestamp(2)))]);
+        let beginnings: Vec<_> = lines.iter().map(|line| (line.offset, line.time)).collect();
+        assert_eq!(beginnings, [(10, Some(Timestamp(1))), (14, Some(Timestamp(2)))]);
         assert_eq!(lines.first().unwrap().bytes, b"one\n");
         assert_eq!(splitter.take_partial().unwrap().bytes, b"th");
         assert_eq!(splitter.take_partial(), None);

@@ -127,24 +127,28 @@ pub fn parse_with(text: &str, overrides: &overrides::Overrides) -> Result<Checke
     if text.len() > MANIFEST_MAX_BYTES {
         let message = format!("the manifest has {} bytes; at most {MANIFEST_MAX_BYTES} are allowed", text.len());
         faults.push(Position::START, &Path::root(), message);
-        return refused(faults);
+        return refuse(faults);
     }
+
     let Some(root) = tree::build(text, &mut faults) else {
         if faults.is_empty() {
             let message = "the document is empty; expected a mapping with `manifest`, `application`, and `instances`";
             faults.push(Position::START, &Path::root(), message);
         }
-        return refused(faults);
+        return refuse(faults);
     };
     if let Some(entry) = root.entry("applications") {
-        let message = "this is a Cloud Foundry manifest: rename it, and `pm deploy` uses the project's other files; `pm init` writes a Paasmaker manifest.yml, to which you can copy `env` and `instances`";
+        let message = "this is a Cloud Foundry manifest: rename it, and `pm deploy` uses the project's other files; \
+             `pm init` writes a Paasmaker manifest.yml, to which you can copy `env` and `instances`";
         faults.push(entry.position, &Path::root().key("applications"), message);
-        return refused(faults);
+        return refuse(faults);
     }
+
     let root = overrides::apply(root, overrides);
     check::check(&root, &format::ROOT, &mut faults);
     cross_checks::check(&root, &mut faults);
     let notices = faults.into_result()?;
+
     let checked = read::read(&root).and_then(|spec| {
         Ok(CheckedManifest {
             scaled: read::scaled(&root),
@@ -158,7 +162,7 @@ pub fn parse_with(text: &str, overrides: &overrides::Overrides) -> Result<Checke
         let mut faults = Faults::default();
         let message = format!("expected {}", misread.expected);
         faults.push(misread.position, &Path::root(), message);
-        refused(faults)
+        refuse(faults)
     })
 }
 
@@ -170,44 +174,54 @@ pub fn is_manifest(bytes: &[u8]) -> bool {
     if !is_utf_16 && !bytes.windows(KEY.len()).any(|word| word == KEY) {
         return false;
     }
+
+    // Bytes that are not text become an empty document, which is not a manifest.
     let text = crate::text::decode(bytes).unwrap_or_default();
     tree::build(&text, &mut Faults::default()).is_some_and(|root| {
-        let head = root.get("manifest");
-        head.is_some_and(|head| head.entry("format").is_some()) && root.entry("instances").is_some()
+        let header = root.get("manifest");
+        header.is_some_and(|header| header.entry("format").is_some()) && root.entry("instances").is_some()
     })
 }
 
-/// A manifest with another name of its application, and all else as it was written. None if it has no name.
+/// The manifest with the application's name replaced, and everything else as it was written. None if it has no name.
 pub fn renamed(text: &str, name: &crate::id::ApplicationName) -> Option<String> {
     let (root, _) = parse_foreign(text).ok()?;
     replace_text(text, root.get("application")?.get("name")?, name.as_str())
 }
 
-/// A manifest with another image for a type, and all else as it was written. None if the type has no image.
+/// The manifest with a type's image replaced, and everything else as it was written. None if the type has no image.
 pub fn with_image(text: &str, instance_type: &InstanceTypeName, image: &str) -> Option<String> {
     let (root, _) = parse_foreign(text).ok()?;
-    let mut types = root.get("instances")?.items().iter();
-    let node = types.find(|node| node.get("name").and_then(tree::Node::text) == Some(instance_type.as_str()))?;
+    let node = root
+        .get("instances")?
+        .items()
+        .iter()
+        .find(|node| node.get("name").and_then(tree::Node::text) == Some(instance_type.as_str()))?;
     replace_text(text, node.get("runtime")?.get("parameters")?.get("image")?, image)
 }
 
 /// The `image_template` of each type that has one.
 pub fn image_templates(text: &str) -> BTreeMap<InstanceTypeName, String> {
     let root = parse_foreign(text).ok().map(|(root, _)| root);
-    let types = root.iter().flat_map(|root| root.get("instances")).flat_map(tree::Node::items);
-    let templates = types.filter_map(|node| {
-        let template = node.get("runtime")?.get("parameters")?.get("image_template")?.text()?;
-        Some((node.get("name")?.text()?.parse().ok()?, template.to_owned()))
-    });
-    templates.collect()
+    root.iter()
+        .flat_map(|root| root.get("instances"))
+        .flat_map(tree::Node::items)
+        .filter_map(|node| {
+            let template = node.get("runtime")?.get("parameters")?.get("image_template")?.text()?;
+            Some((node.get("name")?.text()?.parse().ok()?, template.to_owned()))
+        })
+        .collect()
 }
 
-fn replace_text(text: &str, node: &tree::Node, new: &str) -> Option<String> {
-    let [line, column] = [node.position.line, node.position.column].map(|from_one| from_one.saturating_sub(1) as usize);
+fn replace_text(text: &str, node: &tree::Node, replacement: &str) -> Option<String> {
+    // Positions count from 1.
+    let line = node.position.line.saturating_sub(1) as usize;
+    let column = node.position.column.saturating_sub(1) as usize;
+
     let line_start: usize = text.split_inclusive('\n').take(line).map(str::len).sum();
     let (offset, _) = text.get(line_start..)?.char_indices().nth(column)?;
     let (before, rest) = text.split_at_checked(line_start.checked_add(offset)?)?;
-    Some(format!("{before}{}", rest.replacen(node.text()?, new, 1)))
+    Some(format!("{before}{}", rest.replacen(node.text()?, replacement, 1)))
 }
 
 /// Reads another platform's YAML, with notices about anything unusual.
@@ -218,6 +232,7 @@ pub fn parse_foreign(text: &str) -> Result<(Rc<tree::Node>, Vec<Fault>), Fault> 
     let mut faults = Faults::default();
     let root = tree::build_foreign(text, &mut faults);
     let mut faults = faults.into_result().err().unwrap_or_default();
+
     let empty = || Fault { line: 1, column: 1, path: String::new(), message: "it is empty".to_owned() };
     match root {
         Some(root) => Ok((root, faults)),
@@ -225,7 +240,8 @@ pub fn parse_foreign(text: &str) -> Result<(Rc<tree::Node>, Vec<Fault>), Fault> 
     }
 }
 
-fn refused(faults: Faults) -> Result<CheckedManifest, Vec<Fault>> {
+/// The error for a manifest with these faults. Its list is never empty.
+fn refuse(faults: Faults) -> Result<CheckedManifest, Vec<Fault>> {
     match faults.into_result() {
         Err(faults) => Err(faults),
         Ok(_) => Err(vec![Fault {

@@ -8,22 +8,24 @@ impl Manual {
     /// The paths and texts of the pages for users, with the README first.
     pub fn pages(self) -> impl Iterator<Item = (&'static str, &'static str)> {
         let is_for_users = |path: &str| path.ends_with(".md") && !path.starts_with("docs/development/");
-        let pages = self.0.iter().filter(move |(path, _)| is_for_users(path));
-        let mut pages: Vec<_> = pages.filter_map(|(path, bytes)| Some((*path, str::from_utf8(bytes).ok()?))).collect();
+        let mut pages: Vec<_> = self
+            .0
+            .iter()
+            .filter(move |(path, _)| is_for_users(path))
+            .filter_map(|(path, bytes)| Some((*path, str::from_utf8(bytes).ok()?)))
+            .collect();
         pages.sort_unstable();
         pages.into_iter()
     }
 
-    /// All of these pages as one text, for language models.
+    /// All pages for users as one text, for language models.
     pub fn text(self) -> String {
-        let pages = self.pages().map(|(path, text)| format!("{text}\n(End of {path})\n\n"));
-        pages.collect()
+        self.pages().map(|(path, text)| format!("{text}\n(End of {path})\n\n")).collect()
     }
 
     /// The contents of a page or an image.
     pub fn file(self, path: &str) -> Option<&'static [u8]> {
-        let found = self.0.iter().find(|(known, _)| *known == path);
-        found.map(|(_, bytes)| *bytes)
+        self.0.iter().find(|(file_path, _)| *file_path == path).map(|(_, bytes)| *bytes)
     }
 }
 

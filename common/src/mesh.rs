@@ -60,18 +60,33 @@ pub struct TunnelStatus {
     pub addresses: BTreeSet<IpAddr>,
 }
 
+/// The tunnel of a node on another machine.
+#[derive(Clone, Copy, Debug)]
+pub struct RemoteTunnel<'a> {
+    /// The node that runs the tunnel.
+    pub node: NodeId,
+    /// The address of that node.
+    pub address: IpAddr,
+    /// The ports of the tunnel.
+    pub ports: &'a TunnelPorts,
+}
+
 impl Mesh {
     /// True if an address is behind a tunnel.
-    pub fn leads_to(&self, to: SocketAddr) -> bool {
-        let there = self.nodes.values().filter(|node| node.address == to.ip());
-        there.flat_map(|node| &node.ports).any(|ports| ports.leads_to(to.port()))
+    pub fn leads_to(&self, target: SocketAddr) -> bool {
+        self.nodes
+            .values()
+            .filter(|node| node.address == target.ip())
+            .flat_map(|node| &node.ports)
+            .any(|ports| ports.leads_to(target.port()))
     }
 
-    /// The tunnels on other machines than that of `own`.
-    pub fn remote_tunnels(&self, own: NodeId) -> impl Iterator<Item = (NodeId, IpAddr, &TunnelPorts)> {
-        let own = self.nodes.get(&own).map(|node| node.address);
-        let others = self.nodes.iter().filter(move |(_, node)| Some(node.address) != own);
-        others.filter_map(|(id, node)| Some((*id, node.address, node.ports.as_ref()?)))
+    /// The tunnels on all machines except the machine of `own_node`.
+    pub fn remote_tunnels(&self, own_node: NodeId) -> impl Iterator<Item = RemoteTunnel<'_>> {
+        let own_address = self.nodes.get(&own_node).map(|node| node.address);
+        self.nodes.iter().filter(move |(_, node)| Some(node.address) != own_address).filter_map(|(id, node)| {
+            Some(RemoteTunnel { node: *id, address: node.address, ports: node.ports.as_ref()? })
+        })
     }
 
     /// The ports of a node's tunnel.

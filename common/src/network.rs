@@ -31,7 +31,7 @@ impl Network {
         bits(address) & mask(self.length) == self.prefix
     }
 
-    /// True if the range contains all addresses of another.
+    /// True if the range contains all addresses of `other`.
     pub fn covers(&self, other: &Self) -> bool {
         self.length <= other.length && other.prefix & mask(self.length) == self.prefix
     }
@@ -47,23 +47,25 @@ impl FromStr for Network {
     type Err = NetworkError;
 
     fn from_str(text: &str) -> Result<Self, NetworkError> {
-        let refused = || NetworkError { found: text.to_owned() };
+        let invalid = || NetworkError { found: text.to_owned() };
         let (address, length) = match text.split_once('/') {
             Some((address, length)) => (address, Some(length)),
             None => (text, None),
         };
-        let address: IpAddr = address.parse().map_err(|_| refused())?;
+        let address: IpAddr = address.parse().map_err(|_| invalid())?;
+
         let (width, offset) = match address {
             IpAddr::V4(_) => (32, 96),
             IpAddr::V6(_) => (128, 0),
         };
         let length = match length {
-            Some(digits) => digits.parse::<u32>().map_err(|_| refused())?,
+            Some(digits) => digits.parse::<u32>().map_err(|_| invalid())?,
             None => width,
         };
         if length > width {
-            return Err(refused());
+            return Err(invalid());
         }
+
         let length = length.saturating_add(offset);
         Ok(Self { prefix: bits(address) & mask(length), length })
     }
@@ -98,8 +100,8 @@ fn mask(length: u32) -> u128 {
     u128::MAX.checked_shl(128_u32.saturating_sub(length)).unwrap_or(0)
 }
 
-/// The header in which a router names the visitor behind several proxies. It counts only if `Connection` names it:
-/// routers of all releases remove a client's `Connection`, so a visitor cannot forge that.
+/// The header in which a router names the visitor behind several proxies. It is trusted only if `Connection` names it:
+/// routers of all releases remove a client's `Connection`, so a visitor cannot forge that header.
 pub const VISITOR_HEADER: &str = "x-forwarded-visitor";
 
 /// The option in a response's `Connection` with which `pm static` lets routers cache a file. Routers of all releases
@@ -121,7 +123,8 @@ pub fn list(addresses: &[impl fmt::Display]) -> String {
 
 /// True for an address that the internet cannot reach.
 pub fn is_private(address: IpAddr) -> bool {
-    const PRIVATE: &str = "10.0.0.0/8 100.64.0.0/10 127.0.0.0/8 169.254.0.0/16 172.16.0.0/12 192.168.0.0/16 198.18.0.0/15 ::1 fc00::/7 fe80::/10";
+    const PRIVATE: &str = "10.0.0.0/8 100.64.0.0/10 127.0.0.0/8 169.254.0.0/16 172.16.0.0/12 192.168.0.0/16 \
+         198.18.0.0/15 ::1 fc00::/7 fe80::/10";
     PRIVATE.split(' ').any(|network| network.parse().is_ok_and(|network: Network| network.contains(address)))
 }
 
@@ -144,6 +147,7 @@ mod tests {
 
         let everything: Network = "::/0".parse().unwrap();
         assert!(everything.contains("192.0.2.1".parse().unwrap()));
+
         for bad in ["", "10.0.0.0/33", "10.0.0/8", "::/129", "a", "1.2.3.4/-1"] {
             assert!(bad.parse::<Network>().is_err(), "{bad}");
         }

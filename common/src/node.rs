@@ -72,13 +72,13 @@ pub struct BuildCapacity {
 }
 
 impl BuildCapacity {
-    /// True unless the node's settings change it.
+    /// True unless the node's settings change the capacity.
     pub fn is_default(&self) -> bool {
         *self == Self::default()
     }
 }
 
-/// Two at once: compilers use all cores, and instances need some.
+/// Two builds at once: compilers use all cores, and instances need some.
 impl Default for BuildCapacity {
     fn default() -> Self {
         Self { at_once: 2, is_reserved: false }
@@ -100,7 +100,7 @@ pub struct Node {
 }
 
 impl Node {
-    /// Its public addresses, or else the one for its peers.
+    /// The node's public addresses, or else the address that other nodes use.
     pub fn visitor_addresses(&self) -> &[IpAddr] {
         if self.public_addresses.is_empty() {
             std::slice::from_ref(&self.description.address)
@@ -118,7 +118,7 @@ impl Node {
 }
 
 impl NodeDescription {
-    /// The addresses that it uses with other nodes: that of its instances, and that of its API unless it is a name.
+    /// The addresses at which other nodes reach its instances and its API. An API with a hostname is left out.
     pub fn peer_addresses(&self) -> BTreeSet<IpAddr> {
         let api = self.api.split('/').find_map(|part| part.parse::<SocketAddr>().ok());
         api.map(|api| api.ip()).into_iter().chain([self.address]).collect()

@@ -30,20 +30,22 @@ impl FromStr for Endpoint {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let rule = || format!("`{text}` is not HOST:PORT, such as 10.0.0.1:4250");
+        let invalid = || format!("`{text}` is not HOST:PORT, such as 10.0.0.1:4250");
+
         // Also accepts the URL of the API.
         let bare = text.strip_prefix("https://").unwrap_or(text);
-        let (host, port) = bare.trim_end_matches('/').rsplit_once(':').ok_or_else(rule)?;
-        let port: u16 = port.parse().map_err(|_| rule())?;
+        let (host, port) = bare.trim_end_matches('/').rsplit_once(':').ok_or_else(invalid)?;
+        let port: u16 = port.parse().map_err(|_| invalid())?;
         let host = match host.strip_prefix('[').and_then(|host| host.strip_suffix(']')) {
-            Some(address) => address.parse::<std::net::Ipv6Addr>().map_err(|_| rule())?.to_string(),
+            Some(address) => address.parse::<std::net::Ipv6Addr>().map_err(|_| invalid())?.to_string(),
             None => host.to_owned(),
         };
-        let is_name = |host: &str| is_alphanumeric_or(host, ".-_");
-        let is_host = host.parse::<IpAddr>().is_ok() || is_name(&host);
+
+        let is_host = host.parse::<IpAddr>().is_ok() || is_alphanumeric_or(&host, ".-_");
         if host.is_empty() || !is_host || port == 0 {
-            return Err(rule());
+            return Err(invalid());
         }
+
         Ok(Self { host, port })
     }
 }
@@ -99,6 +101,7 @@ mod tests {
             let url = format!("https://{good}/");
             assert_eq!(url.parse::<Endpoint>().unwrap().to_string(), good);
         }
+
         for bad in ["10.0.0.1", ":4250", "a b:1", "host:0", "host:65536", "fd00::1", "[x]:1"] {
             assert!(bad.parse::<Endpoint>().is_err(), "{bad}");
         }

@@ -39,25 +39,26 @@ pub enum Origin {
 
 impl Origin {
     /// True if no text is too long to be recorded.
-    pub fn is_short(&self) -> bool {
-        let (Self::Remote { address: text, directory: other }
-        | Self::FirstCommit { commit: text, directory: other }
-        | Self::Path { user: other, path: text }) = self;
-        text.len().max(other.len()) <= TEXT_MAX_BYTES
+    pub fn fits_limits(&self) -> bool {
+        let (Self::Remote { address: first, directory: second }
+        | Self::FirstCommit { commit: first, directory: second }
+        | Self::Path { user: second, path: first }) = self;
+        first.len().max(second.len()) <= TEXT_MAX_BYTES
     }
 }
 
-/// `github.com/acme/shop/apps/backend`, or `/home/alice/backend`.
+/// For example, `github.com/acme/shop, directory apps/backend`, or `/home/alice/backend of alice`.
 impl fmt::Display for Origin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (location, directory) = match self {
             Self::Remote { address, directory } => (address.clone(), directory),
             Self::FirstCommit { commit, directory } => {
-                let short: String = commit.chars().take(7).collect();
-                (format!("the repository with the first commit {short}"), directory)
+                let short_commit: String = commit.chars().take(7).collect();
+                (format!("the repository with the first commit {short_commit}"), directory)
             }
             Self::Path { user, path } => return write!(f, "{path} of {user}"),
         };
+
         match directory.trim_end_matches('/') {
             "" => f.write_str(&location),
             directory => write!(f, "{location}, directory {directory}"),
@@ -69,10 +70,11 @@ impl fmt::Display for Origin {
 /// other machines do not have.
 pub fn address(remote: &str) -> Option<String> {
     let remote = remote.trim();
-    // `ext::…` is a command, such as those that `pm repository remote` adds.
+    // `ext::…` is a command, as in the remotes that `pm repository remote` adds.
     if remote.contains("::") && !remote.contains('[') {
         return None;
     }
+
     let (host, path) = match remote.split_once("://") {
         Some(("file", _)) => return None,
         Some((_, rest)) => rest.split_once('/')?,
@@ -82,15 +84,16 @@ pub fn address(remote: &str) -> Option<String> {
             _ => return None,
         },
     };
+
     let host = host.rsplit('@').next().unwrap_or(host).to_ascii_lowercase();
     let host = match host.rsplit_once(':') {
         Some((name, port)) if port.bytes().all(|digit| digit.is_ascii_digit()) => name,
-        // Part of a login, and not of an address.
+        // This colon is part of a login, and not of an address.
         Some(_) if !host.starts_with('[') => return None,
         _ => &host,
     };
-    let path = path.split(['?', '#']).next().unwrap_or(path);
-    let path = path.trim_matches('/');
+
+    let path = path.split(['?', '#']).next().unwrap_or(path).trim_matches('/');
     let path = path.strip_suffix(".git").unwrap_or(path).trim_end_matches('/');
     (!path.is_empty()).then(|| format!("{host}/{path}"))
 }
@@ -112,6 +115,7 @@ mod tests {
         ] {
             assert_eq!(address(remote).unwrap(), "github.com/acme/shop", "{remote}");
         }
+
         for remote in [
             "",
             "../shop",

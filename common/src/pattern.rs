@@ -13,7 +13,7 @@ macro_rules! compiled_pattern {
 }
 pub use compiled_pattern as pattern;
 
-/// Compiles an expression of ours. Its classes are those of ASCII, because Unicode's are slow to compile and to match.
+/// Compiles a constant expression, with ASCII classes, because Unicode classes are slow to compile and to match.
 pub fn compile(expression: &str) -> Regex {
     let ascii = expression.replace(r"\w", "[[:word:]]").replace(r"\d", "[0-9]").replace(r"\b", r"(?-u:\b)");
     Regex::new(&ascii).expect("the expression is a valid constant")

@@ -1,4 +1,4 @@
-//! The own network of an instance, and the names that lead out of it.
+//! An instance's own network, and the names by which the instance reaches others.
 
 use std::net::IpAddr;
 

@@ -56,9 +56,10 @@ pub enum PlanItemKind {
 impl PlanItem {
     /// A conclusion from a place, which is `FILE` or `FILE:LINE`.
     pub fn conclusion(place: &str, text: impl Into<String>) -> Self {
-        let numbered = place.rsplit_once(':');
-        let numbered = numbered.and_then(|(file, line)| Some((file, Some(line.parse().ok()?))));
-        let (file, line) = numbered.unwrap_or((place, None));
+        let (file, line) = place
+            .rsplit_once(':')
+            .and_then(|(file, line)| Some((file, Some(line.parse().ok()?))))
+            .unwrap_or((place, None));
         Self { kind: PlanItemKind::Conclusion, file: Some(file.to_owned()), line, text: text.into(), topic: None }
     }
 
@@ -82,7 +83,7 @@ impl PlanItem {
     }
 }
 
-/// The text after its file and line.
+/// Writes `FILE:LINE: TEXT`, without the parts that the item lacks.
 impl fmt::Display for PlanItem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match (&self.file, self.line) {

@@ -38,8 +38,7 @@ impl ProtocolVersion {
 
     /// Parses the header [`RELEASE`](crate::api::RELEASE), which the first release does not send.
     pub fn from_header(value: Option<&str>) -> Self {
-        let number = value.and_then(|text| text.parse().ok());
-        number.map_or(Self::FIRST, Self)
+        value.and_then(|text| text.parse().ok()).map_or(Self::FIRST, Self)
     }
 }
 
@@ -57,6 +56,7 @@ mod tests {
     fn missing_protocol_version_defaults_to_the_first() {
         assert_eq!(ProtocolVersion::from_header(None), ProtocolVersion::FIRST);
         assert_eq!(ProtocolVersion::from_header(Some("two")), ProtocolVersion::FIRST);
+
         let header = ProtocolVersion::CURRENT.to_string();
         assert_eq!(ProtocolVersion::from_header(Some(&header)), ProtocolVersion::CURRENT);
     }

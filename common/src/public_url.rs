@@ -24,7 +24,8 @@ impl RouterPorts {
 
     /// The URL of a hostname. `has_certificate` is true if browsers trust its certificate.
     pub fn url(self, hostname: &str, has_certificate: bool) -> String {
-        match self.https.filter(|_| has_certificate) {
+        let https = if has_certificate { self.https } else { None };
+        match https {
             Some(HTTPS) => format!("https://{hostname}/"),
             Some(port) => format!("https://{hostname}:{port}/"),
             None if self.http == HTTP => format!("http://{hostname}/"),
@@ -40,12 +41,12 @@ mod tests {
     #[test]
     fn url_includes_the_port_unless_it_is_the_default() {
         let defaults = RouterPorts { http: 80, https: Some(443) };
-        let others = RouterPorts { http: 4253, https: Some(4254) };
+        let custom = RouterPorts { http: 4253, https: Some(4254) };
 
         assert_eq!(defaults.url("a.test", false), "http://a.test/");
         assert_eq!(defaults.url("a.test", true), "https://a.test/");
-        assert_eq!(others.url("a.test", false), "http://a.test:4253/");
-        assert_eq!(others.url("a.test", true), "https://a.test:4254/");
+        assert_eq!(custom.url("a.test", false), "http://a.test:4253/");
+        assert_eq!(custom.url("a.test", true), "https://a.test:4254/");
         assert_eq!(RouterPorts::plain(80).url("a.test", true), "http://a.test/");
     }
 }

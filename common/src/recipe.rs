@@ -57,21 +57,23 @@ pub struct RecipeQuestion {
 }
 
 impl Recipe {
-    /// The reasons not to release a catalog with it.
+    /// The reasons not to release a catalog that contains this recipe.
     pub fn stale_reasons(&self, now: Timestamp) -> Vec<String> {
         let name = &self.id.name;
-        let review = match self.reviewed.zip(self.id.supported_until) {
-            None => Some(format!("{name} lacks `reviewed` or `supported_until`")),
-            Some((at, _)) => {
-                (now.since(at) > REVIEW_AGE_MAX).then(|| format!("{name} was last reviewed on {}", day(at)))
+        let review_warning = match self.reviewed {
+            Some(reviewed) if self.id.supported_until.is_some() => {
+                let is_stale = now.since(reviewed) > REVIEW_AGE_MAX;
+                is_stale.then(|| format!("{name} was last reviewed on {}", day(reviewed)))
             }
+            Some(_) | None => Some(format!("{name} lacks `reviewed` or `supported_until`")),
         };
-        self.id.warnings(now).into_iter().chain(review).collect()
+
+        self.id.warnings(now).into_iter().chain(review_warning).collect()
     }
 }
 
 impl RecipeVersion {
-    /// True if this is a later version than another. Numbers are compared as such, so 1.10 follows 1.9.
+    /// True if this is a later version than `other`. The parts are compared as numbers, so 1.10 follows 1.9.
     pub fn is_newer_than(&self, other: &Self) -> bool {
         numbers(&self.version) > numbers(&other.version)
     }
@@ -82,21 +84,23 @@ impl RecipeVersion {
         (numbers(current) > numbers(&self.version)).then_some(current)
     }
 
-    /// The sentence about a known hole through which strangers get in.
-    pub fn hole(&self) -> Option<String> {
+    /// The warning about a known security hole in this version, if it has one.
+    pub fn security_warning(&self) -> Option<String> {
         let Self { name, version, .. } = self;
-        let mut holes = HOLES.iter().filter(|(program, ..)| name.as_str() == *program);
-        let (.., effect) = holes.find(|(_, fixed, _)| numbers(version) < numbers(fixed))?;
-        Some(format!("{name} {version} has a known hole: {effect}"))
+        let hole =
+            HOLES.iter().find(|hole| name.as_str() == hole.recipe && numbers(version) < numbers(hole.fixed_in))?;
+        let effect = hole.effect;
+        Some(format!("{name} {version} has a known vulnerability: {effect}"))
     }
 
-    /// That sentence, and the one about the end of its support.
+    /// The warnings about a known security hole, and about support that has ended.
     pub fn warnings(&self, now: Timestamp) -> Vec<String> {
         let Self { name, version, supported_until } = self;
-        let known = ENDED.iter().find(|(program, series, _)| name.as_str() == *program && version == series);
-        let end = supported_until.or_else(|| parse_day(known?.2)).filter(|end| *end < now);
-        let ended = end.map(|end| format!("{name} {version} has had no security fixes since {}", day(end)));
-        self.hole().into_iter().chain(ended).collect()
+        let listed_end = ENDED.iter().find(|end| name.as_str() == end.recipe && version == end.version);
+        let end = supported_until.or_else(|| parse_day(listed_end?.day)).filter(|end| *end < now);
+        let support_warning = end.map(|end| format!("{name} {version} has had no security fixes since {}", day(end)));
+
+        self.security_warning().into_iter().chain(support_warning).collect()
     }
 }
 
@@ -106,14 +110,13 @@ pub fn parse_day(text: &str) -> Option<Timestamp> {
     Timestamp::parse(&format!("{day}T23:59:59Z"))
 }
 
-/// The day of a time, in that form.
+/// The day of a time, such as `2027-12-31`.
 pub fn day(at: Timestamp) -> String {
     format!("{:.10}", at.to_string())
 }
 
 fn numbers(version: &str) -> Vec<u64> {
-    let parts = version.split(|character: char| !character.is_ascii_digit());
-    parts.filter_map(|part| part.parse().ok()).collect()
+    version.split(|character: char| !character.is_ascii_digit()).filter_map(|part| part.parse().ok()).collect()
 }
 
 #[cfg(test)]
@@ -141,7 +144,7 @@ mod tests {
     fn released_versions_get_warnings_without_dates_of_their_own() {
         let now = parse_day("2026-12-30").unwrap();
 
-        assert!(installed("gitea", "1.25.5").hole().unwrap().contains("CVE-2026-59774"));
+        assert!(installed("gitea", "1.25.5").security_warning().unwrap().contains("CVE-2026-59774"));
         assert_eq!(installed("gitea", "28.4.0").warnings(now), [""; 0]);
         assert_eq!(
             installed("redmine", "5.0").warnings(now),

@@ -6,19 +6,21 @@ use crate::manifest::runtime::{SHELL, STATIC};
 use crate::toolchain::{Tool, ToolSpec, Toolchain};
 
 impl RuntimeSpec {
-    /// True if a toolchain provides its language or server, so that nodes need not have that.
+    /// True if a toolchain provides its language or server, so that nodes do not need it installed.
     pub fn has_own_language(&self) -> bool {
-        let mut tools = self.tools.iter().filter_map(|spec| Tool::find(&spec.name));
-        tools.any(|tool| tool.runtime == Some(self.plugin.as_str()))
+        self.tools
+            .iter()
+            .filter_map(|spec| Tool::find(&spec.name))
+            .any(|tool| tool.runtime == Some(self.plugin.as_str()))
     }
 
     /// The toolchains in its sandboxes.
     pub fn toolchains(&self) -> impl Iterator<Item = &Toolchain> {
-        let mounted = self.tools.iter().filter(|spec| !spec.is_left_out);
-        mounted.filter_map(|spec| spec.toolchain.as_ref())
+        self.tools.iter().filter(|spec| !spec.is_left_out).filter_map(|spec| spec.toolchain.as_ref())
     }
 
-    /// Spares the nodes of instances the compilers that neither the launch command nor a script before it calls.
+    /// Leaves out the compilers that neither the launch command nor a startup script calls, so that the nodes of the
+    /// instances do not need them.
     pub fn leave_out_compilers(&mut self, startup: &[ShellScript]) {
         let launch = match &self.program {
             Program::Command { launch_command } => Some(launch_command),
@@ -26,6 +28,7 @@ impl RuntimeSpec {
         };
         let commands = startup.iter().flat_map(|script| &script.commands).chain(launch);
         let words: Vec<&str> = commands.flat_map(|command| command.split([' ', '\'', '"', ';', '(', '\n'])).collect();
+
         for spec in &mut self.tools {
             spec.is_left_out =
                 Tool::find(&spec.name).is_some_and(|tool| tool.is_for_builds && !words.contains(&tool.program));
@@ -35,10 +38,13 @@ impl RuntimeSpec {
     /// Applies the choices of a build. A choice without a toolchain stands for the node's own program.
     pub fn pin_tools(&mut self, choices: &[ToolSpec]) {
         self.tools.retain_mut(|spec| {
-            let choice = choices.iter().find(|choice| choice.is_same_request(spec));
-            let (Some(choice), None) = (choice, &spec.toolchain) else {
+            if spec.toolchain.is_some() {
+                return true;
+            }
+            let Some(choice) = choices.iter().find(|choice| choice.is_same_request(spec)) else {
                 return true;
             };
+
             spec.toolchain.clone_from(&choice.toolchain);
             spec.toolchain.is_some()
         });
@@ -52,7 +58,7 @@ impl VersionSpec {
         build.chain(self.instance_types.iter().map(|spec| &spec.runtime))
     }
 
-    /// The same for a change.
+    /// Like [`Self::runtimes`], with mutable references.
     pub fn runtimes_mut(&mut self) -> impl Iterator<Item = &mut RuntimeSpec> {
         let build = self.prepare.iter_mut().flat_map(|prepare| &mut prepare.runtime);
         build.chain(self.instance_types.iter_mut().map(|spec| &mut spec.runtime))
@@ -62,23 +68,23 @@ impl VersionSpec {
     pub fn tools(&self) -> Vec<&ToolSpec> {
         let mut tools: Vec<&ToolSpec> = Vec::new();
         for spec in self.runtimes().flat_map(|runtime| &runtime.tools) {
-            if tools.iter().all(|known| !known.is_same_request(spec)) {
+            if tools.iter().all(|listed| !listed.is_same_request(spec)) {
                 tools.push(spec);
             }
         }
         tools
     }
 
-    /// The toolchains that have been chosen, of which some may repeat.
+    /// The toolchains that have been chosen. A toolchain may appear more than once.
     pub fn toolchains(&self) -> impl Iterator<Item = &Toolchain> {
-        let tools = self.runtimes().flat_map(|runtime| &runtime.tools);
-        tools.filter_map(|spec| spec.toolchain.as_ref())
+        self.runtimes().flat_map(|runtime| &runtime.tools).filter_map(|spec| spec.toolchain.as_ref())
     }
 
-    /// Gives the build and all types with a program these tools. Images bring their own.
+    /// Gives these tools to the build and to all types with a program. Images bring their own tools.
     pub fn set_tools(&mut self, tools: &[ToolSpec]) {
         let build = self.prepare.get_or_insert_with(PrepareSpec::default);
         build.runtime = build.runtime.take().or_else(shell);
+
         for runtime in self.runtimes_mut() {
             if runtime.image().is_none() && runtime.plugin.as_str() != STATIC {
                 tools.clone_into(&mut runtime.tools);
@@ -106,9 +112,9 @@ mod tests {
 
     #[test]
     fn tools_provide_runtimes_that_exist() {
-        let known: Vec<&str> = runtime::names().chain(service::servers().map(|server| server.runtime)).collect();
+        let runtimes: Vec<&str> = runtime::names().chain(service::servers().map(|server| server.runtime)).collect();
 
-        assert!(TOOLS.iter().filter_map(|tool| tool.runtime).all(|name| known.contains(&name)));
+        assert!(TOOLS.iter().filter_map(|tool| tool.runtime).all(|name| runtimes.contains(&name)));
         assert_eq!(ANY, runtime::LATEST);
     }
 

@@ -4,7 +4,8 @@
 //! leader ──Instruct──► primary ──Renew──► standby ◄──Instruct── leader
 //!                         ▲──────Describe────┘
 //! ```
-//! They go to each server's own port, so none of them needs an agent. `docs/development/data-internals.md` explains the rules.
+//! They go to each server's own port, so none of them needs an agent. `docs/development/data-internals.md` explains the
+//! rules.
 
 use std::net::SocketAddr;
 
@@ -19,7 +20,7 @@ pub const CREDENTIAL: &str = "standby";
 
 /// The variable that is set for all servers of a database that has several. None of them creates an empty database.
 pub const SLOT_VARIABLE: &str = "SERVER_PLACE";
-/// Its value on the other nodes than the primary's.
+/// The value of [`SLOT_VARIABLE`] on all nodes except the primary's.
 pub const STANDBY_SLOT: &str = "standby";
 /// The file that a restore leaves in place of a broken server's files. Without it, a primary never starts empty.
 pub const START_EMPTY_FILE: &str = "start-empty";

@@ -41,7 +41,7 @@ impl ProjectFolder {
         *self == Self::default()
     }
 
-    /// Fills what is not given from `other`.
+    /// Takes the missing values from `other`.
     #[must_use]
     pub fn or(self, other: Self) -> Self {
         Self { directory: self.directory.or(other.directory), manifest: self.manifest.or(other.manifest) }
@@ -103,7 +103,7 @@ impl FetchError {
         Self { code: "failed".to_owned(), why: why.into(), ..Self::default() }
     }
 
-    /// Reads the text that older programs have instead. Nothing else in this crate reads our own sentences.
+    /// Parses the text that older programs send instead. Nothing else in this crate reads our own sentences.
     pub fn from_older_text(text: &str) -> Self {
         let rest = text.rsplit_once("\n  why: ").map_or(text, |(_, rest)| rest);
         let (why, next) = rest.rsplit_once("\n  next: ").unwrap_or((rest, ""));
@@ -151,7 +151,7 @@ pub enum ForgeAction {
     SetHook {
         /// The cluster's address for webhooks.
         url: String,
-        /// The secret of the new webhook; none only removes the old ones.
+        /// The secret of the new webhook; without a secret, the old webhooks are only removed.
         secret: Option<Secret>,
     },
 }
@@ -188,7 +188,7 @@ pub fn token_name(application: &str, suffix: &str) -> String {
     format!("{TOKEN_PREFIX}{application} {suffix}")
 }
 
-/// True if an author is such a token.
+/// True if an author is a token that deploys a repository.
 pub fn is_token_name(author: &str) -> bool {
     author.starts_with(TOKEN_PREFIX)
 }

@@ -5,7 +5,7 @@ use std::fmt;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// The longest text. Clients must shorten longer ones.
+/// The most characters in each text of a revision. Clients must shorten longer texts.
 pub const TEXT_MAX_CHARACTERS: usize = 200;
 /// How many digits of a commit's hash to display.
 const SHORT_DIGITS: usize = 7;
@@ -26,17 +26,16 @@ pub struct Revision {
 
 impl Revision {
     /// True if no text is too long.
-    pub fn is_short(&self) -> bool {
-        let texts = [&self.commit, &self.author, &self.subject];
-        texts.iter().all(|text| text.chars().count() <= TEXT_MAX_CHARACTERS)
+    pub fn fits_limits(&self) -> bool {
+        [&self.commit, &self.author, &self.subject].iter().all(|text| text.chars().count() <= TEXT_MAX_CHARACTERS)
     }
 }
 
-/// `1a2b3c4+ Mend the cart`.
+/// For example, `1a2b3c4+ Mend the cart`. The plus sign marks uncommitted changes.
 impl fmt::Display for Revision {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let short: String = self.commit.chars().take(SHORT_DIGITS).collect();
+        let short_commit: String = self.commit.chars().take(SHORT_DIGITS).collect();
         let mark = if self.is_changed { "+" } else { "" };
-        write!(f, "{short}{mark} {}", self.subject)
+        write!(f, "{short_commit}{mark} {}", self.subject)
     }
 }

@@ -46,7 +46,6 @@ impl FromStr for UserRole {
     type Err = UserRoleError;
 
     fn from_str(text: &str) -> Result<Self, UserRoleError> {
-        let mut all = Self::ALL.into_iter();
-        all.find(|role| role.as_str().eq_ignore_ascii_case(text)).ok_or(UserRoleError)
+        Self::ALL.into_iter().find(|role| role.as_str().eq_ignore_ascii_case(text)).ok_or(UserRoleError)
     }
 }

@@ -12,7 +12,7 @@ use crate::id::{ApplicationId, Generation, HostPattern, InstanceId, InstanceType
 use crate::rules::{RouteRules, is_default};
 use crate::time::Span;
 
-/// The prefix that turns the cluster's hostname into that of the API.
+/// The prefix that turns the cluster's hostname into the API's hostname.
 pub const API_LABEL: &str = "paasmaker";
 
 /// Everything that a router needs to forward requests.
@@ -87,13 +87,13 @@ pub struct WeightedRoute {
 }
 
 impl Route {
-    /// True if `test` holds for this route, that of a path, or a weighted one.
+    /// True if `test` holds for this route, for the route of one of its paths, or for a weighted route.
     pub fn any(&self, test: &impl Fn(&Self) -> bool) -> bool {
         let weighted = self.weighted.iter().map(|weighted| &weighted.route);
         test(self) || self.paths.values().chain(weighted).any(|route| route.any(test))
     }
 
-    /// Changes this route, those of its paths, and the weighted ones.
+    /// Changes this route, the routes of its paths, and the weighted routes.
     pub fn change_all(&mut self, change: &impl Fn(&mut Self)) {
         change(self);
         let weighted = self.weighted.iter_mut().map(|weighted| &mut weighted.route);
@@ -154,6 +154,7 @@ impl RoutingTable {
         if let Some(route) = self.routes.get(host) {
             return Some(route);
         }
+
         let mut pattern = String::with_capacity(host.len().saturating_add(1));
         let mut rest = host;
         while let Some((_, parent)) = rest.split_once('.') {
@@ -165,6 +166,7 @@ impl RoutingTable {
             }
             rest = parent;
         }
+
         None
     }
 

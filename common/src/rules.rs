@@ -201,6 +201,7 @@ impl Restrictions {
                 }
             }
         }
+
         add_new(&mut self.networks, &other.networks);
         add_new(&mut self.blocked, &other.blocked);
         add_new(&mut self.guards, &other.guards);

@@ -14,7 +14,7 @@ use crate::manifest::variable_name;
 pub const SETTINGS_MAX: usize = 500;
 /// The largest value in bytes: below Linux's limit for a variable (128 KiB).
 pub const VALUE_MAX_BYTES: usize = 100 * 1024;
-/// The size of all values in bytes. Each version stores its own, and a process has room for two megabytes.
+/// The total size of the values in bytes. Each version stores a copy, and a process has room for two megabytes.
 pub const VALUES_MAX_BYTES: usize = 256 * 1024;
 
 /// The name of a variable.
@@ -65,6 +65,17 @@ pub struct Settings<T> {
     pub types: BTreeMap<InstanceTypeName, BTreeMap<VariableName, T>>,
 }
 
+/// One entry of [`Settings`].
+#[derive(Debug)]
+pub struct SettingRef<'a, T> {
+    /// The instance type that gets the setting; none if all types do.
+    pub instance_type: Option<&'a InstanceTypeName>,
+    /// The name of the variable.
+    pub name: &'a VariableName,
+    /// The value of the variable.
+    pub value: &'a T,
+}
+
 impl<T> Default for Settings<T> {
     fn default() -> Self {
         Self { all: BTreeMap::new(), types: BTreeMap::new() }
@@ -77,11 +88,12 @@ impl<T> Settings<T> {
         self.all.is_empty() && self.types.is_empty()
     }
 
-    /// All settings: the instance type, if limited to one, the name and the value.
-    pub fn iter(&self) -> impl Iterator<Item = (Option<&InstanceTypeName>, &VariableName, &T)> {
-        let all = self.all.iter().map(|(name, value)| (None, name, value));
-        let types =
-            self.types.iter().flat_map(|(kind, own)| own.iter().map(move |(name, value)| (Some(kind), name, value)));
-        all.chain(types)
+    /// All settings, beginning with those for all types.
+    pub fn iter(&self) -> impl Iterator<Item = SettingRef<'_, T>> {
+        let for_all_types = self.all.iter().map(|(name, value)| SettingRef { instance_type: None, name, value });
+        let for_one_type = self.types.iter().flat_map(|(instance_type, settings)| {
+            settings.iter().map(move |(name, value)| SettingRef { instance_type: Some(instance_type), name, value })
+        });
+        for_all_types.chain(for_one_type)
     }
 }

@@ -34,7 +34,7 @@ pub struct SharedStorage {
 }
 
 impl SharedStorage {
-    /// The folder that contains those of all services of the cluster.
+    /// The folder that contains the folders of all services of the cluster.
     pub fn cluster_folder(&self) -> PathBuf {
         Path::new(&self.mount_point).join(format!("paasmaker-{}", self.cluster))
     }
@@ -46,9 +46,12 @@ impl SharedStorage {
         application: &ApplicationName,
         service: &ServiceName,
     ) -> Option<SharedDirectory> {
+        if matches!(service.as_str(), "." | "..") {
+            return None;
+        }
+
         let folder = format!("{id}-{application}/{service}");
-        let is_valid = !matches!(service.as_str(), "." | "..");
-        is_valid.then(|| SharedDirectory {
+        Some(SharedDirectory {
             service: service.clone(),
             mount_point: PathBuf::from(&self.mount_point),
             folder: self.cluster_folder().join(folder),

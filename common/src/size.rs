@@ -8,9 +8,10 @@ pub struct ByteSize(pub u64);
 
 impl fmt::Display for ByteSize {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut units = [("TiB", 40), ("GiB", 30), ("MiB", 20), ("KiB", 10)].into_iter();
-        let largest = units.find(|(_, shift)| self.0 >> shift > 0);
+        let largest =
+            [("TiB", 40), ("GiB", 30), ("MiB", 20), ("KiB", 10)].into_iter().find(|(_, shift)| self.0 >> shift > 0);
         let (unit, shift): (&str, u32) = largest.unwrap_or(("B", 0));
+
         let tenths = u128::from(self.0).saturating_mul(10) >> shift;
         match (tenths / 10, tenths % 10) {
             (whole @ ..100, tenth @ 1..) => write!(f, "{whole}.{tenth} {unit}"),

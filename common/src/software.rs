@@ -18,7 +18,7 @@ pub struct Software {
 /// Packages that are installed unless a machine has their program, from whatever source.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Part {
-    /// Programs or absolute paths, of which one shows its presence. They are separated by spaces, and may be patterns.
+    /// Programs or absolute paths, separated by spaces, which may be patterns. The part is present if any of them is.
     pub markers: &'static str,
     /// The packages on Debian and Ubuntu.
     pub apt: &'static str,
@@ -88,7 +88,11 @@ pub const ALL: &[Software] = &[
         part("mvn", "maven", "maven"),
     ] },
     Software { names: &["postgres", "postgresql"], runtime: Some("paasmaker.server.postgres"), parts: &[
-        part("postgres /usr/lib/postgresql/*/bin/postgres /usr/pgsql-*/bin/postgres", "postgresql", "postgresql-server postgresql-contrib"),
+        part(
+            "postgres /usr/lib/postgresql/*/bin/postgres /usr/pgsql-*/bin/postgres",
+            "postgresql",
+            "postgresql-server postgresql-contrib",
+        ),
     ] },
     Software { names: &["mariadb", "mysql"], runtime: Some("paasmaker.server.mariadb"), parts: &[
         // The scripts of Debian's `mariadb-server` would take over an existing /var/lib/mysql.
@@ -105,8 +109,8 @@ impl Software {
     /// # Errors
     /// Lists the known names.
     pub fn find(name: &str) -> Result<&'static Self, String> {
-        let found = ALL.iter().find(|one| one.names.iter().any(|known| known.eq_ignore_ascii_case(name)));
-        found.ok_or_else(|| {
+        let has_name = |software: &Self| software.names.iter().any(|spelling| spelling.eq_ignore_ascii_case(name));
+        ALL.iter().find(|software| has_name(software)).ok_or_else(|| {
             let names: Vec<&str> = ALL.iter().map(Self::name).collect();
             format!("`{name}` is not one of {}", names.join(", "))
         })
@@ -115,11 +119,11 @@ impl Software {
     /// True if it provides a runtime that the node has installed.
     pub fn is_offered_by(&self, node: &NodeDescription) -> bool {
         node.runtimes.iter().any(|(plugin, versions)| {
-            Some(plugin.as_str()) == self.runtime && versions.iter().any(|one| one == runtime::LATEST)
+            Some(plugin.as_str()) == self.runtime && versions.iter().any(|version| version == runtime::LATEST)
         })
     }
 
-    /// True if the node has noticed it, as far as its description can show that.
+    /// True if the node has detected the software, or if a node's description cannot show whether it has.
     pub fn is_ready_on(&self, node: &NodeDescription) -> bool {
         if [Capability::Network, Capability::Dockerfiles].map(Capability::version).contains(&self.name()) {
             return node.runtimes.values().flatten().any(|version| version == self.name());
@@ -135,8 +139,11 @@ impl Software {
 
 /// The command that installs these runtimes on all nodes, in backticks. None if it can install none of them.
 pub fn add_command(plugins: &[&str]) -> Option<String> {
-    let needed = ALL.iter().filter(|one| one.runtime.is_some_and(|plugin| plugins.contains(&plugin)));
-    let names: Vec<&str> = needed.map(Software::name).collect();
+    let names: Vec<&str> = ALL
+        .iter()
+        .filter(|software| software.runtime.is_some_and(|plugin| plugins.contains(&plugin)))
+        .map(Software::name)
+        .collect();
     (!names.is_empty()).then(|| format!("`pm runtime add {}`", names.join(" ")))
 }
 

@@ -23,5 +23,5 @@ pub use window::Window;
 
 use crate::time::Span;
 
-/// Adds what a role has counted since the previous call, which was this long ago.
+/// Adds what a role has counted since the previous call to the moment. The span is the time since that call.
 pub type Counters = Box<dyn FnMut(Span, &mut Moment) + Send>;

@@ -6,13 +6,13 @@ pub const VERSIONS: &str = "PAASMAKER_VERSIONS";
 /// The most databases of one project. Compose files have two or three.
 pub const SERVICES_MAX: usize = 8;
 
-/// The most text in the variables of all of them.
+/// The most text in the variables of all these databases together.
 pub const SERVICE_VARIABLES_MAX_BYTES: usize = 16 * 1024;
 
 /// The directory of uploads, and the service that stores it if the cluster has shared storage.
 pub const MEDIA: &str = "media";
 
-/// The startup command that creates that directory, or links to that service.
+/// The startup command that creates the directory [`MEDIA`], or links it to the service.
 pub const LINK_MEDIA: &str =
     "if [ -d /data/media ] && [ ! -e media ]; then ln -s /data/media media; else mkdir -p media; fi";
 
@@ -21,22 +21,23 @@ pub const SERVICES_KEY: &str = "services";
 /// The key of notices about imported settings in the response to a deployment.
 pub const SETTINGS_KEY: &str = "settings";
 
-/// The variable that marks an application whose needs `pm deploy` works out. Those from before it could do that lack
-/// it, and so are deployed as they always were.
+/// The variable that marks an application whose needs `pm deploy` works out. Applications that were created before
+/// `pm deploy` could do that lack the variable, and so are deployed as they always were.
 pub const PLAN: &str = "PAASMAKER_PLAN";
-/// Its value for applications that keep the first rules, because later ones would change their builds.
+/// The value of [`PLAN`] for applications that keep the first rules, because later rules would change their builds.
 pub const FIRST_PLAN: &str = "on";
-/// Its value in the manifests of all later generations: older clusters observe a first start only with this value.
+/// The value of [`PLAN`] in the manifests of all later generations: older clusters observe a first start only with this
+/// value.
 pub const SECOND_PLAN: &str = "2";
-/// The variable that records the third generation, and that all later ones keep: the programs of format 6 take any other
-/// value for the second.
+/// The variable that records the third generation, and that all later generations keep. It is needed because the
+/// programs of format 6 take any other value of [`PLAN`] for the second generation.
 pub const RULES: &str = "PAASMAKER_RULES";
-/// Its only value.
+/// The only value of [`RULES`].
 pub const THIRD_PLAN: &str = "3";
 /// The variable that records the number of a generation after the third. A program that lacks this generation uses its
-/// newest, so later generations need no further variable.
+/// newest generation, so later generations need no further variable.
 pub const GENERATION: &str = "PAASMAKER_GENERATION";
-/// Its value for new applications. A user chooses their rules by setting [`PLAN`] to this value.
+/// The value of [`GENERATION`] for new applications. A user chooses these rules by setting [`PLAN`] to this value.
 pub const FOURTH_PLAN: &str = "4";
 
 /// True for a value of [`PLAN`] with which the cluster observes the files that an application writes.

@@ -31,35 +31,53 @@ pub struct Question {
 pub fn questions(text: &str) -> Result<Vec<Question>, String> {
     let (root, _) =
         parse_foreign(text).map_err(|fault| format!("{QUESTIONS_FILE}:{}: {}", fault.line, fault.message))?;
+
     let expected = |line| {
         format!(
-            "{QUESTIONS_FILE}:{line}: expected `questions`, a list with entries such as {{name: title, prompt: The title, default: Shop}}"
+            "{QUESTIONS_FILE}:{line}: expected `questions`, a list with entries such as {{name: title, prompt: \
+             The title, default: Shop}}"
         )
     };
+
     let list =
         root.get("questions").filter(|list| !list.items().is_empty()).ok_or_else(|| expected(root.position.line))?;
-    let read = list.items().iter().map(|node| {
-        let text = |key| node.get(key)?.text().map(str::to_owned);
-        let name = text("name").ok_or_else(|| expected(node.position.line))?;
-        Ok(Question { prompt: text("prompt").unwrap_or_else(|| name.clone()), default: text("default"), name })
-    });
-    read.collect()
+
+    list.items()
+        .iter()
+        .map(|node| {
+            let text = |key| node.get(key)?.text().map(str::to_owned);
+            let name = text("name").ok_or_else(|| expected(node.position.line))?;
+            Ok(Question { prompt: text("prompt").unwrap_or_else(|| name.clone()), default: text("default"), name })
+        })
+        .collect()
 }
 
-/// Replaces the placeholders that have an answer. In pages, the answers stay text for browsers and template engines.
+/// Replaces the placeholders that have an answer. In pages, the answers are escaped, so that browsers and template
+/// engines treat them as text.
 pub fn fill(text: &str, answers: &BTreeMap<String, String>, file_name: &str) -> String {
     let is_page = [".html", ".htm", ".ejs", ".erb"].iter().any(|end| file_name.ends_with(end));
-    let escape = |one: char| {
-        if is_page && "&<>\"'{}".contains(one) { format!("&#{};", u32::from(one)) } else { one.to_string() }
+    let escape = |character: char| {
+        if is_page && "&<>\"'{}".contains(character) {
+            format!("&#{};", u32::from(character))
+        } else {
+            character.to_string()
+        }
     };
+
     let mut parts = text.split(OPENING);
     let mut filled = parts.next().unwrap_or_default().to_owned();
     for part in parts {
-        let known = part.split_once("}}").and_then(|(name, rest)| Some((answers.get(name)?, rest)));
-        let (start, rest) = known
-            .map_or_else(|| (OPENING.to_owned(), part), |(answer, rest)| (answer.chars().map(escape).collect(), rest));
-        filled.extend([start.as_str(), rest]);
+        if let Some((name, rest)) = part.split_once("}}")
+            && let Some(answer) = answers.get(name)
+        {
+            filled.extend(answer.chars().map(escape));
+            filled.push_str(rest);
+        } else {
+            filled.push_str(OPENING);
+            filled.push_str(part);
+        }
     }
+
     filled
 }
 

@@ -24,7 +24,8 @@ pub struct EncodingError {
 /// The byte-order mark, which is not part of the text.
 const BOM: char = '\u{feff}';
 
-const CODE_PAGE: &str = "this line has a character that is not valid UTF-8, probably from an older code page (Latin-1, Windows-1252); save the file as UTF-8";
+const CODE_PAGE: &str = "this line has a character that is not valid UTF-8, probably from an older code page \
+     (Latin-1, Windows-1252); save the file as UTF-8";
 const ZERO_BYTE: &str = "this is not text: it has a zero byte; save the file as UTF-8";
 const BROKEN_UTF_16: &str = "this is UTF-16 with an incomplete character on this line; save the file as UTF-8";
 
@@ -48,6 +49,7 @@ pub fn decode(bytes: &[u8]) -> Result<String, EncodingError> {
             }
         },
     };
+
     let text = unix_lines(text.trim_start_matches(BOM));
     match text.split_once('\0') {
         Some((before, _)) => Err(encoding_error(before, ZERO_BYTE, &text)),
@@ -63,6 +65,7 @@ fn utf_16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, EncodingErro
     {
         return Ok(text);
     }
+
     let valid = char::decode_utf16(units.iter().copied()).map_while(Result::ok);
     let readable = String::from_utf16_lossy(&units);
     Err(encoding_error(&valid.collect::<String>(), BROKEN_UTF_16, &readable))
@@ -71,11 +74,12 @@ fn utf_16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, EncodingErro
 /// The fault at the end of the text `before`.
 fn encoding_error(before: &str, message: &str, readable: &str) -> EncodingError {
     let before = unix_lines(before.trim_start_matches(BOM));
-    let last = before.rsplit('\n').next().unwrap_or_default();
+    let last_line = before.rsplit('\n').next().unwrap_or_default();
     let position = |count: usize| u32::try_from(count.saturating_add(1)).unwrap_or(u32::MAX);
+
     EncodingError {
         line: position(before.matches('\n').count()),
-        column: position(last.chars().count()),
+        column: position(last_line.chars().count()),
         message: message.to_owned(),
         readable: unix_lines(readable.trim_start_matches(BOM)),
     }
@@ -91,7 +95,7 @@ pub fn is_alphanumeric_or(text: &str, others: &str) -> bool {
 }
 
 /// Quotes `word` for a shell, if necessary.
-pub fn typed(word: &str) -> String {
+pub fn shell_word(word: &str) -> String {
     if !word.is_empty() && is_alphanumeric_or(word, "-_./:@%+,") {
         word.to_owned()
     } else {
@@ -129,6 +133,7 @@ mod tests {
         ] {
             assert_eq!(decode(&bytes).as_deref(), Ok(TEXT), "{kind}");
         }
+
         for empty in ["", "\u{feff}"] {
             assert_eq!(decode(empty.as_bytes()).as_deref(), Ok(""));
         }
@@ -150,6 +155,7 @@ mod tests {
             let fault = decode(bytes).unwrap_err();
             (fault.line, fault.column, fault.message)
         };
+
         assert_eq!(position(b"PK\n\0\0"), (2, 1, ZERO_BYTE.to_owned()));
         assert_eq!(position(b"\xff\xfea\0\n\0b\0\0\xd8"), (2, 2, BROKEN_UTF_16.to_owned()));
         assert_eq!(position(b"\xff\xfea\0b"), (1, 2, BROKEN_UTF_16.to_owned()));

@@ -81,16 +81,16 @@ impl fmt::Display for Span {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0 {
             0 => f.write_str("0s"),
-            whole if whole % 86_400_000 == 0 => write!(f, "{}d", whole / 86_400_000),
-            whole if whole % 3_600_000 == 0 => write!(f, "{}h", whole / 3_600_000),
-            whole if whole % 60_000 == 0 => write!(f, "{}m", whole / 60_000),
-            whole if whole % 1000 == 0 => write!(f, "{}s", whole / 1000),
-            part => write!(f, "{part}ms"),
+            milliseconds if milliseconds % 86_400_000 == 0 => write!(f, "{}d", milliseconds / 86_400_000),
+            milliseconds if milliseconds % 3_600_000 == 0 => write!(f, "{}h", milliseconds / 3_600_000),
+            milliseconds if milliseconds % 60_000 == 0 => write!(f, "{}m", milliseconds / 60_000),
+            milliseconds if milliseconds % 1000 == 0 => write!(f, "{}s", milliseconds / 1000),
+            milliseconds => write!(f, "{milliseconds}ms"),
         }
     }
 }
 
-/// Microseconds in the form of [`Span::rounded`], with a decimal for the shortest.
+/// Microseconds in the form of [`Span::rounded`], with one decimal below 10ms.
 pub fn latency(us: u64) -> String {
     match us {
         0..10_000 => format!("{}.{}ms", us / 1000, us % 1000 / 100),

@@ -20,7 +20,7 @@ pub use self::tools::Tool;
 /// The directory of toolchains in a sandbox. Their programs contain their own paths, so it can never change.
 pub const DIRECTORY: &str = "/run/paasmaker/tools";
 
-/// The request that every version fulfills. It selects the current long-term release, if the tool has those.
+/// The request that every version fulfills. It selects the current long-term release, if the tool has any.
 pub const ANY: &str = "latest";
 
 /// The credential with the directory of a managed server's client programs. Only `pm service client` gets it.
@@ -104,21 +104,28 @@ pub struct ToolView {
 impl ToolView {
     /// The advice for a version that has ended, if the project allows no later series.
     pub fn pin_advice(&self) -> Option<String> {
-        let (tool, wanted) = (Tool::find(&self.name)?, &self.wanted);
+        let tool = Tool::find(&self.name)?;
+        let wanted = &self.wanted;
+
         let mut newest = tool.default_series.map_or_else(|| vec![u32::MAX], range::numbers);
         newest.extend([u32::MAX; 2]);
-        (self.has_ended && !tool.allows(wanted, &newest))
-            .then(|| format!("the project asks for `{wanted}`, so change that and deploy"))
+        if !self.has_ended || tool.allows(wanted, &newest) {
+            return None;
+        }
+
+        Some(format!("the project asks for `{wanted}`, so change that and deploy"))
     }
 
     /// The reason to update it, if there is one.
     pub fn concern(&self) -> Option<String> {
-        let newer = self.newer.as_ref().map(|newer| format!("{newer} is available"));
-        self.has_ended.then(|| "past its end of life".to_owned()).or(newer)
+        if self.has_ended {
+            return Some("past its end of life".to_owned());
+        }
+        self.newer.as_ref().map(|newer| format!("{newer} is available"))
     }
 }
 
-/// `Node.js 22.22.3`.
+/// For example, `Node.js 22.22.3`.
 impl std::fmt::Display for ToolView {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let title = Tool::find(&self.name).map_or(&*self.name, |tool| tool.title);
@@ -135,7 +142,7 @@ impl ToolSpec {
 
     /// True if both ask for the same versions of the same tool.
     pub fn is_same_request(&self, other: &Self) -> bool {
-        (&self.name, &self.wanted) == (&other.name, &other.wanted)
+        self.name == other.name && self.wanted == other.wanted
     }
 }
 

@@ -17,6 +17,7 @@ pub fn encode(name: &str) -> String {
 pub fn decode(part: &str) -> Option<String> {
     let mut bytes = Vec::with_capacity(part.len());
     let mut rest = part.bytes();
+
     while let Some(byte) = rest.next() {
         if byte == b'%' {
             let high = char::from(rest.next()?).to_digit(16)?;
@@ -26,18 +27,22 @@ pub fn decode(part: &str) -> Option<String> {
             bytes.push(byte);
         }
     }
+
     String::from_utf8(bytes).ok()
 }
 
 /// The names between the slashes of a path, decoded where that is possible.
 pub fn names(path: &str) -> Vec<String> {
-    let parts = path.split('/').filter(|part| !part.is_empty());
-    parts.map(|part| decode(part).unwrap_or_else(|| part.to_owned())).collect()
+    path.split('/')
+        .filter(|part| !part.is_empty())
+        .map(|part| decode(part).unwrap_or_else(|| part.to_owned()))
+        .collect()
 }
 
-/// True if no server could resolve a path to one above its beginning, even by decoding twice or normalizing Unicode.
+/// True if no server could resolve a path to somewhere above its beginning, even by decoding twice or normalizing
+/// Unicode.
 pub fn is_unambiguous(path: &str) -> bool {
-    let is_plain = |one: char| matches!(one, ' '..='~') && !"%\\;".contains(one);
+    let is_plain = |character: char| matches!(character, ' '..='~') && !"%\\;".contains(character);
     decode(path).is_some_and(|path| path.chars().all(is_plain) && !path.contains(".."))
 }
 
@@ -53,26 +58,30 @@ impl PathPattern {
 
     /// The values of the variable parts for a path, encoded as in URLs; none if it does not match.
     pub fn find(&self, names: &[String]) -> Option<Vec<(String, String)>> {
-        let mut found = Vec::new();
+        let mut values = Vec::new();
+
         for (index, part) in self.0.iter().enumerate() {
             if part == "*" {
                 let rest = names.get(index..)?.iter().map(|name| encode(name));
-                found.push(("splat".to_owned(), rest.collect::<Vec<_>>().join("/")));
-                return Some(found);
+                values.push(("splat".to_owned(), rest.collect::<Vec<_>>().join("/")));
+                return Some(values);
             }
+
             if let Some((start, end)) = part.split_once('*') {
                 let rest = names.get(index..)?.join("/");
                 let middle = rest.strip_prefix(start)?.strip_suffix(end)?.split('/').map(encode);
-                found.push(("splat".to_owned(), middle.collect::<Vec<_>>().join("/")));
-                return Some(found);
+                values.push(("splat".to_owned(), middle.collect::<Vec<_>>().join("/")));
+                return Some(values);
             }
+
             let name = names.get(index)?;
             match part.strip_prefix(':') {
-                Some(variable) => found.push((variable.to_owned(), encode(name))),
+                Some(variable) => values.push((variable.to_owned(), encode(name))),
                 None if part == name => {}
                 None => return None,
             }
         }
-        (names.len() == self.0.len()).then_some(found)
+
+        (names.len() == self.0.len()).then_some(values)
     }
 }

@@ -40,6 +40,7 @@ impl FromStr for UserName {
         let text = text.trim();
         let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b".@+_-".contains(&byte);
         let has_valid_start = text.starts_with(|first: char| first.is_ascii_alphanumeric());
+
         if has_valid_start && text.len() <= CHARACTERS_MAX && text.bytes().all(is_allowed) {
             Ok(Self(text.to_ascii_lowercase()))
         } else {

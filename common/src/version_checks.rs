@@ -45,6 +45,7 @@ pub fn check_spec(spec: &VersionSpec) -> Result<(), SpecError> {
     if count == 0 || count > INSTANCE_TYPES_MAX {
         return Err(SpecError::InstanceTypes(count));
     }
+
     let hostnames = spec
         .instance_types
         .iter()
@@ -53,10 +54,12 @@ pub fn check_spec(spec: &VersionSpec) -> Result<(), SpecError> {
     if hostnames > HOSTNAMES_PER_VERSION_MAX {
         return Err(SpecError::Hostnames(hostnames));
     }
+
     let crons = crons_of(spec);
     if crons > CRONS_PER_VERSION_MAX {
         return Err(SpecError::Crons(crons));
     }
+
     let mut names = BTreeSet::new();
     for instance_type in &spec.instance_types {
         if !names.insert(instance_type.name.as_str().to_ascii_lowercase()) {
@@ -64,6 +67,7 @@ pub fn check_spec(spec: &VersionSpec) -> Result<(), SpecError> {
         }
         check_quantity(&instance_type.name, instance_type.quantity)?;
     }
+
     Ok(())
 }
 

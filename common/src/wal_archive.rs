@@ -21,7 +21,8 @@ pub struct FilePart {
 /// The replication slot that makes a server keep the log that may not be archived yet.
 pub const SLOT: &str = "paasmaker_archive";
 
-/// The beginning of the prefix of the platform's messages in the log. The OID of the live database follows, if it exists.
+/// The beginning of the prefix of the platform's messages in the log. The OID of the live database follows, if it
+/// exists.
 pub const MARKER_PREFIX: &str = "paasmaker ";
 
 /// Parses a position such as `0/3000148`.

@@ -45,14 +45,17 @@ fn main() -> Result<(), Box<dyn Error>> {
     let mut number = |default: usize| -> Result<usize, Box<dyn Error>> {
         Ok(arguments.next().map_or(Ok(default), |text| text.parse())?)
     };
-    let (rounds, starts) = (number(7)?, number(200)?);
+    let rounds = number(7)?;
+    let starts = number(200)?;
     let bench = Bench::new()?;
+
     let mut out = std::io::stdout().lock();
     writeln!(
         out,
         "{:>10} {:>12} {:>12} {:>8} {:>14} {:>10}",
         "", "peer µs", "managed µs", "ratio", "spread", "to its end"
     )?;
+
     for (name, pair) in [
         ("bare", [StartMethod::Bare, StartMethod::Managed]),
         ("sandbox, bwrap", [StartMethod::Bubblewrap, StartMethod::Sandboxed]),
@@ -61,6 +64,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         if pair[1] == StartMethod::Image && bench.image.is_none() {
             continue;
         }
+
         writeln!(out, "{name}")?;
         for bytes in [SMALL_BYTES, LARGE_BYTES] {
             let memory = vec![1_u8; bytes];
@@ -71,6 +75,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         let line = bench.rounds(rounds, starts, Duration::ZERO, pair)?;
         writeln!(out, "{:>10} {line}", "in a row")?;
     }
+
     bench.memory(&mut out)
 }
 
@@ -123,9 +128,11 @@ fn image(config: &Config, spawner: &Spawner) -> Result<Option<Sandbox>, Box<dyn 
     let (Some(user), Files::Layered { tree, .. }) = (sandbox.user, &sandbox.files) else {
         return Ok(None);
     };
+
     let programs = sandbox.heart.join(tree).join("bin");
     fs::create_dir_all(&programs)?;
     fs::copy("/bin/busybox", programs.join("true"))?;
+
     sandbox.home = "/".into();
     sandbox.mounts.clear();
     sandbox.image =
@@ -144,6 +151,7 @@ fn image(config: &Config, spawner: &Spawner) -> Result<Option<Sandbox>, Box<dyn 
         heart: config.data_dir.clone(),
         directory: config.data_dir.clone(),
     });
+
     Ok(Some(sandbox))
 }
 
@@ -171,20 +179,22 @@ impl Bench {
         [peer, ours]: [StartMethod; 2],
     ) -> Result<String, Box<dyn Error>> {
         self.measure(starts, rest, ours)?;
+
         let mut bare = Vec::new();
         let mut managed = Vec::new();
         let mut ratios = Vec::new();
         let mut ratios_to_end = Vec::new();
         for _ in 0..rounds {
-            let first = self.measure(starts, rest, peer)?;
-            let second = self.measure(starts, rest, ours)? + self.measure(starts, rest, ours)?;
-            let first = first + self.measure(starts, rest, peer)?;
+            let peer_times = self.measure(starts, rest, peer)?;
+            let our_times = self.measure(starts, rest, ours)? + self.measure(starts, rest, ours)?;
+            let peer_times = peer_times + self.measure(starts, rest, peer)?;
             let per_start = |time: Duration| time.as_secs_f64() * 1e6 / (2 * starts) as f64;
-            bare.push(per_start(first.to_start));
-            managed.push(per_start(second.to_start));
-            ratios.push(per_start(second.to_start) / per_start(first.to_start));
-            ratios_to_end.push(per_start(second.to_end) / per_start(first.to_end));
+            bare.push(per_start(peer_times.to_start));
+            managed.push(per_start(our_times.to_start));
+            ratios.push(per_start(our_times.to_start) / per_start(peer_times.to_start));
+            ratios_to_end.push(per_start(our_times.to_end) / per_start(peer_times.to_end));
         }
+
         for list in [&mut bare, &mut managed, &mut ratios, &mut ratios_to_end] {
             list.sort_by(f64::total_cmp);
         }
@@ -231,6 +241,7 @@ impl Bench {
         }
         specification.sandbox = sandbox.cloned();
         let request = specification.write(&run)?;
+
         let started = Instant::now();
         let record = running(self.spawner.spawn(&request)?)?;
         let to_start = started.elapsed();
@@ -267,7 +278,9 @@ impl Bench {
             let request = specification.write(&run)?;
             shims.push((running(self.spawner.spawn(&request)?)?.shim, run));
         }
-        let (mut private, mut proportional) = (0, 0);
+
+        let mut private = 0;
+        let mut proportional = 0;
         for (shim, _) in &shims {
             let rollup = fs::read_to_string(format!("/proc/{}/smaps_rollup", shim.pid))?;
             let kilobytes = |name: &str| -> u64 {
@@ -280,6 +293,7 @@ impl Bench {
             private += kilobytes("Private_Dirty:");
             proportional += kilobytes("Pss:");
         }
+
         let count = shims.len() as u64;
         writeln!(
             out,
@@ -287,6 +301,7 @@ impl Bench {
             private / count,
             proportional / count
         )?;
+
         for (shim, run) in shims {
             heart::process::shim::kill_tree(&run, InstanceId(1))?;
             wait_end(&shim)?;
@@ -318,6 +333,7 @@ fn plain_start(command: &mut Command) -> Result<Times, Box<dyn Error>> {
         .stdout(Stdio::null())
         .stderr(Stdio::null())
         .spawn()?;
+
     let to_start = started.elapsed();
     child.wait()?;
     let to_end = started.elapsed();

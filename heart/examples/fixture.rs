@@ -55,6 +55,7 @@ fn run_heart(file: &Path) -> Result<(), Box<dyn Error>> {
     config.fence_exclusive = options.fence_exclusive;
     config.node_ttl = Span(options.node_ttl_ms);
     config.crash_at = crash_point::ALL.into_iter().find(|point| options.crash_at == Some(format!("{point:?}")));
+
     let runtime = tokio::runtime::Runtime::new()?;
     runtime.block_on(async {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
@@ -71,6 +72,7 @@ fn serve(addresses: &[&str], port: &str) -> Result<(), Box<dyn Error>> {
     let _others: Vec<TcpListener> =
         addresses.into_iter().map(|address| TcpListener::bind((address, port))).collect::<Result<_, _>>()?;
     let listener = TcpListener::bind((last, port))?;
+
     for stream in listener.incoming() {
         let mut stream = stream?;
         let mut request = [0; 4096];

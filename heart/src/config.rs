@@ -42,9 +42,9 @@ pub struct SandboxSettings {
     pub users: RangeInclusive<u32>,
     /// The default limits of an instance.
     pub limits: Limits,
-    /// Directories of the node that all applications see.
+    /// The node's directories that all applications see.
     pub host_directories: Vec<HostDirectory>,
-    /// Paths that no application sees, even below these directories.
+    /// Paths that no application sees, even below the `host_directories`.
     pub hidden: Vec<PathBuf>,
     /// The place from which builds fetch toolchains.
     pub toolchains: ToolchainChannel,
@@ -225,13 +225,17 @@ impl Config {
         if !self.shim_program.is_absolute() {
             return Err(Error::ShimProgram(self.shim_program.clone()));
         }
-        let (first, last) = (*self.ports.start(), *self.ports.end());
+
+        let first = *self.ports.start();
+        let last = *self.ports.end();
         if first > last || first < 1024 {
             return Err(Error::Ports { first, last });
         }
+
         if self.node_ttl < Span::seconds(1) {
             return Err(Error::NodeTtl(self.node_ttl));
         }
+
         Ok(())
     }
 }

@@ -38,7 +38,7 @@ const NFTABLES_GROUP: u32 = 1 << 6;
 /// The time between two checks without a reported change: the kernel reports none for sysctls and the old iptables.
 pub(crate) const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The rules of one heart. All methods but `failure` block.
+/// The rules of one heart. Every method except `failure` blocks.
 #[derive(Debug)]
 pub(crate) struct Firewall {
     /// The name of the table for ports; none if the node is only for its own machine, as in `pm dev`.
@@ -57,7 +57,7 @@ pub(crate) struct Firewall {
 #[derive(Debug, Default)]
 struct FirewallState {
     admitted: Vec<Network>,
-    /// Only these are closed, because other programs, even `sshd`, may listen in the same range.
+    /// Only these ports are closed, because other programs, even `sshd`, may listen in the same range.
     ports: BTreeMap<InstanceId, u16>,
     /// The table that was last seen in the kernel.
     installed: Option<Table>,
@@ -89,18 +89,23 @@ impl Firewall {
         self.apply_ports(&mut state);
     }
 
-    /// Follows a new assignment, and forgets the ports of removed instances. `instances` lists the present ones; it is
-    /// called under the lock, so that it includes all that [`close`](Self::close) has seen.
+    /// Follows a new assignment, and forgets the ports of removed instances. `instances` lists the present instances.
+    /// It is called under the lock, so that it includes every instance that [`close`](Self::close) has seen.
     pub(crate) fn update(
         &self,
         assignment: &Assignment,
         instances: impl FnOnce() -> BTreeMap<InstanceId, Option<u16>>,
     ) {
         let mut state = self.state.lock();
-        let ports =
-            instances().into_iter().filter_map(|(id, port)| Some((id, state.ports.get(&id).copied().or(port)?)));
-        state.ports = ports.collect();
+        state.ports = instances()
+            .into_iter()
+            .filter_map(|(id, reported_port)| {
+                let port = state.ports.get(&id).copied().or(reported_port)?;
+                Some((id, port))
+            })
+            .collect();
         state.admitted.clone_from(&assignment.admitted);
+
         self.apply_ports(&mut state);
     }
 
@@ -119,17 +124,20 @@ impl Firewall {
         static WARNING: Once = Once::new();
         let warn = |error: &io::Error| {
             WARNING
-                .call_once(|| tracing::warn!(%error, "could not let own networks out over IPv6: they use only IPv4"));
+                .call_once(|| tracing::warn!(%error, "could not enable outgoing IPv6 for instances with their own network: they use only IPv4"));
         };
+
         has_ipv6_route() && self.masquerade(Family::V6).inspect_err(warn).is_ok()
     }
 
     /// Restores the rules that another program has removed.
     pub(crate) fn repair(&self) -> io::Result<()> {
         let mut state = self.state.lock();
+        // Forgetting the table makes `apply_ports` look for it in the kernel again.
         state.installed.take_if(|table| !table.is_empty());
         self.apply_ports(&mut state);
         drop(state);
+
         let forwarded = self.forwarded.lock().clone();
         forwarded.into_iter().try_for_each(|family| forwarding::apply(family, &self.forwarding_record, &self.tunnel))
     }
@@ -138,8 +146,10 @@ impl Firewall {
         let Some(name) = &self.ports_table else {
             return;
         };
+
         let table = Table::ports(name, state.ports.values().copied().collect(), &state.admitted);
         table.save(&self.tunnel.join("ports.nft"));
+
         let failure = match obstacle() {
             Some(obstacle) if !geteuid().is_root() => {
                 Some(format!("{obstacle}: close them with another firewall, and run `pm cluster firewall open`"))
@@ -148,8 +158,10 @@ impl Firewall {
             None if state.installed.as_ref() == Some(&table) => None,
             None => table.install().err().map(|error| error.to_string()),
         };
+
         state.installed = failure.is_none().then_some(table);
-        self.failure.send_replace(failure.filter(|_| !state.admitted.is_empty()));
+        let is_closing_wanted = !state.admitted.is_empty();
+        self.failure.send_replace(if is_closing_wanted { failure } else { None });
     }
 }
 
@@ -169,9 +181,10 @@ impl RuleChanges {
     pub(crate) fn subscribe() -> Self {
         let open = || {
             let socket = kernel::subscribe(Some(netlink::NETFILTER), NFTABLES_GROUP)?;
-            // To the runtime, it is a socket for datagrams like any other.
+            // To the runtime, a netlink socket is a datagram socket like any other.
             UdpSocket::from_std(socket.into())
         };
+
         Self(
             open()
                 .inspect_err(|error| tracing::debug!(%error, "could not watch the firewall: checking it at intervals"))
@@ -184,6 +197,7 @@ impl RuleChanges {
         let Some(socket) = &self.0 else {
             return std::future::pending().await;
         };
+
         // An error means that reports were lost, which is a change too.
         socket.recv(&mut [0]).await.ok();
         while socket.try_recv(&mut [0]).is_ok() {}

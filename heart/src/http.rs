@@ -37,7 +37,7 @@ use crate::instances::sync::WakeRequest;
 struct Runs {
     executor: Executor,
     permits: Arc<Semaphore>,
-    /// The places for SSH sessions, which must not keep backups and deployments from running.
+    /// The separate permits for SSH sessions, which must not keep backups and deployments from running.
     sessions: Arc<Semaphore>,
 }
 
@@ -46,6 +46,7 @@ pub(crate) fn routes(executor: &Executor, token_hashes: Vec<String>) -> (Router,
     let gate = Gate::new(token_hashes);
     let (wake_routes, requests) = wake::routes(gate.clone(), executor);
     let runs = Runs { executor: executor.clone(), permits: one_off::permits(), sessions: one_off::permits() };
+
     let routes = Router::new()
         .route(HEART_RUN.path, post(run))
         .layer(DefaultBodyLimit::disable())
@@ -56,6 +57,7 @@ pub(crate) fn routes(executor: &Executor, token_hashes: Vec<String>) -> (Router,
         .merge(pages::routes(executor.clone()))
         .merge(written_files::routes(executor.directories.clone()))
         .route_layer(from_fn_with_state(gate, authorize));
+
     (routes.merge(wake_routes), requests)
 }
 
@@ -76,6 +78,7 @@ async fn run(State(runs): State<Arc<Runs>>, body: Body) -> Response {
     let chunks = body.into_data_stream().take_while(|chunk| ready(chunk.is_ok()));
     let mut chunks = chunks.filter_map(|chunk| ready(chunk.ok())).boxed();
     let mut frames = Frames::default();
+
     let begin: Option<HeartRun> = loop {
         match frames.next_frame() {
             Ok(Some((FrameKind::Begin, content))) => break serde_json::from_slice(&content).ok(),
@@ -94,6 +97,7 @@ async fn run(State(runs): State<Arc<Runs>>, body: Body) -> Response {
             "running a command: the first frame must describe the command",
         );
     };
+
     let is_session = begin.is_delegated && begin.command.iter().any(|word| word == SESSION_VERB);
     let permits = if is_session { &runs.sessions } else { &runs.permits };
     let Ok(permit) = Arc::clone(permits).try_acquire_owned() else {
@@ -107,9 +111,10 @@ async fn run(State(runs): State<Arc<Runs>>, body: Body) -> Response {
             ),
         );
     };
+
     let rest = stream::iter([Bytes::from(frames.into_rest())]).chain(chunks);
-    let answer = one_off::begin(&runs.executor, begin, rest, permit);
-    Body::from_stream(answer.into_stream()).into_response()
+    let output = one_off::begin(&runs.executor, begin, rest, permit);
+    Body::from_stream(output.into_stream()).into_response()
 }
 
 fn problem(status: StatusCode, code: &str, title: &str, detail: &str) -> Response {

@@ -28,11 +28,11 @@ use self::process::TunnelProcess;
 use crate::firewall::{self, tables::Table};
 use crate::machine::addresses::own_addresses;
 
-/// The pauses after failed requests to the pacemakers.
+/// The delays after failed requests to the pacemakers.
 const RETRY: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(1));
-/// The pauses between two checks while something has failed, or unencrypted connections remain.
+/// The delays between two checks while something has failed, or unencrypted connections remain.
 const RECHECK: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(5));
-/// The same at other times.
+/// The time between two checks while nothing is wrong.
 const REPAIR_INTERVAL: Duration = Duration::from_secs(60);
 /// The shortest time between two updates. Programs such as fail2ban change the firewall constantly.
 const UPDATE_INTERVAL: Duration = Duration::from_millis(50);
@@ -65,6 +65,7 @@ impl TunnelKeeper {
         if let Err(error) = host::create_private_directory(&tunnel_directory(heart)) {
             tracing::warn!(%error, "could not create the directory of the tunnel");
         }
+
         let mut keeper = Self {
             heart: heart.to_owned(),
             node,
@@ -73,6 +74,7 @@ impl TunnelKeeper {
             process: None,
             status: TunnelStatus::default(),
         };
+
         if let Some(mesh) = keeper.dialer.mesh() {
             keeper.update(&mesh).await;
         }
@@ -84,7 +86,8 @@ impl TunnelKeeper {
     /// # Errors
     /// None: failures are reported to the cluster.
     pub async fn follow(mut self, client: Client, shutdown: CancellationToken) -> Result<(), Infallible> {
-        let (meshes, statuses) = (watch::Sender::new(self.dialer.mesh()), watch::Sender::default());
+        let meshes = watch::Sender::new(self.dialer.mesh());
+        let statuses = watch::Sender::default();
         let reporting = report(&client, self.node, statuses.subscribe());
         tokio::select! {
             () = watch_mesh(&client, &meshes) => {}
@@ -100,18 +103,24 @@ impl TunnelKeeper {
         mut meshes: watch::Receiver<Option<Arc<Mesh>>>,
         statuses: &watch::Sender<TunnelStatus>,
     ) {
-        let (mut recheck, rules) = (RECHECK, firewall::RuleChanges::subscribe());
-        let (mut pace, mut reported) = (host::ticker(UPDATE_INTERVAL), None);
+        let mut recheck = RECHECK;
+        let rules = firewall::RuleChanges::subscribe();
+        let mut pace = host::ticker(UPDATE_INTERVAL);
+        let mut reported_generation = None;
+
         loop {
             pace.tick().await;
             let mesh = meshes.borrow_and_update().clone();
             if let Some(mesh) = mesh {
                 self.update(&mesh).await;
                 // The cluster may have forgotten an unchanged status, if it was restored.
-                if reported.replace(mesh.generation) != Some(mesh.generation) || *statuses.borrow() != self.status {
+                let is_new_generation = reported_generation != Some(mesh.generation);
+                reported_generation = Some(mesh.generation);
+                if is_new_generation || *statuses.borrow() != self.status {
                     statuses.send_replace(self.status.clone());
                 }
             }
+
             let is_settled = self.status.failure.is_none() && self.status.plain_ports.is_empty();
             let delay = if is_settled { REPAIR_INTERVAL } else { recheck.next_wait() };
             tokio::select! {
@@ -130,6 +139,7 @@ impl TunnelKeeper {
         }
         self.status.is_encrypting = mesh.wants_encryption && failure.is_none();
         self.status.failure = failure;
+
         match blocking(own_addresses).await {
             Ok(addresses) => self.status.addresses = addresses,
             Err(error) => tracing::warn!(%error, "could not list the addresses of this machine"),
@@ -137,32 +147,39 @@ impl TunnelKeeper {
     }
 
     async fn apply(&mut self, mesh: &Arc<Mesh>) -> io::Result<()> {
-        let (directory, node) = (tunnel_directory(&self.heart), self.node);
+        let directory = tunnel_directory(&self.heart);
+        let node = self.node;
         let is_new = self.dialer.mesh().as_ref() != Some(mesh);
         // A busy machine has many sockets to look through.
         let may_have_plain = is_new || !self.status.is_encrypting || !self.status.plain_ports.is_empty();
+
         let mut saved = Ok(());
         if is_new {
-            let (file, text) = (directory.join(MESH_FILE), serde_json::to_vec(&**mesh)?);
+            let file = directory.join(MESH_FILE);
+            let text = serde_json::to_vec(&**mesh)?;
             saved = blocking(move || save(&file, &text)).await;
         }
+
         // After a failure, the tunnel and its rules continue with the last mesh.
         let Some(mesh) = self.dialer.mesh() else {
             return saved;
         };
-        let known = mesh.ports_of(node);
+
+        let recorded_ports = mesh.ports_of(node);
         let process = match &mut self.process {
             Some(process) => process,
-            empty @ None => {
-                empty.insert(TunnelProcess::listen(&self.heart, &self.ports, known.map(|ports| ports.tunnel)).await?)
-            }
+            empty @ None => empty.insert(
+                TunnelProcess::listen(&self.heart, &self.ports, recorded_ports.map(|ports| ports.tunnel)).await?,
+            ),
         };
+
         // Instances keep their ports when the node's settings change.
-        let earlier = known.map_or(&self.ports, |ports| &ports.instances);
-        let instances = *earlier.start().min(self.ports.start())..=*earlier.end().max(self.ports.end());
+        let earlier_range = recorded_ports.map_or(&self.ports, |ports| &ports.instances);
+        let instances = *earlier_range.start().min(self.ports.start())..=*earlier_range.end().max(self.ports.end());
         let ports = TunnelPorts { tunnel: process.port, instances };
         self.status.ports = Some(ports.clone());
         process.start(&self.heart).await?;
+
         self.status.plain_ports = blocking(move || {
             if let Some(obstacle) = firewall::obstacle() {
                 return Err(io::Error::other(obstacle));
@@ -173,6 +190,7 @@ impl TunnelKeeper {
             if may_have_plain { plain_ports(&mesh, node, &ports) } else { Ok(BTreeSet::new()) }
         })
         .await?;
+
         saved.map_err(|error| io::Error::other(format!("could not save the list of nodes: {error}")))
     }
 }
@@ -182,7 +200,7 @@ fn save(file: &Path, text: &[u8]) -> io::Result<()> {
     let reserve = file.with_extension("reserve");
     host::remove_if_present(&reserve)?;
     host::write_private(file, text)?;
-    // On a full disk, it takes what there is.
+    // On a full disk, this write fails, and the reserve takes whatever space is left.
     std::fs::write(reserve, text.repeat(2)).unwrap_or_default();
     Ok(())
 }
@@ -190,14 +208,16 @@ fn save(file: &Path, text: &[u8]) -> io::Result<()> {
 async fn watch_mesh(client: &Client, meshes: &watch::Sender<Option<Arc<Mesh>>>) {
     let mut retry = RETRY;
     loop {
-        let known = meshes.borrow().as_ref().map_or(Generation(0), |mesh| mesh.generation);
-        match client.watch(&MESH, (), WatchQuery::after(known)).await {
-            Ok(Some(mesh)) => drop(meshes.send_replace(Some(Arc::new(mesh)))),
+        let generation = meshes.borrow().as_ref().map_or(Generation(0), |mesh| mesh.generation);
+        match client.watch(&MESH, (), WatchQuery::after(generation)).await {
+            Ok(Some(mesh)) => {
+                meshes.send_replace(Some(Arc::new(mesh)));
+            }
             Ok(None) => retry = RETRY,
             Err(error) => {
                 tracing::debug!(%error, "could not watch the tunnels");
-                sleep_until(Instant::now() + if error.is_removal() { REPAIR_INTERVAL } else { retry.next_wait() })
-                    .await;
+                let delay = if error.is_removal() { REPAIR_INTERVAL } else { retry.next_wait() };
+                sleep_until(Instant::now() + delay).await;
             }
         }
     }
@@ -219,12 +239,19 @@ async fn report(client: &Client, node: NodeId, mut statuses: watch::Receiver<Tun
 
 /// The ports at which other nodes have connections that bypass the tunnel, although the cluster is encrypted.
 fn plain_ports(mesh: &Mesh, node: NodeId, ports: &TunnelPorts) -> io::Result<BTreeSet<u16>> {
-    let others: BTreeSet<IpAddr> = mesh.remote_tunnels(node).map(|(_, address, _)| address).collect();
-    let mut found = BTreeSet::new();
-    for table in TCP_TABLES.iter().filter(|_| mesh.wants_encryption && !others.is_empty()) {
-        let open = tcp_sockets(table)?
-            .filter(|one| one.state == TCP_ESTABLISHED && others.contains(&one.remote.ip().to_canonical()));
-        found.extend(open.map(|one| one.local.port()).filter(|port| ports.leads_to(*port)));
+    let other_machines: BTreeSet<IpAddr> = mesh.remote_tunnels(node).map(|remote| remote.address).collect();
+    if !mesh.wants_encryption || other_machines.is_empty() {
+        return Ok(BTreeSet::new());
     }
-    Ok(found)
+
+    let mut unencrypted = BTreeSet::new();
+    for table in TCP_TABLES {
+        let local_ports = tcp_sockets(table)?
+            .filter(|socket| {
+                socket.state == TCP_ESTABLISHED && other_machines.contains(&socket.remote.ip().to_canonical())
+            })
+            .map(|socket| socket.local.port());
+        unencrypted.extend(local_ports.filter(|port| ports.leads_to(*port)));
+    }
+    Ok(unencrypted)
 }

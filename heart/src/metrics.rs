@@ -60,6 +60,7 @@ impl Metrics {
         let report_failures = Counter::default();
         let actions = Counter::default();
         let since_contact = Gauge::<f64, AtomicU64>::default();
+
         registry.register("silence_seconds", "Time since the last acknowledged report was sent", since_contact.clone());
         registry.register("instances", "Instances by state", Family::clone(&instances));
         registry.register("builds", "Builds on this node", builds.clone());
@@ -71,6 +72,7 @@ impl Metrics {
         );
         registry.register("report_failures", "Reports without an acknowledgment", report_failures.clone());
         registry.register("actions", "Actions carried out", actions.clone());
+
         Arc::new(Self { registry, instances, builds, restarts, spawns, report_failures, actions, since_contact })
     }
 
@@ -90,11 +92,11 @@ impl Metrics {
         self.actions.inc();
     }
 
-    /// The metrics in Prometheus's text format, without the final line; `used` has what instances use.
+    /// The metrics in Prometheus's text format, without the final line; `usage` has what instances use.
     pub(crate) fn text(
         &self,
         snapshot: &watch::Receiver<Snapshot>,
-        used: &UsageCollector<'_>,
+        usage: &UsageCollector<'_>,
         since_contact: Span,
     ) -> String {
         self.since_contact.set(since_contact.duration().as_secs_f64());
@@ -106,9 +108,10 @@ impl Metrics {
             }
             self.builds.set(i64::try_from(snapshot.builds.len()).unwrap_or(i64::MAX));
         }
+
         let mut text = String::new();
         prometheus_client::encoding::text::encode_registry(&mut text, &self.registry)
-            .and_then(|()| used.encode(&mut text))
+            .and_then(|()| usage.encode(&mut text))
             .expect("writing to a String cannot fail");
         text
     }
@@ -127,8 +130,8 @@ mod tests {
         let metrics = Metrics::new();
         metrics.record_restart();
 
-        let used = UsageCollector { assignment: None, usages: &Usages::new(), names: Names::Shown };
-        let text = metrics.text(&snapshot, &used, Span(1500));
+        let usage = UsageCollector { assignment: None, usages: &Usages::new(), names: Names::Shown };
+        let text = metrics.text(&snapshot, &usage, Span(1500));
 
         assert!(text.contains("pm_heart_instances{state=\"running\"} 0"), "{text}");
         assert!(text.contains("pm_heart_restarts_total 1"), "{text}");

@@ -56,10 +56,9 @@ const RUNTIMES: &[&dyn Runtime] = &[
     &image::Image,
 ];
 
-/// All runtimes of this release, with those of managed servers.
+/// All runtimes of this release, including the runtimes of managed servers.
 fn runtimes() -> impl Iterator<Item = &'static dyn Runtime> {
-    let servers = server::KINDS.iter();
-    let servers = servers.map(|kind| kind as &dyn Runtime);
+    let servers = server::KINDS.iter().map(|kind| kind as &dyn Runtime);
     RUNTIMES.iter().copied().chain(servers)
 }
 
@@ -85,7 +84,7 @@ pub trait Runtime: Sync {
 #[derive(Clone, Copy, Debug)]
 pub enum Versions {
     /// A part of `pm`: every node of this release has this version, and the environment does not change.
-    Own(&'static str),
+    BuiltIn(&'static str),
     /// The versions that are installed on the node.
     Installed(&'static Language),
 }
@@ -100,7 +99,7 @@ pub struct Start<'a> {
     pub(crate) code: PathBuf,
     /// The `pm` binary.
     pub(crate) pm: &'a Path,
-    /// True if only this machine needs to reach it.
+    /// True if only this machine needs to reach the instance.
     pub(crate) is_local: bool,
 }
 
@@ -115,10 +114,12 @@ impl Start<'_> {
         }
     }
 
-    /// Reports a version without parameters for its runtime: pacemakers drop those that their release does not know.
+    /// Reports a version without parameters for its runtime: a pacemaker drops the parameters that its release does not
+    /// know.
     fn nothing_to_run(&self) -> Failure {
         let text = format!(
-            "the version was deployed through a pacemaker whose release does not know {}: upgrade all pacemakers, then deploy it again",
+            "the version was deployed through a pacemaker whose release does not know {}: \
+             upgrade all pacemakers, then deploy it again",
             self.assigned.runtime.plugin
         );
         failure(FailureCode::Unsupported, text)
@@ -130,7 +131,7 @@ pub(crate) struct NodeRuntime<'a> {
     spec: &'a RuntimeSpec,
     runtime: &'static dyn Runtime,
     language: Option<(&'static Language, Installed)>,
-    /// The language instead, if it is in the package.
+    /// Replaces `language` if the language is in the package.
     fetched: Option<&'static FetchableLanguage>,
 }
 
@@ -142,8 +143,9 @@ impl<'a> NodeRuntime<'a> {
             let text = format!("this node does not support the runtime {plugin}: upgrade its agent");
             return Err(failure(FailureCode::Unsupported, text));
         };
+
         let language = match runtime.versions() {
-            Versions::Own(_) => None,
+            Versions::BuiltIn(_) => None,
             Versions::Installed(_) if spec.has_own_language() => None,
             Versions::Installed(_) if spec.version == FETCHED && fetchable(plugin).is_some() => {
                 let fetched = fetchable(plugin);
@@ -158,6 +160,7 @@ impl<'a> NodeRuntime<'a> {
                 Some((language, newest.clone()))
             }
         };
+
         Ok(Self { spec, runtime, language, fetched: None })
     }
 
@@ -179,7 +182,7 @@ impl<'a> NodeRuntime<'a> {
         Ok(())
     }
 
-    /// Adds the language of the node, or the one in the package.
+    /// Adds the language of the node, or the language in the package.
     fn add_language(
         &self,
         environment: &mut BTreeMap<String, String>,
@@ -200,22 +203,23 @@ impl<'a> NodeRuntime<'a> {
                 environment.entry("npm_config_nodedir".to_owned()).or_insert(root);
             }
         }
+
         let Some((language, installed)) = &self.language else {
             return add_python_alias(environment, directory, has_sandbox);
         };
         let prefix = installed.program.ancestors().nth(2).filter(|prefix| prefix.join("include/node/node.h").exists());
-        if let Some(prefix) = prefix.filter(|_| self.runtime.name() == NODE) {
+        if let Some(prefix) = prefix
+            && self.runtime.name() == NODE
+        {
             environment.entry(NODE_HEADERS.to_owned()).or_insert_with(|| prefix.display().to_string());
         }
+
+        let commands = directory.commands();
         let path = environment.entry("PATH".to_owned()).or_default();
-        *path = language
-            .path(installed, &directory.commands(), path)
-            .map(|path| match has_sandbox {
-                // In a sandbox, the commands have another path.
-                true => path.replacen(&*directory.commands().to_string_lossy(), COMMANDS, 1),
-                false => path,
-            })
-            .map_err(disk_failure("set up the runtime's commands"))?;
+        let new_path =
+            language.path(installed, &commands, path).map_err(disk_failure("set up the runtime's commands"))?;
+        // In a sandbox, the commands have another path.
+        *path = if has_sandbox { new_path.replacen(&*commands.to_string_lossy(), COMMANDS, 1) } else { new_path };
         Ok(())
     }
 
@@ -243,6 +247,7 @@ pub(crate) fn add_toolchains(
             let text = "toolchains need a sandbox, which this node lacks: `pm node show` says why";
             return Err(failure(FailureCode::Unsupported, text));
         }
+
         let directory = toolchain.directory();
         let path = environment.entry("PATH".to_owned()).or_default();
         *path = format!("{directory}/bin:{path}");
@@ -261,10 +266,11 @@ pub(crate) fn add_python_alias(
     has_sandbox: bool,
 ) -> Result<(), Failure> {
     let path = environment.entry("PATH".to_owned()).or_default();
-    let has = |name| std::env::split_paths(&*path).any(|location| location.join(name).exists());
-    if has("python") || !has("python3") {
+    let has_program = |name| std::env::split_paths(&*path).any(|location| location.join(name).exists());
+    if has_program("python") || !has_program("python3") {
         return Ok(());
     }
+
     let commands = directory.commands();
     language::write_command(&commands, "python", "python3", "").map_err(disk_failure("set up the command `python`"))?;
     let commands = if has_sandbox { COMMANDS.into() } else { commands.to_string_lossy() };
@@ -278,16 +284,14 @@ fn fetchable(plugin: &str) -> Option<&'static FetchableLanguage> {
 
 /// Defines the command that fetches a language, with the package managers of this node's newest Node.js and Python.
 pub(crate) fn fetch_command() -> String {
-    let directories =
-        package_manager_directories().map(|directory| common::launch::quoted(&directory.to_string_lossy()));
-    let directories: Vec<String> = directories.collect();
+    let directories: Vec<String> =
+        package_manager_directories().map(|directory| common::launch::quoted(&directory.to_string_lossy())).collect();
     format!("PATH={}:$PATH\n{}", directories.join(":"), include_str!("runtimes/fetch.sh"))
 }
 
 /// The directories of this node's newest Node.js and Python.
 pub(crate) fn package_manager_directories() -> impl Iterator<Item = PathBuf> {
-    let programs = [NODE, PYTHON].into_iter().filter_map(newest_program);
-    programs.filter_map(|program| Some(program.parent()?.to_owned()))
+    [NODE, PYTHON].into_iter().filter_map(newest_program).filter_map(|program| Some(program.parent()?.to_owned()))
 }
 
 /// The program of a runtime's newest version on this node.
@@ -302,8 +306,7 @@ pub(crate) fn installed_versions(plugin: &str) -> impl Iterator<Item = Vec<u32>>
 
 /// The programs of all installed versions on this node.
 pub(crate) fn programs() -> impl Iterator<Item = PathBuf> {
-    let installed = runtimes().flat_map(|runtime| installed::versions(runtime.name()));
-    installed.map(|installed| installed.program)
+    runtimes().flat_map(|runtime| installed::versions(runtime.name())).map(|installed| installed.program)
 }
 
 /// The versions that this node offers, by runtime, as manifests can request them. The first call searches the machine.
@@ -311,23 +314,27 @@ pub fn offered(settings: &SandboxSettings) -> BTreeMap<PluginName, Vec<String>> 
     let offered = runtimes().map(|runtime| {
         let installed = installed::versions(runtime.name());
         let mut versions = match runtime.versions() {
-            Versions::Own(version) => vec![version.to_owned()],
+            Versions::BuiltIn(version) => vec![version.to_owned()],
             Versions::Installed(_) => language::prefixes(&installed),
         };
-        versions.extend(fetchable(runtime.name()).map(|_| FETCHED.to_owned()));
+        if fetchable(runtime.name()).is_some() {
+            versions.push(FETCHED.to_owned());
+        }
         versions.extend(server::icu_version(runtime.name(), &installed));
         if runtime.name() == IMAGE {
-            versions.extend(crate::packages::image::abilities(settings).map(|ability| ability.version().to_owned()));
-            versions.extend(toolchain_abilities(settings).map(str::to_owned));
+            let capabilities = crate::packages::image::capabilities(settings);
+            versions.extend(capabilities.map(|capability| capability.version().to_owned()));
+            versions.extend(toolchain_capabilities(settings).map(str::to_owned));
         }
-        let name = PluginName::parse(runtime.name());
-        (name.expect("our own names keep the rule"), versions)
+
+        let name = PluginName::parse(runtime.name()).expect("our own names keep the rule");
+        (name, versions)
     });
     offered.filter(|(_, versions)| !versions.is_empty()).collect()
 }
 
 /// The architecture of the toolchains that this node can mount, and whether it fetches them.
-fn toolchain_abilities(settings: &SandboxSettings) -> impl Iterator<Item = &'static str> {
+fn toolchain_capabilities(settings: &SandboxSettings) -> impl Iterator<Item = &'static str> {
     let can_mount = settings.isolation != Isolation::None && installed::has_sandboxes();
     // The installer is a library for Python.
     let has_installer = installed_versions(PYTHON).any(|version| version.as_slice() >= [3, 10].as_slice());
@@ -345,28 +352,27 @@ mod tests {
     #[test]
     fn clients_know_the_versions_of_all_runtimes() {
         let offered = runtimes().map(|runtime| match runtime.versions() {
-            Versions::Own(version) => (runtime.name(), Some(version)),
+            Versions::BuiltIn(version) => (runtime.name(), Some(version)),
             Versions::Installed(_) => (runtime.name(), None),
         });
 
-        let known = common::version_checks::built_in_runtimes();
+        let known_to_clients = common::version_checks::built_in_runtimes();
 
-        assert_eq!(BTreeSet::from_iter(known), BTreeSet::from_iter(offered));
+        assert_eq!(BTreeSet::from_iter(known_to_clients), BTreeSet::from_iter(offered));
     }
 
     #[test]
     fn each_runtime_is_declared_run_and_documented() {
-        let run: BTreeSet<&str> = runtimes().map(|runtime| runtime.name()).collect();
-        let servers = common::manifest::service::servers();
-        let servers: Vec<&str> = servers.map(|server| server.runtime).collect();
+        let implemented: BTreeSet<&str> = runtimes().map(|runtime| runtime.name()).collect();
+        let servers: Vec<&str> = common::manifest::service::servers().map(|server| server.runtime).collect();
         let declared: BTreeSet<&str> = common::manifest::runtime::names().collect();
         let schema = common::manifest::schema().to_string();
         let manual = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/manifest.md");
         let manual = std::fs::read_to_string(manual).unwrap();
 
-        assert_eq!(run.len(), runtimes().count(), "a name is given twice");
-        let known: BTreeSet<&str> = declared.iter().chain(&servers).copied().collect();
-        assert_eq!(run, known, "heart/src/runtime.rs and common/src/manifest");
+        assert_eq!(implemented.len(), runtimes().count(), "a name is given twice");
+        let expected: BTreeSet<&str> = declared.iter().chain(&servers).copied().collect();
+        assert_eq!(implemented, expected, "heart/src/runtimes.rs and common/src/manifest");
         for name in declared {
             assert!(schema.contains(&format!("\"{name}\"")), "{name}: no schema");
             let row = format!("\n| `{name}` |");
@@ -388,7 +394,9 @@ mod tests {
         };
         let directory = crate::machine::directories::Directories::new(prefix.path().to_owned()).sandbox_probe();
         let mut environment = BTreeMap::new();
+
         runtime.add_to(&mut environment, &directory, true).unwrap();
+
         assert_eq!(Path::new(&environment[NODE_HEADERS]), prefix.path());
     }
 }

@@ -177,22 +177,24 @@ impl Sandbox {
     /// Gives future children of the calling process their own PID namespace.
     ///
     /// Without root, this needs a new user namespace, in which only one user exists.
-    pub(crate) fn begin(&self) -> io::Result<()> {
+    pub(crate) fn create_pid_namespace(&self) -> io::Result<()> {
         if geteuid().is_root() {
             return Ok(unshare(CloneFlags::CLONE_NEWPID)?);
         }
-        let (user, group) = (Uid::effective().as_raw(), Gid::effective().as_raw());
-        let inside = self.users.as_ref().map_or((user, group), |users| (users.user, users.group));
+
+        let user = Uid::effective().as_raw();
+        let group = Gid::effective().as_raw();
+        let (inside_user, inside_group) = self.users.as_ref().map_or((user, group), |users| (users.user, users.group));
+
         unshare(CloneFlags::CLONE_NEWUSER | CloneFlags::CLONE_NEWPID)?;
         fs::write("/proc/self/setgroups", "deny")?;
-        fs::write("/proc/self/uid_map", format!("{} {user} 1", inside.0))?;
-        fs::write("/proc/self/gid_map", format!("{} {group} 1", inside.1))
+        fs::write("/proc/self/uid_map", format!("{inside_user} {user} 1"))?;
+        fs::write("/proc/self/gid_map", format!("{inside_group} {group} 1"))
     }
 
     /// The user on the node as whom the processes start; none if the heart cannot change users.
     pub(crate) fn process_user(&self) -> Option<u32> {
-        let range_user = self.users.as_ref().and_then(UserRange::host_user);
-        range_user.or(self.user)
+        self.users.as_ref().and_then(UserRange::host_user).or(self.user)
     }
 
     /// True if the program is process 1 of its PID namespace.
@@ -201,12 +203,15 @@ impl Sandbox {
     }
 
     /// Creates the control group and the disk quota.
-    pub(crate) fn limit(&self) -> io::Result<()> {
+    pub(crate) fn apply_limits(&self) -> io::Result<()> {
         if self.beside.is_some() {
             return Ok(());
         }
-        let group = self.group.as_ref();
-        let limited = group.map_or(Ok(()), |group| group.create(&self.limits));
+
+        let limited = match &self.group {
+            Some(group) => group.create(&self.limits),
+            None => Ok(()),
+        };
         limited
             .and_then(|()| quota::apply_limit(&self.heart, &self.quota, self.limits.disk))
             .map_err(with_context("could not set its limits"))
@@ -219,7 +224,9 @@ impl Sandbox {
 
     /// Removes what remains after the last process. If that fails, the heart's housekeeping removes it later.
     pub(crate) fn clean_up(&self) {
-        if let (Some(group), None) = (&self.group, &self.beside) {
+        if self.beside.is_none()
+            && let Some(group) = &self.group
+        {
             group.remove().ok();
         }
     }
@@ -234,11 +241,12 @@ impl Sandbox {
     }
 
     fn filter_calls(&self) -> io::Result<()> {
-        let filter = match &self.users {
-            _ if !self.filters_calls => return Ok(()),
-            Some(users) if users.may_mount => CallFilter::ImageBuild,
-            _ => CallFilter::Application,
-        };
+        if !self.filters_calls {
+            return Ok(());
+        }
+
+        let may_mount = self.users.as_ref().is_some_and(|users| users.may_mount);
+        let filter = if may_mount { CallFilter::ImageBuild } else { CallFilter::Application };
         filter.install().map_err(with_context("the filter of system calls"))
     }
 
@@ -246,12 +254,14 @@ impl Sandbox {
         // The umask of a system service may exclude all other users.
         rustix::process::umask(Mode::from_raw_mode(0o022));
         apparmor::enter_at_exec();
+
         if let Some(rank) = self.rank {
             rank.apply();
         }
         if let Some(group) = &self.group {
             group.join().map_err(with_context("its control group"))?;
         }
+
         if self.beside.is_some() {
             self.join_sandbox()?;
         } else {
@@ -259,12 +269,14 @@ impl Sandbox {
             unshare(namespaces).map_err(with_context("namespaces"))?;
             self.build(users)?;
         }
+
         if let Some(range) = &self.users {
             return range.enter(users).map_err(with_context("the users of its namespace"));
         }
         let Some(user) = self.user else {
             return Ok(());
         };
+
         let group = Gid::from_raw(user);
         // Programs open `/dev/stdout` by name.
         fchown(rustix::stdio::stdout(), Some(user), Some(user)).map_err(with_context("its output"))?;
@@ -279,15 +291,15 @@ impl Sandbox {
 
     /// The path on the node of what a process sees at `path`, with links resolved.
     pub(crate) fn host_path(&self, path: &Path) -> PathBuf {
-        let mut seen = path.to_owned();
+        let mut sandbox_path = path.to_owned();
         for _ in 0..LINKS_MAX {
-            let mapped = self.map_to_host(&seen);
+            let mapped = self.map_to_host(&sandbox_path);
             let Ok(target) = fs::read_link(&mapped) else {
                 return mapped;
             };
-            // A relative target replaces the last component, an absolute one the whole path.
-            seen.pop();
-            seen.push(target);
+            // A relative target replaces the last component, and an absolute target replaces the whole path.
+            sandbox_path.pop();
+            sandbox_path.push(target);
         }
         self.map_to_host(path)
     }
@@ -305,12 +317,12 @@ impl Sandbox {
                 }
             };
         }
-        let mut seen = self.mounts.iter().rev();
-        let found = seen.find_map(|one| {
-            let relative = path.strip_prefix(&one.inside).ok()?;
-            Some(one.outside.join(relative))
+
+        let mounted = self.mounts.iter().rev().find_map(|mount| {
+            let relative = path.strip_prefix(&mount.inside).ok()?;
+            Some(mount.outside.join(relative))
         });
-        found.unwrap_or_else(|| path.to_owned())
+        mounted.unwrap_or_else(|| path.to_owned())
     }
 }
 

@@ -124,11 +124,14 @@ struct StoredState {
 /// If the configuration is invalid, or the directory cannot be used.
 pub async fn start(config: Config, shutdown: CancellationToken) -> Result<Running, Error> {
     config.check().map_err(Error::Config)?;
+
     // Ends all tasks of this heart, even if one of them panics.
     let stopping = shutdown.child_token();
-    let stored = find(config.clone(), stopping.clone()).await?;
-    let (clock, metrics) = (Clock::start(), Metrics::new());
+    let stored = read_stored_state(config.clone(), stopping.clone()).await?;
+    let clock = Clock::start();
+    let metrics = Metrics::new();
     let contact = Arc::new(contact(clock, &stored, config.node_ttl));
+
     let (executor, events) = Executor::new(
         &config,
         stored.packages,
@@ -137,11 +140,13 @@ pub async fn start(config: Config, shutdown: CancellationToken) -> Result<Runnin
         Arc::clone(&metrics),
         stopping.clone(),
     );
+
     // The first report must be complete, because an empty one would mean that all instances are gone.
-    let first = Snapshot::of(stored.assignment.as_ref(), &stored.local);
-    let (publish, snapshot) = watch::channel(first);
+    let first_snapshot = Snapshot::of(stored.assignment.as_ref(), &stored.local);
+    let (snapshot_sender, snapshot) = watch::channel(first_snapshot);
     let (newest, assignments) = watch::channel(stored.assignment.map(Arc::new));
     supervise_adopted(&executor, &stored.local, &assignments);
+
     let context = pacemaker_context(&config, clock, &contact, &stopping);
     let follower = Follower { context: context.clone(), newest, key: stored.key };
     let (monitor, usages) = UsageMonitor::new(executor.clone(), snapshot.clone());
@@ -167,12 +172,13 @@ pub async fn start(config: Config, shutdown: CancellationToken) -> Result<Runnin
         fence: FenceRule::new(config.fence_exclusive),
         assignments,
         events,
-        snapshot: publish,
+        snapshot: snapshot_sender,
         work: BTreeMap::new(),
         builds: BTreeMap::new(),
         housekeeping: crate::instances::sync::Housekeeping::default(),
         pause: config.pause,
     };
+
     let instance_address = executor.address.clone();
     let tasks = Tasks { follower, monitor, reporter, main_loop, executor, stopping, lock: stored.lock };
     Ok(Running {
@@ -185,7 +191,7 @@ pub async fn start(config: Config, shutdown: CancellationToken) -> Result<Runnin
 }
 
 /// Reads the state on a thread that may block.
-async fn find(config: Config, stopping: CancellationToken) -> Result<StoredState, Error> {
+async fn read_stored_state(config: Config, stopping: CancellationToken) -> Result<StoredState, Error> {
     host::spawn_blocking(move || load_state(&config, stopping)).await.map_err(Error::Task)?
 }
 
@@ -224,7 +230,8 @@ impl Observations {
     }
 
     fn counters(&self) -> Counters {
-        let (usages, assignments) = (self.usages.clone(), self.assignments.clone());
+        let usages = self.usages.clone();
+        let assignments = self.assignments.clone();
         Box::new(move |passed, moment| {
             let usages = Arc::clone(&usages.borrow());
             let assignment = assignments.borrow().clone();
@@ -235,20 +242,19 @@ impl Observations {
     fn text(&self, names: Names) -> String {
         let usages = Arc::clone(&self.usages.borrow());
         let assignment = self.assignments.borrow().clone();
-        let used = UsageCollector { assignment: assignment.as_deref(), usages: &usages, names };
+        let collector = UsageCollector { assignment: assignment.as_deref(), usages: &usages, names };
         let since_contact = self.contact.since_contact(self.clock.now());
-        self.metrics.text(&self.snapshot, &used, since_contact)
+        self.metrics.text(&self.snapshot, &collector, since_contact)
     }
 }
 
-/// The contact of an earlier heart. If it is unknown, the adopted instances have one TTL until a pacemaker must
-/// respond.
+/// The contact with pacemakers, as an earlier heart left it. If that is unknown, the adopted instances have one TTL
+/// until a pacemaker must respond.
 fn contact(clock: Clock, stored: &StoredState, configured: Span) -> Contact {
-    let cluster_ttl = stored.assignment.as_ref().map_or(Span(0), |stored| stored.node_ttl);
+    let cluster_ttl = stored.assignment.as_ref().map_or(Span(0), |assignment| assignment.node_ttl);
     let longest = clock.now().after(node_ttl(cluster_ttl, configured));
-    let lease = stored.lease.as_ref();
-    let known = lease.map(LeaseFile::until).filter(|until| *until > BootTime(0));
-    Contact::new(known.map_or(longest, |until| clock.moment(until).min(longest)))
+    let lease_end = stored.lease.as_ref().map(LeaseFile::until).filter(|until| *until > BootTime(0));
+    Contact::new(lease_end.map_or(longest, |until| clock.moment(until).min(longest)))
 }
 
 fn pacemaker_context(
@@ -288,8 +294,10 @@ impl Tasks {
             assignments: self.main_loop.assignments.clone(),
             snapshot: self.reporter.snapshot.clone(),
         };
-        // After a failure, `follow` tries again at once, and logs it.
+
+        // After a failure, `follow` tries again at once, and logs the error.
         keeper.update().await.ok();
+
         let directories = || self.executor.directories.clone();
         let assignments = || self.main_loop.assignments.clone();
         let stop = || self.stopping.clone();
@@ -299,6 +307,7 @@ impl Tasks {
             assignments: assignments(),
             snapshot: self.reporter.snapshot.clone(),
         };
+
         let mut tasks = JoinSet::from_iter([
             boxed(keeper.follow(stop())),
             boxed(LogDrains::new(directories(), assignments(), drain_reports).run(stop())),
@@ -314,12 +323,14 @@ impl Tasks {
             boxed(network::follow_boundary(directories(), assignments(), stop())),
             boxed(self.main_loop.run()),
         ]);
+
         let mut outcome = tasks.join_next().await.unwrap_or(Ok(()));
         self.stopping.cancel();
         self.executor.finish().await;
         while let Some(ended) = tasks.join_next().await {
             outcome = outcome.and(ended);
         }
+
         drop(self.lock);
         outcome.map_err(Error::Task)
     }
@@ -341,34 +352,41 @@ pub async fn run(config: Config, listener: TcpListener, shutdown: CancellationTo
 /// Reads everything from disk. Blocks.
 fn load_state(config: &Config, stopping: CancellationToken) -> Result<StoredState, Error> {
     let directories = Directories::new(config.data_dir.clone());
-    let prepare = |path: PathBuf| move |source| Error::Directory { path, source };
-    fs::create_dir_all(directories.root()).map_err(prepare(directories.root().to_owned()))?;
-    let lock = File::create(directories.lock()).map_err(prepare(directories.lock()))?;
+    let directory_error = |path: PathBuf| move |source| Error::Directory { path, source };
+    fs::create_dir_all(directories.root()).map_err(directory_error(directories.root().to_owned()))?;
+
+    let lock = File::create(directories.lock()).map_err(directory_error(directories.lock()))?;
     if rustix::fs::flock(&lock, FlockOperation::NonBlockingLockExclusive).is_err() {
         return Err(Error::InUse(config.data_dir.clone()));
     }
-    let lease = match config.fence_exclusive {
-        true => Some(LeaseFile::open(&directories.lease()).map_err(prepare(directories.lease()))?),
-        false => None,
+
+    let lease = if config.fence_exclusive {
+        Some(LeaseFile::open(&directories.lease()).map_err(directory_error(directories.lease()))?)
+    } else {
+        None
     };
-    let boot_id = ProcessIdentity::current().map_err(prepare(PathBuf::from("/proc")))?.boot_id;
+
+    let boot_id = ProcessIdentity::current().map_err(directory_error(PathBuf::from("/proc")))?.boot_id;
     let packages =
         Packages::new(directories.clone(), config.client.clone(), Crash(config.crash_at), boot_id.clone(), stopping);
-    packages.clean_up().map_err(prepare(directories.packages()))?;
+    packages.clean_up().map_err(directory_error(directories.packages()))?;
     let runs = Runs::new(config.shim_program.clone(), Crash(config.crash_at));
     let planner = planner(config, &runs)?;
+
     let is_ours = |assignment: &Assignment| is_ours(assignment, config);
-    let key = DiskKey::load(&directories.key()).map_err(prepare(directories.key()))?;
+    let key = DiskKey::load(&directories.key()).map_err(directory_error(directories.key()))?;
     let assignment = stored_assignment::load(&directories.assignment(), &key, is_ours).unwrap_or_else(|error| {
         tracing::error!(%error, "could not read the assignment on disk: waiting for a pacemaker");
         None
     });
+
     let (journal, entries) = Journal::open(&directories.journal()).map_err(Error::Journal)?;
     let can_use = |directory: &WorkDirectory, application| planner.can_use(directory, application);
     let instances = adopt::adopt(&directories, entries, &boot_id, &can_use).map_err(Error::Adopt)?;
-    Trees::new(directories.clone()).clean_up().map_err(prepare(directories.trees()))?;
+    Trees::new(directories.clone()).clean_up().map_err(directory_error(directories.trees()))?;
     let used_ports: Vec<u16> = instances.values().filter_map(|stored| stored.entry.port).collect();
     let local = Local { instances, ports: Ports::new(&config.ports, &used_ports), ..Local::default() };
+
     Ok(StoredState {
         key: Arc::new(key),
         journal,
@@ -395,7 +413,7 @@ fn planner(config: &Config, runs: &Runs) -> Result<SandboxPlanner, Error> {
     Ok(planner)
 }
 
-/// Returns false, and logs it, if another node or cluster left the assignment in the directory.
+/// Returns false, and logs an error, if another node or cluster left the assignment in the directory.
 fn is_ours(assignment: &Assignment, config: &Config) -> bool {
     let is_ours = assignment.node == config.node && !is_other_cluster(&config.cluster, &assignment.cluster);
     if !is_ours {
@@ -414,11 +432,13 @@ fn supervise_adopted(executor: &Executor, local: &Local, assignments: &Assignmen
         let Some(process) = stored.condition.process() else {
             continue;
         };
+
         let entry = &stored.entry;
         let is_starting = matches!(stored.condition, Condition::Starting(_));
-        let stage = match is_starting {
-            true => Stage::Starting { has_served: entry.has_served },
-            false => Stage::Running { unready: entry.unready.clone() },
+        let stage = if is_starting {
+            Stage::Starting { has_served: entry.has_served }
+        } else {
+            Stage::Running { unready: entry.unready.clone() }
         };
         let supervision = Supervision {
             instance: *id,
@@ -428,6 +448,7 @@ fn supervise_adopted(executor: &Executor, local: &Local, assignments: &Assignmen
             check: None,
             stage,
         };
+
         match &stored.condition {
             Condition::Starting(_) | Condition::Running { .. } => {
                 executor.supervise_once_assigned(supervision, assignments.clone());

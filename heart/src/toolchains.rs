@@ -31,9 +31,10 @@ impl Shared {
         cancelled: &CancellationToken,
     ) -> Result<Vec<Lease>, Failure> {
         if let Some(runtime) = runtime.filter(|runtime| !runtime.has_own_language()) {
-            let known = crate::runtimes::wait_for_versions(runtime.plugin.as_str());
-            cancelled.run_until_cancelled(known).await;
+            let waiting = crate::runtimes::wait_for_versions(runtime.plugin.as_str());
+            cancelled.run_until_cancelled(waiting).await;
         }
+
         let mut leases = Vec::new();
         for toolchain in runtime.into_iter().flat_map(RuntimeSpec::toolchains) {
             leases.push(self.packages.ensure(&toolchain.package, cancelled).await?);
@@ -43,9 +44,10 @@ impl Shared {
 
     /// The mounts of a runtime's toolchains, which must be on this node.
     pub(crate) fn toolchain_mounts(&self, runtime: Option<&RuntimeSpec>) -> Vec<Mount> {
-        let toolchains = runtime.into_iter().flat_map(RuntimeSpec::toolchains);
-        let mounts = toolchains
-            .map(|toolchain| Mount::read(self.packages.tree(&toolchain.package.digest), toolchain.directory()));
-        mounts.collect()
+        runtime
+            .into_iter()
+            .flat_map(RuntimeSpec::toolchains)
+            .map(|toolchain| Mount::read(self.packages.tree(&toolchain.package.digest), toolchain.directory()))
+            .collect()
     }
 }

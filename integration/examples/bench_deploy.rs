@@ -20,28 +20,31 @@ use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::process::{Child, Command};
 use tokio_util::sync::CancellationToken;
 
-/// As first argument: this process is to be a heart and nothing else.
+/// The first argument that makes this process run only a heart.
 const BARE_HEART: &str = "bare-heart";
 /// Rounds that are timed, unless the first argument says otherwise.
 const ROUNDS: usize = 40;
-/// Rounds before them.
+/// Untimed rounds before the timed rounds.
 const WARM_UP: usize = 3;
-/// Time between two looks for an answer.
+/// The time between two checks for an answer.
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
-/// The longest that an answer is waited for.
+/// How long to wait for an answer.
 const LIMIT: Duration = Duration::from_secs(30);
 
 #[tokio::main]
 async fn main() -> Result<()> {
-    let first = std::env::args().nth(1);
-    if first.as_deref() == Some(BARE_HEART) {
+    let argument = std::env::args().nth(1);
+    if argument.as_deref() == Some(BARE_HEART) {
         return bare_heart().await;
     }
-    let rounds = first.map_or(Ok(ROUNDS), |text| text.parse()).context("the first argument is the number of rounds")?;
+    let rounds =
+        argument.map_or(Ok(ROUNDS), |text| text.parse()).context("the first argument is the number of rounds")?;
+
     let site = TestApp::site("bench", "ready")?;
     let dev = DevProcess::start().await?;
+
     let mut baselines = Vec::new();
-    let mut first = Vec::new();
+    let mut first_answers = Vec::new();
     let mut totals = Vec::new();
     let mut added = Vec::new();
     for round in 0..rounds + WARM_UP {
@@ -49,28 +52,31 @@ async fn main() -> Result<()> {
         let (answered, ended) = deploy(&dev, &site, round + 1).await?;
         if round >= WARM_UP {
             baselines.push(baseline);
-            first.push(answered);
+            first_answers.push(answered);
             totals.push(ended);
             added.push(answered - baseline);
         }
     }
+
     let instances = dev.instances("bench").await?;
     println!("{:<58}{:>9}{:>9}", "milliseconds", "p50", "p99");
     row("the application's own start, to its first 200", &mut baselines);
-    row("pm deploy, to the new version's first 200", &mut first);
+    row("pm deploy, to the new version's first 200", &mut first_answers);
     row("pm deploy, to its end (promoted, drained)", &mut totals);
     row("what the platform adds to the first 200", &mut added);
+
     let pid = instances[0].pid.context("the instance has a process")?;
     memory(&dev, pid).await?;
     dev.mark_passed();
     Ok(())
 }
 
-/// The same program without the platform.
+/// Times the application's program without the platform, up to its first answer.
 async fn time_bare_start(root: &Path) -> Result<f64> {
     let listener = std::net::TcpListener::bind("127.0.0.1:0")?;
     let address = listener.local_addr()?;
     drop(listener);
+
     let started = Instant::now();
     let mut child = Command::new(pm_program()?)
         .args(["static", "--root"])
@@ -79,6 +85,7 @@ async fn time_bare_start(root: &Path) -> Result<f64> {
         .stdout(Stdio::null())
         .spawn()?;
     wait_for_response(address, "localhost").await?;
+
     let elapsed = started.elapsed();
     child.kill().await?;
     Ok(milliseconds(elapsed))
@@ -158,12 +165,11 @@ async fn start_bare_heart(data: &Path) -> Result<Child> {
         .kill_on_drop(true)
         .spawn()?;
     let stdout = child.stdout.take().context("stdout is a pipe")?;
-    let mut lines = BufReader::new(stdout).lines();
-    lines.next_line().await?.context("the bare heart runs")?;
+    BufReader::new(stdout).lines().next_line().await?.context("the bare heart runs")?;
     Ok(child)
 }
 
-/// What the processes hold in memory.
+/// Prints how much memory the processes use.
 async fn memory(dev: &DevProcess, application: u32) -> Result<()> {
     println!("\n{:<58}{:>9}{:>9}", "KiB of memory", "PSS", "private");
     let shim = parent(application)?;
@@ -174,7 +180,7 @@ async fn memory(dev: &DevProcess, application: u32) -> Result<()> {
         ("the shim of one instance", shim),
         ("pm static of one instance", application),
     ] {
-        let (proportional, private) = inputs(pid)?;
+        let (proportional, private) = memory_usage(pid)?;
         println!("{name:<58}{proportional:>9}{private:>9}");
     }
     Ok(())
@@ -189,7 +195,7 @@ fn parent(pid: u32) -> Result<u32> {
 }
 
 /// PSS and private memory in KiB.
-fn inputs(pid: u32) -> Result<(u64, u64)> {
+fn memory_usage(pid: u32) -> Result<(u64, u64)> {
     let text = std::fs::read_to_string(format!("/proc/{pid}/smaps_rollup"))?;
     let field = |name: &str| -> u64 {
         text.lines()

@@ -1,4 +1,4 @@
-//! How long the instances of a machine are missed that disappears; run by `scripts/bench-failover`.
+//! How long it takes to replace the instances of a machine that disappears; run by `scripts/bench-failover`.
 //!
 //! A round cuts the cable of the machine with the most instances of an application and waits until
 //! the router of another machine answers from as many instances as are wanted, none of them on the
@@ -17,7 +17,7 @@ use serde_json::Value;
 const ROUNDS: usize = 30;
 /// Instances of the application.
 const QUANTITY: usize = 6;
-/// Requests that find all instances, very probably, when each chooses one of two at random.
+/// Enough requests to reach all instances with high probability, when each chooses between two at random.
 const SWEEP_REQUESTS: usize = QUANTITY * 8;
 /// How long one answer is waited for.
 const ANSWER_LIMIT: Duration = Duration::from_millis(500);
@@ -33,7 +33,8 @@ async fn main() -> Result<()> {
     application.set("/instances/0/quantity", QUANTITY.into())?;
     cluster.deploy(&application).await?;
 
-    let (mut all, mut leader_times) = (Vec::new(), Vec::new());
+    let mut all_times = Vec::new();
+    let mut leader_times = Vec::new();
     for round in 1..=rounds {
         let leader = cluster.leader().await?;
         let dead = if round % 3 == 0 && has_instances(&cluster, leader).await? {
@@ -44,14 +45,15 @@ async fn main() -> Result<()> {
         let is_leader = leader == dead;
         let elapsed = time_failover(&cluster, dead).await?;
         println!("round {round}: {:.0} ms{}", milliseconds(elapsed), if is_leader { ", the leader" } else { "" });
-        all.push(elapsed);
+        all_times.push(elapsed);
         if is_leader {
             leader_times.push(elapsed);
         }
         reconnect(&cluster, dead).await?;
     }
+
     println!("\n{:<44}{:>8}{:>8}{:>8}", "milliseconds", "p50", "p99", "rounds");
-    row("cable cut to replaced and routed", &mut all);
+    row("cable cut to replaced and routed", &mut all_times);
     row("  when the machine was the leader's", &mut leader_times);
     cluster.mark_passed();
     Ok(())
@@ -77,31 +79,32 @@ async fn busiest_machine(cluster: &NamespaceCluster) -> Result<u8> {
 async fn time_failover(cluster: &NamespaceCluster, dead: u8) -> Result<Duration> {
     let alive = cluster.pacemakers_except(&[dead]);
     let dead_node = cluster.node(dead)?;
-    let before: BTreeSet<u64> = cluster
+    let lost_instances: BTreeSet<u64> = cluster
         .instances("web")
         .await?
         .iter()
         .filter(|instance| instance.node == dead_node)
         .map(|instance| instance.id.0)
         .collect();
+
     let started = Instant::now();
     cluster.network.unplug(dead)?;
     eventually("as many instances answer as are wanted", || async {
         let mut seen = BTreeSet::new();
         for _ in 0..SWEEP_REQUESTS {
-            let answer = cluster.get(alive[0], "web", "/instance");
-            let answer = tokio::time::timeout(ANSWER_LIMIT, answer).await.ok()?.ok()?;
+            let answer =
+                tokio::time::timeout(ANSWER_LIMIT, cluster.get(alive[0], "web", "/instance")).await.ok()?.ok()?;
             let answer: Value = serde_json::from_slice(&answer.body).ok()?;
             let instance: u64 = answer.get("instance")?.as_str()?.parse().ok()?;
             seen.insert(instance);
         }
-        (seen.len() >= QUANTITY && seen.is_disjoint(&before)).then_some(())
+        (seen.len() >= QUANTITY && seen.is_disjoint(&lost_instances)).then_some(())
     })
     .await?;
     Ok(started.elapsed())
 }
 
-/// Puts the cable back and waits until nothing remembers it.
+/// Puts the cable back and waits until the cluster has recovered completely.
 async fn reconnect(cluster: &NamespaceCluster, dead: u8) -> Result<()> {
     cluster.network.plug(dead)?;
     cluster.has_servers(QUANTITY).await?;

@@ -19,14 +19,16 @@ const ROUNDS: usize = 20;
 /// Files of the application, and the directories that they are in.
 const FILES: u32 = 4_000;
 const DIRECTORIES: u32 = 40;
-/// Words of a file: it has some five thousand bytes.
+/// The number of words in a file, which makes about five thousand bytes.
 const WORDS: u32 = 700;
 
 #[tokio::main]
 async fn main() -> Result<()> {
-    let rounds = std::env::args().nth(1);
-    let rounds =
-        rounds.map_or(Ok(ROUNDS), |text| text.parse()).context("the first argument is the number of rounds")?;
+    let rounds = std::env::args()
+        .nth(1)
+        .map_or(Ok(ROUNDS), |text| text.parse())
+        .context("the first argument is the number of rounds")?;
+
     let site = TestApp::site("bench", "ready")?;
     let root = site.path().join("site");
     for file in 0..FILES {
@@ -34,25 +36,33 @@ async fn main() -> Result<()> {
         fs::create_dir_all(&directory)?;
         fs::write(directory.join(format!("{file}.txt")), text(file, 0))?;
     }
+
     let dev = DevProcess::start().await?;
     let rsync = Rsync::start(&dev.directory().join("rsync")).await?;
-    let (mut full_size, mut deploys, mut syncs) = (0, Vec::new(), Vec::new());
-    let (mut uploaded, mut synced) = (Vec::new(), Vec::new());
+
+    let mut full_size = 0;
+    let mut deploys = Vec::new();
+    let mut syncs = Vec::new();
+    let mut uploaded = Vec::new();
+    let mut synced = Vec::new();
     for round in 0..=rounds {
         let changed = u32::try_from(round)? * 97 % FILES;
         let path = format!("{}/{changed}.txt", changed % DIRECTORIES);
         fs::write(root.join(path), text(changed, 1 + u32::try_from(round)?))?;
+
         let before = received(&dev).await?;
         let started = Instant::now();
         let deploy = ["deploy", "--no-promote", "--detach", site.argument()?];
         dev.pm(&deploy).await?.success()?;
         let elapsed = started.elapsed();
         let bytes = received(&dev).await? - before;
-        // One at a time.
+
+        // Run only one deployment at a time.
         eventually("the deployment has ended", || async {
             dev.application("bench").await.ok()?.job.is_none().then_some(())
         })
         .await?;
+
         let started = Instant::now();
         let sent = rsync.send(site.path()).await?;
         if round == 0 {
@@ -64,6 +74,7 @@ async fn main() -> Result<()> {
         deploys.push(milliseconds(elapsed));
         uploaded.push(bytes);
     }
+
     println!("{FILES} files, {full_size} bytes as a package; one is changed\n");
     println!("{:<40}{:>12}{:>12}", "median of a round", "ms", "bytes");
     for (name, times, bytes) in
@@ -92,8 +103,7 @@ fn text(file: u32, round: u32) -> String {
 async fn received(dev: &DevProcess) -> Result<u64> {
     let metrics = dev.metrics().await?;
     let name = "packages_received_bytes_total ";
-    let mut lines = metrics.lines().filter(|line| !line.starts_with('#'));
-    let count = lines.find_map(|line| Some(line.split_once(name)?.1));
+    let count = metrics.lines().filter(|line| !line.starts_with('#')).find_map(|line| Some(line.split_once(name)?.1));
     Ok(count.context("the cluster counts them")?.trim().parse()?)
 }
 
@@ -115,6 +125,7 @@ impl Rsync {
         );
         let path = directory.join("rsyncd.conf");
         fs::write(&path, settings)?;
+
         let daemon = Command::new("rsync")
             .args(["--daemon", "--no-detach", "--config"])
             .arg(&path)
@@ -127,7 +138,7 @@ impl Rsync {
         Ok(Self { url: format!("rsync://127.0.0.1:{port}/target/"), _daemon: daemon })
     }
 
-    /// Sends a directory; answers the bytes.
+    /// Sends a directory, and returns the number of bytes sent.
     async fn send(&self, directory: &Path) -> Result<u64> {
         let from = format!("{}/", directory.display());
         let output =

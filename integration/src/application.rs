@@ -160,6 +160,7 @@ impl TestApp {
 
     fn save(&self) -> Result<()> {
         let text = serde_json::to_string_pretty(&self.manifest).context("writing the manifest")?;
-        self.file("manifest.yml", &text).map(|_| ())
+        self.file("manifest.yml", &text)?;
+        Ok(())
     }
 }

@@ -60,7 +60,7 @@ struct Shared {
 #[derive(Debug, Default)]
 struct Routers {
     all: Vec<Router>,
-    /// Counts requests, to start each with another router.
+    /// Counts requests, so that each request starts with the next router.
     next_index: usize,
 }
 
@@ -82,6 +82,7 @@ impl Balancer {
         let mut tasks = JoinSet::new();
         tasks.spawn(check_health(shared.clone()));
         tasks.spawn(send_requests(shared.clone(), interval));
+
         let balancer = Self { shared, _tasks: tasks };
         balancer.use_routers(routers);
         balancer
@@ -89,11 +90,12 @@ impl Balancer {
 
     /// Replaces the routers, like a change of the balancer's configuration.
     pub fn use_routers(&self, routers: &[SocketAddr]) {
-        let mut known = locked(&self.shared.routers);
-        let before = std::mem::take(&mut known.all);
-        let was_out = |address: SocketAddr| before.iter().any(|router| router.address == address && !router.is_healthy);
-        let add = |address: &SocketAddr| Router { address: *address, is_healthy: !was_out(*address) };
-        known.all = routers.iter().map(add).collect();
+        let mut current = locked(&self.shared.routers);
+        let previous = std::mem::take(&mut current.all);
+        let was_unhealthy =
+            |address: SocketAddr| previous.iter().any(|router| router.address == address && !router.is_healthy);
+        let to_router = |address: &SocketAddr| Router { address: *address, is_healthy: !was_unhealthy(*address) };
+        current.all = routers.iter().map(to_router).collect();
     }
 
     /// True if the last check of every router has succeeded.
@@ -111,16 +113,17 @@ impl Routers {
     /// The routers for the next request, in order.
     fn next(&mut self) -> Vec<SocketAddr> {
         self.next_index = self.next_index.wrapping_add(1);
-        let mut found: Vec<_> = self.all.iter().filter(|router| router.is_healthy).collect();
-        if found.is_empty() {
-            found = self.all.iter().collect();
+        let mut candidates: Vec<_> = self.all.iter().filter(|router| router.is_healthy).collect();
+        if candidates.is_empty() {
+            candidates = self.all.iter().collect();
         }
-        if !found.is_empty() {
-            let first = self.next_index % found.len();
-            found.rotate_left(first);
+
+        if !candidates.is_empty() {
+            let first = self.next_index % candidates.len();
+            candidates.rotate_left(first);
         }
-        let addresses = found.into_iter().map(|router| router.address);
-        addresses.take(ATTEMPTS).collect()
+
+        candidates.into_iter().map(|router| router.address).take(ATTEMPTS).collect()
     }
 
     fn set(&mut self, address: SocketAddr, is_healthy: bool) {
@@ -136,9 +139,10 @@ async fn check_health(shared: Arc<Shared>) {
     let mut interval = tokio::time::interval(HEALTH_INTERVAL);
     loop {
         interval.tick().await;
-        let all = locked(&shared.routers).all.clone();
+        let routers = locked(&shared.routers).all.clone();
+
         let mut checks = JoinSet::new();
-        for Router { address, .. } in all {
+        for Router { address, .. } in routers {
             checks.spawn(async move {
                 let host = address.to_string();
                 let request = send_get(address, &host, "/healthz");
@@ -147,6 +151,7 @@ async fn check_health(shared: Arc<Shared>) {
                 (address, is_healthy)
             });
         }
+
         for (address, is_healthy) in checks.join_all().await {
             locked(&shared.routers).set(address, is_healthy);
         }
@@ -157,6 +162,7 @@ async fn send_requests(shared: Arc<Shared>, period: Duration) {
     let mut interval = tokio::time::interval(period);
     interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut in_flight = JoinSet::new();
+
     loop {
         interval.tick().await;
         in_flight.spawn(send(shared.clone()));
@@ -172,6 +178,7 @@ async fn send(shared: Arc<Shared>) {
         Ok(answer) => Some(format!("{} {}", answer.status, answer.text())),
         Err(error) => Some(format!("{error:#}")),
     };
+
     let mut requests = locked(&shared.requests);
     requests.sent += 1;
     requests.slowest = requests.slowest.max(started.elapsed());
@@ -191,9 +198,11 @@ async fn try_routers(shared: &Shared) -> Result<HttpResponse> {
             Ok(answer) => return Ok(answer),
             Err(error) => failures.push(format!("{error:#}")),
         }
-        // Assume that it is down until the next check.
+
+        // Assume that the router is down until the next check.
         locked(&shared.routers).set(router, false);
     }
+
     bail!("no router answers: {}", failures.join("; "))
 }
 
@@ -222,8 +231,8 @@ mod tests {
         Routers { all: all.collect(), next_index: 0 }
     }
 
-    fn ports(found: &[SocketAddr]) -> Vec<u16> {
-        found.iter().map(SocketAddr::port).collect()
+    fn ports(addresses: &[SocketAddr]) -> Vec<u16> {
+        addresses.iter().map(SocketAddr::port).collect()
     }
 
     #[test]

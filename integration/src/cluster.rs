@@ -58,7 +58,7 @@ impl Cluster {
     /// Starts all three roles.
     ///
     /// # Errors
-    /// When one of them does not start.
+    /// If a role does not start.
     pub async fn start() -> Result<Self> {
         let mut cluster = Self {
             directory: tempfile::Builder::new()
@@ -74,6 +74,7 @@ impl Cluster {
             heart: None,
             router_role: None,
         };
+
         cluster.log_in()?;
         cluster.start_pacemaker().await?;
         cluster.node = cluster.register().await?;
@@ -86,6 +87,7 @@ impl Cluster {
         let url = format!("http://{}", self.api);
         let mut clusters = serde_json::Map::new();
         clusters.insert(url.clone(), json!({ "token": ADMINISTRATOR_TOKEN }));
+
         let directory = self.config_home().join("paasmaker");
         std::fs::create_dir_all(&directory).context("making the login's directory")?;
         let login = json!({ "current": url, "clusters": clusters });
@@ -102,6 +104,7 @@ impl Cluster {
             "runtimes": { "paasmaker.runtime.shell": ["1"], "paasmaker.runtime.static": ["1"] },
         }))
         .context("describing the node")?;
+
         let client = self.node_client()?;
         eventually("the node is registered", || async { client.register_node(&description).await.ok() }).await
     }
@@ -122,11 +125,12 @@ impl Cluster {
             node_token: NODE_TOKEN.to_owned(),
             ..pacemaker::Config::standalone(self.data("pacemaker"), self.api)
         };
+
         let listener = TcpListener::bind(self.api).await.context("binding the API")?;
         let shutdown = CancellationToken::new();
-        let ends = shutdown.clone();
+        let stop = shutdown.clone();
         let task =
-            tokio::spawn(async move { pacemaker::run(config, listener, ends).await.context("running the pacemaker") });
+            tokio::spawn(async move { pacemaker::run(config, listener, stop).await.context("running the pacemaker") });
         self.pacemaker = Some(Running { shutdown, task });
         Ok(())
     }
@@ -143,10 +147,11 @@ impl Cluster {
             vec![heart::config::HostDirectory { path: shared_directory()?, is_writable: true }];
         config.token_hashes =
             [ADMINISTRATOR_TOKEN, NODE_TOKEN].map(|token| Digest::of(token.as_bytes()).to_string()).to_vec();
+
         let listener = TcpListener::bind(self.heart_api).await.context("binding the heart's API")?;
         let shutdown = CancellationToken::new();
-        let ends = shutdown.clone();
-        let task = tokio::spawn(async move { heart::run(config, listener, ends).await.context("running the heart") });
+        let stop = shutdown.clone();
+        let task = tokio::spawn(async move { heart::run(config, listener, stop).await.context("running the heart") });
         self.heart = Some(Running { shutdown, task });
         Ok(())
     }
@@ -160,10 +165,11 @@ impl Cluster {
         config.listen = self.router;
         config.token_hashes =
             [ADMINISTRATOR_TOKEN, NODE_TOKEN].map(|token| Digest::of(token.as_bytes()).to_string()).to_vec();
+
         let listener = TcpListener::bind("127.0.0.1:0").await.context("binding the router's API")?;
         let shutdown = CancellationToken::new();
-        let ends = shutdown.clone();
-        let task = tokio::spawn(async move { router::run(config, listener, ends).await.context("running the router") });
+        let stop = shutdown.clone();
+        let task = tokio::spawn(async move { router::run(config, listener, stop).await.context("running the router") });
         self.router_role = Some(Running { shutdown, task });
         Ok(())
     }
@@ -244,6 +250,7 @@ impl Drop for Cluster {
             role.shutdown.cancel();
             role.task.abort();
         }
+
         let stopped = pm_program().and_then(|program| {
             std::process::Command::new(program)
                 .args(["dev", "--stop", "--data-dir"])

@@ -33,21 +33,23 @@ impl DevCluster {
     pub async fn start(line: &str) -> Result<Self> {
         let directory = tempfile::tempdir().context("making a directory for a cluster")?;
         let ports = PortRange::take()?;
-        let first = *ports.ports().start();
+        let first_port = *ports.ports().start();
         let output = File::create(directory.path().join("output"))?;
+
         let child = ending_with_test()
             .args(line.split_whitespace())
             .current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/.."))
             .env("PM_PROGRAM", pm_program()?)
             .env("PM_CLUSTER_DIR", directory.path().join("cluster"))
-            .env("PM_CLUSTER_PORT", first.to_string())
-            .env("PM_CLUSTER_ROUTER_PORT", (first + ROUTER_OFFSET).to_string())
+            .env("PM_CLUSTER_PORT", first_port.to_string())
+            .env("PM_CLUSTER_ROUTER_PORT", (first_port + ROUTER_OFFSET).to_string())
             .stdin(Stdio::null())
             .stdout(output.try_clone()?)
             .stderr(output)
             .spawn()
             .context("starting the script")?;
         let cluster = Self { directory, ports, child };
+
         eventually("the cluster runs", async || cluster.output().contains("The cluster runs").then_some(()))
             .await
             .with_context(|| cluster.output())?;
@@ -61,6 +63,7 @@ impl DevCluster {
 
     /// The script's output so far.
     pub fn output(&self) -> String {
+        // The output only serves to wait and to explain failures, so an unreadable file counts as empty.
         fs::read_to_string(self.directory().join("output")).unwrap_or_default()
     }
 

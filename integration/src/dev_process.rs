@@ -78,8 +78,9 @@ impl DevProcess {
         let mut process = Self::new(options)?;
         process.spawn()?;
         process.ready().await?;
-        let isolates = process.options.isolated && ISOLATION.iter().all(Need::is_met);
-        if isolates || std::env::var_os("PM_TEST_ISOLATED").is_some() {
+
+        let should_isolate = process.options.isolated && ISOLATION.iter().all(Need::is_met);
+        if should_isolate || std::env::var_os("PM_TEST_ISOLATED").is_some() {
             process.pm(&["cluster", "isolate", "--yes"]).await?.success()?;
         }
         Ok(process)
@@ -93,7 +94,7 @@ impl DevProcess {
         Self::start_with_data_of(released, DevOptions::default()).await
     }
 
-    /// The same with options.
+    /// Like [`start_on_data_of`](Self::start_on_data_of), with options.
     ///
     /// # Errors
     /// As [`start`](Self::start).
@@ -131,11 +132,13 @@ impl DevProcess {
             .open(self.directory().join("pm.err"))
             .context("opening a file for the output of pm dev")?;
         let mut command = self.options.command(self.directory())?;
+
         let shared = [self.shared(), shared_directory()?];
         fs::create_dir_all(self.shared())
             .and_then(|()| fs::set_permissions(self.shared(), Permissions::from_mode(0o777)))
             .context("making a directory for applications")?;
         let host_directories = shared.map(|path| path.display().to_string()).join(",");
+
         let port = |url: Option<&str>| {
             url.and_then(|url| url.rsplit_once(':'))
                 .map_or_else(|| reserved_address().port().to_string(), |(_, port)| port.to_owned())
@@ -155,6 +158,7 @@ impl DevProcess {
             .stdin(Stdio::null())
             .stdout(log.try_clone().context("sharing the output file")?)
             .stderr(log);
+
         command.args(&self.options.arguments);
         if let Some(seconds) = self.options.watch_window {
             command.args(["--watch-window", &seconds.to_string()]);
@@ -169,6 +173,7 @@ impl DevProcess {
         if let Some(directory) = &self.options.deploy {
             command.arg("--deploy").arg(directory);
         }
+
         self.child = Some(command.spawn().context("starting pm dev")?);
         Ok(())
     }
@@ -197,13 +202,14 @@ impl DevProcess {
     /// Waits until the last started process is serving.
     ///
     /// # Errors
-    /// When it ends instead, or does not within the patience.
+    /// If the process exits instead, or does not serve before the timeout.
     pub async fn ready(&mut self) -> Result<()> {
         let path = self.data().join("addresses.json");
         let child = self.child.as_mut().context("pm dev has been started")?;
         let pid = child.id().context("pm dev runs")?;
+
         let child = std::cell::RefCell::new(child);
-        let seen = eventually("pm dev serves", || async {
+        let outcome = eventually("pm dev serves", || async {
             if let Ok(Some(status)) = child.borrow_mut().try_wait() {
                 return Some(Err(status));
             }
@@ -212,7 +218,8 @@ impl DevProcess {
             (addresses.pid == pid).then_some(Ok(addresses))
         })
         .await?;
-        match seen {
+
+        match outcome {
             Ok(addresses) => {
                 self.addresses = Some(addresses);
                 Ok(())
@@ -405,17 +412,16 @@ pub(crate) fn send(pid: u32, signal: Signal) -> Result<()> {
 impl Drop for DevProcess {
     /// Stops the cluster and its applications. Keeps the directory if the test has failed.
     fn drop(&mut self) {
-        if let Some(child) = &mut self.child
-            && let Err(error) = child.start_kill()
-        {
-            tracing::warn!(%error, "pm dev could not be killed");
-        }
         if let Some(child) = &mut self.child {
+            if let Err(error) = child.start_kill() {
+                tracing::warn!(%error, "pm dev could not be killed");
+            }
             // The data directory stays locked until the process has exited.
             while matches!(child.try_wait(), Ok(None)) {
                 std::thread::yield_now();
             }
         }
+
         let stopped = self.options.program().and_then(|program| {
             std::process::Command::new(program)
                 .args(["dev", "--stop", "--data-dir"])
@@ -427,16 +433,18 @@ impl Drop for DevProcess {
         if let Err(error) = stopped {
             tracing::warn!(%error, "applications may be left running");
         }
+
         if !self.has_passed
             && let Some(directory) = self.directory.take()
         {
-            show(&directory.keep());
+            print_log_tail(&directory.keep());
         }
     }
 }
 
 #[expect(clippy::print_stderr, reason = "a failed test says what the cluster said and where the rest is")]
-fn show(directory: &Path) {
+fn print_log_tail(directory: &Path) {
+    // A cluster that did not start has no log.
     let log = fs::read_to_string(directory.join("data/pm.log")).unwrap_or_default();
     let lines: Vec<&str> = log.lines().collect();
     let tail = &lines[lines.len().saturating_sub(LOG_LINES_SHOWN)..];

@@ -34,7 +34,7 @@ pub struct HistoryOptions {
     pub name: String,
     /// The number of concurrent writers.
     pub writers: usize,
-    /// How long each of them waits between two writes.
+    /// How long each writer waits between two writes.
     pub delay: Duration,
     /// The maximum number of writes; a cluster keeps 1,000 workspaces.
     pub max_writes: usize,
@@ -93,24 +93,26 @@ struct AcknowledgedWrite {
 }
 
 impl History {
-    /// Starts the writers, each with another one of these pacemakers.
-    pub fn start(clients: &[Client], writing: &HistoryOptions) -> Self {
+    /// Starts the writers, each of which begins with the next of these pacemakers.
+    pub fn start(clients: &[Client], options: &HistoryOptions) -> Self {
         let stop = CancellationToken::new();
         let record = Record {
-            options: writing.clone(),
+            options: options.clone(),
             attempted: 0,
             allowed: UNREQUESTED_WRITES_MAX,
             acknowledged: Vec::new(),
             contradictions: Vec::new(),
         };
-        let shared = Arc::new(Shared { record: Mutex::new(record), options: writing.clone(), stop: stop.clone() });
+        let shared = Arc::new(Shared { record: Mutex::new(record), options: options.clone(), stop: stop.clone() });
+
         let mut tasks = JoinSet::new();
-        for writer in 0..writing.writers {
+        for writer in 0..options.writers {
             let mut clients = clients.to_vec();
             let count = clients.len().max(1);
             clients.rotate_left(writer % count);
             tasks.spawn(write_loop(clients, shared.clone()));
         }
+
         Self { shared, writers: tasks, stop }
     }
 
@@ -126,15 +128,16 @@ impl History {
     pub async fn wait_for(&self, more: usize) -> Result<()> {
         let from = Instant::now();
         self.shared.allow(more);
+
         eventually("writes are acknowledged", || async {
             let record = self.shared.record();
-            let found = record.acknowledged.iter().filter(|write| write.started >= from);
-            if found.count() >= more {
+            if record.acknowledged.iter().filter(|write| write.started >= from).count() >= more {
                 return Some(Ok(()));
             }
             if let Some(contradiction) = record.contradictions.first() {
                 return Some(Err(anyhow!("a write was refused: {contradiction}")));
             }
+
             let is_done =
                 record.attempted >= record.options.max_writes && record.acknowledged.len() == record.attempted;
             is_done.then(|| Err(anyhow!("all {} writes are done", record.attempted)))
@@ -181,10 +184,12 @@ impl Shared {
     fn next_number(&self) -> Option<usize> {
         let mut record = self.record();
         let number = record.attempted;
-        (number < record.allowed.min(self.options.max_writes)).then(|| {
-            record.attempted += 1;
-            number
-        })
+        if number >= record.allowed.min(self.options.max_writes) {
+            return None;
+        }
+
+        record.attempted += 1;
+        Some(number)
     }
 }
 
@@ -196,16 +201,17 @@ async fn write_loop(clients: Vec<Client>, shared: Arc<Shared>) {
                 interval.tick().await;
                 continue;
             };
+
             let started = Instant::now();
             if let Err(contradiction) = write(&clients, shared.options.stub(number)).await {
-                let mut record = shared.record();
-                record.contradictions.push(format!("{contradiction:#}"));
+                shared.record().contradictions.push(format!("{contradiction:#}"));
                 continue;
             }
             shared.record().acknowledged.push(AcknowledgedWrite { number, started, ended: Instant::now() });
             interval.tick().await;
         }
     };
+
     shared.stop.run_until_cancelled(writing).await;
 }
 
@@ -216,6 +222,7 @@ async fn write(clients: &[Client], name: String) -> Result<()> {
         name: name.clone(),
         tags: [].into(),
     };
+
     let mut interval = tokio::time::interval(RETRY_INTERVAL);
     for client in clients.iter().cycle() {
         let answer = client.create_workspace(&body, &name);
@@ -227,6 +234,7 @@ async fn write(clients: &[Client], name: String) -> Result<()> {
         }
         interval.tick().await;
     }
+
     bail!("there is no pacemaker to write {name} to")
 }
 
@@ -260,7 +268,7 @@ impl Record {
     }
 
     /// The given percentile of the duration of the writes that started between the two times.
-    pub fn quantile(&self, from: Instant, to: Instant, of_hundred: usize) -> Option<Duration> {
+    pub fn quantile(&self, from: Instant, to: Instant, percentile: usize) -> Option<Duration> {
         let mut latencies: Vec<Duration> = self
             .acknowledged
             .iter()
@@ -268,25 +276,28 @@ impl Record {
             .map(|write| write.ended.duration_since(write.started))
             .collect();
         latencies.sort_unstable();
-        latencies.get(latencies.len() * of_hundred / 100).copied()
+        latencies.get(latencies.len() * percentile / 100).copied()
     }
 
     /// Reads all writes back through each of these pacemakers.
     ///
     /// # Errors
-    /// When something acknowledged is missing or there twice, when something is there that nobody
-    /// wrote, or when a pacemaker said "no" to a write.
+    /// If an acknowledged write is missing or exists twice, if a workspace exists that was never written, or if a
+    /// pacemaker refused a write.
     pub async fn check(&self, pacemakers: &[Client]) -> Result<()> {
         ensure!(self.contradictions.is_empty(), "writes were refused: {:#?}", self.contradictions);
+
         for pacemaker in pacemakers {
-            let found = eventually("the workspaces are read", || async { pacemaker.workspaces().await.ok() }).await?;
-            let found: Vec<String> = found
+            let workspaces =
+                eventually("the workspaces are read", || async { pacemaker.workspaces().await.ok() }).await?;
+            let stubs: Vec<String> = workspaces
                 .iter()
                 .map(|workspace| workspace.stub.to_string())
                 .filter(|stub| stub.starts_with(&format!("{}-", self.options.name)))
                 .collect();
-            let unique: BTreeSet<&str> = found.iter().map(String::as_str).collect();
-            ensure!(unique.len() == found.len(), "a write is there twice: {found:?}");
+            let unique: BTreeSet<&str> = stubs.iter().map(String::as_str).collect();
+            ensure!(unique.len() == stubs.len(), "a write is there twice: {stubs:?}");
+
             let lost: Vec<String> = self
                 .acknowledged
                 .iter()
@@ -294,10 +305,12 @@ impl Record {
                 .filter(|name| !unique.contains(name.as_str()))
                 .collect();
             ensure!(lost.is_empty(), "{} of {} acknowledged writes are lost: {lost:?}", lost.len(), self.count());
+
             let written: BTreeSet<String> = (0..self.attempted).map(|number| self.options.stub(number)).collect();
             let invented: Vec<&&str> = unique.iter().filter(|name| !written.contains(**name)).collect();
             ensure!(invented.is_empty(), "nobody wrote {invented:?}");
         }
+
         Ok(())
     }
 }

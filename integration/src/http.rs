@@ -26,7 +26,7 @@ pub struct HttpResponse {
 impl HttpResponse {
     /// The first header with this name, which must be in lower case.
     pub fn header(&self, name: &str) -> Option<&str> {
-        self.headers.iter().find(|(found, _)| found == name).map(|(_, value)| value.as_str())
+        self.headers.iter().find(|(key, _)| key == name).map(|(_, value)| value.as_str())
     }
 
     /// The body as text.
@@ -57,7 +57,7 @@ impl Connection {
     /// Sends a GET, and reads the whole answer.
     ///
     /// # Errors
-    /// When the connection breaks before the end of the answer, or the answer is no HTTP.
+    /// When the connection breaks before the end of the answer, or the answer is not HTTP.
     pub async fn get(&mut self, host: &str, path: &str) -> Result<HttpResponse> {
         // The router's cache of static files would hide a dead instance.
         let headers = format!("host: {host}\r\ncache-control: no-cache");
@@ -71,14 +71,16 @@ impl Connection {
     pub async fn send(&mut self, request: &str) -> Result<HttpResponse> {
         self.stream.write_all(request.as_bytes()).await.context("sending the request")?;
         let (status, headers) = self.read_head().await?;
-        let header = |name: &str| headers.iter().find(|(found, _)| found == name).map(|(_, value)| value.as_str());
+
+        let header = |name: &str| headers.iter().find(|(key, _)| key == name).map(|(_, value)| value.as_str());
         let body = if header("transfer-encoding").is_some_and(|coding| coding == "chunked") {
             self.read_chunks().await?
         } else {
-            let length = header("content-length").map_or(Ok(0), str::parse);
-            let length: usize = length.context("reading the content length")?;
+            let length: usize =
+                header("content-length").map_or(Ok(0), str::parse).context("reading the content length")?;
             self.read_bytes(length).await?
         };
+
         Ok(HttpResponse { status, headers, body })
     }
 
@@ -94,6 +96,7 @@ impl Connection {
         };
         let head: Vec<u8> = self.buffer.drain(..end + 4).collect();
         let head = String::from_utf8_lossy(&head);
+
         let mut lines = head.lines();
         let status_line = lines.next().unwrap_or_default();
         let status = status_line
@@ -105,6 +108,7 @@ impl Connection {
             .filter_map(|line| line.split_once(':'))
             .map(|(name, value)| (name.to_ascii_lowercase(), value.trim().to_owned()))
             .collect();
+
         Ok((status, headers))
     }
 
@@ -120,6 +124,7 @@ impl Connection {
             let line: Vec<u8> = self.buffer.drain(..end + 2).collect();
             let line = String::from_utf8_lossy(&line);
             let size = usize::from_str_radix(line.trim(), 16).context("reading a chunk's size")?;
+
             let chunk = self.read_bytes(size + 2).await?;
             if size == 0 {
                 return Ok(body);

@@ -56,7 +56,7 @@ impl Load {
         Self::start_with(Shared::default(), router, host, connections)
     }
 
-    /// The same as fast as it is answered, so that every connection has a request in flight at any moment.
+    /// Like [`start`](Self::start), without pauses, so that every connection has a request in flight at any moment.
     pub fn start_unpaced(router: SocketAddr, host: &str, connections: usize) -> Self {
         let shared = Shared { is_unpaced: true, ..Shared::default() };
         Self::start_with(shared, router, host, connections)
@@ -98,6 +98,7 @@ impl Load {
     pub async fn stop(mut self) -> Tally {
         self.shared.stop.cancel();
         while self.connections.join_next().await.is_some() {}
+
         let mut tally = self.shared.tally.lock().unwrap_or_else(PoisonError::into_inner);
         tally.answered = self.answered();
         std::mem::take(&mut *tally)
@@ -127,6 +128,7 @@ async fn run_client(router: SocketAddr, host: String, shared: Arc<Shared>, mut p
         if !shared.is_unpaced {
             pace.tick().await;
         }
+
         let request = async {
             let mut open = match connection.take() {
                 Some(open) => open,
@@ -154,6 +156,7 @@ async fn run_client(router: SocketAddr, host: String, shared: Arc<Shared>, mut p
             Ok(Err(error)) => format!("{error:#}"),
             Err(_) => format!("no answer within {} s", ANSWER_LIMIT.as_secs()),
         };
+
         let mut tally = shared.tally.lock().unwrap_or_else(PoisonError::into_inner);
         tally.failed += 1;
         if tally.failures.len() < MAX_FAILURES {

@@ -135,15 +135,17 @@ impl NamespaceCluster {
             has_passed: false,
             hardware,
         };
+
         let first_token = cluster.bootstrap(roles.first().context("a cluster has a machine")?).await?;
-        let mut token = Some(first_token);
+        let mut unused_token = Some(first_token);
         for (machine, roles) in (1_u8..).zip(roles).skip(1) {
-            let token = match token.take().filter(|_| *roles == ALL_ROLES) {
-                Some(token) => token,
-                None => cluster.make_token(roles).await?,
+            let token = match unused_token.take() {
+                Some(token) if *roles == ALL_ROLES => token,
+                _ => cluster.make_token(roles).await?,
             };
             cluster.join(machine, roles, &token)?;
         }
+
         cluster.wait_all_joined().await?;
         Ok(cluster)
     }
@@ -153,11 +155,13 @@ impl NamespaceCluster {
         let machine = Machine::set_up(self.directory(), 1, roles)?;
         self.machines.insert(1, machine);
         let output = self.initialise(1, "config").await?;
+
         self.administrator_token = output.administrator_token;
         self.authority =
             std::fs::read_to_string(self.data(1).join("tls/ca.pem")).context("reading the authority's certificate")?;
         self.hardware.install(self.machine_mut(1)?)?;
         self.start_agent(1)?;
+
         let client = self.client_of(1)?;
         let view = eventually("the founder leads", || async {
             client.cluster().await.ok().filter(|view| view.leader.is_some())
@@ -176,11 +180,13 @@ impl NamespaceCluster {
     }
 
     async fn initialise(&self, machine: u8, config: &str) -> Result<InitOutput> {
-        let (data, api) = (self.data(machine), self.api(machine).to_string());
+        let data = self.data(machine);
+        let api = self.api(machine).to_string();
         let data = data.to_str().context("the directory's name is UTF-8")?;
         let name = machine::name(machine);
         let arguments =
             ["cluster", "init", "--data-dir", data, "--advertise", &api, "--name", &name, "--format", "json"];
+
         let config = self.directory().join(config);
         PmOutput::of(&config, &arguments).await?.success()?.json()
     }
@@ -203,8 +209,8 @@ impl NamespaceCluster {
     /// # Errors
     /// If the agent cannot be executed.
     pub fn join(&mut self, machine: u8, roles: &str, token: &str) -> Result<()> {
-        let new = Machine::set_up(self.directory(), machine, roles)?;
-        self.join_as(machine, new, token)
+        let new_machine = Machine::set_up(self.directory(), machine, roles)?;
+        self.join_as(machine, new_machine, token)
     }
 
     /// Like [`join`](Self::join), for a machine that has to find out its own address.
@@ -212,15 +218,15 @@ impl NamespaceCluster {
     /// # Errors
     /// As [`join`](Self::join).
     pub fn join_unaddressed(&mut self, machine: u8, roles: &str, token: &str) -> Result<()> {
-        let mut new = Machine::set_up(self.directory(), machine, roles)?;
-        new.find_address();
-        self.join_as(machine, new, token)
+        let mut new_machine = Machine::set_up(self.directory(), machine, roles)?;
+        new_machine.find_address();
+        self.join_as(machine, new_machine, token)
     }
 
-    fn join_as(&mut self, machine: u8, mut new: Machine, token: &str) -> Result<()> {
-        self.hardware.install(&mut new)?;
-        let started = new.start(&self.network, self.api(machine), Some(token));
-        self.machines.insert(machine, new);
+    fn join_as(&mut self, machine: u8, mut new_machine: Machine, token: &str) -> Result<()> {
+        self.hardware.install(&mut new_machine)?;
+        let started = new_machine.start(&self.network, self.api(machine), Some(token));
+        self.machines.insert(machine, new_machine);
         started
     }
 
@@ -253,8 +259,10 @@ impl NamespaceCluster {
     /// The data directory as the machine's agent sees it, which may be on a separate disk.
     pub fn agent_data_dir(&self, machine: u8) -> PathBuf {
         let data = self.data(machine);
-        let process = self.agent_pid(machine);
-        process.map_or_else(|_| data.clone(), |process| seen_by(process, &data))
+        match self.agent_pid(machine) {
+            Ok(pid) => seen_by(pid, &data),
+            Err(_) => data,
+        }
     }
 
     /// The numbers of all machines.
@@ -264,7 +272,7 @@ impl NamespaceCluster {
 
     /// The numbers of the machines with this role.
     pub fn with_role(&self, role: &str) -> Vec<u8> {
-        let has_role = |machine: &&u8| self.machines[*machine].roles().split(',').any(|has| has == role);
+        let has_role = |machine: &&u8| self.machines[*machine].roles().split(',').any(|name| name == role);
         self.machines.keys().filter(has_role).copied().collect()
     }
 
@@ -347,9 +355,10 @@ impl NamespaceCluster {
         eventually("every machine knows more than one pacemaker", || async {
             self.machines()
                 .all(|machine| {
-                    let known = self.agent_data_dir(machine).join("pacemakers.json");
-                    let known = std::fs::read_to_string(known).unwrap_or_default();
-                    known.matches("https://").count() >= wanted
+                    let path = self.agent_data_dir(machine).join("pacemakers.json");
+                    // The file may not exist yet.
+                    let pacemakers = std::fs::read_to_string(path).unwrap_or_default();
+                    pacemakers.matches("https://").count() >= wanted
                 })
                 .then_some(())
         })
@@ -364,14 +373,15 @@ impl NamespaceCluster {
         let client = self.client()?;
         let wanted: BTreeMap<String, u8> =
             self.machines.iter().map(|(number, machine)| (machine.name(), *number)).collect();
+
         self.nodes = eventually("every machine is an active node", || async {
             let nodes = client.nodes().await.ok()?;
-            let found: BTreeMap<u8, NodeId> = nodes
+            let active: BTreeMap<u8, NodeId> = nodes
                 .iter()
                 .filter(|node| node.state == common::node::NodeState::Active)
                 .filter_map(|node| Some((*wanted.get(&node.description.name)?, node.id)))
                 .collect();
-            (found.len() == wanted.len()).then_some(found)
+            (active.len() == wanted.len()).then_some(active)
         })
         .await?;
         Ok(())
@@ -386,7 +396,7 @@ impl NamespaceCluster {
     /// Waits until exactly this many pacemakers vote.
     ///
     /// # Errors
-    /// When there are more or fewer for longer than the patience.
+    /// If there are still more or fewer voters at the timeout.
     pub async fn wait_for_voters(&self, count: usize) -> Result<()> {
         let client = self.client()?;
         eventually("so many pacemakers vote", || async {
@@ -399,7 +409,7 @@ impl NamespaceCluster {
     /// The node on a machine.
     ///
     /// # Errors
-    /// Before it has taken part.
+    /// If the machine has not joined yet.
     pub fn node(&self, machine: u8) -> Result<NodeId> {
         self.nodes.get(&machine).copied().with_context(|| format!("machine {machine} is a node"))
     }
@@ -407,13 +417,17 @@ impl NamespaceCluster {
     /// The machine of a node.
     ///
     /// # Errors
-    /// When it is none of ours.
+    /// If the node is not on any of this cluster's machines.
     pub fn machine_of(&self, node: NodeId) -> Result<u8> {
         self.nodes
             .iter()
-            .find(|(_, found)| **found == node)
+            .find(|(_, id)| **id == node)
             .map(|(machine, _)| *machine)
             .with_context(|| format!("node {node} is a machine"))
+    }
+
+    fn machine(&self, machine: u8) -> Result<&Machine> {
+        self.machines.get(&machine).with_context(|| format!("there is a machine {machine}"))
     }
 
     fn machine_mut(&mut self, machine: u8) -> Result<&mut Machine> {
@@ -428,20 +442,23 @@ impl Drop for NamespaceCluster {
         if !self.has_passed && matches!(self.hardware, Hardware::Lifelike { .. }) {
             self.keep_logs();
         }
+
         if let Err(error) = self.network.cut_power(&machines) {
             tracing::warn!(error = format!("{error:#}"), "processes may be left running");
         }
+
         if !self.has_passed
             && let Some(directory) = self.directory.take()
         {
-            show(&directory.keep(), &machines);
+            print_log_tails(&directory.keep(), &machines);
         }
     }
 }
 
 #[expect(clippy::print_stderr, reason = "a failed test says what the agents said and where the rest is")]
-fn show(directory: &Path, machines: &[u8]) {
+fn print_log_tails(directory: &Path, machines: &[u8]) {
     for machine in machines {
+        // A machine whose agent never started has no log.
         let log = std::fs::read_to_string(machine::log(directory, *machine)).unwrap_or_default();
         let is_relevant = |line: &&str| !NOISE.iter().any(|noise| line.contains(noise));
         let lines: Vec<&str> = log.lines().filter(is_relevant).collect();

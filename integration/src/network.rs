@@ -85,6 +85,7 @@ impl Network {
     pub fn build(machines: u8) -> Result<Self> {
         require(&[need::ROOT, need::IPROUTE, need::NFTABLES]);
         ensure!((1..=MACHINES_MAX).contains(&machines), "{machines} machines");
+
         leftovers::remove()?;
         let (number, lock) = reserve_number()?;
         let network = Self { number, machines, moved: BTreeMap::new(), _lock: lock };
@@ -93,7 +94,8 @@ impl Network {
     }
 
     fn create_links(&self) -> Result<()> {
-        let (number, switch) = (self.number, self.switch());
+        let number = self.number;
+        let switch = self.switch();
         let mut lines = vec![format!("netns add {switch}")];
         lines.extend((1..=self.machines).map(|machine| format!("netns add {PREFIX}{number}-{machine}")));
         lines.extend([
@@ -102,6 +104,7 @@ impl Network {
             format!("link set {PREFIX}{number} up"),
         ]);
         ip_batch(None, &lines)?;
+
         let mut lines = vec![
             "link add switch type bridge stp_state 0 forward_delay 0".to_owned(),
             "link set switch up".to_owned(),
@@ -113,6 +116,7 @@ impl Network {
             lines.push(format!("link set port{machine} master switch up"));
         }
         ip_batch(Some(&switch), &lines)?;
+
         for machine in 1..=self.machines {
             let namespace = self.namespace(machine);
             let address = self.address(machine);
@@ -140,7 +144,7 @@ impl Network {
         Ipv4Addr::new(198, 18, self.number, *last)
     }
 
-    /// Replaces the address of a machine by one with this last number.
+    /// Gives a machine a new address that ends in the number `last`.
     ///
     /// # Errors
     /// If the tool fails.
@@ -244,8 +248,8 @@ impl Network {
     ///
     /// # Errors
     /// If the tool fails.
-    pub fn part(&self, one: u8, other: u8) -> Result<()> {
-        for (local, remote) in [(one, other), (other, one)] {
+    pub fn part(&self, first: u8, second: u8) -> Result<()> {
+        for (local, remote) in [(first, second), (second, first)] {
             let rule = format!("add rule inet faults hears ip saddr {} drop", self.address(remote));
             nft(&self.namespace(local), &rule)?;
         }
@@ -267,8 +271,8 @@ impl Network {
                 })
                 .collect();
             // Replace the rules atomically.
-            let all = format!("flush table inet faults\n{rules}");
-            nft(&self.namespace(machine), &all)?;
+            let script = format!("flush table inet faults\n{rules}");
+            nft(&self.namespace(machine), &script)?;
         }
         Ok(())
     }
@@ -319,6 +323,7 @@ impl Network {
         let (image, directory) = disk.map_or((nothing, nothing), Disk::mount);
         // This mount identifies a process of the machine that has entered a network of its own.
         let marker = format!("mount -t tmpfs {} {LOCKS}", self.namespace(machine));
+
         let mut command = Command::new("nsenter");
         command
             .arg(format!("--net={NAMESPACES}/{}", self.namespace(machine)))
@@ -339,7 +344,7 @@ impl Network {
     /// Cuts the power of these machines: kills every process at once, including applications.
     ///
     /// # Errors
-    /// If one of them does not exit.
+    /// If a process does not exit.
     pub fn cut_power(&self, machines: &[u8]) -> Result<()> {
         let namespaces: Vec<String> = machines.iter().map(|machine| self.namespace(*machine)).collect();
         processes::end_all(&namespaces)

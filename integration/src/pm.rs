@@ -59,12 +59,12 @@ impl PmOutput {
     /// Runs `pm` with these arguments and the logins in `config_home`, and waits for it.
     ///
     /// # Errors
-    /// When it cannot be run, or does not end within the patience.
+    /// If `pm` cannot be run, or does not exit before the timeout.
     pub async fn of(config_home: &Path, arguments: &[&str]) -> Result<Self> {
         Self::run_program(&pm_program()?, config_home, arguments).await
     }
 
-    /// The same with standard input, such as a password.
+    /// Like [`of`](Self::of), with standard input, such as a password.
     ///
     /// # Errors
     /// As [`of`](Self::of).
@@ -81,10 +81,12 @@ impl PmOutput {
             .kill_on_drop(true)
             .spawn()
             .context("running pm")?;
+
         let mut stdin = child.stdin.take().context("stdin is a pipe")?;
-        // A command that refuses does not read it.
+        // The write may fail, because a command that refuses does not read its input.
         stdin.write_all(input.as_bytes()).await.unwrap_or_default();
         drop(stdin);
+
         let output = tokio::time::timeout(default_timeout() * 2, child.wait_with_output())
             .await
             .with_context(|| format!("pm {} does not end", arguments.join(" ")))?
@@ -92,7 +94,7 @@ impl PmOutput {
         Ok(Self::from(output))
     }
 
-    /// The same with another program.
+    /// Like [`of`](Self::of), with another program.
     ///
     /// # Errors
     /// As [`of`](Self::of).
@@ -100,7 +102,7 @@ impl PmOutput {
         Self::run(&mut Command::new(program), config_home, arguments).await
     }
 
-    /// The same in another working directory.
+    /// Like [`of`](Self::of), in another working directory.
     ///
     /// # Errors
     /// As [`of`](Self::of).
@@ -169,7 +171,7 @@ impl PmOutput {
     /// Parses the result as JSON.
     ///
     /// # Errors
-    /// When it is not.
+    /// If the standard output is not the expected JSON.
     pub fn json<T: DeserializeOwned>(&self) -> Result<T> {
         serde_json::from_str(&self.stdout).with_context(|| format!("reading the JSON result {:?}", self.stdout))
     }

@@ -9,7 +9,7 @@ use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
 
-/// The source of that library.
+/// The source of the preloaded library.
 const SOURCE: &str = include_str!("preloaded.c");
 
 /// A fault, as the offset of its number of seconds in the library's file.
@@ -32,7 +32,8 @@ pub(crate) struct FaultLibrary {
 impl FaultLibrary {
     /// Builds the library, without any fault.
     pub(crate) fn build(directory: &Path) -> Result<Self> {
-        let (source, library) = (directory.join("preloaded.c"), directory.join("preloaded.so"));
+        let source = directory.join("preloaded.c");
+        let library = directory.join("preloaded.so");
         std::fs::write(&source, SOURCE).context("writing the source of a library")?;
         let built = Command::new("cc")
             .args(["-shared", "-fPIC", "-O1", "-o"])
@@ -41,6 +42,7 @@ impl FaultLibrary {
             .context("building a library")?;
         let output = String::from_utf8_lossy(&built.stderr);
         ensure!(built.status.success(), "building a library: {output}");
+
         let faults = directory.join("faults");
         // Processes of an earlier start may have mapped the old file, so it must not be truncated.
         host::remove_if_present(&faults)?;
@@ -50,8 +52,11 @@ impl FaultLibrary {
 
     /// Sets a fault, even for a running agent.
     pub(crate) fn set(&self, fault: Fault, seconds: i64) -> Result<()> {
-        let file = std::fs::File::options().write(true).open(&self.faults);
-        file.and_then(|file| file.write_all_at(&seconds.to_le_bytes(), fault as u64)).context("setting a fault")
+        std::fs::File::options()
+            .write(true)
+            .open(&self.faults)
+            .and_then(|file| file.write_all_at(&seconds.to_le_bytes(), fault as u64))
+            .context("setting a fault")
     }
 
     /// Makes a command and its child processes use this library.

@@ -101,6 +101,7 @@ impl Receiver {
     pub fn new(name: &str) -> Result<Self> {
         let mut application = TestApp::command(name, "python3 -u receiver.py")?;
         application.file("receiver.py", PROGRAM)?;
+
         let directory = tempfile::Builder::new()
             .prefix("pm-test-receiver-")
             .tempdir_in(shared_directory()?)
@@ -108,6 +109,7 @@ impl Receiver {
         // The application runs as another user, so do not depend on the umask.
         std::fs::set_permissions(directory.path(), Permissions::from_mode(0o777))
             .context("letting an application write its record")?;
+
         let (user, password) = CREDENTIALS;
         application.set(
             "/instances/0/env",
@@ -173,6 +175,7 @@ impl Receiver {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => String::new(),
             Err(error) => return Err(error).context("reading the receiver's record"),
         };
+
         let mut calls: Vec<Call> = Vec::new();
         // The last line may be incomplete.
         let complete = text.rfind('\n').map_or("", |end| &text[..end]);

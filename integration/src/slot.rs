@@ -23,7 +23,7 @@ impl Slot {
     /// A minute that starts this far in the future, on a clock that is [ahead](Self::seconds_ahead).
     ///
     /// # Errors
-    /// When the clock stands before 1970.
+    /// If the clock is set before 1970.
     pub fn after(preparation: Duration) -> Result<Self> {
         let earliest = now_ms()? + u64::try_from(preparation.as_millis())?;
         let time = Timestamp(earliest.next_multiple_of(MINUTE_MS));
@@ -36,12 +36,12 @@ impl Slot {
         self.seconds_ahead.into()
     }
 
-    /// Its start on the clock of the test and of applications, in milliseconds.
+    /// The minute's start on the clock of the test and of applications, in milliseconds.
     pub fn real_ms(self) -> u64 {
         self.time.0 - u64::from(self.seconds_ahead) * 1000
     }
 
-    /// Its start on the cluster's clock.
+    /// The minute's start on the cluster's clock.
     pub fn time(self) -> Timestamp {
         self.time
     }
@@ -53,10 +53,10 @@ impl Slot {
         format!("{} {} * * *", minutes % MINUTES_PER_HOUR, hours % HOURS_PER_DAY)
     }
 
-    /// Waits until `lead` before it starts.
+    /// Waits until `lead` before the minute starts.
     ///
     /// # Errors
-    /// When that has passed: what a test does before its slot took too long.
+    /// If that time has passed, because the test's preparation took too long.
     pub async fn wait_before(self, lead: Duration) -> Result<()> {
         let moment = self.real_ms() - u64::try_from(lead.as_millis())?;
         let remaining = moment.checked_sub(now_ms()?).context("the test was too slow to be ready for its slot")?;
@@ -64,10 +64,10 @@ impl Slot {
         Ok(())
     }
 
-    /// Waits until `lag` after it has started; returns immediately if that has passed.
+    /// Waits until `lag` after the minute has started; returns immediately if that has passed.
     ///
     /// # Errors
-    /// When the clock stands before 1970.
+    /// If the clock is set before 1970.
     pub async fn wait_past(self, lag: Duration) -> Result<()> {
         let moment = self.real_ms() + u64::try_from(lag.as_millis())?;
         lasts(Duration::from_millis(moment.saturating_sub(now_ms()?))).await;

@@ -5,7 +5,7 @@ use anyhow::Result;
 use crate::application::TestApp;
 use crate::dev_process::DevProcess;
 
-/// Types `pm deploy` and expects it to succeed.
+/// Runs `pm deploy` and expects it to succeed.
 ///
 /// # Errors
 /// If it does not succeed.

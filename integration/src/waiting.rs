@@ -11,7 +11,7 @@ pub const TIMEOUT_VARIABLE: &str = "PM_TEST_PATIENCE";
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(120);
 /// The shortest delay between two checks.
 const DELAY_MIN: Duration = Duration::from_millis(10);
-/// The longest. Many checks run `pm`, and would take a whole core without a delay.
+/// The longest delay between two checks. Many checks run `pm`, and would take a whole core without a delay.
 const DELAY_MAX: Duration = Duration::from_millis(400);
 
 /// How long tests wait.
@@ -21,6 +21,7 @@ pub fn default_timeout() -> Duration {
 
 /// Waits for a fixed time that is part of the test: the length of a fault, or the pace of a user who retries.
 pub async fn lasts(time: Duration) {
+    // The future never finishes, so the timeout is the expected result.
     tokio::time::timeout(time, std::future::pending::<()>()).await.ok();
 }
 
@@ -35,8 +36,8 @@ pub async fn eventually<T, Looking: Future<Output = Option<T>>>(
     let start = tokio::time::Instant::now();
     loop {
         let check = tokio::time::Instant::now();
-        if let Some(seen) = poll().await {
-            return Ok(seen);
+        if let Some(value) = poll().await {
+            return Ok(value);
         }
         if start.elapsed() > default_timeout() {
             bail!("not within {} s: {condition}", default_timeout().as_secs());

@@ -30,26 +30,29 @@ impl AwsRequest<'_> {
         if self.service == "iam" {
             request = request.header(http::header::CONTENT_TYPE, "application/x-www-form-urlencoded");
         }
+
         let body = HttpRequestBody::from(self.body.clone());
         let mut signed = request.body(body).map_err(io::Error::other)?;
         AwsAuthorizer::new(&credential, self.service, self.region)
             .try_authorize(&mut signed, None)
             .map_err(io::Error::other)?;
-        let request = || {
-            let request = client.request(self.method.clone(), &self.url);
-            request.headers(signed.headers().clone()).body(self.body.clone())
-        };
-        let failed = |error: reqwest::Error| io::Error::other(host::error_chain(&error.without_url()));
-        // Not all other requests are safe to repeat: IAM would create a second access key.
-        let sent = if self.service == "route53" { node::retry::send(request).await } else { request().send().await };
-        let answer = sent.map_err(failed)?;
-        let status = answer.status();
-        let response_text = answer.text().await.map_err(failed)?;
+
+        let request =
+            || client.request(self.method.clone(), &self.url).headers(signed.headers().clone()).body(self.body.clone());
+        let to_io_error = |error: reqwest::Error| io::Error::other(host::error_chain(&error.without_url()));
+        // Only Route 53 is retried. Not all other requests are safe to repeat: IAM would create a second access key.
+        let result = if self.service == "route53" { node::retry::send(request).await } else { request().send().await };
+        let response = result.map_err(to_io_error)?;
+        let status = response.status();
+        let response_text = response.text().await.map_err(to_io_error)?;
+
         if status.is_success() {
             return Ok(response_text);
         }
+
         let text = |element| texts(&response_text, element).pop().unwrap_or_default();
-        let (code, reason) = (text("Code"), text("Message"));
+        let code = text("Code");
+        let reason = text("Message");
         match code.as_str() {
             "" => Err(io::Error::other(format!("the server answered {status}"))),
             code if code == self.ignored_code => Ok(String::new()),
@@ -61,7 +64,8 @@ impl AwsRequest<'_> {
 /// The content of all elements of this name in an XML document.
 pub(crate) fn texts(document: &str, element: &str) -> Vec<String> {
     let mut reader = Reader::from_str(document);
-    let mut found = Vec::new();
+    let mut contents = Vec::new();
+
     // Stops at the first error in the document.
     while let Ok(event) = reader.read_event() {
         match event {
@@ -71,11 +75,12 @@ pub(crate) fn texts(document: &str, element: &str) -> Vec<String> {
                 };
                 let text = text.xml10_content().unwrap_or_default();
                 let text = quick_xml::escape::unescape(&text).map(|text| text.into_owned());
-                found.extend(text);
+                contents.extend(text);
             }
             Event::Eof => break,
             _ => {}
         }
     }
-    found
+
+    contents
 }

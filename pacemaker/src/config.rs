@@ -130,23 +130,26 @@ impl Config {
     /// Names the first field that is wrong.
     pub fn validate(&self) -> Result<(), ConfigError> {
         let refuse = |field, rule: String| Err(ConfigError { field, rule });
+
         for (field, token) in [("administrator_token", &self.administrator_token), ("node_token", &self.node_token)] {
-            let allowed = TOKEN_MIN_CHARACTERS..=TOKEN_MAX_CHARACTERS;
-            // Characters that a header can contain.
+            let allowed_lengths = TOKEN_MIN_CHARACTERS..=TOKEN_MAX_CHARACTERS;
+            // Only characters that a header can contain are allowed.
             let is_visible = token.bytes().all(|byte| byte.is_ascii_graphic());
-            if !is_visible || !allowed.contains(&token.len()) {
+            if !is_visible || !allowed_lengths.contains(&token.len()) {
                 return refuse(
                     field,
                     format!("must have {TOKEN_MIN_CHARACTERS} to {TOKEN_MAX_CHARACTERS} visible ASCII characters"),
                 );
             }
         }
+
         if self.administrator_token == self.node_token {
             return refuse("node_token", "must differ from the administrator's".to_owned());
         }
         if self.node_key.is_empty() || self.node_key.len() > NODE_KEY_MAX_CHARACTERS {
             return refuse("node_key", format!("must have 1 to {NODE_KEY_MAX_CHARACTERS} characters"));
         }
+
         let is_hostname = HostPattern::parse(&self.cluster_hostname).is_ok_and(|pattern| !pattern.is_wildcard());
         if !is_hostname || self.cluster_hostname.len() > CLUSTER_HOSTNAME_MAX_BYTES {
             return refuse(
@@ -154,20 +157,24 @@ impl Config {
                 format!("must be a hostname in lower case with at most {CLUSTER_HOSTNAME_MAX_BYTES} bytes"),
             );
         }
+
         if self.data_dir.as_os_str().is_empty() {
             return refuse("data_dir", "must name a directory".to_owned());
         }
         if self.member == 0 {
             return refuse("member", "must not be 0".to_owned());
         }
+
         let is_address =
             self.advertise.rsplit_once(':').is_some_and(|(host, port)| !host.is_empty() && port.parse::<u16>().is_ok());
         if !is_address {
             return refuse("advertise", "must have the form `host:port`".to_owned());
         }
+
         if self.settings.node_ttl.0 == 0 {
             return refuse("settings.node_ttl", "must be longer than 0".to_owned());
         }
+
         Ok(())
     }
 }

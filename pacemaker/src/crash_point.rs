@@ -1,6 +1,6 @@
 //! Places where a pacemaker under test kills itself, as if by `kill -9` at the worst moment.
 //!
-//! Only [`Config::crash_at`](crate::Config::crash_at) activates one, and only tests set it.
+//! Only [`Config::crash_at`](crate::Config::crash_at) activates a crash point, and only tests set it.
 
 /// A step before or after which the process dies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

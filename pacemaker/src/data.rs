@@ -2,7 +2,7 @@
 //! archives and standbys up to date.
 //!
 //! ```text
-//! pm service client backup ──► a heart ──► a package on a majority ──► NoteBackup
+//! pm service client backup ──► a heart ──► a package on a majority ──► RecordBackup
 //! ```
 //! What a client cannot read or write, because it has no more rights than the application, is copied here
 //! (`services::Transfer`): all of a Redis, and the procedures of a MySQL. A managed PostgreSQL is read by its
@@ -38,7 +38,7 @@ use futures_util::{StreamExt as _, stream};
 use host::bugs::contain;
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, RecordBackup};
-use pacemaker_core::data::DueBackup;
+use pacemaker_core::data::DueOrder;
 use pacemaker_core::records::backups::orders::OrderKind;
 use pacemaker_core::records::backups::{BackupLocation, BackupReadInfo};
 use pacemaker_raft::Proposer;
@@ -91,68 +91,93 @@ struct StoredObject {
     reading: Option<BackupReadInfo>,
 }
 
-/// An order, and the nodes on which it has been tried.
-type Attempt<'a> = (&'a DueBackup, &'a mut Vec<NodeId>);
+/// An attempt to carry out an order.
+struct Attempt<'a> {
+    due: &'a DueOrder,
+    /// The nodes on which the order has been tried. Starting a client adds its node.
+    tried: &'a mut Vec<NodeId>,
+}
+
+/// Identifies the work for an order.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct OrderKey {
+    application: ApplicationId,
+    service: ServiceName,
+    /// The order's number.
+    order: u64,
+    /// True for the second half of a move, in which the packed files are unpacked.
+    is_second_half: bool,
+}
 
 /// An order, and what is remembered between attempts.
 #[derive(Debug)]
 pub(crate) struct PendingOrder {
-    due: DueBackup,
+    due: DueOrder,
     tries: u32,
     /// The nodes on which it has been tried.
     tried: Vec<NodeId>,
-    /// True if a swap was interrupted. It locks the application out, or may be complete: only its server knows.
+    /// True if a swap was interrupted. The swap may lock the application out, or be complete: only its server knows.
     is_half_done: bool,
 }
 
 impl Duty for BackupRunner {
-    /// The order's number, and whether this is the second half of a move.
-    type Key = (ApplicationId, ServiceName, u64, bool);
+    type Key = OrderKey;
     type Task = PendingOrder;
 
     fn due(&mut self, state: &State) -> Vec<(Self::Key, PendingOrder)> {
-        let wanted = state.wanted_backups().into_iter();
-        let pending = wanted.map(|due| {
-            let (order, service) = (&due.order, due.service.clone());
-            let is_second = matches!(order.kind, OrderKind::Move { packed: Some(_), .. });
-            let key = (due.application, service, order.order, is_second);
-            let pending = PendingOrder { is_half_done: order.is_switching(), due, tries: 0, tried: Vec::new() };
+        let task_for = |due: DueOrder| {
+            let key = OrderKey {
+                application: due.application,
+                service: due.service.clone(),
+                order: due.order.order,
+                is_second_half: matches!(due.order.kind, OrderKind::Move { packed: Some(_), .. }),
+            };
+            let pending = PendingOrder { is_half_done: due.order.is_switching(), due, tries: 0, tried: Vec::new() };
             (key, pending)
-        });
-        pending.collect()
+        };
+        state.pending_orders().into_iter().map(task_for).collect()
     }
 
     async fn attempt(&self, pending: &mut PendingOrder) -> AttemptOutcome {
-        let (due, replica) = (&pending.due, &self.context.replica);
+        let due = &pending.due;
+        let replica = &self.context.replica;
         pending.tries += 1;
+
         let has_ended = |state: &State| {
             // If the note about a step of a move took long to commit, that step must not be repeated.
             let order = state.pending_order(due.application, &due.service, due.order.order);
             order.is_none_or(|order| order.moves() != due.order.moves()).then_some(())
         };
         let outcome = tokio::select! {
-        biased;
-        () = replica.wait_for(has_ended) => {
-        self.abandon_move(due).await;
-        return AttemptOutcome::Done;
-        }
-        outcome = contain(self.execute((due, &mut pending.tried))) => outcome.flatten(),
+            biased;
+            () = replica.wait_for(has_ended) => {
+                self.abandon_move(due).await;
+                return AttemptOutcome::Done;
+            }
+            outcome = contain(self.execute(Attempt { due, tried: &mut pending.tried })) => outcome.flatten(),
         };
-        let failure = outcome.as_ref().err().map(io::Error::kind);
 
-        pending.is_half_done = match failure {
-            // Waiting for a machine that died during a backup would block the restore on another one.
-            _ if !due.order.replaces_data() => false,
-            Some(io::ErrorKind::NotConnected | io::ErrorKind::TimedOut) => pending.is_half_done,
-            failure => failure == Some(io::ErrorKind::Interrupted),
-        };
+        let failure = outcome.as_ref().err().map(io::Error::kind);
+        let is_unreachable = matches!(failure, Some(io::ErrorKind::NotConnected | io::ErrorKind::TimedOut));
+        if !due.order.replaces_data() {
+            // Waiting for a machine that died during a backup would block the restore on another machine.
+            pending.is_half_done = false;
+        } else if !is_unreachable {
+            pending.is_half_done = failure == Some(io::ErrorKind::Interrupted);
+        }
+
         // An application that has moved was already started often enough.
         let has_arrived = due.order.moves().is_some_and(|moves| moves.has_arrived);
         let is_final = has_arrived || failure == Some(io::ErrorKind::StorageFull);
         let may_repeat = pending.tries < TRIES && !is_final;
         match outcome {
             Err(error) if pending.is_half_done || may_repeat => {
-                tracing::info!(application = %due.application, service = %due.service, %error, "could not carry out a backup order: trying again");
+                tracing::info!(
+                    application = %due.application,
+                    service = %due.service,
+                    %error,
+                    "could not carry out a backup order: trying again"
+                );
                 AttemptOutcome::RetryAfter(DELAY)
             }
             outcome => {
@@ -164,19 +189,27 @@ impl Duty for BackupRunner {
 }
 
 impl BackupRunner {
-    async fn record(&self, due: &DueBackup, outcome: io::Result<Option<StoredObject>>) {
+    async fn record(&self, due: &DueOrder, outcome: io::Result<Option<StoredObject>>) {
         let has_failed = outcome.is_err();
         if has_failed {
             self.clean_up(due).await;
         }
+
         let stored = outcome.as_ref().ok().and_then(Option::as_ref);
         let is_stored = stored.is_some();
-        let restored_size =
-            stored.and_then(|stored| stored.restored_size).filter(|_| self.supports(Feature::TemporaryBackups));
-        let reading = stored.and_then(|stored| stored.reading.clone()).filter(|_| self.supports(Feature::DataJobs));
+        let restored_size = match stored {
+            Some(stored) if self.supports(Feature::TemporaryBackups) => stored.restored_size,
+            _ => None,
+        };
+        let reading = match stored {
+            Some(stored) if self.supports(Feature::DataJobs) => stored.reading.clone(),
+            _ => None,
+        };
+
         let outcome = outcome.map(|stored| stored.map(|stored| (stored.content, stored.location)));
         let command = RecordBackup::of(due, outcome.map_err(|error| error.to_string()));
-        self.note(Command::RecordBackup(RecordBackup { restored_size, reading, ..command })).await;
+        self.propose_or_log(Command::RecordBackup(RecordBackup { restored_size, reading, ..command })).await;
+
         if has_failed {
             self.abandon_move(due).await;
         } else if is_stored {
@@ -189,14 +222,14 @@ impl BackupRunner {
         self.context.read(State::protocol).supports(feature)
     }
 
-    /// False while a heart of an earlier release might get a task.
+    /// False while a heart with an earlier protocol version might get a task.
     async fn hearts_support(&self, feature: Feature) -> bool {
         let reports = self.leader.local_reports().await;
         reports.is_ok_and(|reports| reports.hearts.values().all(|heart| heart.report.protocol.supports(feature)))
     }
 
     /// Adds a line to the log of an order's job.
-    async fn log(&self, due: &DueBackup, line: &str) {
+    async fn log(&self, due: &DueOrder, line: &str) {
         let job = |state: &State| state.job_of_order(due.application, &due.service, Some(due.order.order));
         if let Some(job) = self.context.read(job) {
             self.logs.add_line(job, &format!("{line}\n")).await;
@@ -211,10 +244,12 @@ impl BackupRunner {
 
     /// Tries an order once, and returns what was stored.
     async fn execute(&self, attempt: Attempt<'_>) -> io::Result<Option<StoredObject>> {
-        let (order, BackupPermits { backups, restores, .. }) = (&attempt.0.order, &*self.permits);
-        self.empty_broken_server(attempt.0).await?;
-        self.ready(attempt.0).await?;
-        match &order.kind {
+        let due = attempt.due;
+        self.empty_broken_server(due).await?;
+        self.wait_until_ready(due).await?;
+
+        let BackupPermits { backups, restores, .. } = &*self.permits;
+        match &due.order.kind {
             OrderKind::BackUp(_) => with_permit(backups, self.create_backup(attempt)).await.map(Some),
             OrderKind::Adopt(object) => with_permit(restores, self.adopt(&object.place)).await.map(Some),
             OrderKind::Restore { .. } | OrderKind::Copy { .. } | OrderKind::Import(_) => {
@@ -225,7 +260,7 @@ impl BackupRunner {
     }
 
     /// Records a result. If that fails, the work is repeated later.
-    async fn note(&self, command: Command) {
+    async fn propose_or_log(&self, command: Command) {
         match self.proposer.propose(command).await {
             Ok(Ok(_)) => {}
             Ok(Err(rejection)) => tracing::debug!(%rejection, "a backup order was withdrawn"),
@@ -237,22 +272,26 @@ impl BackupRunner {
 
     /// Makes a backup and stores it.
     async fn create_backup(&self, attempt: Attempt<'_>) -> io::Result<StoredObject> {
-        let (due, started) = (attempt.0, self.context.replica.now());
+        let due = attempt.due;
+        let started = self.context.replica.now();
         let transfer = Transfer::new(due.application, &due.service, &self.context)?;
         let size = transfer.size().await?;
+
         let mut bytes = match transfer.copies() {
             ExportedData::Nothing => stream::empty().boxed(),
             ExportedData::Beginning | ExportedData::All => compress(transfer.export(None).await?),
         };
-        let (report, mut consistency) = oneshot::channel();
+        let (consistency_sender, mut consistency) = oneshot::channel();
         if transfer.has_client() {
             let client = self.backup_client(attempt, &transfer).await?;
             // Only the client of a directory has a report.
             let on_end = |line: &str| {
-                report.send(serde_json::from_str(line).ok()).unwrap_or_default();
+                // Sending fails only if this attempt has already ended.
+                consistency_sender.send(serde_json::from_str(line).ok()).unwrap_or_default();
             };
             bytes = bytes.chain(output(client, on_end)).boxed();
         }
+
         let mut stored = self.store(due, bytes).await?;
         stored.restored_size = size.or(stored.restored_size);
         stored.reading =

@@ -33,13 +33,12 @@ impl Duty for FirstStarts {
     const POLL_DELAY: Duration = Duration::from_millis(10);
 
     fn due(&mut self, state: &State) -> Vec<(JobId, JobId)> {
-        let jobs = state.due_first_starts().into_iter();
-        let jobs = jobs.chain(state.due_searches());
-        jobs.map(|job| (job, job)).collect()
+        state.due_first_starts().into_iter().chain(state.due_searches()).map(|job| (job, job)).collect()
     }
 
     async fn attempt(&self, job: &mut JobId) -> AttemptOutcome {
-        let (api, job) = (&*self.0, *job);
+        let api = &*self.0;
+        let job = *job;
         let command = match api.replica.read(|state| (state.correction(job), state.due_visit(job))) {
             (Some(correction), _) => Command::ContinueFirstStart(correction),
             (None, Some(due)) => Command::ContinueFirstStart(observe(api, job, &due).await),
@@ -48,6 +47,7 @@ impl Duty for FirstStarts {
                 None => return AttemptOutcome::Done,
             },
         };
+
         match propose_as_platform(&api.proposer, command).await {
             Ok(()) => AttemptOutcome::Done,
             Err(reason) => {
@@ -64,6 +64,7 @@ async fn observe(api: &Api, job: JobId, due: &DueVisit) -> ContinueFirstStart {
     if !due.observation.skips_visit {
         warnings.extend(visit::check(api, job, due).await);
     }
+
     let mut keep = Ok(None);
     if due.keeps {
         // Keeping starts new instances, which may not have connected yet.
@@ -71,27 +72,33 @@ async fn observe(api: &Api, job: JobId, due: &DueVisit) -> ContinueFirstStart {
         warnings.extend(unused.into_iter().map(PlanItem::warning));
         keep = created_databases(api, due).await;
     }
+
     warnings.extend(keep.as_ref().err().map(|reason| not_kept(reason)));
     ContinueFirstStart { job, findings: warnings, remedy: keep.ok().flatten().map(Remedy::Keep) }
 }
 
-/// The command that keeps what the instances have created. Waits a moment for that if the project may create a database.
+/// The command that keeps what the instances have created. If the project may create a database, waits a moment for it
+/// to appear.
 async fn created_databases(api: &Api, due: &DueVisit) -> Result<Option<KeepPaths>, String> {
-    let (id, guessed) = (due.application, &due.observation.guessed_paths);
+    let id = due.application;
+    let guessed_paths = &due.observation.guessed_paths;
     let mut deadline = None;
     let mut ticker = host::ticker(POLL_INTERVAL);
+
     loop {
         ticker.tick().await;
+        // This fails only if the leadership is lost, which also ends this duty.
         let reports = api.leader.local_reports().await.unwrap_or_default();
-        let (created, is_informed) =
-            api.replica.read(|state| (state.created_paths(id, guessed, &reports), state.has_reports_of(id, &reports)));
+        let (created, has_reports) = api
+            .replica
+            .read(|state| (state.created_paths(id, guessed_paths, &reports), state.has_reports_of(id, &reports)));
         if let Some(command) = created {
-            let checked = check_new_paths(api, Some(id), &command.paths).await;
-            checked.map_err(|failure| failure.detail().to_owned())?;
+            check_new_paths(api, Some(id), &command.paths).await.map_err(|failure| failure.detail().to_owned())?;
             return Ok(Some(command));
         }
+
         // A new leader must first hear from the nodes.
-        if is_informed {
+        if has_reports {
             let deadline = *deadline.get_or_insert_with(|| Instant::now() + WATCH);
             if !due.observation.may_create_database || Instant::now() >= deadline {
                 return Ok(None);
@@ -104,17 +111,27 @@ async fn created_databases(api: &Api, due: &DueVisit) -> Result<Option<KeepPaths
 async fn unused_databases(api: &Api, id: ApplicationId) -> Vec<String> {
     let sizes = services::sizes(id, &api.context).await;
     api.replica.read(|state| {
-        let variables = state.applications().get(&id).map(|application| state.service_variables(application, application.current_version()));
-        let unused = sizes.iter().filter(|size| size.is_unused);
-        unused.map(|size| {
-            let own = variables.iter().flatten().filter(|(_, service)| service.as_str() == size.name.as_str());
-            let names: Vec<&str> = own.map(|(name, _)| name.as_str()).collect();
-            format!(
-                "the database `{}` has had no connection so far. Unless the application connects later, it does not use {}: `pm status {}` shows whether it writes to files instead",
+        let variables = state
+            .applications()
+            .get(&id)
+            .map(|application| state.service_variables(application, application.current_version()));
+
+        let mut warnings = Vec::new();
+        for size in sizes.iter().filter(|size| size.is_unused) {
+            let names: Vec<&str> = variables
+                .iter()
+                .flatten()
+                .filter(|(_, service)| service.as_str() == size.name.as_str())
+                .map(|(name, _)| name.as_str())
+                .collect();
+            warnings.push(format!(
+                "the database `{}` has had no connection so far. Unless the application connects later, it does not \
+                 use {}: `pm status {}` shows whether it writes to files instead",
                 size.name,
                 names.join(", "),
-                state.typed(id)
-            )
-        }).collect()
+                state.application_argument(id)
+            ));
+        }
+        warnings
     })
 }

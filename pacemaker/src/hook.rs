@@ -22,18 +22,22 @@ pub(crate) async fn call(program: &Path, action: &str, request: &Value) -> io::R
     command.arg(action).env_clear().env("PATH", "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin");
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.kill_on_drop(true).spawn().map_err(|error| spawn_error(program, &error))?;
+
     if let Some(mut input) = child.stdin.take() {
+        // A broken pipe is no error, because the program may not need its input.
         let written = input.write_all(request.to_string().as_bytes()).await;
-        // The program may not need its input.
-        written.or_else(|error| match error.kind() {
-            io::ErrorKind::BrokenPipe => Ok(()),
-            _ => Err(error),
-        })?;
+        if let Err(error) = written
+            && error.kind() != io::ErrorKind::BrokenPipe
+        {
+            return Err(error);
+        }
     }
-    let name = program.file_name().unwrap_or(program.as_os_str());
-    let name = name.to_string_lossy();
-    let (output, errors) = (child.stdout.take(), child.stderr.take());
-    let answer = async {
+
+    let name = program.file_name().unwrap_or(program.as_os_str()).to_string_lossy();
+    let output = child.stdout.take();
+    let errors = child.stderr.take();
+
+    let read_answer = async {
         let (answer, _) = read_start(output).await?;
         if answer.len() > ANSWER_MAX_BYTES {
             let reason = format!("`{name} {action}` printed more than {ANSWER_MAX_BYTES} bytes");
@@ -41,7 +45,7 @@ pub(crate) async fn call(program: &Path, action: &str, request: &Value) -> io::R
         }
         Ok(answer)
     };
-    let stderr = async {
+    let read_stderr = async {
         let (stderr, rest) = read_start(errors).await?;
         // A verbose program must not block on a full pipe.
         if let Some(mut rest) = rest {
@@ -49,7 +53,8 @@ pub(crate) async fn call(program: &Path, action: &str, request: &Value) -> io::R
         }
         Ok(stderr)
     };
-    let (answer, stderr, status) = tokio::try_join!(answer, stderr, child.wait())?;
+
+    let (answer, stderr, status) = tokio::try_join!(read_answer, read_stderr, child.wait())?;
     if !status.success() {
         let stderr = String::from_utf8_lossy(&stderr);
         let stderr: String = stderr.trim().chars().take(STDERR_MAX_CHARACTERS).collect();

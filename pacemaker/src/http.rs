@@ -129,7 +129,7 @@ use crate::http::protection::guard::{self, Guard};
 
 use crate::leader::Leader;
 use crate::monitoring::metrics::Metrics;
-use crate::monitoring::statistics::Rounds;
+use crate::monitoring::statistics::StatisticsCollector;
 use crate::nodes::one_off::OneOffs;
 use crate::nodes::requests::NodeRequests;
 use crate::storage::instance_logs::InstanceLogs;
@@ -167,7 +167,7 @@ pub(crate) struct Api {
     /// Clients for the hearts' APIs.
     pub(crate) nodes: NodeRequests,
     /// Asks nodes for their statistics.
-    pub(crate) statistics: Arc<Rounds>,
+    pub(crate) statistics: Arc<StatisticsCollector>,
     /// Authenticates requests to hearts in clusters without certificates.
     pub(crate) node_token: String,
     /// This node's certificate and key; none in clusters without certificates.
@@ -196,8 +196,8 @@ pub(crate) struct Api {
     /// Set once everything that was acknowledged before the start has been applied.
     pub(crate) ready: AtomicBool,
     pub(crate) shutdown: CancellationToken,
-    /// Canceled after `shutdown`, when this pacemaker stops answering its peers. Until another one leads, they must be
-    /// able to reach it, because they consider a pacemaker dead when its connections close.
+    /// Canceled after `shutdown`, when this pacemaker stops answering its peers. Until another pacemaker leads, the
+    /// peers must be able to reach this pacemaker, because they consider a pacemaker dead when its connections close.
     pub(crate) peer_shutdown: CancellationToken,
 }
 
@@ -208,7 +208,7 @@ pub(crate) struct Logins {
     guesses: LoginThrottle,
     /// Compares passwords.
     passwords: Passwords,
-    /// Sign a browser in to the console.
+    /// Tickets that sign a browser in to the console.
     tickets: Arc<pacemaker_console::Tickets>,
 }
 
@@ -236,8 +236,7 @@ impl Api {
 
     /// The newest report of each node, from the leader.
     async fn reports(&self) -> Result<pacemaker_core::node_reports::NodeReports, pacemaker_raft::ProposeError> {
-        let reports = self.leader.node_reports().await;
-        reports.map_err(|_| pacemaker_raft::ProposeError::NoLeader)
+        self.leader.node_reports().await.map_err(|_| pacemaker_raft::ProposeError::NoLeader)
     }
 
     /// Reads and stores the backups of services.
@@ -297,7 +296,8 @@ impl Api {
         Err(Failure::unavailable(
             "unreachable_pacemaker",
             format!(
-                "The leader, node {leader}, cannot reach this pacemaker. Use another one; on this machine, open the API port in the firewall, or correct `advertise`."
+                "The leader, node {leader}, cannot reach this pacemaker. Use another one; \
+                 on this machine, open the API port in the firewall, or correct `advertise`."
             ),
         ))
     }
@@ -314,6 +314,7 @@ pub(crate) fn router(api: &Arc<Api>) -> Router {
         } else {
             handler
         };
+
         let mut add = |path: String, handler: MethodRouter<Arc<Api>>| {
             let guarded = handler.layer(from_fn_with_state(gate.clone(), authentication::middleware));
             let merged = match by_path.remove(&path) {
@@ -322,25 +323,30 @@ pub(crate) fn router(api: &Arc<Api>) -> Router {
             };
             by_path.insert(path, merged);
         };
+
         if declared.is_compared {
             let dry_run = from_fn_with_state(Arc::clone(api), comparison::dry_run);
             add(dry_run_path(declared.path), handler.clone().layer(dry_run));
             handler = handler.layer(from_fn_with_state(Arc::clone(api), comparison::report));
         }
-        let (path, policy) = (declared.path, declared.policy());
+
+        let path = declared.path;
+        let policy = declared.policy();
         if policy != Policy::Free {
             let guard = Guard { api: Arc::clone(api), endpoint: Arc::new(declared), policy };
             handler = handler.layer(from_fn_with_state(guard, guard::middleware));
         }
         add(path.to_owned(), handler);
     }
+
     let mut router = Router::new();
     for (path, methods) in by_path {
         router = router.route(&path, methods.fallback(wrong_method));
     }
+
     router
         .with_state(Arc::clone(api))
-        // As one layer: the router boxes every layer that it is given, for each request.
+        // These are added as one layer, because the router boxes every layer that it is given, for each request.
         .layer(
             ServiceBuilder::new()
                 .layer(SetRequestIdLayer::new(REQUEST_ID, MakeRequestUuid))
@@ -367,7 +373,8 @@ pub(crate) fn routes(api: &Arc<Api>, manual: pacemaker_console::Manual) -> Route
         tickets: Arc::clone(&api.logins.tickets),
         logins: Semaphore::new(pacemaker_console::LOGINS_MAX),
     });
-    // Around both: the console passes the visitor's address on to the API.
+
+    // This layer goes around both, because the console passes the visitor's address on to the API.
     let visitor = from_fn_with_state(Arc::clone(api), visitor::middleware);
     router.merge(console).layer(visitor)
 }
@@ -398,12 +405,13 @@ pub(crate) async fn serve(
         async move { ([(http::header::CONTENT_TYPE, content_type)], text) }
     };
     let router = routes.route("/healthz", get(async || "ok\n")).route("/metrics", get(metrics)).fallback(no_such_path);
+
     let stop = shutdown.clone();
     let serving = async move {
         match tls {
             Some(tls) => listen::serve(router, listener, &tls, stop).await,
             None => {
-                // Otherwise, a response that waits for the acknowledgment of the previous one is delayed by 40 ms.
+                // Otherwise, a response that waits for the acknowledgment of the previous response is delayed by 40 ms.
                 let listener = listener.tap_io(|stream| {
                     if let Err(error) = stream.set_nodelay(true) {
                         tracing::debug!(%error, "could not set TCP_NODELAY: responses may be delayed");
@@ -413,6 +421,7 @@ pub(crate) async fn serve(
             }
         }
     };
+
     tokio::select! {
         result = serving => result,
         () = grace_expired(shutdown) => Ok(()),

@@ -3,11 +3,16 @@
 //! ```text
 //! reports ──► NodeReports ──plan(state, reports, now)──► Act ──► the log ──► apply ──► (again)
 //! ```
-//! Owns the [`NodeReports`]. It plans when a report says something new, when an applied command has changed the state,
-//! when the planner's deadline passes, and every [`TICK_INTERVAL`]. Several reasons at once cause one pass. While
-//! another pacemaker leads, it only waits.
 //!
-//! It changes the state only by proposing commands, and does not trust its own plan.
+//! [`LeaderLoop`] owns the [`NodeReports`], and the rest of the pacemaker talks to it through the [`Leader`] handle. To
+//! read how the loop works, start at [`LeaderLoop::run`].
+//!
+//! One round of planning and proposing is a *pass*. The loop makes a pass when a report says something new, when an
+//! applied command has changed the state, when the planner's deadline passes, and every [`TICK_INTERVAL`]. Several
+//! reasons at once cause only one pass. While another pacemaker leads, the loop only waits.
+//!
+//! The loop changes the state only by proposing commands, and does not trust its own plan: an action that has become
+//! stale is rejected when it is applied.
 
 mod probe;
 mod reach_checks;
@@ -37,27 +42,27 @@ use crate::leader::reports::LatestReports;
 use crate::leader::witnesses::{ReceivedReports, Witnesses};
 use crate::monitoring::metrics::{Metrics, NodeReportLabel};
 
-/// The longest time between two passes of a leader, and so how precisely it notices silent nodes.
+/// The longest time between two passes of a leader, which is also how precisely it notices silent nodes.
 const TICK_INTERVAL: Duration = Duration::from_millis(500);
-/// The time between two counts of what is out of date, which read every application.
+/// The time between two counts of what is out of date. It is long, because each count reads every application.
 const OUTDATED_INTERVAL: Duration = Duration::from_secs(15);
 /// The most reports that wait for the loop: two roles of a thousand nodes. Beyond that, their senders wait.
 const INBOX_LENGTH: usize = 2_048;
-/// The most reports to take before the next pass, so that a flood of them does not delay it.
+/// The most reports to take before the next pass, so that a flood of reports does not delay the pass.
 const BATCH_MAX: usize = 256;
 /// How many passes in a row the plan's own effects may cause. A plan that never settles is a bug in the planner.
-/// Beyond this, it costs one pass per [`TICK_INTERVAL`], not a whole core.
+/// Beyond this limit, such a bug costs one pass per [`TICK_INTERVAL`], not a whole core.
 const STREAK_MAX: u32 = 200;
 
 /// After this many passes in a row that found nothing to do, the loop pauses before it looks at the next change.
 /// Otherwise, constant writes that need no planning would make this loop use as much CPU time as the writes do.
 const IDLE_MAX: u32 = 16;
-/// How long that pause is, counted from the last pass.
+/// How long the loop pauses after [`IDLE_MAX`] idle passes, counted from the last pass.
 const IDLE_DELAY: Duration = Duration::from_millis(5);
 
-/// How long a report may look for a leader; the next report comes soon.
+/// How long a follower tries to deliver a report to the leader. It is short, because the next report comes soon.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long the reports may take, while a person waits.
+/// How long a follower tries to get the reports from the leader. It is short, because a person is waiting.
 const NODE_REPORTS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A cloneable handle to the leader's loop, which runs here or on the pacemaker that leads.
@@ -65,6 +70,7 @@ const NODE_REPORTS_TIMEOUT: Duration = Duration::from_secs(2);
 pub(crate) struct Leader {
     proposer: Proposer,
     inbox: mpsc::Sender<Message>,
+    /// When each node last reported to this pacemaker as a follower. The leader asks for this if most nodes are silent.
     received: Arc<ReceivedReports>,
 }
 
@@ -79,9 +85,12 @@ pub(crate) enum ReportError {
     NoLeader,
 }
 
+/// A message from a [`Leader`] handle to the loop.
 #[derive(Debug)]
 enum Message {
+    /// A node's new report.
     Report(Box<Report>),
+    /// A request for a copy of all reports.
     NodeReports(oneshot::Sender<NodeReports>),
 }
 
@@ -91,6 +100,7 @@ impl Leader {
         if self.proposer.status().is_leader {
             return self.report_locally(report).await;
         }
+
         self.received.record(report.node);
         let request = Request::Report(Box::new(report));
         match self.call_leader(&request, REPORT_TIMEOUT).await? {
@@ -99,11 +109,12 @@ impl Leader {
         }
     }
 
-    /// Delivers a node's report to the loop here. It accepts reports only while a majority answers this leader.
+    /// Delivers a node's report to this pacemaker's own loop. Fails unless a majority answers this leader.
     pub(crate) async fn report_locally(&self, report: Report) -> Result<(), ReportError> {
         if !self.proposer.has_quorum() {
             return Err(ReportError::NoLeader);
         }
+
         let message = Message::Report(Box::new(report));
         self.inbox.send(message).await.map_err(|_| ReportError::Gone)
     }
@@ -113,39 +124,45 @@ impl Leader {
         self.received.ages()
     }
 
-    /// A copy of the leader's sightings.
+    /// A copy of the reports that the leader has, whichever pacemaker leads.
     pub(crate) async fn node_reports(&self) -> Result<NodeReports, ReportError> {
         if self.proposer.status().is_leader {
             return self.local_reports().await;
         }
+
         match self.call_leader(&Request::Sightings, NODE_REPORTS_TIMEOUT).await? {
             PeerResponse::Sightings(reports) => Ok(*reports),
             _ => Err(ReportError::NoLeader),
         }
     }
 
-    /// A copy of the reports here. Fails unless this pacemaker leads.
+    /// A copy of the reports that this pacemaker's own loop has. Fails unless this pacemaker leads.
     pub(crate) async fn local_reports(&self) -> Result<NodeReports, ReportError> {
         if !self.proposer.status().is_leader {
             return Err(ReportError::NoLeader);
         }
-        let (reply, answer) = oneshot::channel();
-        self.inbox.send(Message::NodeReports(reply)).await.map_err(|_| ReportError::Gone)?;
-        answer.await.map_err(|_| ReportError::Gone)
+
+        let (sender, receiver) = oneshot::channel();
+        self.inbox.send(Message::NodeReports(sender)).await.map_err(|_| ReportError::Gone)?;
+        receiver.await.map_err(|_| ReportError::Gone)
     }
 
-    /// Asks the leader until one answers or patience runs out. Repeating a request does no harm.
+    /// Sends a request to the leader, and tries again until a leader answers or `timeout` has passed.
+    /// Repeating a request does no harm.
     async fn call_leader(&self, request: &Request, timeout: Duration) -> Result<PeerResponse, ReportError> {
         let deadline = std::time::Instant::now() + timeout;
         loop {
             let status = self.proposer.status();
-            if let Some(leader) = status.leader.filter(|_| !status.is_leader) {
+            if !status.is_leader
+                && let Some(leader) = status.leader
+            {
                 match self.proposer.call(leader, request, deadline).await {
                     Ok(PeerResponse::NotLeader(_)) => {}
-                    Ok(answer) => return Ok(answer),
+                    Ok(response) => return Ok(response),
                     Err(error) => tracing::debug!(%error, "the leader did not answer"),
                 }
             }
+
             self.proposer.wait_for_leader(deadline).await.map_err(|_| ReportError::NoLeader)?;
         }
     }
@@ -158,15 +175,16 @@ pub(crate) struct LeaderLoop {
     replica: Arc<Replica>,
     metrics: Metrics,
     inbox: mpsc::Receiver<Message>,
-    reports: LatestReports,
+    latest: LatestReports,
     planner: Planner,
     /// Set while this pacemaker leads and has caught up.
     leadership: Option<Status>,
-    streak: u32,
-    /// Passes in a row that found nothing to do.
-    idle: u32,
+    /// Passes in a row that proposed actions: see [`STREAK_MAX`].
+    busy_passes: u32,
+    /// Passes in a row that found nothing to do: see [`IDLE_MAX`].
+    idle_passes: u32,
     /// True if the last plan could not be proposed.
-    is_refused: bool,
+    has_proposal_failed: bool,
     prober: Prober,
     reach_checker: ReachChecker,
     witnesses: Witnesses,
@@ -188,137 +206,159 @@ impl LeaderLoop {
             replica: Arc::clone(replica),
             metrics: metrics.clone(),
             inbox,
-            reports: LatestReports::default(),
+            latest: LatestReports::default(),
             planner: Planner::default(),
             leadership: None,
-            streak: 0,
-            idle: 0,
-            is_refused: false,
+            busy_passes: 0,
+            idle_passes: 0,
+            has_proposal_failed: false,
             prober: Prober::new(nodes.clone()),
             reach_checker: ReachChecker::new(nodes.clone()),
         };
         (leader, leader_loop)
     }
 
-    /// Runs until `shutdown`.
+    /// Waits for events and makes a pass whenever one is due, until `shutdown`.
     pub(crate) async fn run(mut self, shutdown: CancellationToken) {
         let mut changes = self.replica.changes();
-        let mut interval = host::aligned_ticker(TICK_INTERVAL);
-        let mut observe_timer = host::aligned_ticker(TICK_INTERVAL);
+        let mut pass_timer = host::aligned_ticker(TICK_INTERVAL);
+        let mut metrics_timer = host::aligned_ticker(TICK_INTERVAL);
         let mut probe_timer = host::aligned_ticker(probe::CHECK_INTERVAL);
         let mut reach_timer = host::aligned_ticker(reach_checks::INTERVAL);
         let mut outdated_timer = host::aligned_ticker(OUTDATED_INTERVAL);
-        let mut deadline = None;
+        let mut planner_deadline = None;
         let mut last_pass = Instant::now();
+
         loop {
             let status = self.proposer.status();
-            let resume_at = (self.idle >= IDLE_MAX).then_some(last_pass + IDLE_DELAY);
-            let changed = async {
-                if let Some(until) = resume_at {
+            let pause_until = (self.idle_passes >= IDLE_MAX).then_some(last_pass + IDLE_DELAY);
+            let state_changed = async {
+                if let Some(until) = pause_until {
                     tokio::time::sleep_until(until).await;
                 }
                 changes.changed().await
             };
-            let at = deadline.unwrap_or_else(|| Instant::now() + TICK_INTERVAL);
-            let is_due = tokio::select! {
+            // `select!` needs a time even without a deadline, although that branch is then disabled.
+            let wake_at = planner_deadline.unwrap_or_else(|| Instant::now() + TICK_INTERVAL);
+
+            // Each branch handles its event, and says whether a pass is due.
+            let is_pass_due = tokio::select! {
                 biased;
                 () = shutdown.cancelled() => return,
                 () = self.proposer.leadership_changed(status) => {
-                    self.observe();
+                    self.update_metrics();
                     true
                 }
                 message = self.inbox.recv() => match message {
                     Some(message) => self.receive(message),
                     None => return,
                 },
-                node = self.prober.next_response() => self.record_contacts([(node, Span(0))].into()),
-                reports = self.witnesses.next_response() => self.record_contacts(reports),
+                node = self.prober.next_response() => {
+                    self.record_contacts(BTreeMap::from([(node, Span(0))]));
+                    false
+                }
+                ages = self.witnesses.next_response() => {
+                    self.record_contacts(ages);
+                    false
+                }
                 _ = probe_timer.tick(), if self.leadership.is_some() => {
-                    let now = self.replica.now();
-                    if self.prober.probe_silent(&self.replica, &self.reports.reports, now) {
-                        self.witnesses.query();
-                    }
+                    self.probe_silent_nodes();
                     false
                 }
                 _ = reach_timer.tick(), if self.leadership.is_some() => {
-                    self.reach_checker.request_checks(&self.replica, &self.reports.reports);
+                    self.reach_checker.request_checks(&self.replica, &self.latest.reports);
                     false
                 }
-                _ = outdated_timer.tick() => self.count_outdated(),
-                // This comes before the changes, which never end under load.
-                _ = observe_timer.tick() => {
-                    self.observe();
+                _ = outdated_timer.tick() => {
+                    self.count_outdated();
                     false
                 }
-                changed = changed, if status.is_leader && self.streak < STREAK_MAX => {
-                    changed.is_ok()
+                // This branch comes before the changes, which would starve it because they never end under load.
+                _ = metrics_timer.tick() => {
+                    self.update_metrics();
+                    false
                 }
-                _ = interval.tick() => {
-                    self.streak = 0;
-                    self.idle = 0;
+                changed = state_changed, if status.is_leader && self.busy_passes < STREAK_MAX => changed.is_ok(),
+                _ = pass_timer.tick() => {
+                    self.busy_passes = 0;
+                    self.idle_passes = 0;
                     true
                 }
-                () = tokio::time::sleep_until(at), if deadline.is_some() => true,
+                () = tokio::time::sleep_until(wake_at), if planner_deadline.is_some() => true,
             };
-            if is_due {
+
+            if is_pass_due {
                 changes.mark_unchanged();
-                self.lead().await;
-                deadline = self.tick().await;
+                self.update_leadership().await;
+                planner_deadline = self.make_pass().await;
                 last_pass = Instant::now();
             }
         }
     }
 
-    /// Records signs of life other than reports, each with its age. Returns false, because no pass is due.
-    fn record_contacts(&mut self, ages: BTreeMap<NodeId, Span>) -> bool {
+    /// Probes the nodes that are silent. If at least half of all nodes are, this also asks the followers about them.
+    fn probe_silent_nodes(&mut self) {
         let now = self.replica.now();
-        for (node, age) in ages {
-            let known = self.reports.reports.probes.entry(node).or_default();
-            *known = Timestamp(now.0.saturating_sub(age.0)).max(*known);
+        let are_many_silent = self.prober.probe_silent(&self.replica, &self.latest.reports, now);
+        if are_many_silent {
+            self.witnesses.query();
         }
-        false
     }
 
-    /// Takes a message and those that wait behind it. Returns true if a pass is due.
+    /// Records signs of life other than reports, each with its age.
+    fn record_contacts(&mut self, ages: BTreeMap<NodeId, Span>) {
+        let now = self.replica.now();
+        for (node, age) in ages {
+            let last_contact = self.latest.reports.probes.entry(node).or_default();
+            *last_contact = Timestamp(now.0.saturating_sub(age.0)).max(*last_contact);
+        }
+    }
+
+    /// Handles a message and the messages that wait behind it, up to [`BATCH_MAX`]. Returns true if a pass is due.
     fn receive(&mut self, first: Message) -> bool {
-        let mut is_due = false;
+        let mut is_pass_due = false;
         let mut next = Some(first);
         let mut count = 0;
+
         while let Some(message) = next {
             match message {
                 Message::Report(report) => {
-                    is_due |= self.reports.record(*report, self.replica.now());
+                    is_pass_due |= self.latest.record(*report, self.replica.now());
                 }
                 Message::NodeReports(reply) => {
-                    let reports = NodeReports { now: self.replica.now(), ..self.reports.reports.clone() };
+                    let reports = NodeReports { now: self.replica.now(), ..self.latest.reports.clone() };
                     if reply.send(reports).is_err() {
                         tracing::debug!("dropped a copy of the reports: the request was cancelled");
                     }
                 }
             }
+
             count += 1;
             next = if count < BATCH_MAX { self.inbox.try_recv().ok() } else { None };
         }
-        is_due
+
+        is_pass_due
     }
 
     /// Notices when this pacemaker starts or stops leading.
-    async fn lead(&mut self) {
+    async fn update_leadership(&mut self) {
         let status = self.proposer.status();
         if self.leadership == Some(status) {
             return;
         }
+
         self.leadership = None;
         self.prober.stop();
         self.reach_checker.stop();
         if !status.is_leader {
             return;
         }
+
         // A plan must take into account everything that earlier leaders have done.
         match self.proposer.barrier_as_leader().await {
             Ok(()) => {
                 tracing::info!(term = status.term, "leading the cluster");
-                self.reports.begin_term(self.replica.now());
+                self.latest.begin_term(self.replica.now());
                 self.planner = Planner::default();
                 self.leadership = Some(status);
             }
@@ -326,34 +366,48 @@ impl LeaderLoop {
         }
     }
 
-    /// Makes one pass. Returns when the next one is due even if nothing happens.
-    async fn tick(&mut self) -> Option<Instant> {
+    /// Makes one pass: plans, and proposes the plan's actions if there are any.
+    ///
+    /// Returns the time at which the planner wants another pass, even if nothing happens until then.
+    async fn make_pass(&mut self) -> Option<Instant> {
         let term = self.leadership?.term;
         self.metrics.ticks.inc();
         let now = self.replica.now();
-        self.reports.begin_pass(now);
-        let computed_at = self.replica.applied();
-        let reports = &mut self.reports.reports;
-        self.replica.read(|state| reports.remember_unreachable(state, now));
-        let reports = &self.reports.reports;
-        let reported = std::mem::take(&mut self.reports.reported);
-        let planner = &mut self.planner;
-        let actions = self.replica.read(|state| planner.plan_after(state, reports, &reported, now));
-        if actions.is_empty() {
-            self.streak = 0;
-            self.idle = self.idle.saturating_add(1);
-            let next = self.planner.next_deadline(now)?;
-            return Some(Instant::now() + next.since(now).duration());
+
+        let plan = self.plan(now);
+        if plan.actions.is_empty() {
+            self.busy_passes = 0;
+            self.idle_passes = self.idle_passes.saturating_add(1);
+            let deadline = self.planner.next_deadline(now)?;
+            return Some(Instant::now() + deadline.since(now).duration());
         }
-        self.streak += 1;
-        self.idle = 0;
-        if self.streak == STREAK_MAX {
+
+        self.busy_passes += 1;
+        self.idle_passes = 0;
+        if self.busy_passes == STREAK_MAX {
             tracing::error!("the plan never settles: planning less often");
         }
-        let count = actions.len();
-        self.metrics.actions.inc_by(u64::try_from(count).unwrap_or(u64::MAX));
-        let command = Command::Act(Act { computed_at, actions });
-        match self.proposer.propose_as_leader(term, command).await {
+
+        self.propose(term, plan).await;
+        None
+    }
+
+    /// Asks the planner what to do, given the state and the latest reports.
+    fn plan(&mut self, now: Timestamp) -> Act {
+        self.latest.begin_pass(now);
+        let computed_at = self.replica.applied();
+        self.replica.read(|state| self.latest.reports.remember_unreachable(state, now));
+
+        let reported = std::mem::take(&mut self.latest.reported);
+        let actions = self.replica.read(|state| self.planner.plan_after(state, &self.latest.reports, &reported, now));
+        Act { computed_at, actions }
+    }
+
+    /// Proposes a plan as the leader of `term`, and logs what did not work.
+    async fn propose(&mut self, term: u64, plan: Act) {
+        self.metrics.actions.inc_by(u64::try_from(plan.actions.len()).unwrap_or(u64::MAX));
+
+        match self.proposer.propose_as_leader(term, Command::Act(plan)).await {
             Ok(Ok(Outcome::Acted { rejected })) => {
                 for (position, rejection) in rejected {
                     tracing::debug!(position, %rejection, "an action of the plan was stale");
@@ -363,44 +417,46 @@ impl LeaderLoop {
             Ok(Err(rejection)) => tracing::warn!(%rejection, "a plan was rejected"),
             Err(error) => {
                 // Logged only once, because without a majority this happens every half second.
-                if !std::mem::replace(&mut self.is_refused, true) {
+                if !self.has_proposal_failed {
                     tracing::warn!(%error, "could not propose a plan");
                 }
-                return None;
+                self.has_proposal_failed = true;
+                return;
             }
         }
-        self.is_refused = false;
-        None
+        self.has_proposal_failed = false;
     }
 
-    /// Sets the metric of what is out of date. Returns false, because no pass is due.
-    fn count_outdated(&self) -> bool {
-        let (reports, now) = (&self.reports.reports, self.replica.now());
-        let count = match self.leadership {
-            Some(_) => self.replica.read(|state| state.outdated(reports, now).len()),
-            None => 0,
+    /// Sets the metric of what is out of date. It is 0 on followers.
+    fn count_outdated(&self) {
+        let now = self.replica.now();
+        let count = if self.leadership.is_some() {
+            self.replica.read(|state| state.outdated(&self.latest.reports, now).len())
+        } else {
+            0
         };
         self.metrics.outdated.set(i64::try_from(count).unwrap_or(i64::MAX));
-        false
     }
 
-    fn observe(&self) {
+    /// Sets the metrics of Raft, and the age of each node's newest reports.
+    fn update_metrics(&self) {
         let status = self.proposer.status();
         self.metrics.is_leader.set(i64::from(status.is_leader));
         self.metrics.term.set(i64::try_from(status.term).unwrap_or(i64::MAX));
         self.metrics.applied.set(i64::try_from(self.replica.applied().0).unwrap_or(i64::MAX));
+
         let now = self.replica.now();
-        let age = |role, node: NodeId, at: Timestamp| {
+        let set_age = |role, node: NodeId, at: Timestamp| {
             self.metrics
                 .node_report_age_ms
                 .get_or_create(&NodeReportLabel { node: node.0, role })
                 .set(i64::try_from(now.since(at).0).unwrap_or(i64::MAX));
         };
-        for (node, report) in &self.reports.reports.hearts {
-            age("heart", *node, report.at);
+        for (node, report) in &self.latest.reports.hearts {
+            set_age("heart", *node, report.at);
         }
-        for (node, report) in &self.reports.reports.routers {
-            age("router", *node, report.at);
+        for (node, report) in &self.latest.reports.routers {
+            set_age("router", *node, report.at);
         }
     }
 }

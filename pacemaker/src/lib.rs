@@ -12,10 +12,10 @@
 //! | Raft (openraft's own tasks) | proposals | applied entries in the replica |
 //! | `raft-log` thread | appends, votes, purges, in order | flushed frames of `raft/` |
 //! | leader's loop (`leader`) | reports, changes, time | `Command::Act` proposals |
-//! | the leader's duties (`duties`) | the state, the time | services, certificates, deployed repositories, backups; records of them |
+//! | leader's `duties` | the state, the time | services, certificates, deployed repositories, backups; their records |
 //! | crons (`duties::crons`) | the state, the wall clock | records of due runs; requests to instances; their results |
 //! | blobs (`storage::blobs`) | time, the state | intact packages; removal of files that the state does not name |
-//! | links to peers (`pacemaker_raft::peer`) | requests to other pacemakers | their responses, and which peers are gone |
+//! | links to peers (`pacemaker_raft::peer`) | requests to other pacemakers | their responses; which peers are gone |
 //! | `watch_peers` (`pacemaker_raft`) | the group, peers that are gone | links, elections |
 //! | membership | nodes that are pacemakers | changes of the Raft group, while leading |
 //! | founding (`consensus::founding`) | the state as a leader knows it | readiness; the founder's first commands |
@@ -86,6 +86,7 @@ pub async fn run(config: Config, listener: TcpListener, shutdown: CancellationTo
     let stop = shutdown.clone();
     let serving = http::serve(running.routes, running.metrics, listener, tls, stop);
     let mut finished = running.finished;
+
     tokio::select! {
         served = serving => {
             shutdown.cancel();

@@ -1,8 +1,8 @@
 //! Services: providers, one file each, create and remove what applications use.
 //!
-//! The leader asks them for every job that waits for services (`providing`), and for remaining work that no job waits
-//! for (`cleanup`). They treat servers that an administrator offers and those that the platform runs (`servers`)
-//! alike.
+//! The leader calls the providers for every job that waits for services (`providing`), and for remaining work that no
+//! job waits for (`cleanup`). Providers make no difference between servers that an administrator offers and servers
+//! that the platform runs (`servers`).
 
 mod account;
 mod beside;
@@ -108,18 +108,17 @@ impl ServiceRequest {
     /// The credentials that versions have received.
     fn issued(&self) -> io::Result<Vec<Map<String, Value>>> {
         let open = |issued: &Hidden<Value>| {
-            let mut issued = ServiceCredentials::from([(self.service.name.to_string(), issued.clone())]);
+            let mut credentials = ServiceCredentials::from([(self.service.name.to_string(), issued.clone())]);
             self.sealer
-                .open_services(&mut issued, &mut BTreeMap::new(), &mut BTreeSet::new())
+                .open_services(&mut credentials, &mut BTreeMap::new(), &mut BTreeSet::new())
                 .map_err(io::Error::other)?;
-            let issued = issued.into_values().next();
-            let issued = issued.and_then(|issued| issued.reveal().as_object().cloned());
-            Ok(issued.unwrap_or_default())
+            let fields = credentials.into_values().next().and_then(|opened| opened.reveal().as_object().cloned());
+            Ok(fields.unwrap_or_default())
         };
         self.issued.iter().map(open).collect()
     }
 
-    /// The password of the account that creates the others.
+    /// The password of the account that creates the other accounts.
     fn administrators_password(&self) -> io::Result<Secret> {
         self.sealer.open_offer(&self.offer()?.password)
     }
@@ -193,9 +192,9 @@ trait Provider: Sync {
         Ok(None)
     }
 
-    /// Makes other data live, and keeps the previous data. Returns the size of that, if there was any. If it is
-    /// repeated with the same numbers, it continues an interrupted swap. After an error of the kind `Interrupted`, it
-    /// must be repeated.
+    /// Makes other data live, and keeps the previous data. Returns the size of the previous data, if there was any.
+    /// Repeating the call with the same numbers continues an interrupted swap. After an error of the kind
+    /// `Interrupted`, the call must be repeated.
     async fn swap(&self, _: ServiceRequest, _: Swap) -> io::Result<Option<u64>> {
         let reason = "its own client must restore it";
         Err(io::Error::new(io::ErrorKind::Unsupported, reason))
@@ -218,15 +217,13 @@ async fn await_greeting<T>(offer: &Offer, greeting: impl Future<Output = T>) -> 
         let reason = format!("{}:{} does not answer", offer.hostname, offer.port);
         io::Error::new(io::ErrorKind::TimedOut, reason)
     };
-    let result = tokio::time::timeout(CONNECT_LIMIT, greeting).await;
-    result.map_err(timed_out)
+    tokio::time::timeout(CONNECT_LIMIT, greeting).await.map_err(timed_out)
 }
 
 fn provider(request: &ServiceRequest) -> io::Result<&'static dyn Provider> {
     let offered = request.offer.as_ref().map(|offer| &offer.plugin);
     let plugin = offered.unwrap_or(&request.service.plugin).as_str();
-    let mut providers = PROVIDERS.iter().copied();
-    providers.find(|provider| provider.name() == plugin).ok_or_else(|| {
+    PROVIDERS.iter().copied().find(|provider| provider.name() == plugin).ok_or_else(|| {
         let reason = format!("there is no provider for `{plugin}`");
         io::Error::new(io::ErrorKind::Unsupported, reason)
     })
@@ -246,6 +243,7 @@ pub(crate) async fn check(name: &PluginName, offer: Offer, context: &ClusterCont
         sealer: Arc::clone(&context.sealer),
         programs: Arc::clone(&context.programs),
     };
+
     let checking = provider(&request)?.check(request);
     tokio::time::timeout(TIMEOUT / 6, checking).await.map_err(io::Error::from)?
 }
@@ -256,26 +254,26 @@ pub(crate) async fn version(
     service: &ServiceName,
     context: &ClusterContext,
 ) -> io::Result<String> {
-    let request = named(application, service, context)?;
+    let request = request_by_name(application, service, context)?;
     let query = tokio::time::timeout(CONNECT_LIMIT, provider(&request)?.check(request));
     let reported = query.await.map_err(io::Error::from)??;
-    let mut parts = reported.split([' ', '-']);
-    let version = parts.find(|word| word.starts_with(|first: char| first.is_ascii_digit()));
+    let version = reported.split([' ', '-']).find(|word| word.starts_with(|first: char| first.is_ascii_digit()));
     Ok(version.unwrap_or_default().to_owned())
 }
 
 /// The sizes of an application's services, as far as their servers report them quickly.
 pub(crate) async fn sizes(application: ApplicationId, context: &ClusterContext) -> Vec<ServiceSize> {
-    let known = context.read(|state| state.applications().get(&application).cloned());
-    let services = known.iter().flat_map(|application| &application.services);
+    let record = context.read(|state| state.applications().get(&application).cloned());
+    let services = record.iter().flat_map(|application| &application.services);
     let sizes = services.map(async |service| {
         let measure = async {
-            let request = request_for(known.as_ref()?, service, context).ok()?;
+            let request = request_for(record.as_ref()?, service, context).ok()?;
             let provider = provider(&request).ok()?;
             let measured = join(provider.size(request.clone()), provider.is_unused(request));
             let (bytes, is_unused) = tokio::time::timeout(CONNECT_LIMIT, measured).await.ok()?;
             Some((bytes.ok().flatten(), is_unused.unwrap_or(false)))
         };
+        // A service whose server fails or is slow is listed without a size.
         let (bytes, is_unused) = measure.await.unwrap_or_default();
         ServiceSize { name: service.name.clone(), bytes, is_unused }
     });
@@ -288,7 +286,7 @@ pub(crate) async fn activity(
     service: &ServiceName,
     context: &ClusterContext,
 ) -> io::Result<DatabaseActivity> {
-    let request = named(application, service, context)?;
+    let request = request_by_name(application, service, context)?;
     tokio::time::timeout(CONNECT_LIMIT, provider(&request)?.activity(request)).await?
 }
 
@@ -303,13 +301,15 @@ fn abbreviate(query: &str) -> String {
 }
 
 /// A request about the service with this name.
-fn named(application: ApplicationId, service: &ServiceName, context: &ClusterContext) -> io::Result<ServiceRequest> {
-    let known = context.read(|state| state.applications().get(&application).cloned());
+fn request_by_name(
+    application: ApplicationId,
+    service: &ServiceName,
+    context: &ClusterContext,
+) -> io::Result<ServiceRequest> {
     let not_found = || io::Error::new(io::ErrorKind::NotFound, "the service was deleted");
-    let known = known.ok_or_else(not_found)?;
-    let mut services = known.services.iter();
-    let service = services.find(|one| one.name == *service).ok_or_else(not_found)?;
-    request_for(&known, service, context)
+    let application = context.read(|state| state.applications().get(&application).cloned()).ok_or_else(not_found)?;
+    let service = application.services.iter().find(|spec| spec.name == *service).ok_or_else(not_found)?;
+    request_for(&application, service, context)
 }
 
 /// A request about an existing service.
@@ -322,16 +322,18 @@ fn request_for(
     let managed = ManagedService { replica, sealer, owner: application.id, service };
     let source = replica.read(|state| state.source_of(application.id, service));
     let is_managed = matches!(source, Source::Own(_));
+
     let offer = match source {
-        // Its files are copied without its help.
+        // This server need not be running: its files are copied without its help.
         Source::Own(kind) if runs_in_image(kind.shared) => managed.running(kind).ok(),
         Source::Own(kind) => {
             let unreachable = |_| io::Error::new(io::ErrorKind::NotConnected, "its server is not running");
             Some(managed.running(kind).map_err(unreachable)?)
         }
         Source::Offered(offer) => Some(offer),
-        Source::Free | Source::Borrowed(_) | Source::Gone => None,
+        Source::Serverless | Source::Borrowed(_) | Source::Gone => None,
     };
+
     let passwords = application.passwords();
     Ok(ServiceRequest {
         owner: application.id,
@@ -361,9 +363,8 @@ mod tests {
     #[test]
     fn each_service_is_declared_provided_and_documented() {
         let managed = common::manifest::service::servers();
-        let providers = PROVIDERS.iter().map(|provider| provider.name());
-        let provided = providers.chain(managed.map(|server| server.managed));
-        let provided: BTreeSet<&str> = provided.collect();
+        let provided: BTreeSet<&str> =
+            PROVIDERS.iter().map(|provider| provider.name()).chain(managed.map(|server| server.managed)).collect();
         let declared: BTreeSet<&str> = common::manifest::service::names().collect();
         let manual = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/manifest.md");
         let manual = std::fs::read_to_string(manual).unwrap();

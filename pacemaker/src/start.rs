@@ -53,7 +53,7 @@ use crate::http::{self, Api, Attempts, Certificates, Logins, TokenUses};
 use crate::leader::LeaderLoop;
 use crate::monitoring::metrics::Metrics;
 use crate::monitoring::scraper;
-use crate::monitoring::statistics::Rounds;
+use crate::monitoring::statistics::StatisticsCollector;
 use crate::nodes::one_off::OneOffs;
 use crate::nodes::requests::NodeRequests;
 use crate::services::ServiceDuty;
@@ -77,7 +77,7 @@ pub struct Running {
 
 common::debug_fields!(Running);
 
-/// Starts a pacemaker. The founder's creates the cluster on its first start.
+/// Starts a pacemaker. The founder's pacemaker creates the cluster on its first start.
 ///
 /// Returns at once: `/readyz`, and everything that needs the state, succeeds once everything that was ever
 /// acknowledged has been applied here, as far as a leader knows.
@@ -87,6 +87,7 @@ common::debug_fields!(Running);
 /// use; each says what to do.
 pub async fn start(config: Config, shutdown: CancellationToken) -> Result<Running, Error> {
     config.validate()?;
+
     let metrics = Metrics::new();
     let replica = Arc::new(Replica::default());
     let identity = load_identity(&config).await?;
@@ -99,24 +100,28 @@ pub async fn start(config: Config, shutdown: CancellationToken) -> Result<Runnin
         node_token: config.node_token.clone(),
         replica: Arc::clone(&replica),
     });
+
     let founder = config
         .founder
         .then(|| PeerAddress { address: config.advertise.clone(), incarnation: identity.incarnation.clone() });
-    let (thread, running) = thread::start("raft").map_err(Error::Thread)?;
+    let (thread, thread_guard) = thread::start("raft").map_err(Error::Thread)?;
     let starting = {
-        let (directory, peers) = (config.data_dir.clone(), peers.clone());
-        let (replica, metrics) = (Arc::clone(&replica), metrics.log.clone());
+        let directory = config.data_dir.clone();
+        let peers = peers.clone();
+        let replica = Arc::clone(&replica);
+        let metrics = metrics.log.clone();
         async move { pacemaker_raft::start(&directory, founder, peers, replica, metrics).await }
     };
     let proposer = thread.spawn(starting).await.map_err(Error::Task)??;
-    // Kept until everything has started, or has been stopped after an error.
-    let running = Arc::new(running);
-    let group = GroupParts { peers, peer_events, thread, running: Arc::clone(&running) };
-    let started = start_with(config, &identity, &proposer, &replica, &metrics, group, shutdown).await;
-    if started.is_err() {
+
+    // The guard is kept until everything has started, or has been stopped after an error.
+    let thread_guard = Arc::new(thread_guard);
+    let group = GroupParts { peers, peer_events, thread, thread_guard: Arc::clone(&thread_guard) };
+    let result = start_with(config, &identity, &proposer, &replica, &metrics, group, shutdown).await;
+    if result.is_err() {
         proposer.stop().await;
     }
-    started
+    result
 }
 
 /// What the tasks of the group need.
@@ -126,7 +131,7 @@ struct GroupParts {
     /// The runtime on Raft's thread.
     thread: Handle,
     /// Ends the thread when all clones are dropped.
-    running: Arc<DropGuard>,
+    thread_guard: Arc<DropGuard>,
 }
 
 impl GroupParts {
@@ -134,7 +139,7 @@ impl GroupParts {
     fn spawn(self, tasks: &mut JoinSet<()>, proposer: &Proposer, stop: &CancellationToken) -> Arc<DropGuard> {
         let watching = proposer.clone().watch_peers(self.peer_events, stop.clone());
         tasks.spawn_on(watching, &self.thread);
-        self.running
+        self.thread_guard
     }
 }
 
@@ -155,7 +160,8 @@ async fn start_with(
     let context = context(&config, replica);
     let one_offs = one_offs(&config, &context, &nodes.connections);
     let (leader, leader_loop) = LeaderLoop::new(proposer, replica, metrics, &nodes.connections);
-    let (peers, fetches) = (group.peers.clone(), blobs.packages.fetches.clone());
+    let peers = group.peers.clone();
+    let fetches = blobs.packages.fetches.clone();
     let status = status_source(&config, &nodes);
     let members = Members::new(proposer.clone(), replica.clone(), peers, fetches, status);
 
@@ -175,7 +181,7 @@ async fn start_with(
         wall_clock: config.wall_clock,
         pacemakers,
         metrics: metrics.clone(),
-        statistics: Arc::new(Rounds::new(nodes.clone())),
+        statistics: Arc::new(StatisticsCollector::new(nodes.clone())),
         nodes,
         node_token: config.node_token.clone(),
         tls: config.tls.clone(),
@@ -194,6 +200,7 @@ async fn start_with(
         shutdown: stop.clone(),
         peer_shutdown: CancellationToken::new(),
     });
+
     let mut tasks = JoinSet::new();
     let crons_sent = start_crons(&mut tasks, &config, &api)?;
     tasks.spawn(boxed(leader_loop.run(stop.clone())));
@@ -201,7 +208,7 @@ async fn start_with(
     tasks.spawn(boxed(members.run(stop.clone())));
     let ssh = ssh::serve(config.ssh, context, one_offs, stop.clone());
     tasks.spawn(boxed(ssh));
-    let running = group.spawn(&mut tasks, proposer, &stop);
+    let thread_guard = group.spawn(&mut tasks, proposer, &stop);
     let blobs = blobs.run(Arc::clone(replica), proposer.clone(), stop.clone());
     tasks.spawn(boxed(blobs));
     let routes = http::routes(&api, config.manual);
@@ -210,13 +217,14 @@ async fn start_with(
     Ok(Running {
         routes,
         metrics: scraper::scraper(metrics.clone(), proposer, replica),
-        finished: host::spawn(supervise(config, api, role, running)),
+        finished: host::spawn(supervise(config, api, role, thread_guard)),
     })
 }
 
 /// Starts the loops of the leader's duties, and the copying of logs, which every pacemaker does.
 fn start_duties(tasks: &mut JoinSet<()>, api: &Arc<Api>, stop: &CancellationToken) {
-    let (proposer, context) = (&api.proposer, &api.context);
+    let proposer = &api.proposer;
+    let context = &api.context;
     let logs = api.instance_logs.clone();
     tasks.spawn(boxed(logs.copy(proposer.clone(), stop.clone())));
     let outage_monitor = OutageMonitor { proposer: proposer.clone(), sender: api.sender() };
@@ -227,9 +235,7 @@ fn start_duties(tasks: &mut JoinSet<()>, api: &Arc<Api>, stop: &CancellationToke
     crate::duties::health::start(&mut duties, api.examiner());
     let repositories = Repositories::new(proposer, context, &api.one_offs);
 
-    let services = ServiceDuty::new(proposer, context.clone(), &api.job_logs);
-    duties.start(services);
-
+    duties.start(ServiceDuty::new(proposer, context.clone(), &api.job_logs));
     duties.start(FirstStarts(Arc::clone(api)));
     duties.start(api.image_updates.clone());
     duties.start(api.meter());
@@ -246,20 +252,22 @@ fn start_duties(tasks: &mut JoinSet<()>, api: &Arc<Api>, stop: &CancellationToke
         replica: Arc::clone(&api.replica),
         statistics: Arc::clone(&api.statistics),
     });
+
     duties.start(repositories.clone());
     duties.start(RepositoryWatches::new(repositories.clone()));
     duties.start(OutdatedPreviews(repositories.clone()));
     duties.start(AbandonedPreviews(repositories));
+
     start_data_duties(api, &mut duties);
     duties.start(outage_monitor);
-    let spreading = SpreadDuty::new(proposer, &api.leader, &api.replica);
-    duties.start(spreading);
+    duties.start(SpreadDuty::new(proposer, &api.leader, &api.replica));
     duties.start(RebalanceDuty {
         proposer: proposer.clone(),
         leader: api.leader.clone(),
         replica: Arc::clone(&api.replica),
     });
     duties.start(CrowdedDisks::new(proposer, &api.members, &api.replica));
+
     duties.start(AlertMonitor {
         proposer: proposer.clone(),
         sources: Sources {
@@ -298,9 +306,9 @@ fn start_data_duties(api: &Api, duties: &mut Duties<'_>) {
     duties.start(Discards(backups.clone()));
     duties.start(DatabaseChecks(backups.clone()));
     duties.start(TestRestores(backups.clone()));
+
     if let Some(writer) = api.backup_writer() {
-        let runner = backups.clone();
-        let scheduled = ScheduledBackups { writer, runner };
+        let scheduled = ScheduledBackups { writer, runner: backups.clone() };
         duties.start(BackupsAfterChanges(scheduled.clone()));
         duties.start(scheduled);
     }
@@ -343,6 +351,7 @@ fn start_crons(tasks: &mut JoinSet<()>, config: &Config, api: &Api) -> Result<Ca
         crash: Crash(config.crash_at),
         incarnation: random_id()?,
     };
+
     let sent = CancellationToken::new();
     let guard = sent.clone().drop_guard();
     tasks.spawn(boxed(crons::run(parts, api.shutdown.clone(), guard)));
@@ -351,7 +360,8 @@ fn start_crons(tasks: &mut JoinSet<()>, config: &Config, api: &Api) -> Result<Ca
 
 async fn load_identity(config: &Config) -> Result<Identity, Error> {
     let directory = config.data_dir.clone();
-    let (member, node_key) = (config.member, config.node_key.clone());
+    let member = config.member;
+    let node_key = config.node_key.clone();
     blocking(move || {
         host::create_private_directory(&directory)
             .map_err(|source| Error::Directory { path: directory.clone(), source })?;
@@ -368,11 +378,13 @@ async fn open_blobs(
     metrics: &Metrics,
 ) -> Result<Blobs, Error> {
     let directory = directory.to_owned();
-    let (identity, peers, metrics) = (identity.clone(), peers.clone(), metrics.clone());
+    let identity = identity.clone();
+    let peers = peers.clone();
+    let metrics = metrics.clone();
     blocking(move || {
-        let blobs = Blobs::open(&directory, &peers, &metrics);
-        let blobs = blobs.map_err(|source| Error::Directory { path: directory.clone(), source })?;
-        // Last, because it makes the names of everything that was created in the directory durable.
+        let blobs = Blobs::open(&directory, &peers, &metrics)
+            .map_err(|source| Error::Directory { path: directory.clone(), source })?;
+        // This comes last, because it makes the names of everything that was created in the directory durable.
         identity.save(&directory)?;
         Ok(blobs)
     })
@@ -386,9 +398,9 @@ async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T, Error> + S
 /// Waits until the log has been applied, creates the cluster if this is its founder, and then sets the pacemaker
 /// ready.
 async fn become_ready(config: Config, api: Arc<Api>, stop: CancellationToken) -> Result<(), Error> {
-    let prepared = prepare_cluster(&config, &api.proposer, &api.replica);
-    if let Some(prepared) = stop.run_until_cancelled(prepared).await {
-        prepared?;
+    let preparation = prepare_cluster(&config, &api.proposer, &api.replica);
+    if let Some(result) = stop.run_until_cancelled(preparation).await {
+        result?;
         api.ready.store(true, Ordering::Release);
         tracing::info!(member = api.member, "ready");
         stop.cancelled().await;
@@ -406,39 +418,43 @@ struct RoleTasks {
 
 /// Ends all tasks at a shutdown, or when one of them or Raft fails.
 async fn supervise(config: Config, api: Arc<Api>, role: RoleTasks, raft_thread: Arc<DropGuard>) -> Result<(), Error> {
-    let (proposer, stop) = (&api.proposer, &api.shutdown);
+    let proposer = &api.proposer;
+    let stop = &api.shutdown;
     let mut tasks = role.tasks;
     let mut startup = host::spawn(become_ready(config, Arc::clone(&api), stop.clone()));
-    let mut ended = tokio::select! {
+
+    let mut result = tokio::select! {
         () = stop.cancelled() => Ok(()),
         error = proposer.failed() => {
             tracing::error!(%error, "the replicated log failed: the process must be restarted");
             Err(Error::Failed(error))
         }
         Some(joined) = tasks.join_next() => joined.map_err(Error::Task),
-        begun = &mut startup => early_exit(begun),
+        joined = &mut startup => early_exit(joined),
     };
+
     stop.cancel();
-    if ended.is_ok() {
-        let sent = tokio::time::timeout(CRONS_TIMEOUT, role.crons_sent.cancelled());
-        if sent.await.is_err() {
+    if result.is_ok() {
+        if tokio::time::timeout(CRONS_TIMEOUT, role.crons_sent.cancelled()).await.is_err() {
             tracing::warn!("the pacemaker is stopping: some recorded cron runs may not be sent");
         }
         proposer.hand_over().await;
     }
+
     if !startup.is_finished() {
-        ended = ended.and(early_exit(startup.await));
+        result = result.and(early_exit(startup.await));
     }
     while let Some(joined) = tasks.join_next().await {
-        ended = ended.and_then(|()| joined.map_err(Error::Task));
+        result = result.and_then(|()| joined.map_err(Error::Task));
     }
+
     api.peer_shutdown.cancel();
     api.connections.close();
     api.connections.wait().await;
     proposer.stop().await;
-    // Also dropped if the runtime ends before this task.
+    // The guard is also dropped if the runtime ends before this task.
     drop(raft_thread);
-    ended
+    result
 }
 
 /// A task that ends on its own has panicked, has failed, or was the first to see the shutdown.

@@ -35,11 +35,11 @@ impl WallClock {
 
     /// The time of day.
     pub fn now(&self) -> Timestamp {
-        let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        self.at(Timestamp(u64::try_from(since.as_millis()).unwrap_or(u64::MAX)))
+        let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        self.at(Timestamp(u64::try_from(since_epoch.as_millis()).unwrap_or(u64::MAX)))
     }
 
-    /// The time that this clock shows when the system's shows `real`.
+    /// The time that this clock shows when the system's clock shows `real`.
     fn at(self, real: Timestamp) -> Timestamp {
         match self.scale {
             None => real,
@@ -59,8 +59,8 @@ impl WallClock {
             }
             _ => time.since(Timestamp(0)).duration(),
         };
-        let now = SystemTime::now().duration_since(UNIX_EPOCH);
-        real.saturating_sub(now.unwrap_or_default())
+        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        real.saturating_sub(now)
     }
 
     /// How long `span` of this clock really takes.
@@ -69,9 +69,9 @@ impl WallClock {
     }
 
     /// How far this clock advances in `real`.
-    pub fn shown(&self, real: Duration) -> Span {
-        let shown = real.saturating_mul(self.rate()).as_millis();
-        Span(u64::try_from(shown).unwrap_or(u64::MAX))
+    pub fn span_in(&self, real: Duration) -> Span {
+        let millis = real.saturating_mul(self.rate()).as_millis();
+        Span(u64::try_from(millis).unwrap_or(u64::MAX))
     }
 
     fn rate(self) -> u32 {
@@ -91,7 +91,7 @@ mod tests {
         assert_eq!(clock.at(Timestamp(60_000)), Timestamp(60_000));
         assert_eq!(clock.at(Timestamp(61_000)), Timestamp(120_000));
         assert_eq!(clock.real_duration(Span::seconds(60)), Duration::from_secs(1));
-        assert_eq!(clock.shown(Duration::from_secs(1)), Span::seconds(60));
+        assert_eq!(clock.span_in(Duration::from_secs(1)), Span::seconds(60));
         assert_eq!(WallClock::system().at(Timestamp(7)), Timestamp(7));
     }
 }

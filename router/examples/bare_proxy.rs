@@ -21,7 +21,9 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let [listen, backend] = &arguments[..] else {
         return Err("usage: bare_proxy LISTEN BACKEND".into());
     };
-    let (listener, backend) = (TcpListener::bind(listen).await?, backend.parse()?);
+    let listener = TcpListener::bind(listen).await?;
+    let backend = backend.parse()?;
+
     loop {
         let (visitor, _) = listener.accept().await?;
         // The load generator reports failed requests.
@@ -35,8 +37,8 @@ async fn forward(visitor: TcpStream, backend: SocketAddr) -> Result<(), Box<dyn 
     backend.set_nodelay(true)?;
     let (sender, connection) = client::conn::http1::handshake(TokioIo::new(backend)).await?;
     tokio::task::spawn_local(connection);
+
     let sender = RefCell::new(sender);
     let service = service_fn(|request| sender.borrow_mut().send_request(request));
-    let builder = server::conn::http1::Builder::new();
-    Ok(builder.serve_connection(TokioIo::new(visitor), service).await?)
+    Ok(server::conn::http1::Builder::new().serve_connection(TokioIo::new(visitor), service).await?)
 }

@@ -23,6 +23,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
         return Err("usage: bench_router LISTEN BACKEND WORKERS [HOSTNAMES]".into());
     };
     let hostnames: u64 = rest.first().map_or(Ok(0), |count| count.parse())?;
+
     let directory = tempfile::tempdir()?;
     let file = serde_json::json!({ "format": 1, "table": table(backend.parse()?, hostnames)? });
     std::fs::write(directory.path().join("routes.json"), file.to_string())?;
@@ -33,6 +34,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     config.listen = listen.parse()?;
     config.workers = workers.parse()?;
     config.access_log = std::env::var_os("ACCESS_LOG").is_some();
+
     let running = router::start(config, CancellationToken::new()).await?;
     running.finished.await??;
     Ok(())
@@ -69,6 +71,7 @@ fn table(backend: SocketAddr, hostnames: u64) -> Result<RoutingTable, Box<dyn Er
         route.rules.forwarding.compress = number > 0;
         routes.insert(name, route);
     }
+
     Ok(RoutingTable {
         cluster: String::new(),
         generation: Generation(1),

@@ -61,6 +61,7 @@ async fn authorize(State(gate): State<Gate>, request: Request, next: Next) -> Re
     if gate.admits(peer, request.headers()) {
         return next.run(request).await;
     }
+
     let status = StatusCode::UNAUTHORIZED;
     let problem = Problem {
         status: status.as_u16(),

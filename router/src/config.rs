@@ -29,7 +29,8 @@ pub const DEFAULT_CONNECTIONS_MAX: usize = 9_000;
 pub struct ApiProxy {
     /// A local address.
     pub address: SocketAddr,
-    /// A secret sent as [`ROUTER_SECRET_HEADER`] with each request, because other local processes can reach the address too.
+    /// A secret sent as [`ROUTER_SECRET_HEADER`] with each request, because other local processes can reach the address
+    /// too.
     pub secret: Secret,
 }
 
@@ -129,10 +130,10 @@ impl Config {
 
     /// The number of worker threads on this machine.
     pub(crate) fn worker_count(&self) -> usize {
-        match self.workers {
+        let count = match self.workers {
             0 => std::thread::available_parallelism().map_or(1, usize::from),
             count => count,
-        }
-        .min(WORKERS_MAX)
+        };
+        count.min(WORKERS_MAX)
     }
 }

@@ -1,4 +1,5 @@
-//! Requests and responses of clients: which are accepted, how they are forwarded, and the errors that the router generates.
+//! Requests and responses of clients: which are accepted, how they are forwarded, and the errors that the router
+//! generates.
 
 pub(crate) mod answer;
 pub(crate) mod body;

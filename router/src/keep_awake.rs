@@ -7,7 +7,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::table::Tables;
 
-/// The time between two looks for long requests.
+/// The time between two checks for long requests.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Renews the leases of backends with requests in flight, until `shutdown`.

@@ -7,7 +7,7 @@
 //! ```
 //! Each worker is a thread with its own runtime, listeners and connections. A request stays on the thread that
 //! accepted it, and takes a lock only for the limits in `rules`. The routing table is compiled outside the workers and
-//! swapped atomically. The last one is on disk, so a router serves requests even after a restart without any
+//! swapped atomically. The last table is on disk, so a router serves requests even after a restart without any
 //! pacemaker.
 //!
 //! | task | where | input | output |
@@ -30,7 +30,7 @@
 //! connection is never used for another instance. But when an old table leads to a new connection, nothing shows which
 //! instance accepts it. The table's age is a metric, so a load balancer in front can exclude such a router.
 //!
-//! The router never decides what runs where, and never buffers a body. It changes one only to compress it.
+//! The router never decides what runs where, and never buffers a body. It changes a body only to compress it.
 
 mod api;
 mod config;

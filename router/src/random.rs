@@ -56,8 +56,9 @@ mod tests {
     #[test]
     fn request_ids_have_32_digits_and_differ() {
         let random = Random::seeded();
-        let (one, other) = (random.request_id(), random.request_id());
-        assert_eq!(one.len(), 32);
-        assert_ne!(one, other);
+        let first = random.request_id();
+        let second = random.request_id();
+        assert_eq!(first.len(), 32);
+        assert_ne!(first, second);
     }
 }

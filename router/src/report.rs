@@ -20,9 +20,9 @@ use crate::random;
 use crate::table::Tables;
 use crate::upstream::backend::Backend;
 
-/// The timeout for sending a report, after which a newer one is sent. It lets the client try each of five pacemakers
-/// for a second. With a shorter one, the client would always start with the same ones and never reach the one that
-/// responds.
+/// The timeout for sending a report, after which a newer report is sent. It lets the client try each of five pacemakers
+/// for a second. With a shorter timeout, the client would always start with the same pacemakers, and never reach the
+/// pacemaker that responds.
 const POST_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// The router's node and ports.
@@ -42,6 +42,7 @@ pub(crate) async fn run(
     let incarnation = random::seed();
     let mut sequence = 0;
     let mut is_delivered = true;
+
     loop {
         sequence += 1;
         let report = Report {
@@ -50,13 +51,16 @@ pub(crate) async fn run(
             heart: None,
             router: Some(build_report(&tables, ports, incarnation, sequence)),
         };
-        let posted = tokio::select! {
-            posted = timeout(POST_TIMEOUT, client.report(&report)) => posted,
+        let result = tokio::select! {
+            result = timeout(POST_TIMEOUT, client.report(&report)) => result,
             () = shutdown.cancelled() => return,
         };
-        let was_delivered = std::mem::replace(&mut is_delivered, matches!(posted, Ok(Ok(_))));
-        match posted {
-            Ok(Ok(answer)) => tables.drain(answer.is_draining),
+
+        // Only the first of several failures in a row is logged.
+        let was_delivered = is_delivered;
+        is_delivered = matches!(result, Ok(Ok(_)));
+        match result {
+            Ok(Ok(response)) => tables.drain(response.is_draining),
             Ok(Err(error)) if was_delivered => {
                 tracing::warn!(
                     error = &error as &dyn std::error::Error,
@@ -68,7 +72,8 @@ pub(crate) async fn run(
             }
             Ok(Err(_)) | Err(_) => {}
         }
-        let change = async {
+
+        let next_change = async {
             // After a failure, wait for the full interval.
             if is_delivered {
                 tables.changed.notified().await;
@@ -77,32 +82,35 @@ pub(crate) async fn run(
             }
         };
         tokio::select! {
-            _ = timeout_at(host::next_aligned_tick(REPORT_INTERVAL.duration()), change) => {}
+            _ = timeout_at(host::next_aligned_tick(REPORT_INTERVAL.duration()), next_change) => {}
             () = shutdown.cancelled() => return,
         }
     }
 }
 
 fn build_report(tables: &Tables, ports: RouterPorts, incarnation: u64, sequence: u64) -> RouterReport {
-    // Read the table first: by then, every request that chose its backend from an older one has been counted.
-    let routes = tables.applied();
+    // Read the applied generation first: by then, every request that chose its backend from an older table has been
+    // counted.
+    let applied = tables.applied();
     let newest = tables.current.load();
     let now = Instant::now();
+
     let (tcp_ports, closed_ports) = {
         let listeners = tables.tcp_listeners();
-        let ports = listeners.keys().copied();
-        ports.partition(|port| listeners[port].is_some())
+        listeners.keys().copied().partition(|port| listeners[port].is_some())
     };
+    let troubles = newest
+        .backends
+        .iter()
+        .filter_map(|backend| backend.trouble.report(backend.instance, backend.in_flight(), now))
+        .collect();
+
     RouterReport {
-        troubles: newest
-            .backends
-            .iter()
-            .filter_map(|backend| backend.trouble.report(backend.instance, backend.in_flight(), now))
-            .collect(),
+        troubles,
         incarnation,
         sequence,
-        routes,
-        in_flight: tables.with_registry(|registry| registry.draining(routes)),
+        routes: applied,
+        in_flight: tables.with_registry(|registry| registry.draining(applied)),
         reached: reachability(&newest.backends),
         ports: Some(ports),
         closed_ports,

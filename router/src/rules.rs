@@ -38,10 +38,18 @@ pub(crate) struct CompiledRules {
     pub(crate) pages: Arc<BTreeMap<Digest, Bytes>>,
 }
 
+/// Identifies a limiter: the routes of an instance type share it for as long as their limits stay the same.
+#[derive(Debug, PartialEq, Eq, Hash)]
+struct LimiterKey {
+    application: ApplicationId,
+    instance_type: InstanceTypeName,
+    limits: RequestLimits,
+}
+
 /// Compiles rules, and keeps their counters from one table to the next.
 #[derive(Debug, Default)]
 pub(crate) struct RuleCompiler {
-    limiters: HashMap<(ApplicationId, InstanceTypeName, RequestLimits), Weak<Limiter>>,
+    limiters: HashMap<LimiterKey, Weak<Limiter>>,
     pages: Arc<BTreeMap<Digest, Bytes>>,
 }
 
@@ -49,16 +57,20 @@ impl RuleCompiler {
     /// Prepares for the routes of a new table.
     pub(crate) fn begin(&mut self, table: &RoutingTable) {
         self.limiters.retain(|_, limiter| limiter.strong_count() > 0);
-        let pages = table.pages.clone().into_iter();
-        self.pages = Arc::new(pages.map(|(digest, page)| (digest, page.into())).collect());
+        self.pages = Arc::new(table.pages.clone().into_iter().map(|(digest, page)| (digest, page.into())).collect());
     }
 
     pub(crate) fn compile(&mut self, route: &Route) -> Arc<CompiledRules> {
         let forwarding = &route.rules.forwarding;
-        let key = (route.application, route.instance_type.clone(), forwarding.limits);
-        let known = self.limiters.entry(key).or_default();
-        let limiter = known.upgrade().unwrap_or_else(|| Arc::new(Limiter::new(forwarding.limits)));
-        *known = Arc::downgrade(&limiter);
+        let key = LimiterKey {
+            application: route.application,
+            instance_type: route.instance_type.clone(),
+            limits: forwarding.limits,
+        };
+        let entry = self.limiters.entry(key).or_default();
+        let limiter = entry.upgrade().unwrap_or_else(|| Arc::new(Limiter::new(forwarding.limits)));
+        *entry = Arc::downgrade(&limiter);
+
         // The pacemaker has refused invalid lines.
         let redirects = route.rules.redirects.iter().filter_map(|line| Redirect::parse(line).ok()?);
         Arc::new(CompiledRules {

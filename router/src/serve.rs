@@ -55,18 +55,19 @@ pub(crate) fn run(shared: Arc<Shared>, index: usize, listeners: Listeners<std::n
 }
 
 impl Listeners<TcpListener> {
+    /// Waits for the next connection on either port.
     async fn accept(&self) -> io::Result<AcceptedConnection> {
-        let https = async {
+        let accept_https = async {
             match &self.https {
                 Some(listener) => listener.accept().await,
                 None => std::future::pending().await,
             }
         };
-        let (scheme, accepted) = tokio::select! {
+
+        let (scheme, (stream, remote)) = tokio::select! {
             accepted = self.http.accept() => (Scheme::Http, accepted?),
-            accepted = https => (Scheme::Https, accepted?),
+            accepted = accept_https => (Scheme::Https, accepted?),
         };
-        let (stream, remote) = accepted;
         Ok(AcceptedConnection { stream, remote, scheme })
     }
 
@@ -79,8 +80,9 @@ impl Listeners<TcpListener> {
                 continue;
             };
             while let Ok((stream, remote)) = listener.accept() {
-                let is_ready = stream.set_nonblocking(true);
-                if let Ok(stream) = is_ready.and_then(|()| TcpStream::from_std(stream)) {
+                if stream.set_nonblocking(true).is_ok()
+                    && let Ok(stream) = TcpStream::from_std(stream)
+                {
                     waiting.push(AcceptedConnection { stream, remote, scheme });
                 }
             }
@@ -89,7 +91,7 @@ impl Listeners<TcpListener> {
     }
 }
 
-/// A worker, and the response bodies that it has lent to hyper.
+/// A worker, the response bodies that it has lent to hyper, and its TCP ports.
 struct WorkerContext {
     worker: Rc<Worker>,
     bodies: Rc<BodyRegistry>,
@@ -99,7 +101,8 @@ struct WorkerContext {
 impl WorkerContext {
     async fn run(self, listeners: Listeners<TcpListener>) {
         self.update_table();
-        // All in one task, so that a panic in any of them ends the worker, and with it the router.
+
+        // The three loops share one task, so that a panic in any of them ends the worker, and with it the router.
         tokio::select! {
             () = self.accept_and_drain(listeners) => {}
             () = self.watch_tables() => {}
@@ -108,25 +111,29 @@ impl WorkerContext {
     }
 
     async fn accept_and_drain(&self, listeners: Listeners<TcpListener>) {
-        self.accept(&listeners).await;
+        self.accept_until_shutdown(&listeners).await;
+
+        // After the shutdown, this closes the TCP ports of applications.
         self.ports.reconcile(&self.worker);
         for accepted in listeners.close() {
             self.serve(accepted);
         }
+
         self.drain().await;
     }
 
     /// Accepts connections until the shutdown. At the limit, the connection that has been idle for longest is closed,
     /// so that idle clients cannot lock others out.
-    async fn accept(&self, listeners: &Listeners<TcpListener>) {
+    async fn accept_until_shutdown(&self, listeners: &Listeners<TcpListener>) {
         let worker = &self.worker;
         let mut is_failing = false;
         loop {
             let accepted = tokio::select! {
                 biased;
                 () = worker.shared.stop.cancelled() => return,
-                accepted = self.accept_one(listeners) => accepted,
+                accepted = self.accept_within_limit(listeners) => accepted,
             };
+
             match accepted {
                 Ok(accepted) => {
                     is_failing = false;
@@ -136,11 +143,14 @@ impl WorkerContext {
                     if descriptors::is_exhausted(&error) {
                         self.evict_idle();
                     }
-                    if !std::mem::replace(&mut is_failing, true) {
+                    // Only the first of several failures in a row is logged.
+                    if !is_failing {
                         tracing::warn!(%error, "could not accept a connection: retrying");
                     }
-                    let stop = worker.shared.stop.cancelled();
-                    if timeout(ACCEPT_RETRY, stop).await.is_ok() {
+                    is_failing = true;
+
+                    let is_stopping = timeout(ACCEPT_RETRY, worker.shared.stop.cancelled()).await.is_ok();
+                    if is_stopping {
                         return;
                     }
                 }
@@ -148,18 +158,21 @@ impl WorkerContext {
         }
     }
 
+    /// Serves a connection in its own task.
     fn serve(&self, accepted: AcceptedConnection) {
-        let (worker, bodies) = (Rc::clone(&self.worker), Rc::clone(&self.bodies));
+        let worker = Rc::clone(&self.worker);
+        let bodies = Rc::clone(&self.bodies);
         tokio::task::spawn_local(host::bugs::contain(connection::serve(worker, bodies, accepted)));
     }
 
-    async fn accept_one(&self, listeners: &Listeners<TcpListener>) -> io::Result<AcceptedConnection> {
+    /// Accepts the next connection, and waits until the worker has room for it.
+    async fn accept_within_limit(&self, listeners: &Listeners<TcpListener>) -> io::Result<AcceptedConnection> {
         let worker = &self.worker;
         let accepted = listeners.accept().await?;
         while worker.connections.len() >= worker.shared.limits.connections {
             self.evict_idle();
-            let ended = worker.connections.ended.notified();
-            if timeout(SLOT_RETRY, ended).await.is_err() {
+            let connection_ended = worker.connections.ended.notified();
+            if timeout(SLOT_RETRY, connection_ended).await.is_err() {
                 tracing::debug!(worker = worker.index, "a client is waiting: the limit on connections is reached");
             }
         }
@@ -182,6 +195,7 @@ impl WorkerContext {
         }
     }
 
+    /// Adapts the pool and the TCP ports to the newest table, wakes held requests, and acknowledges the table.
     fn update_table(&self) {
         let worker = &self.worker;
         let generation = worker.with_table(|table| {
@@ -189,27 +203,30 @@ impl WorkerContext {
             table.generation
         });
         self.ports.reconcile(worker);
+
         worker.table_changed.notify_waiters();
-        let tables = &worker.shared.tables;
-        tables.acknowledge(worker.index, generation);
+        worker.shared.tables.acknowledge(worker.index, generation);
     }
 
+    /// Once a second: advances the worker's clock, enforces timeouts, and does the housekeeping.
     async fn tick(&self) {
         let worker = &self.worker;
         let mut interval = host::ticker(TICK);
         loop {
             interval.tick().await;
             let now = worker.clock.tick();
-            let timed_out = worker.connections.check(now);
             let statistics = worker.statistics();
+
+            let timed_out = worker.connections.check(now);
             statistics.connections_timed_out.add(timed_out);
-            let limit = worker.shared.limits.timeouts.write;
-            let reclaimed = self.bodies.reclaim(now, limit);
+            let reclaimed = self.bodies.reclaim(now, worker.shared.limits.timeouts.write);
             statistics.responses_stalled.add(reclaimed);
+
             worker.pool.sweep(Instant::now());
             if let Some(mesh) = worker.shared.dialer.mesh() {
                 worker.pool.mesh.set(mesh.generation);
             }
+
             self.ports.reconcile(worker);
             if let Some(log) = &worker.log {
                 log.flush(Instant::now());
@@ -225,18 +242,20 @@ impl WorkerContext {
                 worker.connections.ended.notified().await;
             }
         };
-        let limit = worker.shared.limits.drain;
+
         worker.is_closing.set(true);
         if timeout(DRAIN_GRACE, all_ended()).await.is_err() {
             worker.connections.finish_all();
         }
-        if timeout(limit, all_ended()).await.is_err() {
+
+        if timeout(worker.shared.limits.drain, all_ended()).await.is_err() {
             tracing::warn!(
                 worker = worker.index,
                 connections = worker.connections.len(),
                 "requests were still in flight at the end of the drain"
             );
         }
+
         worker.force_close.cancel();
     }
 }

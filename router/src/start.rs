@@ -111,19 +111,23 @@ pub async fn start(config: Config, shutdown: CancellationToken) -> Result<Runnin
     config.validate()?;
     std::fs::create_dir_all(&config.data_dir)
         .map_err(|source| Error::DataDirectory { path: config.data_dir.clone(), source })?;
+
     let workers = config.worker_count();
     let (tally_sender, counters) = TallySender::pair();
     let (tables, table_file) = load_table(&config, workers, tally_sender);
     let (tls, certificate_file) = load_certificates(&config);
-    let (log, log_writer) = match config.access_log {
-        true => AccessLog::open(&config.data_dir).map(|(log, writer)| (Some(log), Some(writer)))?,
-        false => (None, None),
+    let (log, log_writer) = if config.access_log {
+        AccessLog::open(&config.data_dir).map(|(log, writer)| (Some(log), Some(writer)))?
+    } else {
+        (None, None)
     };
+
     let (http, address) = bind(config.listen, &config)?;
     let (https, https_address) = match config.https {
-        Some(address) => bind(address, &config).map(|(bound, at)| (bound, Some(at)))?,
+        Some(address) => bind(address, &config).map(|(listeners, bound_address)| (listeners, Some(bound_address)))?,
         None => (Vec::new(), None),
     };
+
     let shared = Arc::new(Shared {
         dialer: Dialer::for_role(&config.data_dir),
         tables: Arc::new(tables),
@@ -140,6 +144,7 @@ pub async fn start(config: Config, shutdown: CancellationToken) -> Result<Runnin
     });
     let threads = spawn_workers(&shared, Listeners::per_worker(http, https))?;
     tracing::info!(%address, https = ?https_address, workers, "the router is listening");
+
     // A child token, so that a worker's failure stops only this role, and the caller decides about the rest.
     let shutdown = shutdown.child_token();
 
@@ -149,6 +154,7 @@ pub async fn start(config: Config, shutdown: CancellationToken) -> Result<Runnin
         tasks: follow_cluster(&shared, BoundConfig { config: &config, ports }, files, &shutdown),
         log_writer,
     };
+
     Ok(Running {
         routes: api::routes(Arc::clone(&shared), config.data_dir, config.token_hashes),
         metrics: metrics::scraper(&shared),
@@ -168,6 +174,7 @@ fn load_table(config: &Config, workers: usize, tally_sender: TallySender) -> (Ta
         registry.set_api_proxy(config.api.clone());
         registry.waker = Some(waker);
     });
+
     if let Some(table) = file.load(&config.cluster) {
         tracing::info!(
             generation = table.generation.0,
@@ -262,8 +269,12 @@ fn whole_seconds(limit: Duration) -> u32 {
     u32::try_from(limit.as_secs()).unwrap_or(u32::MAX / 2).max(1)
 }
 
-/// The number of a worker that ended, and its result.
-type WorkerExit = (usize, thread::Result<std::io::Result<()>>);
+/// How a worker ended.
+struct WorkerExit {
+    worker: usize,
+    /// The outer error is a panic.
+    result: thread::Result<std::io::Result<()>>,
+}
 
 struct Workers {
     ended: mpsc::Receiver<WorkerExit>,
@@ -276,16 +287,17 @@ struct BackgroundTasks {
 }
 
 fn spawn_workers(shared: &Arc<Shared>, listeners: Vec<Listeners<std::net::TcpListener>>) -> Result<Workers, Error> {
-    let (end, ended) = mpsc::channel(listeners.len().max(1));
+    let (exit_sender, ended) = mpsc::channel(listeners.len().max(1));
     let mut threads = Vec::with_capacity(listeners.len());
     for (worker, listeners) in listeners.into_iter().enumerate() {
-        let (shared, end) = (Arc::clone(shared), end.clone());
+        let shared = Arc::clone(shared);
+        let exit_sender = exit_sender.clone();
         let thread = thread::Builder::new()
             .name(format!("router-{worker}"))
             .spawn(move || {
                 let run = AssertUnwindSafe(|| serve::run(shared, worker, listeners));
                 let result = std::panic::catch_unwind(run);
-                if end.blocking_send((worker, result)).is_err() {
+                if exit_sender.blocking_send(WorkerExit { worker, result }).is_err() {
                     tracing::debug!(worker, "a worker ended after the router had stopped waiting for it");
                 }
             })
@@ -305,15 +317,17 @@ async fn supervise(
     let mut outcome = Ok(());
     tokio::select! {
         () = shutdown.cancelled() => {}
-        ended = workers.ended.recv() => outcome = Err(ended.map_or_else(lost, failure)),
+        ended = workers.ended.recv() => outcome = Err(ended.map_or_else(lost_workers_error, worker_error)),
     }
+
     shared.stop.cancel();
     shutdown.cancel();
-    while let Some((worker, result)) = workers.ended.recv().await {
-        if outcome.is_ok() && !matches!(result, Ok(Ok(()))) {
-            outcome = Err(failure((worker, result)));
+    while let Some(exit) = workers.ended.recv().await {
+        if outcome.is_ok() && !matches!(exit.result, Ok(Ok(()))) {
+            outcome = Err(worker_error(exit));
         }
     }
+
     for (worker, thread) in workers.threads.into_iter().enumerate() {
         if thread.join().is_err() {
             tracing::error!(worker, "a worker's thread panicked outside its main loop");
@@ -324,6 +338,7 @@ async fn supervise(
             tracing::error!(%error, "a task of the router failed");
         }
     }
+
     let finish_log = move || {
         if let (Some(log), Some(writer)) = (&shared.log, background.log_writer) {
             log.end();
@@ -335,15 +350,16 @@ async fn supervise(
     if let Err(error) = host::spawn_blocking(finish_log).await {
         tracing::error!(%error, "could not finish the access log");
     }
+
     outcome
 }
 
-fn failure((worker, result): WorkerExit) -> Error {
+fn worker_error(WorkerExit { worker, result }: WorkerExit) -> Error {
     Error::Worker { worker, source: result.ok().and_then(Result::err) }
 }
 
 /// The error if every worker is gone without a result.
-fn lost() -> Error {
+fn lost_workers_error() -> Error {
     Error::Worker { worker: 0, source: None }
 }
 

@@ -125,10 +125,10 @@ impl RouteCounters {
     pub(crate) fn record(&self, status: StatusCode, duration: Duration) {
         let class = usize::from(status.as_u16() / 100).clamp(1, 5) - 1;
         self.statuses[class].add(1);
-        let us = u64::try_from(duration.as_micros()).unwrap_or(u64::MAX);
-        let bucket = BUCKETS.iter().position(|bound| us <= *bound).unwrap_or(BUCKETS.len());
+        let microseconds = u64::try_from(duration.as_micros()).unwrap_or(u64::MAX);
+        let bucket = BUCKETS.iter().position(|bound| microseconds <= *bound).unwrap_or(BUCKETS.len());
         self.durations[bucket].add(1);
-        self.duration_sum_us.add(us);
+        self.duration_sum_us.add(microseconds);
     }
 }
 
@@ -166,6 +166,7 @@ impl Default for RefusalCounters {
         Self(Refusal::ALL.map(|_| Counter::default()))
     }
 }
+
 #[cfg(test)]
 mod tests {
     use super::*;

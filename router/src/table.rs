@@ -1,4 +1,4 @@
-//! Follows the cluster's routing table, and passes each new one to every worker.
+//! Follows the cluster's routing table, and passes each new table to every worker.
 //!
 //! ```text
 //! disk ─┐
@@ -45,7 +45,7 @@ pub(crate) const WATCH_BACKOFF: Backoff = Backoff::new(Duration::from_millis(50)
 /// The wait between watches once the cluster has removed this node.
 const REMOVED_WAIT: Duration = Duration::from_secs(60);
 /// How long after its arrival a table is synced to disk. A router that loses power before that starts with the
-/// previous one. The file that a mere restart reads is written immediately.
+/// previous table. The file that a mere restart reads is written immediately.
 const SYNC_AFTER: Duration = Duration::from_secs(1);
 /// Compiling more routes than this takes several milliseconds, too long for a shared thread.
 const ROUTES_COMPILED_INLINE: usize = 2_000;
@@ -53,7 +53,7 @@ const ROUTES_COMPILED_INLINE: usize = 2_000;
 /// The table in use, and which workers have applied it.
 #[derive(Debug)]
 pub(crate) struct Tables {
-    /// The ID of the cluster that the node is configured for; if empty, that of the table.
+    /// The ID of the cluster that the node is configured for; if empty, the table's cluster applies.
     cluster_id: String,
     pub(crate) current: Arc<ArcSwap<CompiledTable>>,
     registry: Mutex<Registry>,
@@ -115,9 +115,10 @@ impl Tables {
     /// True for a newer table. After an upgrade, the same generation may come with the API's hostname, or with rules.
     fn is_news(&self, table: &RoutingTable) -> bool {
         let current = self.current.load();
-        let has_more = (&table.api, &table.former_apis) != (&current.api, &current.previous_apis)
-            || table.has_rules && !current.has_rules;
-        table.generation > current.generation || table.generation == current.generation && has_more
+        let has_other_apis = (&table.api, &table.former_apis) != (&current.api, &current.previous_apis);
+        let gains_rules = table.has_rules && !current.has_rules;
+        let is_extended = table.generation == current.generation && (has_other_apis || gains_rules);
+        table.generation > current.generation || is_extended
     }
 
     /// The listener of each TCP port of an application, which the workers share; none if the port cannot be opened.
@@ -159,7 +160,10 @@ impl Tables {
     /// Records whether an administrator is draining this node.
     pub(crate) fn drain(&self, is_draining: bool) {
         if self.is_draining.swap(is_draining, Ordering::Relaxed) != is_draining {
-            tracing::info!(is_draining, "the drain state of this node changed: health checks report it");
+            tracing::info!(
+                is_draining,
+                "this node started or stopped draining: the router's health check now reports that"
+            );
         }
     }
 
@@ -181,9 +185,9 @@ impl Tables {
 
     /// Records that `worker` uses `generation` for all further requests.
     pub(crate) fn acknowledge(&self, worker: usize, generation: Generation) {
-        let before = self.workers[worker].applied.swap(generation.0, Ordering::SeqCst);
+        let previous = self.workers[worker].applied.swap(generation.0, Ordering::SeqCst);
         // The last worker to switch wakes the reporter, so that one report is enough.
-        if before != generation.0 && self.applied() >= generation {
+        if previous != generation.0 && self.applied() >= generation {
             self.changed.notify_one();
         }
     }
@@ -203,7 +207,7 @@ impl Tables {
         Self { age_at_start, ..self }
     }
 
-    /// The time since a pacemaker last answered a watch of this router, or else of the previous one in the same
+    /// The time since a pacemaker last answered a watch of this router, or else of the previous router in the same
     /// directory.
     pub(crate) fn staleness(&self) -> Duration {
         let elapsed = self.started.elapsed();
@@ -254,15 +258,13 @@ impl TableWatcher {
         loop {
             let current = self.tables.current.load().generation;
             let started = Instant::now();
-            let query = match self.is_confirmed {
-                true => WatchQuery::after(current),
-                false => WatchQuery::at_once(),
-            };
-            let answer = tokio::select! {
-                answer = client.watch(&TABLE, (), query) => answer,
+            let query = if self.is_confirmed { WatchQuery::after(current) } else { WatchQuery::at_once() };
+            let response = tokio::select! {
+                response = client.watch(&TABLE, (), query) => response,
                 () = shutdown.cancelled() => return,
             };
-            if self.removal.is_confirmed(&answer, Instant::now()) {
+
+            if self.removal.is_confirmed(&response, Instant::now()) {
                 self.stop_routing();
                 let delay = tokio::time::timeout(REMOVED_WAIT, shutdown.cancelled());
                 if delay.await.is_ok() {
@@ -270,7 +272,8 @@ impl TableWatcher {
                 }
                 continue;
             }
-            if self.handle_response(answer, started).await {
+
+            if self.handle_response(response, started).await {
                 self.is_reachable = true;
                 backoff.reset();
             } else if wait_with_jitter(&mut backoff, shutdown).await.is_break() {
@@ -284,6 +287,7 @@ impl TableWatcher {
         if self.tables.is_removed() {
             return;
         }
+
         tracing::error!("stopped routing: this node was removed from its cluster");
         self.to_disk.send_replace(None);
         self.file.discard();
@@ -292,15 +296,16 @@ impl TableWatcher {
     }
 
     /// Handles the response to a request that was sent at `started`; true if it made progress.
-    async fn handle_response(&mut self, answer: Result<Option<RoutingTable>, Error>, started: Instant) -> bool {
+    async fn handle_response(&mut self, response: Result<Option<RoutingTable>, Error>, started: Instant) -> bool {
         let was_reachable = self.is_reachable;
-        match answer {
+        match response {
             Ok(Some(table)) if self.tables.is_foreign(&table) => {
                 if was_reachable {
                     tracing::error!(
                         own = self.tables.cluster(),
                         found = table.cluster,
-                        "refused the routing table of another cluster: let this node join again, or correct the addresses of its pacemakers"
+                        "refused the routing table of another cluster: let this node join again, or correct the \
+                         addresses of its pacemakers"
                     );
                 }
                 self.is_reachable = false;
@@ -308,15 +313,16 @@ impl TableWatcher {
             }
             Ok(table) => {
                 // Only a pacemaker that does not know its cluster yet responds immediately without a table.
-                let is_known = table.is_some() || self.is_confirmed;
+                let is_contact = table.is_some() || self.is_confirmed;
                 self.is_confirmed = true;
                 let made_progress = match table {
                     Some(table) => handle_table(&self.tables, table, &self.file, &self.to_disk).await,
                     None => started.elapsed() > RETRY_MAX,
                 };
-                // This must come last: after a contact, the router answers 404 for hostnames that are not in its
+
+                // Record the contact last: afterwards, the router answers 404 for hostnames that are not in its
                 // table.
-                if is_known {
+                if is_contact {
                     self.tables.record_contact();
                     self.file.record_contact();
                 }
@@ -350,6 +356,7 @@ async fn handle_table(
         to_disk.send_replace(Some(table));
         return true;
     }
+
     if table.generation < current {
         tracing::warn!(
             found = table.generation.0,
@@ -364,7 +371,10 @@ async fn install(tables: &Arc<Tables>, table: &Arc<RoutingTable>, file: &TableFi
     if table.routes.len() <= ROUTES_COMPILED_INLINE {
         return save_and_install(tables, table, file);
     }
-    let (tables, table, file) = (Arc::clone(tables), Arc::clone(table), file.clone());
+
+    let tables = Arc::clone(tables);
+    let table = Arc::clone(table);
+    let file = file.clone();
     host::spawn_blocking(move || save_and_install(&tables, &table, &file)).await.unwrap_or_default()
 }
 
@@ -384,11 +394,12 @@ fn save_and_install(tables: &Tables, table: &RoutingTable, file: &TableFile) -> 
 /// several times, and other programs need the disk too.
 async fn persist(file: TableFile, mut to_save: watch::Receiver<Option<Arc<RoutingTable>>>) {
     while to_save.changed().await.is_ok() {
-        let at = tokio::time::Instant::now() + SYNC_AFTER;
-        while let Ok(Ok(())) = tokio::time::timeout_at(at, to_save.changed()).await {}
+        let deadline = tokio::time::Instant::now() + SYNC_AFTER;
+        while let Ok(Ok(())) = tokio::time::timeout_at(deadline, to_save.changed()).await {}
         let Some(table) = to_save.borrow_and_update().clone() else {
             continue;
         };
+
         let file = file.clone();
         match host::spawn_blocking(move || file.save(&table)).await {
             Ok(Ok(())) => {}

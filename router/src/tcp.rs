@@ -33,20 +33,23 @@ impl TcpPorts {
     /// Closes the ports that the table has dropped, and tries to open the missing ones. Connections continue.
     pub(crate) fn reconcile(&self, worker: &Rc<Worker>) {
         let shared = &worker.shared;
-        let (mut local, mut all) = (self.listeners.borrow_mut(), shared.tables.tcp_listeners());
+        let mut accept_tasks = self.listeners.borrow_mut();
+        let mut shared_listeners = shared.tables.tcp_listeners();
         let table = worker.with_table(Arc::clone);
+
         let is_wanted = |port: &u16| table.ports.contains_key(port) && !shared.stop.is_cancelled();
-        local.retain(|port, _| is_wanted(port));
-        all.retain(|port, _| is_wanted(port));
+        accept_tasks.retain(|port, _| is_wanted(port));
+        shared_listeners.retain(|port, _| is_wanted(port));
+
         for port in table.ports.keys().copied().filter(is_wanted) {
-            let Entry::Vacant(missing) = local.entry(port) else {
+            let Entry::Vacant(entry) = accept_tasks.entry(port) else {
                 continue;
             };
-            let is_first_attempt = !all.contains_key(&port);
-            match share(all.entry(port).or_default(), SocketAddr::new(shared.address, port)) {
+            let is_first_attempt = !shared_listeners.contains_key(&port);
+            match share(shared_listeners.entry(port).or_default(), SocketAddr::new(shared.address, port)) {
                 Ok(listener) => {
                     let task = accept(Rc::clone(worker), listener, Rc::clone(&self.sockets));
-                    missing.insert(AbortOnDropHandle::new(spawn_local(task)));
+                    entry.insert(AbortOnDropHandle::new(spawn_local(task)));
                 }
                 Err(error) if is_first_attempt => {
                     tracing::error!(port, %error, "could not listen on the TCP port of an application: retrying");
@@ -58,17 +61,18 @@ impl TcpPorts {
 }
 
 /// Duplicates the listener of a port, and opens it first if no other worker has.
-fn share(open: &mut Option<std::net::TcpListener>, address: SocketAddr) -> io::Result<TcpListener> {
-    let listener = match open {
+fn share(shared_listener: &mut Option<std::net::TcpListener>, address: SocketAddr) -> io::Result<TcpListener> {
+    let listener = match shared_listener {
         Some(listener) => listener,
-        None => open.insert(host::port::or_ipv4(address, |address| listen::bind(address, 1))?.0.remove(0)),
+        None => shared_listener.insert(host::port::or_ipv4(address, |address| listen::bind(address, 1))?.0.remove(0)),
     };
     TcpListener::from_std(listener.try_clone()?)
 }
 
 async fn accept(worker: Rc<Worker>, listener: TcpListener, total_count: Rc<()>) {
     let tls = Arc::new(worker.shared.tls.config_without_http());
-    let (port_count, limit) = (Rc::new(()), worker.shared.limits.connections);
+    let port_count = Rc::new(());
+    let limit = worker.shared.limits.connections;
     loop {
         // These connections cannot be evicted, so they must leave room for HTTP and for other ports.
         let has_capacity = Rc::strong_count(&total_count) <= limit / 2 && Rc::strong_count(&port_count) <= limit / 3;
@@ -77,7 +81,9 @@ async fn accept(worker: Rc<Worker>, listener: TcpListener, total_count: Rc<()>) 
             host::delay(ACCEPT_RETRY).await;
             continue;
         };
-        let (worker, tls) = (Rc::clone(&worker), Arc::clone(&tls));
+
+        let worker = Rc::clone(&worker);
+        let tls = Arc::clone(&tls);
         let guards = (Rc::clone(&total_count), Rc::clone(&port_count), worker.connections.register_tunnel(&worker));
         spawn_local(host::bugs::contain(async move {
             let served = worker.force_close.run_until_cancelled(Box::pin(connection::serve(&worker, stream, tls)));

@@ -93,7 +93,7 @@ pub(crate) struct Worker {
     pub(crate) random: Random,
     pub(crate) clock: Arc<Clock>,
     pub(crate) connections: Connections,
-    /// Requests that have reserved a place within [`Limits::requests`].
+    /// Requests that have reserved a slot within [`Limits::requests`].
     pub(crate) requests: Cell<usize>,
     pub(crate) log: Option<Lines>,
     /// Wakes held requests when the table has changed.
@@ -219,6 +219,7 @@ impl Connections {
                 Some((order, watched))
             })
             .min_by_key(|(order, _)| *order);
+
         if let Some((_, watched)) = idlest {
             watched.evict();
         }

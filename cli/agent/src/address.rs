@@ -1,9 +1,9 @@
 //! The addresses at which others reach this machine: from its settings, or else detected.
 //!
 //! The address that was detected at joining is the machine's home address: a machine with several addresses must not
-//! move just because it asked another pacemaker. If the machine loses that address, a new one is detected
-//! ([`ConfiguredAddresses::detect_change`]) as at joining: the local address of the route to the cluster. When the machine has its home
-//! address again, as after a switch has restarted, it returns to it.
+//! move just because it asked another pacemaker. If the machine loses that address, a new address is detected
+//! ([`ConfiguredAddresses::detect_change`]) as at joining: the local address of the route to the cluster. When the
+//! machine has its home address again, as after a switch has restarted, it returns to that address.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs as _, UdpSocket};
 
@@ -32,16 +32,16 @@ pub(crate) struct ConfiguredAddresses {
 }
 
 impl ConfiguredAddresses {
-    /// Detects the addresses that are not set. `known` is the previous result, and `peers` are the cluster's
+    /// Detects the addresses that are not set. `previous` is the last result, and `peers` are the cluster's
     /// addresses.
     ///
     /// Blocks if the system has to resolve a name.
-    pub(crate) fn find(&self, known: Option<&Endpoint>, peers: &[String]) -> Result<AdvertisedAddresses, Error> {
-        let advertise = match (&self.advertise, known) {
+    pub(crate) fn find(&self, previous: Option<&Endpoint>, peers: &[String]) -> Result<AdvertisedAddresses, Error> {
+        let advertise = match (&self.advertise, previous) {
             (Some(configured), _) => configured.clone(),
-            (None, Some(known)) if !is_lost(known) => known.clone(),
+            (None, Some(previous)) if !is_lost(previous) => previous.clone(),
             // Without a network, as during a boot, the node starts with its previous address.
-            (None, Some(known)) => local_endpoint(known, peers).unwrap_or_else(|| known.clone()),
+            (None, Some(previous)) => local_endpoint(previous, peers).unwrap_or_else(|| previous.clone()),
             (None, None) => first_endpoint(peers)?,
         };
         let instances = match self.instance_address {
@@ -61,15 +61,18 @@ impl ConfiguredAddresses {
         peers: &[String],
     ) -> Option<AdvertisedAddresses> {
         let is_back = *original != current.advertise && !is_lost(original);
-        let known = match current.is_lost() {
-            _ if is_back => original,
-            true => &current.advertise,
-            false => return None,
+        let previous = if is_back {
+            original
+        } else if current.is_lost() {
+            &current.advertise
+        } else {
+            return None;
         };
-        let found = self.find(Some(known), peers).ok()?;
+
+        let detected = self.find(Some(previous), peers).ok()?;
         // A listener on all IPv4 addresses cannot be reached over IPv6, and vice versa.
-        let is_same_family = found.instances.is_ipv4() == current.instances.is_ipv4();
-        (found != *current && is_same_family).then_some(found)
+        let is_same_family = detected.instances.is_ipv4() == current.instances.is_ipv4();
+        (detected != *current && is_same_family).then_some(detected)
     }
 }
 
@@ -82,8 +85,7 @@ impl AdvertisedAddresses {
 
 /// True for an address that this machine does not have. Names are not checked.
 fn is_lost(endpoint: &Endpoint) -> bool {
-    let address = endpoint.host.parse();
-    address.is_ok_and(|address: IpAddr| !heart::is_local(address))
+    endpoint.host.parse::<IpAddr>().is_ok_and(|address| !heart::is_local(address))
 }
 
 /// The wildcard address of the same IP version.
@@ -103,14 +105,16 @@ fn first_endpoint(peers: &[String]) -> Result<Endpoint, Error> {
         .ok_or_else(|| Error::new("find this machine's address", Reason::NoNetwork))
 }
 
-/// The same for a machine that was reached at `known`: tries the routes to other pacemakers first, then to its
-/// previous network, then any.
-fn local_endpoint(known: &Endpoint, peers: &[String]) -> Option<Endpoint> {
-    let known_text = known.to_string();
-    let others = peers.iter().map(String::as_str);
-    let others = others.filter(|target| strip_scheme(target) != known_text);
-    let targets = others.chain([known_text.as_str(), PROBE_TARGETS[0]]);
-    local_ip_for_any(targets).map(|address| Endpoint { host: address.to_string(), port: known.port })
+/// The new address of a machine that was reached at `previous`. Tries the routes to other pacemakers first, then the
+/// route to its previous network, then the default route.
+fn local_endpoint(previous: &Endpoint, peers: &[String]) -> Option<Endpoint> {
+    let previous_text = previous.to_string();
+    let targets = peers
+        .iter()
+        .map(String::as_str)
+        .filter(|target| strip_scheme(target) != previous_text)
+        .chain([previous_text.as_str(), PROBE_TARGETS[0]]);
+    local_ip_for_any(targets).map(|address| Endpoint { host: address.to_string(), port: previous.port })
 }
 
 fn local_ip_for_any<'a>(mut targets: impl Iterator<Item = &'a str>) -> Option<IpAddr> {
@@ -143,16 +147,17 @@ fn address_of(endpoint: &Endpoint) -> Result<IpAddr, Error> {
         }
         return Ok(address);
     }
-    let failed = |error| {
+
+    let lookup_error = |error| {
         let action = format!("find the address of `{}`", endpoint.host);
         Error::new(action, Reason::Lookup(error))
     };
     (endpoint.host.as_str(), endpoint.port)
         .to_socket_addrs()
-        .map_err(failed)?
+        .map_err(lookup_error)?
         .map(|address| address.ip())
         .next()
-        .ok_or_else(|| failed(std::io::Error::other("the name has no address")))
+        .ok_or_else(|| lookup_error(std::io::Error::other("the name has no address")))
 }
 
 /// This machine's addresses on its default routes, IPv4 first.
@@ -181,16 +186,16 @@ mod tests {
     fn detected_address_is_kept_while_the_machine_still_has_it() {
         let configured = ConfiguredAddresses::default();
         let peers = [CLUSTER.to_owned()];
-        let known = endpoint("127.0.0.7:4999");
+        let home = endpoint("127.0.0.7:4999");
 
-        let found = configured.find(Some(&known), &peers).unwrap();
+        let detected = configured.find(Some(&home), &peers).unwrap();
 
-        assert_eq!(found, advertised("127.0.0.7:4999"));
-        assert_eq!(configured.detect_change(&known, &found, &peers), None);
+        assert_eq!(detected, advertised("127.0.0.7:4999"));
+        assert_eq!(configured.detect_change(&home, &detected, &peers), None);
 
         // The machine was elsewhere, and has its home address again.
-        let other = advertised("127.0.0.8:4999");
-        assert_eq!(configured.detect_change(&known, &other, &peers), Some(found));
+        let elsewhere = advertised("127.0.0.8:4999");
+        assert_eq!(configured.detect_change(&home, &elsewhere, &peers), Some(detected));
     }
 
     #[test]

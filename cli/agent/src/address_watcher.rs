@@ -21,8 +21,8 @@ use crate::settings::Endpoint;
 
 /// How often to check whether the machine still has its address. In between, requests to it are lost.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// The same for a machine that lacks the address but has not moved, such as one behind a gateway. Each check may have
-/// to resolve its name.
+/// The interval for a machine that lacks the address but has not moved, such as a machine behind a gateway. Each check
+/// may have to resolve its name.
 const SLOW_POLL_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Follows the machine's address.
@@ -40,6 +40,15 @@ pub(crate) struct AddressWatcher {
     pub(crate) instance_address: Option<watch::Sender<IpAddr>>,
 }
 
+/// The result of checking the machine's addresses.
+#[derive(Debug)]
+struct AddressCheck {
+    /// True if the machine lacks one of its addresses.
+    is_lost: bool,
+    /// The new addresses, if the machine has moved.
+    new_addresses: Option<AdvertisedAddresses>,
+}
+
 impl AddressWatcher {
     /// Checks the machine's address until the shutdown.
     pub(crate) async fn follow(mut self) -> Result<(), Infallible> {
@@ -51,17 +60,19 @@ impl AddressWatcher {
     async fn poll_loop(&mut self) {
         let mut interval = host::aligned_ticker(POLL_INTERVAL);
         let mut had_address = false;
+
         loop {
             interval.tick().await;
-            let (is_lost, moved) = self.check().await;
-            if let Some(addresses) = moved {
+            let AddressCheck { is_lost, new_addresses } = self.check().await;
+            if let Some(addresses) = new_addresses {
                 self.move_to(addresses);
             } else if is_lost && self.configured.advertise.is_some() {
                 if std::mem::take(&mut had_address) {
                     tracing::error!(
                         advertise = %self.current.advertise,
                         instance_address = %self.current.instances,
-                        "this machine has lost an address in its settings, so others cannot reach it: correct `advertise` and `instance_address`, and restart the agent"
+                        "this machine has lost an address in its settings, so others cannot reach it: \
+                         correct `advertise` and `instance_address`, and restart the agent"
                     );
                 }
                 interval.reset_after(SLOW_POLL_INTERVAL);
@@ -70,53 +81,60 @@ impl AddressWatcher {
         }
     }
 
-    /// Returns whether the machine lacks one of its addresses, and its new ones if it has moved.
-    async fn check(&self) -> (bool, Option<AdvertisedAddresses>) {
-        let (configured, original, current) = (self.configured.clone(), self.original.clone(), self.current.clone());
+    async fn check(&self) -> AddressCheck {
+        let configured = self.configured.clone();
+        let original = self.original.clone();
+        let current = self.current.clone();
         let pacemakers = self.membership.client.endpoints();
+
         // Resolving a name may block.
-        let task = host::spawn_blocking(move || {
-            (current.is_lost(), configured.detect_change(&original, &current, &pacemakers))
+        let task = host::spawn_blocking(move || AddressCheck {
+            is_lost: current.is_lost(),
+            new_addresses: configured.detect_change(&original, &current, &pacemakers),
         });
         match task.await {
-            Ok(found) => found,
+            Ok(check) => check,
             Err(error) => {
                 tracing::error!(%error, "could not check this machine's address");
-                (false, None)
+                AddressCheck { is_lost: false, new_addresses: None }
             }
         }
     }
 
     fn move_to(&mut self, addresses: AdvertisedAddresses) {
-        let (api, address) = (format!("https://{}", addresses.advertise), addresses.instances);
+        let api = format!("https://{}", addresses.advertise);
+        let address = addresses.instances;
         tracing::warn!(
             from = %self.current.advertise,
             to = %addresses.advertise,
             instances = %address,
             "this machine's address has changed: telling the cluster"
         );
+
         let membership = &self.membership;
         // Connections from the old address are dead, but would take ten seconds to notice. Replacing the identity,
-        // even by the same one, makes the client reconnect.
+        // even by an equal copy, makes the client reconnect.
         let identity = membership.tls.identity();
         if let Err(error) = membership.tls.replace((*identity).clone()) {
             tracing::error!(error = error_chain(&error), "could not reset the connections to the cluster");
         }
+
         let previous = format!("https://{}", self.current.advertise);
         if let Some(heart) = &self.instance_address {
             heart.send_replace(address);
         }
-        let pacemakers = membership.client.endpoints().into_iter();
-        let pacemakers = pacemakers.map(|pacemaker| match pacemaker == previous {
-            true => api.clone(),
-            false => pacemaker,
-        });
-        let pacemakers = pacemakers.collect();
+        let pacemakers = membership
+            .client
+            .endpoints()
+            .into_iter()
+            .map(|pacemaker| if pacemaker == previous { api.clone() } else { pacemaker })
+            .collect();
         membership.description.send_modify(|description| {
             description.api = api;
             description.address = address;
         });
         membership.set_pacemakers(pacemakers);
+
         if self.configured.advertise.is_none()
             && let Err(error) = membership.directory.save_endpoint(&addresses.advertise)
         {

@@ -15,12 +15,12 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The records of all runs whose shim is alive.
 ///
-/// Reads only the platform's own directories, because an application can write anything into its own.
+/// Reads only the platform's own directories, because an application can write anything into its directories.
 pub fn running(heart: &Path) -> Vec<ProcessRecord> {
     running_where(heart, |_| true)
 }
 
-/// The same for the run directories that `is_wanted` accepts.
+/// Like [`running`], for the run directories that `is_wanted` accepts.
 pub(crate) fn running_where(heart: &Path, is_wanted: fn(&Path) -> bool) -> Vec<ProcessRecord> {
     heart::run_directories(heart)
         .iter()
@@ -33,7 +33,7 @@ pub(crate) fn running_where(heart: &Path, is_wanted: fn(&Path) -> bool) -> Vec<P
 /// Asks all processes to stop, and waits until they have; their grace period limits the wait.
 ///
 /// # Errors
-/// If one of them cannot be asked to stop.
+/// If a process cannot be asked to stop.
 pub async fn stop(records: &[ProcessRecord]) -> Result<(), Error> {
     for record in records {
         request_stop(&record.shim).map_err(|error| {
@@ -41,6 +41,7 @@ pub async fn stop(records: &[ProcessRecord]) -> Result<(), Error> {
             Error::new(format!("stop the application with process {pid}"), error)
         })?;
     }
+
     let mut interval = tokio::time::interval(POLL_INTERVAL);
     while records.iter().any(|record| record.shim.is_alive()) {
         interval.tick().await;
@@ -52,7 +53,7 @@ pub async fn stop(records: &[ProcessRecord]) -> Result<(), Error> {
 /// stopped.
 ///
 /// # Errors
-/// If one of them cannot be asked to stop.
+/// If a process cannot be asked to stop.
 pub fn stop_all(heart: &Path) -> Result<usize, Error> {
     let running = running(heart);
     host::single_threaded_runtime()

@@ -29,8 +29,8 @@ impl ClockDifference {
     pub(crate) async fn follow(self, client: Client, shutdown: CancellationToken) -> Result<(), Infallible> {
         let mut interval = host::ticker(CLOCK_INTERVAL.duration());
         while shutdown.run_until_cancelled(interval.tick()).await.is_some() {
-            if let Some(compared) = shutdown.run_until_cancelled(self.compare(&client)).await {
-                self.ahead_ms.send_replace(compared);
+            if let Some(ahead_ms) = shutdown.run_until_cancelled(self.compare(&client)).await {
+                self.ahead_ms.send_replace(ahead_ms);
             }
         }
         Ok(())
@@ -39,8 +39,8 @@ impl ClockDifference {
     /// Measures once, and once more if the result has changed: each request also tells the cluster the previous
     /// result.
     async fn compare(&self, client: &Client) -> Option<i64> {
-        let known = *self.ahead_ms.borrow();
-        let compare = async |known| match client.compare_clocks(known).await {
+        let previous = *self.ahead_ms.borrow();
+        let compare = async |previous| match client.compare_clocks(previous).await {
             Ok(ahead_ms) => ahead_ms,
             Err(error) => {
                 tracing::debug!(
@@ -50,8 +50,9 @@ impl ClockDifference {
                 None
             }
         };
-        let ahead_ms = compare(known).await?;
-        if ahead_ms.abs_diff(known.unwrap_or(0)) <= CLOCK_DIFFERENCE_MAX.0 {
+
+        let ahead_ms = compare(previous).await?;
+        if ahead_ms.abs_diff(previous.unwrap_or(0)) <= CLOCK_DIFFERENCE_MAX.0 {
             return Some(ahead_ms);
         }
         compare(Some(ahead_ms)).await
@@ -62,13 +63,15 @@ impl ClockDifference {
         let Some(ahead_ms) = *self.ahead_ms.borrow() else {
             return String::new();
         };
+
         let sign = if ahead_ms < 0 { "-" } else { "" };
-        let (seconds, rest) = (ahead_ms.unsigned_abs() / 1000, ahead_ms.unsigned_abs() % 1000);
+        let seconds = ahead_ms.unsigned_abs() / 1000;
+        let millis = ahead_ms.unsigned_abs() % 1000;
         format!(
             "# HELP pm_clock_difference_seconds This machine's clock minus the leader's clock.\n\
              # TYPE pm_clock_difference_seconds gauge\n\
              # UNIT pm_clock_difference_seconds seconds\n\
-             pm_clock_difference_seconds {sign}{seconds}.{rest:03}\n"
+             pm_clock_difference_seconds {sign}{seconds}.{millis:03}\n"
         )
     }
 }

@@ -19,11 +19,11 @@ use crate::settings::PortRange;
 /// The settings of a development cluster.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// The API's port; 0 picks a free one.
+    /// The API's port; 0 picks a free port.
     pub api_port: u16,
-    /// The router's port; 0 picks a free one.
+    /// The router's port; 0 picks a free port.
     pub router_port: u16,
-    /// The router's port for HTTPS, with certificates that the cluster signs itself; 0 picks a free one.
+    /// The router's port for HTTPS, with certificates that the cluster signs itself; 0 picks a free port.
     pub https_port: Option<u16>,
     /// The port for SSH, if it is served.
     pub ssh_port: Option<u16>,

@@ -14,7 +14,7 @@ use crate::error::{Error, Reason};
 /// The most that is read of a file; these files have a few kilobytes.
 const FILE_MAX_BYTES: u64 = 1024 * 1024;
 
-/// A directory, locked until this is dropped.
+/// A directory, locked until this value is dropped.
 #[derive(Debug)]
 pub struct LockedDirectory {
     path: PathBuf,
@@ -23,7 +23,7 @@ pub struct LockedDirectory {
 }
 
 impl LockedDirectory {
-    /// Creates the directory if needed, and locks it; refuses one that contains something else.
+    /// Creates the directory if needed, and locks it; refuses a directory that contains something else.
     pub(crate) fn lock(path: &Path) -> Result<Self, Error> {
         let wrap = |error: std::io::Error| Error::new(action(path), error);
         if !path.exists() {
@@ -32,7 +32,7 @@ impl LockedDirectory {
         Self::lock_existing(path)
     }
 
-    /// Locks an existing directory; never creates one.
+    /// Locks an existing directory; never creates it.
     pub(crate) fn lock_existing(path: &Path) -> Result<Self, Error> {
         let operation = action(path);
         let wrap = |error: std::io::Error| Error::new(operation.clone(), error);
@@ -40,6 +40,7 @@ impl LockedDirectory {
         if !is_ours(&path) && !is_empty(&path) {
             return Err(Error::new(operation, Reason::ForeignDirectory));
         }
+
         let mut lock = host::write_in_place().read(true).mode(0o600).open(path.join("lock")).map_err(wrap)?;
         if flock(&lock, FlockOperation::NonBlockingLockExclusive).is_err() {
             let mut holder = String::new();
@@ -50,6 +51,7 @@ impl LockedDirectory {
             };
             return Err(Error::new(operation, Reason::DirectoryInUse { holder, path }));
         }
+
         lock.set_len(0)
             .and_then(|()| lock.rewind())
             .and_then(|()| writeln!(lock, "{}", std::process::id()))
@@ -76,12 +78,14 @@ impl LockedDirectory {
     pub(crate) fn read<T: DeserializeOwned>(&self, name: &str) -> Result<Option<T>, Error> {
         let path = self.path.join(name);
         let action = || format!("read {}", path.display());
+
         let mut bytes = Vec::new();
         match File::open(&path).and_then(|file| file.take(FILE_MAX_BYTES).read_to_end(&mut bytes)) {
             Ok(_) => {}
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
             Err(error) => return Err(Error::new(action(), error)),
         }
+
         serde_json::from_slice(&bytes).map(Some).map_err(|error| Error::new(action(), Reason::Damaged(error)))
     }
 
@@ -141,17 +145,17 @@ mod tests {
     #[test]
     fn unrelated_directory_is_refused_and_left_untouched() {
         let parent = tempfile::tempdir().unwrap();
-        let others = parent.path().join("project");
-        fs::create_dir(&others).unwrap();
-        fs::set_permissions(&others, fs::Permissions::from_mode(0o755)).unwrap();
-        fs::write(others.join("main.rs"), "").unwrap();
+        let project = parent.path().join("project");
+        fs::create_dir(&project).unwrap();
+        fs::set_permissions(&project, fs::Permissions::from_mode(0o755)).unwrap();
+        fs::write(project.join("main.rs"), "").unwrap();
 
-        let refused = LockedDirectory::lock(&others).unwrap_err();
+        let refused = LockedDirectory::lock(&project).unwrap_err();
 
         assert!(refused.action.contains("project"), "{}", refused.action);
-        let mode = fs::metadata(&others).unwrap().permissions().mode();
+        let mode = fs::metadata(&project).unwrap().permissions().mode();
         assert_eq!(mode & 0o777, 0o755);
-        assert!(!others.join("lock").exists());
+        assert!(!project.join("lock").exists());
     }
 
     #[test]
@@ -172,8 +176,8 @@ mod tests {
 
         for (path, mode) in [(&new, 0o700), (&empty, 0o750)] {
             drop(LockedDirectory::lock(path).unwrap());
-            let found = fs::metadata(path).unwrap().permissions().mode();
-            assert_eq!(found & 0o777, mode, "{}", path.display());
+            let actual_mode = fs::metadata(path).unwrap().permissions().mode();
+            assert_eq!(actual_mode & 0o777, mode, "{}", path.display());
             assert!(LockedDirectory::lock(path).is_ok());
         }
     }

@@ -54,11 +54,12 @@ pub enum Reason {
     DirectoryOfNode,
     /// Parts of a `pm dev`'s directory are missing.
     #[error(
-        "the data directory belongs to node {known}, but the cluster calls this node {node}: parts of the directory are missing"
+        "the data directory belongs to node {saved}, but the cluster calls this node {node}: \
+         parts of the directory are missing"
     )]
     OtherNode {
         /// The node's number in the directory.
-        known: NodeId,
+        saved: NodeId,
         /// The node's number in the cluster.
         node: NodeId,
     },
@@ -127,7 +128,7 @@ pub enum Reason {
     /// No address of a pacemaker is known.
     #[error("{} contains no address", path.display())]
     NoPacemakers {
-        /// The file that should contain them.
+        /// The file that should contain the addresses.
         path: PathBuf,
     },
     /// The API refused a request, or did not respond.

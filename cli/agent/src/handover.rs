@@ -3,8 +3,8 @@
 //! ```text
 //! old agent ──listeners──► systemd, or `pm cluster upgrade` ──listeners──► new agent
 //! ```
-//! An agent stores its listeners in systemd. Older agents and units do not, so an upgrade takes them from the process
-//! itself. It then has a lock on the file `handover`, which contains its process ID.
+//! An agent stores its listeners in systemd. Older agents and units do not, so an upgrade takes the listeners from the
+//! process itself. The upgrade then has a lock on the file `handover`, which contains its process ID.
 
 use std::fs::{self, File, TryLockError};
 use std::io::{self, Write as _};
@@ -18,7 +18,7 @@ const FILE: &str = "handover";
 /// The name of the listeners in systemd.
 const NAME: NotifyState<'_> = NotifyState::FdName("router");
 
-/// The listeners of an agent, which the next one can take over until this is dropped.
+/// The listeners of an agent, which the next agent can take over until this value is dropped.
 #[derive(Debug)]
 pub struct HeldListeners {
     _listeners: Vec<TcpListener>,
@@ -41,7 +41,7 @@ pub fn hold(data: &Path, agent: u32, ports: &[u16]) -> io::Result<HeldListeners>
 /// The process that holds the listeners of the previous agent, if there is one.
 pub(crate) fn holder(data: &Path) -> Option<u32> {
     let path = data.join(FILE);
-    // Without the lock, the ID is that of a process that has ended.
+    // Without the lock, the ID belongs to a process that has ended.
     match File::open(&path).ok()?.try_lock_shared() {
         Err(TryLockError::WouldBlock) => fs::read_to_string(path).ok()?.parse().ok(),
         Ok(()) | Err(TryLockError::Error(_)) => None,
@@ -52,8 +52,8 @@ pub(crate) fn holder(data: &Path) -> Option<u32> {
 pub(crate) struct StoredListeners(Vec<RawFd>);
 
 impl StoredListeners {
-    /// Hides them from child processes, and makes systemd forget them: if they are in the way of new settings, the next
-    /// start succeeds.
+    /// Hides the listeners from child processes, and makes systemd forget them: if they are in the way of new settings,
+    /// the next start succeeds.
     pub(crate) fn claim() -> Self {
         let claimed = sd_notify::listen_fds().and_then(|listeners| {
             sd_notify::notify(&[NotifyState::FdStoreRemove, NAME])?;
@@ -66,24 +66,28 @@ impl StoredListeners {
         )
     }
 
-    /// This process, if it has any.
+    /// The ID of this process, if it has any listeners.
     pub(crate) fn holder(&self) -> Option<u32> {
-        self.0.first().map(|_| std::process::id())
+        if self.0.is_empty() { None } else { Some(std::process::id()) }
     }
 
-    /// Closes them, and stores the listeners that the router has on these ports now.
+    /// Closes the old listeners, and stores the listeners that the router has on these ports now.
     pub(crate) fn replace(self, ports: &[u16]) {
         let store = || {
             self.0.into_iter().try_for_each(nix::unistd::close)?;
             let listeners = host::listeners_of(std::process::id(), |address| ports.contains(&address.port()))?;
             listeners
                 .iter()
-                .try_for_each(|one| sd_notify::notify_with_fds(&[NotifyState::FdStore, NAME], &[one.as_fd()]))
+                .try_for_each(|listener| sd_notify::notify_with_fds(&[NotifyState::FdStore, NAME], &[listener.as_fd()]))
         };
+
         if std::env::var_os("NOTIFY_SOCKET").is_some()
             && let Err(error) = store()
         {
-            tracing::warn!(%error, "could not store the router's listeners in systemd: a restart will refuse connections");
+            tracing::warn!(
+                %error,
+                "could not store the router's listeners in systemd: a restart will refuse connections"
+            );
         }
     }
 }

@@ -103,9 +103,14 @@ impl ServedRoutes {
             Some(role) => self.roles.push(role),
             None => self.missing.push(name),
         }
-        let routes = self.roles.iter().map(|role| role.routes.clone());
+
         // Adding the fallback copies all routes, so it must not happen for each request.
-        self.routes = routes.fold(Router::new(), Router::merge).fallback(return_unrouted);
+        self.routes = self
+            .roles
+            .iter()
+            .map(|role| role.routes.clone())
+            .fold(Router::new(), Router::merge)
+            .fallback(return_unrouted);
     }
 }
 
@@ -162,16 +167,21 @@ impl Port {
         let node_tls = tls.clone();
         let for_pacemakers = statistics::routes(statistics).merge(disk::routes(data.clone()));
         self.add_metrics(Arc::new(move |_| machine::metrics(&data, node_tls.as_ref())));
-        let (health, metrics, ready_port, rest) = (self.clone(), self.clone(), self.clone(), self);
+
+        let health_port = self.clone();
+        let metrics_port = self.clone();
+        let ready_port = self.clone();
+        let fallback_port = self;
         let routes = Router::new()
-            .route("/healthz", get(move || async move { health.health() }))
+            .route("/healthz", get(move || async move { health_port.health() }))
             .route(READYZ, get(move |request: Request| async move { ready_port.readiness(request).await }))
             .route(
                 "/metrics",
-                get(move |headers: HeaderMap| async move { metrics.metrics(readers.access_for(&headers).await) }),
+                get(move |headers: HeaderMap| async move { metrics_port.metrics(readers.access_for(&headers).await) }),
             )
             .merge(for_pacemakers.route_layer(from_fn_with_state(gate, authorize)))
-            .fallback(move |request: Request| async move { rest.dispatch(request).await });
+            .fallback(move |request: Request| async move { fallback_port.dispatch(request).await });
+
         listener::serve(listener, tls, routes, shutdown).await;
         Ok(())
     }
@@ -188,8 +198,7 @@ impl Port {
     /// Forwards the request to the pacemaker once the node has done everything else.
     async fn readiness(&self, request: Request) -> Response {
         let mut changes = self.served.subscribe();
-        let released = changes.wait_for(|served| !served.is_deferred);
-        let is_deferred = timeout(START_LIMIT, released).await.is_err();
+        let is_deferred = timeout(START_LIMIT, changes.wait_for(|served| !served.is_deferred)).await.is_err();
         if is_deferred {
             return starting(READYZ);
         }
@@ -202,6 +211,7 @@ impl Port {
         let running = served.roles.iter().map(|role| (role.name, true));
         let mut text = machine::roles(running.chain(missing.map(|role| (*role, false))));
         text += &machine::token(access);
+
         let role_metrics = served.roles.iter().map(|role| &role.metrics);
         for metrics in role_metrics.chain(&served.machine) {
             text += &metrics(access.names());
@@ -210,7 +220,7 @@ impl Port {
         ([(header::CONTENT_TYPE, METRICS_CONTENT_TYPE)], text).into_response()
     }
 
-    /// Passes a request to the roles. If none has a route for it, waits for those that are starting.
+    /// Passes a request to the roles. If none has a route for it, waits for roles that are starting.
     async fn dispatch(&self, mut request: Request) -> Response {
         let path = request.uri().path().to_owned();
         let mut changes = self.served.subscribe();
@@ -220,6 +230,7 @@ impl Port {
                 Ok(response) => response,
                 Err(never) => match never {},
             };
+
             let Some(UnroutedRequest(returned)) = response.extensions_mut().remove() else {
                 return response;
             };
@@ -232,6 +243,7 @@ impl Port {
                 }
                 None => return not_found(&path),
             }
+
             if timeout(START_LIMIT, changes.changed()).await.is_err() {
                 return starting(&path);
             }
@@ -253,7 +265,7 @@ async fn authorize(State(gate): State<Gate>, request: Request, next: Next) -> Re
     )
 }
 
-/// Returns a request for which no role has a route.
+/// Carries a request for which no role has a route back to the port, inside the response.
 #[derive(Clone)]
 struct UnroutedRequest(Arc<Mutex<Option<Request>>>);
 

@@ -24,7 +24,7 @@ const INTERVAL: Duration = Duration::from_millis(500);
 const ACTION: &str = "join the cluster";
 
 /// The roles to try if `roles` is not set and the token does not grant all three. A token does not show its roles, and
-/// a refusal does not use it up. Larger sets come first, so the first one that is accepted is exactly the token's.
+/// a refusal does not use it up. Larger sets come first, so the first accepted set is exactly the token's.
 const FEWER_ROLES: [&[Role]; 6] = [
     &[Role::Heart, Role::Router],
     &[Role::Pacemaker, Role::Heart],
@@ -48,6 +48,7 @@ pub async fn run(
     let mut plan = NodePlan::new(settings.clone(), &token.endpoints)?;
     let _port = bind(plan.listen)?;
     let mut record = directory.record()?;
+
     let mut joined = request_join(&token, &plan.description(&record.key)).await;
     if settings.roles.is_none() {
         for roles in FEWER_ROLES {
@@ -62,6 +63,7 @@ pub async fn run(
         let reason = Reason::Join { endpoints: token.endpoints, source: Box::new(error) };
         Error::new(ACTION, reason)
     })?;
+
     record.node = Some(identity.node);
     record.remember(overrides.clone(), &plan);
     directory.save_record(&record)?;
@@ -79,11 +81,13 @@ async fn request_join(
     let deadline = Instant::now() + TIMEOUT;
     let mut interval = tokio::time::interval(INTERVAL);
     let mut has_warned = false;
+
     loop {
         interval.tick().await;
         match join(token, description).await {
             Err(error) if is_retryable(&error) && Instant::now() < deadline => {
-                if !std::mem::replace(&mut has_warned, true) {
+                if !has_warned {
+                    has_warned = true;
                     tracing::warn!(
                         error = error_chain(&error),
                         endpoints = ?token.endpoints,
@@ -92,7 +96,7 @@ async fn request_join(
                     );
                 }
             }
-            joined => return joined,
+            result => return result,
         }
     }
 }
@@ -102,8 +106,7 @@ fn is_token_refused(error: &JoinError) -> bool {
     let JoinError::Refused(error) = error else {
         return false;
     };
-    let problem = error.problem();
-    problem.is_some_and(|problem| problem.code == ProblemCode::TokenRefused)
+    error.problem().is_some_and(|problem| problem.code == ProblemCode::TokenRefused)
 }
 
 fn is_retryable(error: &JoinError) -> bool {

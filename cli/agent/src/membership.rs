@@ -25,13 +25,13 @@ use crate::telemetry;
 const DESCRIBE_INTERVAL: Duration = Duration::from_millis(500);
 /// How long a cluster may be silent before warnings appear; until then, it may just be starting.
 const STARTUP_GRACE: Duration = Duration::from_secs(10);
-/// The time between two updates of the pacemakers' addresses. They change when machines come and go, and the known
-/// ones must stay useful until all but one of them are gone.
+/// The time between two updates of the pacemakers' addresses. The addresses change when machines come and go, and the
+/// known list must stay useful until all but one of its pacemakers are gone.
 const PACEMAKERS_INTERVAL: Duration = Duration::from_secs(15);
-/// The same while only one address is known. A new cluster gets further pacemakers within seconds, and a node that
-/// does not know them is cut off if the first one hangs.
+/// The time between two updates while only one address is known. A new cluster gets further pacemakers within seconds,
+/// and a node that does not know them is cut off if the first pacemaker hangs.
 const LONE_PACEMAKER_INTERVAL: Duration = Duration::from_secs(2);
-/// The same once the cluster has removed this node, and also the time between two reports of that.
+/// The time between two updates once the cluster has removed this node, and so between two reports of the removal.
 const REMOVED_INTERVAL: Duration = Duration::from_secs(60);
 /// How often to check whether the certificate is due for renewal; shorter than any certificate's life in tests.
 const RENEWAL_POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -70,14 +70,16 @@ impl Membership {
 
     /// Adds new programs to the description of a node with a heart.
     pub(crate) async fn follow_programs(self, settings: heart::config::SandboxSettings) -> Result<(), Infallible> {
-        let mut known = self.description.borrow().runtimes.clone();
-        while let Some(found) = self
+        let mut current_runtimes = self.description.borrow().runtimes.clone();
+        while let Some(new_runtimes) = self
             .shutdown
-            .run_until_cancelled(crate::programs::next_change(&known, || heart::runtimes::offered(&settings)))
+            .run_until_cancelled(crate::programs::next_change(&current_runtimes, || {
+                heart::runtimes::offered(&settings)
+            }))
             .await
         {
-            self.description.send_modify(|description| description.runtimes.clone_from(&found));
-            known = found;
+            self.description.send_modify(|description| description.runtimes.clone_from(&new_runtimes));
+            current_runtimes = new_runtimes;
         }
         Ok(())
     }
@@ -87,13 +89,14 @@ impl Membership {
         let mut interval = host::ticker(DESCRIBE_INTERVAL);
         let mut has_warned = false;
         let started = Instant::now();
+
         loop {
             interval.tick().await;
             let description = self.description.borrow().clone();
             match self.client.register_node(&description).await {
                 Ok(node) => {
                     tracing::info!(%node, api = description.api, "registered this node with the cluster");
-                    telemetry::has_started();
+                    telemetry::mark_started();
                     if let Err(error) = self.directory.clear_initial_settings() {
                         tracing::warn!(
                             error = error_chain(&error),
@@ -108,8 +111,8 @@ impl Membership {
                         "could not register this node yet: no pacemaker responds"
                     );
                     if started.elapsed() > STARTUP_GRACE {
-                        // From now on, stderr shows warnings about it.
-                        telemetry::has_started();
+                        // From now on, stderr shows warnings about the silent cluster.
+                        telemetry::mark_started();
                     }
                 }
                 Err(error) if has_warned => {
@@ -125,21 +128,23 @@ impl Membership {
 
     /// Follows the pacemakers' addresses, and saves them for the next start.
     pub(crate) async fn follow_pacemakers(self) -> Result<(), Infallible> {
-        let mut next = Instant::now();
+        let mut next_update = Instant::now();
         loop {
             tokio::select! {
-                () = tokio::time::sleep_until(next) => {}
+                () = tokio::time::sleep_until(next_update) => {}
                 () = self.shutdown.cancelled() => return Ok(()),
             }
-            let found = self.client.pacemakers().await;
-            next = Instant::now()
-                + match &found {
-                    Ok(found) if found.len() > 1 => PACEMAKERS_INTERVAL,
-                    Err(error) if error.is_removal() => REMOVED_INTERVAL,
-                    Ok(_) | Err(_) => LONE_PACEMAKER_INTERVAL,
-                };
-            match found {
-                Ok(found) => self.set_pacemakers(found),
+
+            let result = self.client.pacemakers().await;
+            let interval = match &result {
+                Ok(pacemakers) if pacemakers.len() > 1 => PACEMAKERS_INTERVAL,
+                Err(error) if error.is_removal() => REMOVED_INTERVAL,
+                Ok(_) | Err(_) => LONE_PACEMAKER_INTERVAL,
+            };
+            next_update = Instant::now() + interval;
+
+            match result {
+                Ok(pacemakers) => self.set_pacemakers(pacemakers),
                 // Heart and router stop on their own when they have received the same response for a while.
                 Err(error) if error.is_removal() => {
                     let advice = error.problem().map(|problem| &problem.detail);
@@ -158,22 +163,24 @@ impl Membership {
     /// Uses these pacemakers from now on; an empty list changes nothing.
     ///
     /// This node's own pacemaker always stays in the list. After a move, the cluster knows its old address until the
-    /// node has reported the new one, and it needs a pacemaker for that.
-    pub(crate) fn set_pacemakers(&self, mut found: Vec<String>) {
+    /// node has reported the new address, and the node needs a pacemaker for that.
+    pub(crate) fn set_pacemakers(&self, mut pacemakers: Vec<String>) {
         let description = self.description.borrow().clone();
-        if !found.is_empty() && description.roles.contains(&Role::Pacemaker) {
-            found.push(description.api);
+        if !pacemakers.is_empty() && description.roles.contains(&Role::Pacemaker) {
+            pacemakers.push(description.api);
         }
-        found.sort();
-        found.dedup();
-        let mut known = self.client.endpoints();
-        known.sort();
-        if found.is_empty() || found == known {
+        pacemakers.sort();
+        pacemakers.dedup();
+
+        let mut previous = self.client.endpoints();
+        previous.sort();
+        if pacemakers.is_empty() || pacemakers == previous {
             return;
         }
-        tracing::info!(pacemakers = found.join(" "), "the list of pacemakers has changed");
-        self.client.set_endpoints(found.clone());
-        if let Err(error) = self.directory.save_pacemakers(&found) {
+
+        tracing::info!(pacemakers = pacemakers.join(" "), "the list of pacemakers has changed");
+        self.client.set_endpoints(pacemakers.clone());
+        if let Err(error) = self.directory.save_pacemakers(&pacemakers) {
             tracing::warn!(error = error_chain(&error), "could not save the list of pacemakers for the next start");
         }
     }
@@ -183,11 +190,13 @@ impl Membership {
         let mut interval = host::aligned_ticker(RENEWAL_POLL_INTERVAL);
         let mut not_before = Instant::now();
         let mut failures = 0;
+
         loop {
             tokio::select! {
                 _ = interval.tick() => {}
                 () = self.shutdown.cancelled() => return Ok(()),
             }
+
             if now() < self.lifetime().renew_at() || Instant::now() < not_before {
                 continue;
             }
@@ -223,20 +232,24 @@ impl Membership {
                 error,
                 %expires,
                 failures,
-                "could not renew the node's certificate, which has expired or soon will: without it, the node is cut off from its cluster; check `pm cluster status`, and compare this machine's clock with the cluster's"
+                "could not renew the node's certificate, which has expired or soon will: without it, the node is cut \
+                 off from its cluster; check `pm cluster status`, and compare this machine's clock with the cluster's"
             ),
         }
     }
 
-    /// Keeps the same key, so that an interruption leaves a consistent identity.
+    /// Renews the certificate, and returns when it expires. Keeps the same key, so that an interruption leaves a
+    /// consistent identity.
     async fn renew_once(&self) -> Result<Timestamp, String> {
-        let (directory, tls) = (Arc::clone(&self.directory), self.tls.clone());
-        let signed = host::spawn_blocking(move || renew_locally(&directory, &tls))
+        let directory = Arc::clone(&self.directory);
+        let tls = self.tls.clone();
+        let is_renewed = host::spawn_blocking(move || renew_locally(&directory, &tls))
             .await
             .map_err(|error| error.to_string())??;
-        if signed {
+        if is_renewed {
             return Ok(self.tls.expires());
         }
+
         let current = self.tls.identity();
         let key = NodeKey::from_pem(&current.key).map_err(|error| error_chain(&error))?;
         let request = key.signing_request().map_err(|error| error_chain(&error))?;
@@ -245,6 +258,7 @@ impl Membership {
             .map_err(|error| error_chain(&error))?;
         self.tls.replace(identity.clone()).map_err(|error| error_chain(&error))?;
         self.set_pacemakers(answer.pacemakers);
+
         let directory = Arc::clone(&self.directory);
         host::spawn_blocking(move || directory.save_identity(&identity, None))
             .await
@@ -263,11 +277,13 @@ pub(crate) fn renew_locally(directory: &NodeDirectory, tls: &Tls) -> Result<bool
     let Some(authority) = Authority::load(&directory.tls()).map_err(|error| error_chain(&error))? else {
         return Ok(false);
     };
+
     let current = tls.identity();
     let subject = Subject { cluster: current.cluster.clone(), node: current.node, roles: current.roles.clone() };
     // Valid for as long as the current certificate.
     let lifetime = Span(tls.expires().since(tls.renew_at()).0.saturating_mul(2));
     let identity = authority.reissue(&current.key, &subject, now(), lifetime).map_err(|error| error_chain(&error))?;
+
     directory.save_identity(&identity, None).map_err(|error| error_chain(&error))?;
     tls.replace(identity).map_err(|error| error_chain(&error))?;
     Ok(true)

@@ -84,17 +84,19 @@ impl RunningNode {
         roles: &mut Roles,
     ) -> Result<Self, Error> {
         let NodeOptions { settings, manual } = options;
-        let stored = handover::StoredListeners::claim();
+        let stored_listeners = handover::StoredListeners::claim();
         let plan = plan(&directory, &identity, settings)?;
         let tls = Tls::new(identity).map_err(|error| Error::new("use the node's identity", Reason::Identity(error)))?;
         renew_if_due(&directory, &tls);
+
         let listener = bind(plan.listen)?;
         let pacemakers = pacemakers(&directory, &plan)?;
         let client = Client::with_tls(&pacemakers, &tls).map_err(|error| {
             let reason = Reason::Api { url: pacemakers.join(", "), source: Box::new(error) };
             Error::new("reach the pacemakers", reason)
         })?;
-        let names: Vec<&'static str> = plan.roles.iter().map(|role| role_name(*role)).collect();
+
+        let role_names: Vec<&'static str> = plan.roles.iter().map(|role| role_name(*role)).collect();
         let shutdown = roles.shutdown();
         let statistics = Statistics::new(directory.path());
         let mut start = Start {
@@ -106,10 +108,11 @@ impl RunningNode {
             program: std::env::current_exe().map_err(|error| Error::new("find the pm executable", error))?,
             instance_address: None,
             manual,
-            starter: Starter { port: Port::expecting(&names), statistics, roles, shutdown },
+            starter: Starter { port: Port::expecting(&role_names), statistics, roles, shutdown },
         };
+
         start.serve(listener);
-        start.all(stored).await?;
+        start.start_roles(stored_listeners).await?;
         start.start_membership()?;
         start.running()
     }
@@ -125,6 +128,7 @@ impl Start<'_> {
             statistics: starter.statistics.clone(),
             gate: Gate::new(Vec::new()),
         };
+
         let collector = starter.statistics.clone().run(starter.shutdown.clone());
         starter.roles.watch("statistics", host::spawn(collector));
         let server = starter.port.clone().serve(listener, machine, starter.shutdown.clone());
@@ -132,7 +136,7 @@ impl Start<'_> {
     }
 
     /// Roles that serve requests start first, because they depend on no others.
-    async fn all(&mut self, stored: handover::StoredListeners) -> Result<(), Error> {
+    async fn start_roles(&mut self, stored_listeners: handover::StoredListeners) -> Result<(), Error> {
         if !self.plan.advertised.instances.is_loopback() {
             let keeper = heart::mesh::TunnelKeeper::start(
                 &self.directory.role("heart"),
@@ -143,14 +147,18 @@ impl Start<'_> {
             let following = keeper.follow(self.client.clone(), self.starter.shutdown.clone());
             self.starter.roles.watch("tunnel", host::spawn(following));
         }
+
         if self.plan.roles.contains(&Role::Heart) {
             self.heart().await?;
         }
         if self.plan.roles.contains(&Role::Router) {
-            self.router(stored.holder()).await?;
+            self.router(stored_listeners.holder()).await?;
         }
-        let addresses = [self.plan.router].into_iter().chain(self.plan.https);
-        stored.replace(&addresses.map(|address| address.port()).collect::<Vec<_>>());
+
+        let ports: Vec<u16> =
+            [self.plan.router].into_iter().chain(self.plan.https).map(|address| address.port()).collect();
+        stored_listeners.replace(&ports);
+
         if self.plan.roles.contains(&Role::Pacemaker) {
             self.pacemaker().await?;
         }
@@ -171,8 +179,8 @@ impl Start<'_> {
         config.max_builds = self.plan.builds.at_once;
         config.pause = self.starter.roles.pause();
         config.sandboxes = self.plan.sandboxes.clone();
-        let private = [self.directory.path(), Path::new(CONFIGURATION)];
-        config.sandboxes.hidden = private.map(Path::to_owned).into();
+        let private_directories = [self.directory.path(), Path::new(CONFIGURATION)];
+        config.sandboxes.hidden = private_directories.map(Path::to_owned).into();
         self.instance_address = Some(self.starter.heart(config).await?);
         Ok(())
     }
@@ -196,11 +204,12 @@ impl Start<'_> {
         let initial = self.directory.initial_settings()?;
         let authority = authority(&self.directory)?;
         let is_founder = initial.is_some();
-        // Pacemakers that have joined receive all of this with the replicated state.
+        // Pacemakers that have joined receive the settings with the replicated state.
         let initial = match initial {
             Some(initial) => initial,
             None => InitialSettings::placeholder()?,
         };
+
         let config = pacemaker::Config {
             member: self.identity.node.0,
             founder: is_founder,
@@ -230,6 +239,7 @@ impl Start<'_> {
             wall_clock: pacemaker::WallClock::system(),
             crash_at: None,
         };
+
         if self.plan.roles.len() > 1 {
             self.starter.supervised_pacemaker(config).await;
             return Ok(());
@@ -255,6 +265,7 @@ impl Start<'_> {
             current: self.plan.advertised.clone(),
             instance_address: self.instance_address.take(),
         };
+
         let roles = &mut self.starter.roles;
         roles.watch("description", host::spawn(membership.clone().describe()));
         roles.watch("address of the machine", host::spawn(watcher.follow()));
@@ -265,12 +276,11 @@ impl Start<'_> {
                 host::spawn(membership.clone().follow_programs(self.plan.sandboxes.clone())),
             );
         }
-        let following = membership.follow_pacemakers();
-        roles.watch("list of pacemakers", host::spawn(following));
+        roles.watch("list of pacemakers", host::spawn(membership.follow_pacemakers()));
+
         let clock = ClockDifference::default();
-        let compared = clock.clone();
-        let port = &self.starter.port;
-        port.add_metrics(Arc::new(move |_| compared.metrics()));
+        let metrics_source = clock.clone();
+        self.starter.port.add_metrics(Arc::new(move |_| metrics_source.metrics()));
         let clock_task = clock.follow(self.client.clone(), self.starter.shutdown.clone());
         roles.watch("comparison of clocks", host::spawn(clock_task));
         Ok(())
@@ -281,6 +291,7 @@ impl Start<'_> {
             self.plan.roles.contains(&Role::Router).then(|| format!("http://{}", local_address(self.plan.router)));
         let addresses =
             NodeAddresses { node: self.identity.node, api: self.plan.api(), router, pid: std::process::id() };
+
         // This must come last: programs that wait for this file expect everything else to be done.
         if let Err(error) = self.directory.save_addresses(&addresses) {
             // The node must keep serving even if the disk is full.
@@ -323,6 +334,7 @@ fn plan(directory: &NodeDirectory, identity: &NodeIdentity, mut settings: NodeSe
         let reason = Reason::RoleNotGranted { role: *role, granted: granted.iter().copied().collect() };
         return Err(Error::new("start this node", reason));
     }
+
     let mut record = directory.record()?;
     let plan = NodePlan::with_previous(settings, record.found.as_ref(), &directory.pacemakers()?)?;
     if record.found.is_none() && plan.detected_address().is_some() {
@@ -332,28 +344,28 @@ fn plan(directory: &NodeDirectory, identity: &NodeIdentity, mut settings: NodeSe
             tracing::error!(error = error_chain(&error), "could not save this node's address");
         }
     }
+
     Ok(plan)
 }
 
 /// The addresses of the known pacemakers, starting with this node's own.
 fn pacemakers(directory: &NodeDirectory, plan: &NodePlan) -> Result<Vec<String>, Error> {
-    let mut known = directory.pacemakers()?;
+    let mut addresses = directory.pacemakers()?;
     if plan.roles.contains(&Role::Pacemaker) {
         let local_api = plan.api();
-        known.retain(|pacemaker| *pacemaker != local_api);
-        known.insert(0, local_api);
+        addresses.retain(|pacemaker| *pacemaker != local_api);
+        addresses.insert(0, local_api);
     }
-    if known.is_empty() {
+    if addresses.is_empty() {
         let path = directory.path().join(PACEMAKERS_FILE);
         return Err(Error::new("find the pacemakers", Reason::NoPacemakers { path }));
     }
-    Ok(known)
+    Ok(addresses)
 }
 
 /// Listens for the API. Also used before a machine joins, so that the cluster gets no node that cannot start.
 pub(crate) fn bind(address: SocketAddr) -> Result<TcpListener, Error> {
-    let bound = host::port::listen_on(address).and_then(TcpListener::from_std);
-    bound.map_err(|error| {
+    host::port::listen_on(address).and_then(TcpListener::from_std).map_err(|error| {
         let reason = if error.kind() == std::io::ErrorKind::AddrInUse {
             Reason::PortInUse { port: address.port(), settings: &["advertise", "listen"] }
         } else {

@@ -35,10 +35,10 @@ const INITIAL_SETTINGS_FILE: &str = "founding.json";
 const ADDRESSES_FILE: &str = "addresses.json";
 /// The key of the cluster's certificate authority, in `tls/`.
 const AUTHORITY_KEY_FILE: &str = "ca.key";
-/// More than the largest group of pacemakers, because a group that moves has old and new ones.
+/// More than the largest group of pacemakers, because a group that moves has old and new members.
 const PACEMAKERS_MAX: usize = 16;
 
-/// The directory, locked until this is dropped.
+/// The directory, locked until this value is dropped.
 #[derive(Debug, derive_more::Deref)]
 pub struct NodeDirectory(LockedDirectory);
 
@@ -115,11 +115,12 @@ pub struct NodeAddresses {
 /// If there is no such node, or this user may not read its files.
 pub fn running_node(path: &Path) -> Result<(NodeIdentity, NodeAddresses), Error> {
     refuse_dev_directory(path)?;
+
     let action = format!("ask the agent with the data directory {}", path.display());
-    let addresses = path.join(ADDRESSES_FILE);
-    let text = fs::read(&addresses).map_err(|error| Error::new(action.clone(), error))?;
+    let text = fs::read(path.join(ADDRESSES_FILE)).map_err(|error| Error::new(action.clone(), error))?;
     let addresses =
         serde_json::from_slice(&text).map_err(|error| Error::new(action.clone(), std::io::Error::from(error)))?;
+
     let identity = NodeIdentity::load(&path.join("tls"))
         .map_err(|error| Error::new(action.clone(), Reason::DamagedIdentity(error)))?;
     let not_found = || Error::new(action.clone(), std::io::Error::from(std::io::ErrorKind::NotFound));
@@ -140,30 +141,30 @@ fn refuse_dev_directory(path: &Path) -> Result<(), Error> {
 /// If its files are damaged, or this user may not read them.
 pub fn stored_node(path: &Path) -> Result<Option<(NodeIdentity, NodeRecord)>, Error> {
     let action = || format!("read the data directory {}", path.display());
-    let identity = NodeIdentity::load(&path.join("tls"));
-    let identity = identity.map_err(|error| Error::new(action(), Reason::DamagedIdentity(error)))?;
+    let identity =
+        NodeIdentity::load(&path.join("tls")).map_err(|error| Error::new(action(), Reason::DamagedIdentity(error)))?;
     let Some(identity) = identity else {
         return Ok(None);
     };
+
     let text = fs::read(path.join(NODE_FILE)).map_err(|error| Error::new(action(), error))?;
-    let record = serde_json::from_slice(&text);
-    let record = record.map_err(|error| Error::new(action(), Reason::Damaged(error)))?;
+    let record = serde_json::from_slice(&text).map_err(|error| Error::new(action(), Reason::Damaged(error)))?;
     Ok(Some((identity, record)))
 }
 
 impl NodeDirectory {
-    /// Creates the directory if needed, and locks it; refuses one that contains something else.
+    /// Creates the directory if needed, and locks it; refuses a directory that contains something else.
     ///
     /// # Errors
-    /// When it cannot be used, or another process has it.
+    /// When the directory cannot be used, or another process has locked it.
     pub fn lock(path: &Path) -> Result<Self, Error> {
         LockedDirectory::lock(path).and_then(Self::from_locked)
     }
 
-    /// Locks an existing directory; never creates one.
+    /// Locks an existing directory; never creates it.
     ///
     /// # Errors
-    /// When it cannot be used, or another process has it.
+    /// When the directory cannot be used, or another process has locked it.
     pub fn lock_existing(path: &Path) -> Result<Self, Error> {
         LockedDirectory::lock_existing(path).and_then(Self::from_locked)
     }
@@ -252,7 +253,7 @@ impl NodeDirectory {
     /// Saves the cluster's initial settings.
     ///
     /// # Errors
-    /// When it cannot be written.
+    /// When they cannot be written.
     pub fn save_initial_settings(&self, settings: &InitialSettings) -> Result<(), Error> {
         self.write(INITIAL_SETTINGS_FILE, settings)
     }
@@ -263,9 +264,9 @@ impl NodeDirectory {
     }
 
     /// Saves the node's new address for other programs on this machine; its home address stays the same.
-    pub(crate) fn save_endpoint(&self, found: &Endpoint) -> Result<(), Error> {
+    pub(crate) fn save_endpoint(&self, endpoint: &Endpoint) -> Result<(), Error> {
         if let Some(addresses) = self.read::<NodeAddresses>(ADDRESSES_FILE)? {
-            self.save_addresses(&NodeAddresses { api: format!("https://{found}"), ..addresses })?;
+            self.save_addresses(&NodeAddresses { api: format!("https://{endpoint}"), ..addresses })?;
         }
         Ok(())
     }
@@ -305,10 +306,10 @@ mod tests {
         fs::create_dir(&path).unwrap();
         fs::write(path.join("secrets.json"), "{}").unwrap();
 
-        let not_locked = NodeDirectory::lock(&path).unwrap_err();
-        let not_asked = running_node(&path).unwrap_err();
+        let lock_error = NodeDirectory::lock(&path).unwrap_err();
+        let read_error = running_node(&path).unwrap_err();
 
-        assert!(matches!(not_locked.reason, Reason::DirectoryOfDev));
-        assert!(matches!(not_asked.reason, Reason::DirectoryOfDev));
+        assert!(matches!(lock_error.reason, Reason::DirectoryOfDev));
+        assert!(matches!(read_error.reason, Reason::DirectoryOfDev));
     }
 }

@@ -59,10 +59,10 @@ impl NodePlan {
         Self::with_previous(settings, None, peers)
     }
 
-    /// The same for a node whose previous address was `known`.
+    /// Like [`new`](Self::new), for a node that may have a `previous` address.
     pub(crate) fn with_previous(
         settings: NodeSettings,
-        known: Option<&Endpoint>,
+        previous: Option<&Endpoint>,
         peers: &[String],
     ) -> Result<Self, Error> {
         let sandboxes = settings.sandboxes(Vec::new());
@@ -74,20 +74,21 @@ impl NodePlan {
             Some(roles) => roles.into_iter().collect(),
             None => ALL_ROLES.into(),
         };
+
         let mut configured =
             ConfiguredAddresses { advertise: settings.advertise, instance_address: settings.instance_address };
-        let advertised = configured.find(known, peers)?;
-        // This includes IPv4.
-        let all = IpAddr::from(std::net::Ipv6Addr::UNSPECIFIED);
+        let advertised = configured.find(previous, peers)?;
+        // The IPv6 wildcard includes IPv4.
+        let wildcard = IpAddr::from(std::net::Ipv6Addr::UNSPECIFIED);
         let listen = match settings.listen {
             Some(listen) => bind_address("listen", &listen)?,
-            None => SocketAddr::new(all, advertised.advertise.port),
+            None => SocketAddr::new(wildcard, advertised.advertise.port),
         };
         if !listen.ip().is_unspecified() {
             // A node that listens on one address cannot move to another.
             configured.advertise.get_or_insert_with(|| advertised.advertise.clone());
         }
-        let public = |port| SocketAddr::new(settings.router_address.unwrap_or(all), port);
+
         let name = settings.name.unwrap_or_else(machine_name);
         check_text("name", &name)?;
         if let Some(zone) = &settings.zone {
@@ -96,6 +97,8 @@ impl NodePlan {
         for tag in &settings.tags {
             check_text("tags", &tag.key)?;
         }
+
+        let public = |port| SocketAddr::new(settings.router_address.unwrap_or(wildcard), port);
         Ok(Self {
             roles,
             listen,
@@ -127,8 +130,7 @@ impl NodePlan {
 
     /// The node's address if it was detected, not set.
     pub(crate) fn detected_address(&self) -> Option<Endpoint> {
-        let advertise = &self.advertised.advertise;
-        self.configured.advertise.is_none().then(|| advertise.clone())
+        self.configured.advertise.is_none().then(|| self.advertised.advertise.clone())
     }
 
     /// The node's description for the cluster.
@@ -249,6 +251,7 @@ mod tests {
             let reason = error.reason.to_string();
             assert!(reason.contains(field), "{reason}");
         };
+
         check(|settings| settings.roles = Some(Vec::new()), "roles");
         check(|settings| settings.name = Some(String::new()), "name");
         check(|settings| settings.zone = Some("x".repeat(129)), "zone");

@@ -20,6 +20,7 @@ pub fn run<T, E: From<Error>>(log: &Path, is_verbose: bool, work: impl Future<Ou
     telemetry::start(log, level).map_err(|error| Error::new("open the log of the roles", error))?;
     die_on_panic();
     raise_file_limit();
+
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()
@@ -90,7 +91,7 @@ fn die_on_panic() {
 /// Raises the limit on open files as far as possible.
 ///
 /// The usual soft limit of 1024 exists for programs that use `select`, but a router needs two files per request.
-/// Applications get the ordinary limit back, and may raise it as far.
+/// Applications get the ordinary limit back, and may raise it just as far.
 fn raise_file_limit() {
     let raised =
         getrlimit(Resource::RLIMIT_NOFILE).and_then(|(_, hard)| setrlimit(Resource::RLIMIT_NOFILE, hard, hard));

@@ -11,17 +11,21 @@ const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// The versions of each runtime.
 type Runtimes = BTreeMap<PluginName, Vec<String>>;
 
-/// Waits until this machine offers other runtimes than the `known` ones, and returns them. `offered` lists them.
-pub(crate) async fn next_change(known: &Runtimes, offered: impl Fn() -> Runtimes) -> Runtimes {
+/// Waits until the runtimes that `offered` lists differ from `current`, and returns them.
+pub(crate) async fn next_change(current: &Runtimes, offered: impl Fn() -> Runtimes) -> Runtimes {
     let mut ticker = host::aligned_ticker(POLL_INTERVAL);
     loop {
         ticker.tick().await;
-        let search = host::spawn_blocking(heart::runtimes::search_again);
-        if let Some(offered) = search.await.unwrap_or_default().then(&offered)
-            && offered != *known
-        {
+        // A search that has failed counts as having found nothing.
+        let may_have_changed = host::spawn_blocking(heart::runtimes::search_again).await.unwrap_or_default();
+        if !may_have_changed {
+            continue;
+        }
+
+        let runtimes = offered();
+        if runtimes != *current {
             tracing::info!("found new programs on this machine");
-            return offered;
+            return runtimes;
         }
     }
 }

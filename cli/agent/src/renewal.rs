@@ -99,6 +99,7 @@ mod tests {
             let count = times.iter().filter(|at| window.contains(at)).count();
             assert!((40..140).contains(&count), "{count} in quarter {quarter}");
         }
+
         // The time is the same for the same certificate, so a restart does not change it.
         assert_eq!(one_day("one").renew_at(), one_day("one").renew_at());
     }
@@ -121,6 +122,7 @@ mod tests {
         let logged: Vec<u32> =
             (1..=40).filter(|failures| lifetime.severity(*failures, early) == Severity::Warning).collect();
         assert_eq!(logged, [1, 2, 3, 10, 20, 30, 40]);
+
         for late in [18 * HOUR, 23 * HOUR, 30 * HOUR] {
             assert_eq!(lifetime.severity(17, Timestamp(late)), Severity::Error);
         }

@@ -29,8 +29,8 @@ pub struct BackupInput<'a> {
     pub passphrase: Option<&'a Secret>,
 }
 
-/// Restores a backup, with its passphrase, into a directory that belongs to no node. `overrides` are the settings to save
-/// for the first start.
+/// Restores a backup, with its passphrase, into a directory that belongs to no node. `overrides` are the settings to
+/// save for the first start.
 ///
 /// # Errors
 /// If the backup is damaged, the passphrase is wrong, or the directory cannot be written.
@@ -44,6 +44,7 @@ pub async fn restore(
     if !plan.roles.contains(&Role::Pacemaker) {
         return Err(Error::setting("roles", "must include `pacemaker` for a restore"));
     }
+
     let mut record = directory.record()?;
     let partial = directory.role("pacemaker.partial");
     host::remove_if_present(&partial)
@@ -52,26 +53,24 @@ pub async fn restore(
 
     let backup = ClusterBackup::read(backup, Some(&partial)).map_err(failed)?;
     let authority = backup.authority(passphrase).map_err(failed)?;
-    let (cluster, ttl) = (backup.cluster(), backup.certificate_ttl());
-    let node = backup.restore(&partial, &plan.description(&record.key)).await;
-    let subject = Subject {
-        cluster,
-        node: node.map_err(failed)?,
-        roles: BTreeSet::from([Role::Pacemaker, Role::Heart, Role::Router]),
-    };
+    let cluster = backup.cluster();
+    let ttl = backup.certificate_ttl();
+    let node = backup.restore(&partial, &plan.description(&record.key)).await.map_err(failed)?;
+    let subject = Subject { cluster, node, roles: BTreeSet::from([Role::Pacemaker, Role::Heart, Role::Router]) };
     let identity = authority.issue(&subject, now(), ttl).map_err(failed)?;
 
     put_in_place(&partial, &directory.role("pacemaker")).map_err(|error| Error::new(ACTION, error))?;
     record.node = Some(subject.node);
     record.remember(overrides, &plan);
     directory.save_record(&record)?;
-    // An interrupted `pm cluster init` may have left them.
+    // An interrupted `pm cluster init` may have left initial settings.
     directory.clear_initial_settings()?;
     directory.save_pacemakers(&[plan.api()])?;
     directory.save_identity(&identity, Some(&authority.key_pem()))
 }
 
-/// Renames a directory. One that is in the way is kept under another name, because it may be someone's last copy.
+/// Renames a directory. A directory that is in the way is kept under another name, because it may be someone's last
+/// copy.
 fn put_in_place(partial: &Path, target: &Path) -> io::Result<()> {
     if target.exists() {
         fs::rename(target, target.with_extension(format!("before-{}", now().0)))?;

@@ -63,14 +63,15 @@ impl Roles {
         });
     }
 
-    /// Waits until a role ends unexpectedly, and returns the error for what the roles were `action`; otherwise never
+    /// Waits until a role ends unexpectedly, and returns an error that says that `action` failed. Otherwise, never
     /// returns.
     pub async fn failure(&mut self, action: &str) -> Error {
         let failure = match self.tasks.join_next().await {
-            Some(Ok(ended)) => ended.into_error(),
+            Some(Ok(exit)) => exit.into_error(),
             Some(Err(error)) => anyhow::Error::new(error).context("could not wait for a role"),
             None => std::future::pending().await,
         };
+
         let error = format!("{failure:#}");
         tracing::error!(error, "a role stopped: ending the process");
         Error::new(action, Reason::Role(failure))
@@ -81,8 +82,7 @@ impl Roles {
     /// # Errors
     /// If a role fails or does not stop in time.
     pub async fn stop(self) -> Result<(), Error> {
-        let ended = self.stop_within(SHUTDOWN_LIMIT).await;
-        ended.map_err(|error| Error::new("stop all roles", Reason::End(error)))
+        self.stop_within(SHUTDOWN_LIMIT).await.map_err(|error| Error::new("stop all roles", Reason::End(error)))
     }
 
     /// Stops the remaining roles after a failure.
@@ -94,22 +94,25 @@ impl Roles {
 
     async fn stop_within(mut self, limit: Duration) -> anyhow::Result<()> {
         self.shutdown.cancel();
-        let all = async {
-            let mut first = Ok(());
-            while let Some(ended) = self.tasks.join_next().await {
-                let result = match ended {
+
+        let join_all = async {
+            let mut outcome = Ok(());
+            while let Some(joined) = self.tasks.join_next().await {
+                let result = match joined {
                     Ok(RoleExit { role, result }) => {
                         result.map_err(|error| error.context(format!("could not stop the {role}")))
                     }
                     Err(error) => Err(anyhow::Error::new(error)),
                 };
-                if first.is_ok() {
-                    first = result;
+                // Only the first error is reported.
+                if outcome.is_ok() {
+                    outcome = result;
                 }
             }
-            first
+            outcome
         };
-        match tokio::time::timeout(limit, all).await {
+
+        match tokio::time::timeout(limit, join_all).await {
             Ok(result) => result,
             Err(_) => anyhow::bail!("the roles did not stop within {}ms", limit.as_millis()),
         }

@@ -18,7 +18,7 @@ use crate::{join, shutdown};
 /// `overrides` are the settings to save for the next start. `announce` is called once everything is running.
 ///
 /// # Errors
-/// If the node cannot start, a role fails, or `announce` does.
+/// If the node cannot start, a role fails, or `announce` fails.
 pub async fn run<E: From<Error>>(
     directory: NodeDirectory,
     mut options: NodeOptions,
@@ -28,6 +28,7 @@ pub async fn run<E: From<Error>>(
     let mut signals = Signals::listen()?;
     let mut roles = Roles::new();
     let heart = directory.role("heart");
+
     let starting = async {
         let identity = match directory.identity()? {
             Some(identity) => identity,
@@ -47,6 +48,7 @@ pub async fn run<E: From<Error>>(
             return Err(error.into());
         }
     };
+
     if let Some(node) = &node {
         announce(node)?;
         tokio::select! {
@@ -57,6 +59,7 @@ pub async fn run<E: From<Error>>(
             }
         }
     }
+
     let mut stopped = Ok(());
     if shutdown::is_machine_stopping().await {
         if let Some(node) = &node {

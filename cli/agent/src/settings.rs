@@ -29,7 +29,7 @@ pub struct NodeSettings {
     pub join: Option<String>,
     /// The node's roles; by default all.
     pub roles: Option<Vec<Role>>,
-    /// The address at which other nodes reach this one; by default the one on the route to them.
+    /// The address at which other nodes reach this node; by default its address on the route to them.
     pub advertise: Option<Endpoint>,
     /// The address to listen on for other nodes and the API; by default all addresses, with the port of `advertise`.
     pub listen: Option<Endpoint>,
@@ -109,13 +109,16 @@ impl NodeSettings {
     /// How applications are isolated from each other; `hidden` are paths that none of them may see.
     pub fn sandboxes(&self, hidden: Vec<PathBuf>) -> heart::config::SandboxSettings {
         let defaults = heart::config::SandboxSettings::default();
-        let limits = self.default_limits.iter().flatten();
-        let directories = self.host_directories.iter().flatten();
         heart::config::SandboxSettings {
             isolation: self.isolation.unwrap_or(defaults.isolation),
             users: self.application_users.clone().map_or(defaults.users, |range| range.0),
-            limits: limits.fold(Limits::default(), |all, one| one.0.or(all)).or(defaults.limits),
-            host_directories: directories.map(|directory| directory.0.clone()).collect(),
+            limits: self
+                .default_limits
+                .iter()
+                .flatten()
+                .fold(Limits::default(), |merged, limit| limit.0.or(merged))
+                .or(defaults.limits),
+            host_directories: self.host_directories.iter().flatten().map(|directory| directory.0.clone()).collect(),
             hidden,
             toolchains: self.toolchains.clone().unwrap_or_default(),
         }
@@ -155,7 +158,8 @@ impl FromStr for PortRange {
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let ports = text.split_once('-').and_then(|(first, last)| {
-            let (first, last) = (first.trim().parse().ok()?, last.trim().parse().ok()?);
+            let first = first.trim().parse().ok()?;
+            let last = last.trim().parse().ok()?;
             (first != 0 && first <= last).then_some(first..=last)
         });
         ports.map(Self).ok_or_else(|| format!("`{text}` is not a range of ports, such as 20000-23999"))

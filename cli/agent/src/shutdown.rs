@@ -34,17 +34,18 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// True if systemd is shutting the machine down. False on a machine without systemd.
 pub(crate) async fn is_machine_stopping() -> bool {
-    let requested = Command::new("systemctl").arg("is-system-running").stdin(Stdio::null()).kill_on_drop(true).output();
+    let query = Command::new("systemctl").arg("is-system-running").stdin(Stdio::null()).kill_on_drop(true).output();
     // The exit code is not zero for any state but `running`.
-    matches!(timeout(SYSTEMD_LIMIT, requested).await, Ok(Ok(output)) if output.stdout.trim_ascii() == b"stopping")
+    matches!(timeout(SYSTEMD_LIMIT, query).await, Ok(Ok(output)) if output.stdout.trim_ascii() == b"stopping")
 }
 
 /// Moves the node's instances to other machines, as far as that is possible. The shutdown continues in any case.
 pub(crate) async fn drain(node: &RunningNode) {
     tracing::info!("the machine is shutting down");
-    let drained = timeout(DRAIN_LIMIT, wait_for_drain(node)).await;
-    let timed_out = |_| Err(format!("it took more than {}s", DRAIN_LIMIT.as_secs()));
-    if let Err(error) = drained.unwrap_or_else(timed_out) {
+    let result = timeout(DRAIN_LIMIT, wait_for_drain(node))
+        .await
+        .unwrap_or_else(|_| Err(format!("it took more than {}s", DRAIN_LIMIT.as_secs())));
+    if let Err(error) = result {
         tracing::warn!(error, "could not drain this node before its shutdown");
     }
 }
@@ -55,10 +56,11 @@ async fn wait_for_drain(node: &RunningNode) -> Result<(), String> {
     let mut interval = host::ticker(POLL_INTERVAL);
     let mut last_contact = Instant::now();
     let mut drained_since = None;
+
     loop {
         interval.tick().await;
-        let response = node.client.change(&SHUTDOWN, (), &notice, None);
-        let progress = match timeout(SILENCE_LIMIT, response).await {
+        let request = node.client.change(&SHUTDOWN, (), &notice, None);
+        let progress = match timeout(SILENCE_LIMIT, request).await {
             Ok(Ok(progress)) => progress,
             Ok(Err(error)) if error.is_unreachable() && last_contact.elapsed() < SILENCE_LIMIT => {
                 continue;
@@ -66,6 +68,7 @@ async fn wait_for_drain(node: &RunningNode) -> Result<(), String> {
             Ok(Err(error)) => return Err(error_chain(&error)),
             Err(_) => return Err("no pacemaker responds".to_owned()),
         };
+
         last_contact = Instant::now();
         let drained_for = drained_since.get_or_insert(last_contact).elapsed();
         let gets_requests = has_router && progress.is_draining && drained_for < BALANCER_WAIT;
@@ -80,10 +83,11 @@ async fn wait_for_drain(node: &RunningNode) -> Result<(), String> {
 pub(crate) async fn stop_applications(heart: &Path) -> Result<(), Error> {
     let applications = applications::running_where(heart, |run| !is_managed_server(run));
     applications::stop(&applications).await?;
+
     // This includes processes whose start was in progress when the heart paused.
-    let rest = applications::running(heart);
-    applications::stop(&rest).await?;
-    let processes = applications.len() + rest.len();
+    let remaining = applications::running(heart);
+    applications::stop(&remaining).await?;
+    let processes = applications.len() + remaining.len();
     tracing::info!(processes, "stopped the applications for the shutdown");
     Ok(())
 }

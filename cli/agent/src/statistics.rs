@@ -46,8 +46,15 @@ pub(crate) struct Statistics {
 #[derive(Debug, Default)]
 struct RecentStatistics {
     seconds: Seconds,
-    /// The start of the current minute, and its counts so far.
-    minute: (u64, Moment),
+    minute: CurrentMinute,
+}
+
+/// The minute that has not been written to disk yet.
+#[derive(Clone, Debug, Default)]
+struct CurrentMinute {
+    start: u64,
+    /// The counts so far.
+    counts: Moment,
 }
 
 common::debug_fields!(Statistics);
@@ -58,35 +65,35 @@ impl Statistics {
         Self { counters: Arc::default(), recent: Arc::default(), data: data.to_owned() }
     }
 
-    /// Adds the counters of a role; replaces earlier ones of the same name.
+    /// Adds the counters of a role; replaces earlier counters of the same name.
     pub(crate) fn add(&self, role: &'static str, counters: Counters) {
-        let mut all = self.counters.lock();
-        all.insert(role, counters);
+        self.counters.lock().insert(role, counters);
     }
 
     /// Collects statistics until the shutdown.
     pub(crate) async fn run(self, shutdown: CancellationToken) -> Result<(), Infallible> {
         let mut collector = StatisticsCollector::new(self);
-        let mut before = Instant::now();
+        let mut last_tick = Instant::now();
         loop {
-            let next = Instant::now() + until_next_second(now());
+            let next_tick = Instant::now() + until_next_second(now());
             let is_last = tokio::select! {
-                () = sleep_until(next) => false,
+                () = sleep_until(next_tick) => false,
                 () = shutdown.cancelled() => true,
             };
-            let elapsed = before.elapsed();
-            before += elapsed;
+            let elapsed = last_tick.elapsed();
+            last_tick += elapsed;
             let elapsed = Span(u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX));
+
             // Writing to disk may block.
-            let ticked = host::spawn_blocking(move || {
+            let tick = host::spawn_blocking(move || {
                 collector.tick(now(), elapsed);
                 if is_last {
                     collector.end_minute();
                 }
                 collector
             });
-            match ticked.await {
-                Ok(same) if !is_last => collector = same,
+            match tick.await {
+                Ok(returned_collector) if !is_last => collector = returned_collector,
                 Ok(_) => return Ok(()),
                 Err(error) => {
                     tracing::error!(error = error_chain(&error), "stopped collecting statistics: a task failed");
@@ -128,40 +135,42 @@ impl StatisticsCollector {
     /// Stores what happened in the time that has `elapsed`.
     fn tick(&mut self, now: Timestamp, elapsed: Span) {
         let mut moment = Moment { machine: self.machine.sample(elapsed), ..Moment::default() };
-        {
-            let counters = &self.statistics.counters;
-            let mut all = counters.lock();
-            for counters in all.values_mut() {
-                counters(elapsed, &mut moment);
-            }
+        for counters in self.statistics.counters.lock().values_mut() {
+            counters(elapsed, &mut moment);
         }
-        // The middle of that time, because a slightly late tick must not count for the next second.
+
+        // The middle of the elapsed time, because a slightly late tick must not count for the next second.
         let second = now.0.saturating_sub(elapsed.0 / 2) / 1000;
         let start = second - second % MINUTE;
-        if self.statistics.with_recent(|recent| recent.minute.0) != start {
+        if self.statistics.with_recent(|recent| recent.minute.start) != start {
             self.end_minute();
         }
         self.statistics.with_recent(|recent| {
             recent.seconds.add(second, &moment);
-            recent.minute.0 = start;
-            recent.minute.1.add_period(moment);
+            recent.minute.start = start;
+            recent.minute.counts.add_period(moment);
         });
     }
 
     /// Writes the current minute to disk, even if it is not complete.
     fn end_minute(&mut self) {
-        let (start, minute) = self.statistics.with_recent(|recent| std::mem::take(&mut recent.minute));
-        if minute == Moment::default() {
+        let minute = self.statistics.with_recent(|recent| std::mem::take(&mut recent.minute));
+        if minute.counts == Moment::default() {
             return;
         }
-        let written = self.minutes.add(start, &minute);
-        if let Err(error) = &written
+
+        let result = self.minutes.add(minute.start, &minute.counts);
+        if let Err(error) = &result
             && !self.is_failing
         {
             let directory = self.minutes.directory().display();
-            tracing::warn!(%error, %directory, "could not write the statistics to disk: only those of the last hour are available");
+            tracing::warn!(
+                %error,
+                %directory,
+                "could not write the statistics to disk: only those of the last hour are available"
+            );
         }
-        self.is_failing = written.is_err();
+        self.is_failing = result.is_err();
     }
 }
 

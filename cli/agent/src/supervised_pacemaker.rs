@@ -14,9 +14,9 @@ use crate::http::Port;
 
 /// The role's name on the port.
 const ROLE: &str = "pacemaker";
-/// The longest pause before a restart: each start reads the whole log.
+/// The longest delay before a restart: each start reads the whole log.
 const DELAY_MAX: Duration = Duration::from_secs(30);
-/// The pauses before restarts.
+/// The delays before restarts.
 const RESTART_BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), DELAY_MAX);
 
 /// Everything needed to restart the pacemaker.
@@ -41,18 +41,19 @@ impl RestartPlan {
     pub(crate) async fn supervise(self, mut started: Started) -> Result<(), pacemaker::Error> {
         let mut backoff = RESTART_BACKOFF;
         loop {
-            let since = Instant::now();
+            let started_at = Instant::now();
             let error = match started {
                 Ok(finished) => match finished.await {
-                    Ok(ended) if self.shutdown.is_cancelled() => return ended,
+                    Ok(result) if self.shutdown.is_cancelled() => return result,
                     Ok(Ok(())) => "it stopped unexpectedly".to_owned(),
                     Ok(Err(error)) => error_chain(&error),
                     Err(error) => error_chain(&error),
                 },
                 Err(error) => error_chain(&error),
             };
+
             self.port.remove(ROLE);
-            if since.elapsed() > DELAY_MAX {
+            if started_at.elapsed() > DELAY_MAX {
                 backoff.reset();
             }
             let delay = backoff.next_wait();
@@ -61,8 +62,9 @@ impl RestartPlan {
                 again_in = ?delay,
                 "the pacemaker of this node failed: restarting it while the other roles keep running"
             );
-            let waiting = tokio::time::timeout(delay, self.shutdown.cancelled());
-            if waiting.await.is_ok() {
+
+            let is_shutting_down = tokio::time::timeout(delay, self.shutdown.cancelled()).await.is_ok();
+            if is_shutting_down {
                 return Ok(());
             }
             started = self.start().await;

@@ -51,7 +51,7 @@ const EXPECTED_AT_START: [&str; 4] =
 static HAS_STARTED: AtomicBool = AtomicBool::new(false);
 
 /// From now on, shows warnings about a silent pacemaker.
-pub(crate) fn has_started() {
+pub(crate) fn mark_started() {
     HAS_STARTED.store(true, Ordering::Relaxed);
 }
 
@@ -88,16 +88,17 @@ fn append(path: &Path) -> io::Result<File> {
 
 impl Write for &BoundedFile {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let mut open = self.state.lock();
-        if open.length >= LOG_MAX_BYTES {
-            let mut rotated = open.path.clone().into_os_string();
+        let mut log = self.state.lock();
+        if log.length >= LOG_MAX_BYTES {
+            let mut rotated = log.path.clone().into_os_string();
             rotated.push(".1");
-            std::fs::rename(&open.path, rotated)?;
-            open.file = append(&open.path)?;
-            open.length = 0;
+            std::fs::rename(&log.path, rotated)?;
+            log.file = append(&log.path)?;
+            log.length = 0;
         }
-        let written = open.file.write(bytes)?;
-        open.length += written as u64;
+
+        let written = log.file.write(bytes)?;
+        log.length += written as u64;
         Ok(written)
     }
 

@@ -1,7 +1,7 @@
 //! The command line: the list of all verbs, and what each of them runs.
 //!
 //! The arguments of a verb are in its own file. Secrets are never arguments, because every user of the machine can read
-//! those.
+//! a process's arguments.
 
 pub mod help;
 mod inference;
@@ -63,14 +63,16 @@ impl Arguments {
         let words: Vec<OsString> = words.into_iter().collect();
         let error = match Self::parse_exactly(&words) {
             Err(error) if error.use_stderr() => error,
-            parsed => return parsed,
+            result => return result,
         };
-        let texts: Option<Vec<&str>> = words.iter().map(|word| word.to_str()).collect();
-        let texts = texts.unwrap_or_default();
+
+        // A line that is not valid Unicode gets no advice and no other interpretation.
+        let texts: Vec<&str> = words.iter().map(|word| word.to_str()).collect::<Option<_>>().unwrap_or_default();
         if let Some(advice) = other_platforms::advice(&texts) {
             return Err(clap::Error::raw(error.kind(), format!("pm has no such command, but {advice}\n")));
         }
-        // Our own verb says best what is missing.
+
+        // If the verb is our own, its error says best what is missing.
         let is_foreign = error.kind() == clap::error::ErrorKind::InvalidSubcommand;
         let mut result = Err(error);
         for candidate in other_platforms::interpretations(&texts) {
@@ -93,9 +95,10 @@ impl Arguments {
                     .subcommand()
                     .filter(|(group, inner)| help::is_grouped(group, inner.subcommand_name().unwrap_or_default()));
                 let mut arguments = Self::from_arg_matches(group.map_or(&matches, |(_, inner)| inner))?;
+
                 arguments.global.review = review::read_flags(&matches);
                 let is_about_machines = matches!(arguments.verb, Verb::Cluster(_) | Verb::Node(_) | Verb::Logout);
-                arguments.global.is_workspace_open =
+                arguments.global.is_workspace_unnamed =
                     !is_about_machines && matches.value_source("workspace") == Some(ValueSource::DefaultValue);
                 Ok(arguments)
             })
@@ -280,7 +283,7 @@ pub(crate) fn run(Arguments { global, verb }: Arguments) -> CommandResult {
         Verb::Machine(verb) => verb.run(ServerVerb::Machine, global),
         Verb::Agent(verb) => verb.run(ServerVerb::Agent, global),
         Verb::Login(verb) => wait(login::run(&verb, global)),
-        Verb::Logout => with_connection(global, &(), async |cluster, ()| login::end(cluster).await),
+        Verb::Logout => with_connection(global, &(), async |cluster, ()| login::log_out(cluster).await),
         Verb::Init(verb) => init::run(&verb, output),
         Verb::New(verb) => new::run(&verb, output),
         Verb::Validate(verb) => validate::run(&verb, output),
@@ -370,7 +373,8 @@ pub(crate) fn with_connection<T>(
     wait(async {
         let connection = Connection::to_workspace(global).await?;
         let result = verb(&connection, arguments).await;
-        if result.as_ref().err().is_none_or(|error| error.is_reported) {
+        let is_success_or_reported = result.as_ref().err().is_none_or(|error| error.is_reported);
+        if is_success_or_reported {
             access::refresh(&connection.client, &connection.url).await;
         }
         result

@@ -49,7 +49,7 @@ pub struct Connection {
     pub output: Output,
     /// Where progress goes.
     pub progress: Progress,
-    /// The treatment of comparisons.
+    /// How the effects of a change are shown and confirmed before it is made.
     pub(crate) review: review::Review,
     /// The value of `--confirms`, until the change that it is for has begun.
     pub(crate) confirms: std::cell::RefCell<Option<String>>,
@@ -67,7 +67,7 @@ impl Connection {
     pub(crate) async fn to_workspace(global: &GlobalArguments) -> CommandResult<Self> {
         let mut connection = Self::open(global)?;
         // If this fails, so does the verb's own request, which explains it better.
-        if global.is_workspace_open
+        if global.is_workspace_unnamed
             && let Ok(Ok(workspaces)) = tokio::time::timeout(WORKSPACES_LIMIT, connection.client.workspaces()).await
             && let [only] = workspaces.as_slice()
         {
@@ -101,7 +101,7 @@ impl Connection {
             client: if output.is_json() && !session::is_mcp() {
                 access.client()?
             } else {
-                access.client()?.reporting_points(report_point)
+                access.client()?.reporting_return_points(report_point)
             },
             url: access.url,
             workspace,
@@ -112,14 +112,18 @@ impl Connection {
         })
     }
 
-    /// The URL for commands and links that others will use: that of a live pacemaker, and not a private one if possible.
+    /// The URL for commands and links that others will use: that of a live pacemaker, and not at a private address if
+    /// possible.
     pub(crate) async fn public_url(&self) -> String {
         // Without a response, the last URL is still the best guess.
-        let public = self.client.cluster().await.ok().and_then(|cluster| cluster.public_api);
-        let used = self.client.last_endpoint();
-        let address =
-            used.parse::<common::node_settings::Endpoint>().ok().and_then(|endpoint| endpoint.host.parse().ok());
-        public.filter(|_| address.is_some_and(common::network::is_private)).unwrap_or(used)
+        let public_api = self.client.cluster().await.ok().and_then(|cluster| cluster.public_api);
+        let last_url = self.client.last_endpoint();
+        let is_private = last_url
+            .parse::<common::node_settings::Endpoint>()
+            .ok()
+            .and_then(|endpoint| endpoint.host.parse().ok())
+            .is_some_and(common::network::is_private);
+        if is_private { public_api.unwrap_or(last_url) } else { last_url }
     }
 
     /// The same connection without progress.
@@ -136,7 +140,7 @@ impl Connection {
         }
     }
 
-    /// Describes an error of the API while `action` something.
+    /// Converts an error of the API. `action` completes "could not …" in the message.
     pub fn failed(&self, action: impl Into<String>) -> impl FnOnce(pacemaker_client::Error) -> CommandError {
         let action = action.into();
         move |error| CommandError::api(action, &self.url, &error)
@@ -164,8 +168,7 @@ impl Connection {
         names: P,
         action: &str,
     ) -> CommandResult<A> {
-        let response = self.client.get(endpoint, names, &NoQuery {}).await;
-        response.map_err(self.failed(action))
+        self.client.get(endpoint, names, &NoQuery {}).await.map_err(self.failed(action))
     }
 
     /// Reads the cluster's identity and addresses.
@@ -175,8 +178,7 @@ impl Connection {
 
     /// Reads the cluster's status.
     pub(crate) async fn cluster_status(&self, action: &str) -> CommandResult<ClusterStatus> {
-        let status = self.client.cluster_status().await;
-        status.map_err(self.failed(action))
+        self.client.cluster_status().await.map_err(self.failed(action))
     }
 
     /// Lists the nodes.
@@ -199,8 +201,7 @@ impl Connection {
     ) -> CommandResult<A::Value> {
         self.confirm(endpoint, names.clone(), body, action).await?;
         let key = idempotency_key()?;
-        let response = self.client.change(endpoint, names, body, Some(&key)).await;
-        response.map_err(self.failed(action))
+        self.client.change(endpoint, names, body, Some(&key)).await.map_err(self.failed(action))
     }
 
     /// True if every pacemaker has a feature.
@@ -213,7 +214,7 @@ impl Connection {
         }
     }
 
-    /// Fails if the workspace does not exist, because a misspelled one looks like an empty one.
+    /// Fails if the workspace does not exist, because a misspelled workspace would look like an empty workspace.
     pub(crate) async fn check_workspace(&self) -> CommandResult {
         self.check_other_workspace(&self.workspace).await
     }
@@ -241,7 +242,7 @@ impl Connection {
         };
         match self.application(&name).await {
             Err(error) if error.code == code::NOT_FOUND => Ok(None),
-            found => found.map(Some),
+            lookup => lookup.map(Some),
         }
     }
 
@@ -252,29 +253,28 @@ impl Connection {
         name: &ApplicationName,
     ) -> CommandResult<ApplicationView> {
         let action = format!("find `{name}` in workspace `{workspace}`");
-        let found = self
+        let matches = self
             .client
             .applications(Some(workspace), Some(name.as_str()))
             .await
             .map_err(self.failed(action.clone()))?;
         let is_match = |view: &ApplicationView| name.is_same(&view.name);
-        if let Some(view) = found.into_iter().find(is_match) {
+        if let Some(view) = matches.into_iter().find(is_match) {
             return Ok(view);
         }
+
         let mut others = self.client.applications(Some(workspace), None).await.map_err(self.failed(action.clone()))?;
         // Pacemakers of the first release compare names exactly.
-        if let Some(found) = others.iter().position(is_match) {
-            return Ok(others.swap_remove(found));
+        if let Some(index) = others.iter().position(is_match) {
+            return Ok(others.swap_remove(index));
         }
+
         if others.is_empty() {
             self.check_other_workspace(workspace).await?;
         }
         let names: Vec<&str> = others.iter().map(|view| view.name.as_str()).collect();
-        Err(CommandError::new(code::NOT_FOUND, action, NO_SUCH_APPLICATION).next(not_found_hint(
-            name.as_str(),
-            &names,
-            workspace,
-        )))
+        let hint = not_found_hint(name.as_str(), &names, workspace);
+        Err(CommandError::new(code::NOT_FOUND, action, NO_SUCH_APPLICATION).next(hint))
     }
 
     /// The ID of the application that a flag or an optional argument names.
@@ -291,11 +291,12 @@ impl Connection {
             NodeArgument::Number(number) => return Ok(*number),
             NodeArgument::Name(name) => name,
         };
+
         let action = format!("find node `{name}`");
         let nodes = self.nodes(&action).await?;
-        let named: Vec<NodeId> =
+        let matches: Vec<NodeId> =
             nodes.iter().filter(|node| node.description.name.eq_ignore_ascii_case(name)).map(|node| node.id).collect();
-        let reason = match named.as_slice() {
+        let reason = match matches.as_slice() {
             [node] => return Ok(*node),
             [] => "no node has that name".to_owned(),
             several => {
@@ -327,6 +328,7 @@ fn not_found_hint(name: &str, names: &[&str], workspace: &WorkspaceStub) -> Stri
         }
         hint
     };
+
     if name.bytes().all(|byte| byte.is_ascii_digit()) {
         write!(hint, "; `job:{name}` and `instance:{name}` name a job and an instance")
             .expect("writing to a String cannot fail");
@@ -339,11 +341,11 @@ pub(crate) fn idempotency_key() -> CommandResult<String> {
     Ok(format!("pm-{}", random_text()?))
 }
 
-/// Prints each message about points to return to once, and only the first point of each application. Later points would
-/// undo only a part of the command.
+/// Prints a message about a point to return to, but only for the first point of each application. Returning to a later
+/// point would undo only a part of the command.
 fn report_point(text: &str) {
     static PRINTED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
-    let subject = text.split_once("--restore").map_or(text, |parts| parts.0);
+    let subject = text.split_once("--restore").map_or(text, |(before, _)| before);
     if PRINTED.lock().is_ok_and(|mut printed| printed.insert(subject.to_owned())) {
         crate::terminal::progress::write_stderr(&format!("protected: {text}"));
     }

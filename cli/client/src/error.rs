@@ -231,7 +231,9 @@ impl CommandError {
             return Self::new(ROUTER_ANSWERED, action, reason)
                 .next("use the port of the API, which is 4250 by default");
         }
-        if let Some(problem) = error.problem().filter(|_| error.is_unreachable()) {
+        if let Some(problem) = error.problem()
+            && error.is_unreachable()
+        {
             // A pacemaker responded, but cannot do this now.
             return Self::new(&problem.code, action, problem.message())
                 .next("try again; `pm cluster status` shows what is wrong. Applications keep running in the meantime");
@@ -240,32 +242,37 @@ impl CommandError {
             let cause = cause_of(error);
             let next = if cause == cause::UNTRUSTED {
                 format!(
-                    "log in with `pm login {url} --ca FILE`. FILE is the ca.pem of any node or, for a router, the output of `pm domain cert root`"
+                    "log in with `pm login {url} --ca FILE`. FILE is the ca.pem of any node or, for a router, the \
+                     output of `pm domain cert root`"
                 )
             } else if is_remote(url) {
-                "check your connection, and that the machine runs its agent (`systemctl status paasmaker`), and try again".to_owned()
+                "check your connection, and that the machine runs its agent (`systemctl status paasmaker`), \
+                 and try again"
+                    .to_owned()
             } else {
                 "start a cluster on this machine with `pm dev`, or choose yours with --url or `pm login URL`".to_owned()
             };
             let reason = format!("could not reach a pacemaker at {url}: {cause}");
             return Self::new(code::UNREACHABLE, action, reason).next(next);
         }
+
         let Some(problem) = error.problem() else {
             return Self::new(code::FAILED, action, error_chain(error));
         };
         let mut result = Self::new(&problem.code, action, problem.message());
         result.faults.clone_from(&problem.faults);
-        if problem.code == ProblemCode::LoginRefused {
+        result.next = if problem.code == ProblemCode::LoginRefused {
             // The message already says what to do.
+            None
         } else if problem.code == ProblemCode::PathNotFound {
-            result.next = Some("the cluster may run an older pm than this one: upgrade it".to_owned());
+            Some("the cluster may run an older pm than this one: upgrade it".to_owned())
         } else if problem.code == ProblemCode::Forbidden {
-            result.next =
-                Some("ask an administrator for a role (`pm user role`), or log in with another token".to_owned());
+            Some("ask an administrator for a role (`pm user role`), or log in with another token".to_owned())
         } else if problem.status == 401 || problem.status == 403 {
-            result.next =
-                Some(format!("log in again: `pm login {url}`, with --user NAME or --token-stdin; or set PM_TOKEN"));
-        }
+            Some(format!("log in again: `pm login {url}`, with --user NAME or --token-stdin; or set PM_TOKEN"))
+        } else {
+            None
+        };
         result
     }
 
@@ -279,6 +286,7 @@ impl CommandError {
             text.push_str(line);
             text.push('\n');
         }
+
         if self.rendered.is_empty() {
             for fault in &self.faults {
                 writeln!(
@@ -297,6 +305,7 @@ impl CommandError {
                 text.push('\n');
             }
         }
+
         if !self.output.is_empty() && !self.is_output_shown {
             text.push_str("  its last output:\n");
             let output = printable(&self.output);
@@ -307,6 +316,7 @@ impl CommandError {
                 text.push('\n');
             }
         }
+
         if let Some(next) = &self.next {
             text.push_str("  next: ");
             text.push_str(next);
@@ -352,10 +362,10 @@ fn is_remote(url: &str) -> bool {
         return false;
     };
     let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
-    host.parse().map_or_else(
-        |_| host.rsplit('.').next() != Some("localhost"),
-        |address: std::net::IpAddr| !address.is_loopback(),
-    )
+    match host.parse::<std::net::IpAddr>() {
+        Ok(address) => !address.is_loopback(),
+        Err(_) => host.rsplit('.').next() != Some("localhost"),
+    }
 }
 
 #[cfg(test)]
@@ -381,7 +391,9 @@ mod tests {
         let mut error =
             CommandError::new(code::JOB_FAILED, "deploy `hello`", "step start: exited").next("pm why job:3");
         error.output = "one\u{1b}[2J\ntwo".to_owned();
+
         let text = error.human();
+
         assert!(text.starts_with("error: could not deploy `hello`\n  why: step start: exited\n"));
         assert!(text.contains("    | one\u{fffd}[2J\n    | two\n"));
         assert!(text.ends_with("  next: pm why job:3\n"));

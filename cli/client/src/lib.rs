@@ -36,6 +36,7 @@ pub fn main(program: Program) -> ExitCode {
     if words.get(1).is_none_or(|verb| verb != SESSION_VERB) {
         return parse_and_run(&words);
     }
+
     match ssh_session::words() {
         Ok(words) => match Arguments::read(words.clone()) {
             Ok(arguments) => finish(&words, ssh_session::run(arguments)),
@@ -53,7 +54,9 @@ fn parse_and_run(words: &[OsString]) -> ExitCode {
         }
         Err(error) => error,
     };
-    let Some(line) = error.use_stderr().then(|| IncompleteLine::new(words)).flatten() else {
+
+    let line = if error.use_stderr() { IncompleteLine::new(words) } else { None };
+    let Some(line) = line else {
         return report_usage_error(words, &error);
     };
     match line.complete().transpose() {
@@ -64,11 +67,13 @@ fn parse_and_run(words: &[OsString]) -> ExitCode {
 
 /// Improves the error of a line such as `pm keep uploads`, where a word was taken for the application.
 fn advise(words: &[OsString], error: CommandError) -> CommandError {
-    let is_unknown = error.reason == connection::NO_SUCH_APPLICATION;
-    match is_unknown.then(|| IncompleteLine::new(words)?.advice()) {
-        Some(Some(advice)) => error.next(advice),
-        _ => error,
+    if error.reason == connection::NO_SUCH_APPLICATION
+        && let Some(line) = IncompleteLine::new(words)
+        && let Some(advice) = line.advice()
+    {
+        return error.next(advice);
     }
+    error
 }
 
 /// Prints the error, if there is one, and returns the exit code.
@@ -89,8 +94,8 @@ fn wants_json(words: &[OsString]) -> bool {
     if let Ok(arguments) = Arguments::read(words.to_vec()) {
         return arguments.global.format == Format::Json;
     }
-    let own = words.split(|word| word == "--").next().unwrap_or_default();
-    own.windows(2).any(|pair| pair == ["--format", "json"] || pair[1] == "--format=json")
+    let own_words = words.split(|word| word == "--").next().unwrap_or_default();
+    own_words.windows(2).any(|pair| pair == ["--format", "json"] || pair[1] == "--format=json")
 }
 
 fn report_usage_error(words: &[OsString], error: &clap::Error) -> ExitCode {
@@ -103,6 +108,8 @@ fn report_usage_error(words: &[OsString], error: &clap::Error) -> ExitCode {
         // Only clap prints in color.
         error.exit();
     }
+
+    // If stderr is closed, only the exit code tells the caller.
     std::io::stderr().lock().write_all(text.as_bytes()).unwrap_or_default();
     ExitCode::from(EXIT_USAGE)
 }

@@ -34,15 +34,29 @@ const METHOD_NOT_FOUND: i32 = -32_601;
 const INTERNAL_ERROR: i32 = -32_603;
 const NOT_JSON: &str = "The message is not JSON.";
 
+/// The answer of a tool to the agent.
+struct ToolResult {
+    text: String,
+    is_error: bool,
+}
+
+impl ToolResult {
+    fn error(text: impl Into<String>) -> Self {
+        Self { text: text.into(), is_error: true }
+    }
+}
+
 /// Serves until the input has ended and all requests are answered. `verbs` is the definition of the command line.
 pub(crate) async fn serve(global: &GlobalArguments, verbs: clap::Command) -> CommandResult {
     let runner = &CommandRunner::new(global, verbs);
     let output = Output::new(global.format);
     let send = |response: &Value| output.bytes(format!("{response}\n").as_bytes());
-    let (mut input, mut buffer) = (BufReader::new(tokio::io::stdin()), Vec::new());
+    let mut input = BufReader::new(tokio::io::stdin());
+    let mut buffer = Vec::new();
     let mut requests = FuturesUnordered::<Abortable<LocalBoxFuture<'_, Value>>>::new();
     let mut handles = BTreeMap::<String, AbortHandle>::new();
     let mut is_open = true;
+
     loop {
         let line = tokio::select! {
             biased;
@@ -58,6 +72,7 @@ pub(crate) async fn serve(global: &GlobalArguments, verbs: clap::Command) -> Com
             else => return Ok(()),
         };
         is_open = !line.is_empty();
+
         match serde_json::from_slice::<Value>(&line) {
             Ok(message) if message["method"] == "notifications/cancelled" => {
                 if let Some(handle) = handles.remove(&message["params"]["requestId"].to_string()) {
@@ -86,8 +101,7 @@ pub(crate) async fn serve(global: &GlobalArguments, verbs: clap::Command) -> Com
 async fn read_line(input: &mut BufReader<Stdin>, buffer: &mut Vec<u8>) -> CommandResult<Vec<u8>> {
     const ACTION: &str = "read a message";
     let mut limited = input.take(MESSAGE_MAX_BYTES - buffer.len() as u64);
-    let read = limited.read_until(b'\n', buffer).await;
-    read.map_err(|error| CommandError::file(ACTION, &error))?;
+    limited.read_until(b'\n', buffer).await.map_err(|error| CommandError::file(ACTION, &error))?;
     if limited.limit() == 0 {
         return Err(CommandError::usage(ACTION, "it is longer than 4 MiB"));
     }
@@ -95,7 +109,9 @@ async fn read_line(input: &mut BufReader<Stdin>, buffer: &mut Vec<u8>) -> Comman
 }
 
 async fn respond(message: Value, runner: &CommandRunner) -> Value {
-    let (id, parameters) = (&message["id"], &message["params"]);
+    let id = &message["id"];
+    let parameters = &message["params"];
+
     let result = match message["method"].as_str().unwrap_or_default() {
         "initialize" => {
             let wanted = VERSIONS.into_iter().find(|version| parameters["protocolVersion"] == *version);
@@ -112,11 +128,14 @@ async fn respond(message: Value, runner: &CommandRunner) -> Value {
         }
         "tools/call" => {
             let arguments = &parameters["arguments"];
-            let (text, is_error) = match parameters["name"].as_str().unwrap_or_default() {
-                "manual" => (manual::look_up(arguments["query"].as_str().unwrap_or_default()), false),
+            let ToolResult { text, is_error } = match parameters["name"].as_str().unwrap_or_default() {
+                "manual" => {
+                    let text = manual::look_up(arguments["query"].as_str().unwrap_or_default());
+                    ToolResult { text, is_error: false }
+                }
                 "inspect" => runner.call(Effect::Reads, arguments).await,
                 "change" => runner.call(Effect::Changes, arguments).await,
-                _ => ("There is no such tool.".to_owned(), true),
+                _ => ToolResult::error("There is no such tool."),
             };
             json!({ "content": [{ "type": "text", "text": text }], "isError": is_error })
         }
@@ -124,6 +143,7 @@ async fn respond(message: Value, runner: &CommandRunner) -> Value {
             return failure(id, METHOD_NOT_FOUND, "This server does not have this method.");
         }
     };
+
     json!({ "jsonrpc": "2.0", "id": id, "result": result })
 }
 

@@ -30,8 +30,7 @@ pub(crate) fn is_in_maintenance(view: &ApplicationView) -> bool {
 
 /// Explains the refusal of a package that this release supports: some nodes have not been upgraded yet.
 pub(crate) fn hint_at_old_cluster(error: CommandError) -> CommandError {
-    let mut refusals = REFUSALS_OF_FIRST_RELEASE.iter();
-    if !refusals.any(|words| error.reason.contains(words)) {
+    if !REFUSALS_OF_FIRST_RELEASE.iter().any(|words| error.reason.contains(words)) {
         return error;
     }
     error.next(format!(

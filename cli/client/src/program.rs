@@ -1,6 +1,6 @@
 //! The parts that the program around the client supplies: the manual, and on Linux, everything that needs a role.
 //!
-//! They are the same for the whole process, and clap asks for them without a context. So they are registered once.
+//! The parts are the same for the whole process, and clap asks for them without a context. So they are registered once.
 
 use std::fs::File;
 use std::path::Path;
@@ -140,8 +140,8 @@ impl Args for ServerArguments {
             return (server.add_arguments)(verb, command);
         }
         // Any flag is accepted, so that the user reads the real reason instead of "unexpected argument".
-        let ignored = Arg::new("ignored").num_args(1..).allow_hyphen_values(true);
-        command.arg(ignored.hide(true)).after_help("This command needs the complete pm for Linux.")
+        let ignored = Arg::new("ignored").num_args(1..).allow_hyphen_values(true).hide(true);
+        command.arg(ignored).after_help("This command needs the complete pm for Linux.")
     }
 
     fn augment_args_for_update(command: Command) -> Command {

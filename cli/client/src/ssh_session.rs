@@ -37,27 +37,27 @@ pub(crate) fn words() -> CommandResult<Vec<OsString>> {
         let reason = "the node does not isolate applications, so the session would see its files";
         return Err(CommandError::failed(ACTION, reason).next("`pm node show` says what a node lacks"));
     }
+
     let line = std::env::var(SESSION_COMMAND).unwrap_or_default();
-    let words = common::launch::words(&line);
-    let words = words.map_err(|error| CommandError::usage(ACTION, error.to_string()))?;
-    let typed: Vec<&str> = words.iter().map(String::as_str).collect();
-    let typed = match typed[..] {
+    let words = common::launch::words(&line).map_err(|error| CommandError::usage(ACTION, error.to_string()))?;
+    let words: Vec<&str> = words.iter().map(String::as_str).collect();
+    let arguments = match words[..] {
         ["git-receive-pack", path] => push(path),
         ["pm", ref rest @ ..] => rest.to_vec(),
-        _ => typed,
+        _ => words,
     };
-    Ok(["pm"].into_iter().chain(typed).map(OsString::from).collect())
+    Ok(["pm"].into_iter().chain(arguments).map(OsString::from).collect())
 }
 
 /// The verb that receives `git push` to `APP` or `WORKSPACE/APP`.
 fn push(path: &str) -> Vec<&str> {
     let path = path.trim_matches('/');
     let path = path.strip_suffix(".git").unwrap_or(path);
-    let app_args = match path.split_once('/') {
+    let application_arguments = match path.split_once('/') {
         Some((workspace, name)) => vec!["--workspace", workspace, "--", name],
         None => vec!["--", path],
     };
-    [vec!["git", "answer", "--stateful"], app_args].concat()
+    [vec!["git", "answer", "--stateful"], application_arguments].concat()
 }
 
 /// Runs the verb, if it can work in a session.
@@ -68,6 +68,7 @@ pub(crate) fn run(mut arguments: Arguments) -> CommandResult {
         return Err(refuse("--url cannot name another cluster here"));
     }
     guard_input().map_err(|error| CommandError::file(ACTION, &error))?;
+
     let output = Output::new(global.format);
     let require_developer = || with_connection(global, &(), async |cluster, ()| check_developer(cluster).await);
     match &mut arguments.verb {
@@ -118,23 +119,26 @@ pub(crate) fn run(mut arguments: Arguments) -> CommandResult {
         }
         _ => {}
     }
+
     command_line::run(arguments)
 }
 
 /// Passes standard input through a pipe of this process, which ends only if the user's input does.
 ///
-/// The heart's agent holds the other ends of all three streams. If it dies, half of a dump looks like a complete one,
-/// except that nobody reads the errors any longer.
+/// The heart's agent holds the other ends of all three streams. If the agent dies, half of a dump looks like a complete
+/// dump. The only difference is that nobody reads standard error any longer.
 #[expect(clippy::exit, reason = "the verb must not see the end of its input")]
 fn guard_input() -> io::Result<()> {
     if io::stdin().is_terminal() {
         return Ok(());
     }
+
     let mut input = File::from(io::stdin().as_fd().try_clone_to_owned()?);
     let (reader, mut writer) = io::pipe()?;
     rustix::stdio::dup2_stdin(reader)?;
     std::thread::spawn(move || {
-        let (copied, errors) = (io::copy(&mut input, &mut writer), io::stderr());
+        let copied = io::copy(&mut input, &mut writer);
+        let errors = io::stderr();
         let mut watched = [PollFd::new(errors.as_fd(), PollFlags::empty())];
         if copied.is_err() || poll(&mut watched, PIPE_CLOSE_WAIT_MS) != Ok(0) {
             std::process::exit(1);
@@ -150,12 +154,12 @@ fn local_only_error() -> CommandError {
 
 /// Makes `deploy APP` read an archive from standard input. The address of a repository or an image stays as it is.
 fn read_from_input(deploy: &mut DeployArguments) -> CommandResult {
-    let typed = deploy.directory.to_string_lossy().into_owned();
-    if is_repository(&typed) || crate::commands::deploy::is_image(&typed) {
+    let argument = deploy.directory.to_string_lossy().into_owned();
+    if is_repository(&argument) || crate::commands::deploy::is_image(&argument) {
         return Ok(());
     }
-    let named = application_name(&typed);
-    let Some(name) = deploy.name.clone().or(named) else {
+
+    let Some(name) = deploy.name.clone().or_else(|| application_name(&argument)) else {
         let error = CommandError::usage(ACTION, "`deploy` needs the name of the application");
         return Err(error.next("git archive HEAD | ssh … deploy APP"));
     };
@@ -167,7 +171,7 @@ fn read_from_input(deploy: &mut DeployArguments) -> CommandResult {
 /// Refuses viewers before a command fetches or unpacks anything for them.
 async fn check_developer(cluster: &crate::connection::Connection) -> CommandResult {
     let identity = cluster.get(&WHOAMI, (), ACTION).await?;
-    if identity.roles.iter().any(|one| one.role >= UserRole::Developer) {
+    if identity.roles.iter().any(|grant| grant.role >= UserRole::Developer) {
         return Ok(());
     }
     let reason = format!("this command needs the role `developer`, which `{}` does not have", identity.name);

@@ -28,16 +28,16 @@ pub(super) struct Database {
 
 impl Database {
     /// The same server with another database, which this account may use too.
-    pub(super) fn other(mut self, name: String) -> Self {
+    pub(super) fn with_name(mut self, name: String) -> Self {
         self.credentials.insert("database".to_owned(), name.into());
         self.is_live = false;
         self
     }
 
     /// The copy that this order has restored next to the live database.
-    pub(super) fn copy(self, order: u64) -> Self {
+    pub(super) fn staging_copy(self, order: u64) -> Self {
         let name = staging_database(&self.text("database"), order);
-        self.other(name)
+        self.with_name(name)
     }
 
     /// True if the database's programs support the task.
@@ -65,6 +65,7 @@ impl Database {
     pub(super) fn run(&self, task: ClientTask) -> Result<(), ToolError> {
         let title = self.kind.title;
         let runs_in_image = self.kind.client.shell.is_empty();
+
         match task {
             ClientTask::Shell if runs_in_image => Err(failed(format!("the shell of a {title} runs beside its server"))
                 .next("run `pm service shell` for the application that the service belongs to")),
@@ -106,11 +107,14 @@ impl Database {
 
     /// The `PATH` with the programs that match the server, and without those for the application's other servers.
     fn search_path(&self) -> String {
-        let (own, path) = (self.text(PROGRAMS_CREDENTIAL), std::env::var("PATH").unwrap_or_default());
-        let others = path.split(':').filter(|directory| !directory.starts_with(DIRECTORY));
-        let all: Vec<&str> =
-            std::iter::once(own.as_str()).chain(others).filter(|directory| !directory.is_empty()).collect();
-        all.join(":")
+        let server_programs = self.text(PROGRAMS_CREDENTIAL);
+        let path = std::env::var("PATH").unwrap_or_default();
+        let other_directories = path.split(':').filter(|directory| !directory.starts_with(DIRECTORY));
+        let directories: Vec<&str> = std::iter::once(server_programs.as_str())
+            .chain(other_directories)
+            .filter(|directory| !directory.is_empty())
+            .collect();
+        directories.join(":")
     }
 
     pub(super) fn command(&self, words: &[&str]) -> Command {
@@ -136,8 +140,7 @@ impl Database {
     }
 
     pub(super) fn spawn(&self, command: &mut Command) -> Result<Child, ToolError> {
-        let child = command.spawn();
-        child.map_err(|error| self.spawn_error(&command.get_program().to_string_lossy(), &error))
+        command.spawn().map_err(|error| self.spawn_error(&command.get_program().to_string_lossy(), &error))
     }
 
     /// Executes a query, and returns the rows.
@@ -145,28 +148,34 @@ impl Database {
         let [words @ .., option] = self.kind.client.query else {
             return Err(failed("the service does not support queries"));
         };
-        let mut command = self.command(words);
-        let result = command.arg(format!("{option}={sql}")).output();
-        let result = result.map_err(|error| self.spawn_error(words[0], &error))?;
-        if !result.status.success() {
-            return Err(failed(String::from_utf8_lossy(&result.stderr).trim()));
+
+        let output = self
+            .command(words)
+            .arg(format!("{option}={sql}"))
+            .output()
+            .map_err(|error| self.spawn_error(words[0], &error))?;
+        if !output.status.success() {
+            return Err(failed(String::from_utf8_lossy(&output.stderr).trim()));
         }
-        Ok(String::from_utf8_lossy(&result.stdout).into_owned())
+
+        Ok(String::from_utf8_lossy(&output.stdout).into_owned())
     }
 
     /// Prints the URL, which `pm service tunnel` needs.
     fn print_url(&self) -> Result<(), ToolError> {
-        let written = writeln!(io::stdout(), "{}", self.text("url"));
-        written.map_err(|error| failed(error.to_string()))
+        writeln!(io::stdout(), "{}", self.text("url")).map_err(|error| failed(error.to_string()))
     }
 
     /// Connects standard input and output to the server.
     fn connect(&self) -> Result<(), ToolError> {
-        let (host, port) = (self.text("hostname"), self.text("port"));
+        let host = self.text("hostname");
+        let port = self.text("port");
         let io_error = |error: io::Error| failed(format!("{host}:{port}: {error}"));
         let port = port.parse().map_err(|_| failed("the service has no port"))?;
+
         let mut incoming = TcpStream::connect((host.as_str(), port)).map_err(io_error)?;
         let mut outgoing = incoming.try_clone().map_err(io_error)?;
+
         std::thread::spawn(move || {
             // Tells the server about the end of the input, even after an error.
             let copied = copy(&mut io::stdin().lock(), &mut outgoing);
@@ -197,7 +206,7 @@ pub(super) fn wait(program: &str, child: &mut Child) -> Result<(), ToolError> {
     Err(failed(format!("{program} ended with {status}; its own message is above")))
 }
 
-/// Prints a message for the user, although nothing failed.
+/// Prints a message for the user that is not an error.
 fn print_notice(notice: &str) {
     // A closed standard error does not stop an import.
     writeln!(io::stderr(), "note: {notice}").ok();

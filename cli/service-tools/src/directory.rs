@@ -26,7 +26,7 @@ use common::freeze::SOCKET_VARIABLE;
 use self::archive::Part;
 use self::kept::KeptFiles;
 pub(crate) use self::kept::sync;
-use self::sqlite::Copies;
+use self::sqlite::{Copies, CopyFailure};
 pub(crate) use self::sqlite::{SIDECARS, with_suffix};
 use super::{ClientTask, DataSelector, failed};
 use crate::database::test_restore::print_contents;
@@ -35,8 +35,10 @@ use crate::error::ToolError;
 pub(super) fn run(task: ClientTask, path: &Path, selector: &DataSelector) -> Result<(), ToolError> {
     match (task, selector.with, selector.keep) {
         (ClientTask::Shell, copy, _) => {
-            let copy = copy.map(|number| open(path).map(|files| files.replaced_path(number)));
-            let path = copy.transpose()?.unwrap_or_else(|| path.to_owned());
+            let path = match copy {
+                Some(number) => open(path)?.replaced_path(number),
+                None => path.to_owned(),
+            };
             let error = Command::new("bash").current_dir(path).exec();
             Err(failed(format!("could not start bash: {error}")))
         }
@@ -65,8 +67,7 @@ pub(super) fn run(task: ClientTask, path: &Path, selector: &DataSelector) -> Res
             print_size(&files, number)
         }
         (ClientTask::Discard, Some(kept), _) => {
-            let discarded = open(path)?.discard(kept);
-            discarded.map_err(|error| failed(format!("could not delete the old files: {error}")))
+            open(path)?.discard(kept).map_err(|error| failed(format!("could not delete the old files: {error}")))
         }
         (ClientTask::Load | ClientTask::Swap | ClientTask::Discard, ..) => {
             Err(failed("`--with` and `--keep` must choose the files"))
@@ -79,13 +80,15 @@ pub(super) fn run(task: ClientTask, path: &Path, selector: &DataSelector) -> Res
 fn back_up(path: &Path) -> Result<(), ToolError> {
     let scratch = tempfile::tempdir().map_err(copy_error)?;
     let copy = scratch.path().join("files");
-    let copied = if !super::directories()?.iter().any(|local| local == path) {
+    let is_local = super::directories()?.iter().any(|local| local == path);
+    let copied = if !is_local {
         Err(io::Error::other("they are on shared storage"))
     } else if std::env::var_os(SOCKET_VARIABLE).is_none() {
         Err(io::Error::other("their node has no sandboxes"))
     } else {
         moment::copy(path, &copy)
     };
+
     let consistency = match copied {
         Ok(frozen) => export(&copy).map(|()| FileConsistency::Frozen(frozen)),
         Err(error) => {
@@ -93,6 +96,7 @@ fn back_up(path: &Path) -> Result<(), ToolError> {
             export(path).map(|()| FileConsistency::Live(error.to_string()))
         }
     };
+
     writeln!(io::stderr(), "{}", serde_json::json!(consistency?)).map_err(copy_error)
 }
 
@@ -100,8 +104,8 @@ fn export(path: &Path) -> Result<(), ToolError> {
     let part = Part::all_of(path);
     let mut copies = Copies::new().map_err(copy_error)?;
     match copies.add_databases_of(&part).first() {
-        // A schedule would delete backups of the undamaged database to make room for this one.
-        Some((database, reason)) => {
+        // A schedule would delete backups of the undamaged database to make room for a backup of the damaged one.
+        Some(CopyFailure { database, reason }) => {
             Err(failed(format!("could not copy the SQLite database `{}`: {reason}", database.display())))
         }
         None => archive::pack(&[part], &copies, io::stdout().lock()),
@@ -113,8 +117,7 @@ fn import(path: &Path) -> Result<(), ToolError> {
     let files = open(path)?;
     files.with_scratch(|scratch| {
         let [new, old] = ["new", "old"].map(|name| scratch.join(name));
-        let created = fs::create_dir(&new).and_then(|()| fs::create_dir(&old));
-        created.map_err(replace_error)?;
+        fs::create_dir(&new).and_then(|()| fs::create_dir(&old)).map_err(replace_error)?;
         unpack(&new)?;
         merge::merge(&new, files.live(), &old)
     })
@@ -126,12 +129,13 @@ fn unpack(directory: &Path) -> Result<(), ToolError> {
 
 /// The number of files and links below a directory.
 fn count_files(directory: &Path) -> io::Result<u64> {
-    let (mut open, mut count) = (vec![directory.to_owned()], 0);
-    while let Some(directory) = open.pop() {
+    let mut pending = vec![directory.to_owned()];
+    let mut count = 0;
+    while let Some(directory) = pending.pop() {
         for entry in fs::read_dir(directory)? {
             let entry = entry?;
             if entry.file_type()?.is_dir() {
-                open.push(entry.path());
+                pending.push(entry.path());
             } else {
                 count += 1;
             }
@@ -145,8 +149,8 @@ fn open(path: &Path) -> Result<KeptFiles, ToolError> {
 }
 
 fn print_size(files: &KeptFiles, number: u64) -> Result<(), ToolError> {
-    let written = writeln!(io::stdout(), "{}", host::directory_size(&files.replaced_path(number)));
-    written.map_err(|error| failed(format!("could not write the size of the old files: {error}")))
+    writeln!(io::stdout(), "{}", host::directory_size(&files.replaced_path(number)))
+        .map_err(|error| failed(format!("could not write the size of the old files: {error}")))
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "as `map_err` gives it")]

@@ -1,8 +1,8 @@
-//! Copies a dump to the client of a database. Rules for PostgreSQL and MySQL say which statements are left out or written
-//! differently. Rows are always copied as they are.
+//! Copies a dump to the client of a database. Rules for PostgreSQL and MySQL say which statements are left out or
+//! written differently. Rows are always copied as they are.
 //!
-//! To read how: [`lexer`] recognizes strings and comments, [`script`] puts statements together, [`copy`] asks the rules in
-//! [`postgres`] and [`mysql`], and [`completeness`] says whether the end is there.
+//! To read how: [`lexer`] recognizes strings and comments, [`script`] puts statements together, [`copy`] asks the rules
+//! in [`postgres`] and [`mysql`], and [`completeness`] says whether the end is there.
 
 mod completeness;
 mod databases;
@@ -24,22 +24,22 @@ use self::lexer::Dialect;
 use self::script::{Fragment, Script, ScriptError, StatementEnd, count_lines};
 use self::statement::Statement;
 
-/// How statements begin that only have data. Rules never see them.
+/// The beginnings of statements that only have data. Rules never see them.
 const DATA: [&str; 4] = ["INSERT ", "REPLACE ", "UPDATE ", "DELETE "];
 /// How transactions begin, and how they end.
 const BEGIN: [&str; 2] = ["BEGIN ", "START TRANSACTION "];
 const END: [&str; 3] = ["COMMIT ", "END ", "ROLLBACK "];
-/// How statements begin that are also in dumps of databases without tables.
+/// The beginnings of statements that are also in dumps of databases without tables.
 const PREAMBLE: [&str; 2] = ["SET ", "CREATE EXTENSION "];
 
 /// The reason for loading a dump.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum LoadPurpose {
-    /// It is added to a database, which keeps its own settings.
+    /// The dump is added to a database, which keeps its own settings.
     Import,
-    /// It becomes the whole database.
+    /// The dump becomes the whole database.
     Restore,
-    /// Its rows are counted, so nothing may hide them.
+    /// The dump's rows are counted, so nothing may hide them.
     Test(TestDepth),
 }
 
@@ -49,7 +49,7 @@ pub(super) enum Decision {
     Keep,
     LeaveOut,
     Replace(Vec<u8>),
-    /// Leave it out. What follows belongs to this database.
+    /// Leave the piece out. What follows belongs to this database.
     Database(String),
 }
 
@@ -78,11 +78,11 @@ pub(super) trait Rules {
         Vec::new()
     }
 
-    /// A message for the user after a successful import.
+    /// The messages for the user after a successful import.
     fn notices(&self) -> Vec<String>;
 }
 
-/// Other rules, but without any rows.
+/// Wraps other rules, and leaves out all rows.
 pub(super) struct SchemaOnly<'a, R>(pub(super) &'a mut R);
 
 impl<R: Rules> Rules for SchemaOnly<'_, R> {
@@ -138,15 +138,16 @@ impl From<ScriptError> for CopyError {
 pub(super) fn copy<R: Rules>(input: impl Read, rules: &mut R, output: &mut impl Write) -> Result<(), CopyError> {
     let mut script = Script::new(R::DIALECT, input);
     let mut progress = ImportProgress::default();
+
     while let Some(fragment) = script.next()? {
-        let decision = progress.decide(&fragment, rules);
-        let decision = decision.map_err(CopyError::Refused)?;
+        let decision = progress.decide(&fragment, rules).map_err(CopyError::Refused)?;
         let text = match &decision {
             Decision::Keep => fragment.text(),
             Decision::Replace(text) => text,
             Decision::LeaveOut | Decision::Database(_) => &vec![b'\n'; count_lines(fragment.text())],
         };
         output.write_all(text)?;
+
         if let Fragment::Statement(statement) = fragment
             && statement.end == StatementEnd::AtEndOfScript
         {
@@ -154,16 +155,17 @@ pub(super) fn copy<R: Rules>(input: impl Read, rules: &mut R, output: &mut impl 
             output.write_all(&delimiter)?;
         }
     }
+
     progress.finish().map_err(CopyError::Refused)
 }
 
 /// The state of an import.
 #[derive(Default)]
 struct ImportProgress {
-    complete: Completeness,
+    completeness: Completeness,
     databases: Databases,
     /// The line of a `BEGIN` without its `COMMIT`.
-    transaction: Option<u64>,
+    open_transaction: Option<u64>,
     has_statements: bool,
     /// True if the last statement was left out, and its rows must be too.
     is_skipping: bool,
@@ -176,7 +178,7 @@ impl ImportProgress {
             Fragment::More(_) if !self.is_skipping => return Ok(Decision::Keep),
             Fragment::More(_) => return Ok(Decision::LeaveOut),
             Fragment::Comment(text) => {
-                self.complete.observe(&String::from_utf8_lossy(text));
+                self.completeness.observe(&String::from_utf8_lossy(text));
                 return Ok(Decision::LeaveOut);
             }
             Fragment::Command(text, line) => {
@@ -185,6 +187,7 @@ impl ImportProgress {
             }
             Fragment::Statement(statement) => (self.decide_statement(statement, rules), statement.line),
         };
+
         let decision = decision.map_err(|reason| format!("line {line}: {reason}"))?;
         self.is_skipping = decision == Decision::LeaveOut;
         if let Decision::Database(name) = &decision {
@@ -195,9 +198,10 @@ impl ImportProgress {
 
     fn decide_statement<R: Rules>(&mut self, statement: &Statement<'_>, rules: &mut R) -> Result<Decision, String> {
         self.has_statements = true;
-        let is_data = DATA.iter().any(|verb| statement.is(verb));
+        let is_data = DATA.iter().any(|verb| statement.starts_with_verb(verb));
         let head = if is_data { String::new() } else { statement.head() };
-        let has_prefix = |begin: &&str| head.starts_with(*begin);
+        let has_prefix = |prefix: &&str| head.starts_with(*prefix);
+
         // A single line that a person typed also works without a semicolon.
         let last_line = statement.line + count_lines(statement.text.trim_ascii_end()) as u64;
         if statement.end == StatementEnd::AtEndOfScript && last_line > 1 {
@@ -205,37 +209,38 @@ impl ImportProgress {
                 "the dump is incomplete: it ends within this statement. If that is all of it, add a `;`".to_owned()
             );
         }
+
         if is_data {
             self.databases.use_current()?;
             rules.observe_data(statement);
             return Ok(if R::HAS_ROWS { Decision::Keep } else { Decision::LeaveOut });
         }
-        self.complete.observe(&head);
+
+        self.completeness.observe(&head);
         if BEGIN.iter().any(has_prefix) {
-            self.transaction = Some(statement.line);
+            self.open_transaction = Some(statement.line);
         } else if END.iter().any(has_prefix) {
-            self.transaction = None;
+            self.open_transaction = None;
         }
+
         let decision = rules.decide(statement, &head)?;
         let is_used = matches!(decision, Decision::Keep | Decision::Replace(_));
         if is_used && !PREAMBLE.iter().any(has_prefix) {
             self.databases.use_current()?;
         }
+
         Ok(decision)
     }
 
     /// Fails if the end of the dump is missing.
     fn finish(&self) -> Result<(), String> {
-        if let Some(end) = self.complete.missing() {
+        if let Some(end) = self.completeness.missing() {
             return Err(format!("the dump is incomplete: `{end}`, its last line, is missing"));
         }
-        if let Some(line) = self.transaction {
+        if let Some(line) = self.open_transaction {
             return Err(format!("the dump is incomplete: the transaction of line {line} has no `COMMIT`"));
         }
-        match self.has_statements {
-            true => Ok(()),
-            false => Err("there is no SQL in the input".to_owned()),
-        }
+        if self.has_statements { Ok(()) } else { Err("there is no SQL in the input".to_owned()) }
     }
 }
 
@@ -265,8 +270,7 @@ mod tests {
     fn postgres(dump: &str) -> Vec<String> {
         let (sql, _) = import(Postgres::new(POSTGRES, LoadPurpose::Import), dump).unwrap();
         assert_eq!(sql.matches('\n').count(), dump.matches('\n').count(), "lines keep their numbers");
-        let lines = sql.lines().filter(|line| !line.trim().is_empty());
-        lines.map(str::to_owned).collect()
+        sql.lines().filter(|line| !line.trim().is_empty()).map(str::to_owned).collect()
     }
 
     fn mysql(server: &str, dump: &str) -> String {
@@ -299,6 +303,7 @@ mod tests {
             let (sql, notices) = import(Postgres::new(POSTGRES, LoadPurpose::Import), dump).unwrap();
             assert_eq!((&sql, notices), (dump, Vec::new()));
         }
+
         let procedure = format!("CREATE PROCEDURE a() SELECT '{text}';\n");
         for dump in [&rows, &procedure] {
             assert_eq!(&mysql(MARIADB, dump), dump);
@@ -318,6 +323,7 @@ mod tests {
             BEGIN;\nSELECT pg_catalog.lo_open('1', 131072);\nCOMMIT;\n\
             COPY public.spatial_ref_sys (srid) FROM stdin;\n1\n\\.\nSELECT 1;\n";
         let expected = ["SET row_security = off;", "SELECT pg_catalog.lo_open('1', 131072);", "SELECT 1;"];
+
         assert_eq!(postgres(dump), expected);
     }
 
@@ -333,6 +339,7 @@ mod tests {
             "CREATE TEMPORARY TABLE c ();",
             "CREATE OR REPLACE VIEW v AS SELECT 1;",
         ];
+
         assert_eq!(postgres(dump), expected);
     }
 
@@ -348,14 +355,16 @@ mod tests {
     #[test]
     fn mysql_import_strips_accounts_databases_and_replication() {
         let dump = "SET @MYSQLDUMP_TEMP_LOG_BIN = @@SESSION.SQL_LOG_BIN;\nSET @@SESSION.SQL_LOG_BIN= 0;\n\
-            SET @@GLOBAL.GTID_PURGED=/*!80000 '+'*/ '1a:1-2,\n3c:1-5';\n\
-            CREATE DATABASE /*!32312 IF NOT EXISTS*/ `shop`;\nUSE `shop`;\n\
-            ALTER DATABASE `shop` CHARACTER SET latin1 ;\nDELIMITER ;;\r\n\
-            /*!50003 CREATE*/ /*!50017 DEFINER=`shop`@`%`*/ /*!50003 TRIGGER `t` AFTER INSERT ON a SET @b = 'DEFINER=`a`@`b`' */;;\n\
-            CREATE DEFINER=root@localhost PROCEDURE `p`() SQL SECURITY DEFINER SELECT 1 ;;\nDELIMITER ;\n";
+             SET @@GLOBAL.GTID_PURGED=/*!80000 '+'*/ '1a:1-2,\n3c:1-5';\n\
+             CREATE DATABASE /*!32312 IF NOT EXISTS*/ `shop`;\nUSE `shop`;\n\
+             ALTER DATABASE `shop` CHARACTER SET latin1 ;\nDELIMITER ;;\r\n\
+             /*!50003 CREATE*/ /*!50017 DEFINER=`shop`@`%`*/ /*!50003 TRIGGER `t` AFTER INSERT ON a SET @b = \
+             'DEFINER=`a`@`b`' */;;\n\
+             CREATE DEFINER=root@localhost PROCEDURE `p`() SQL SECURITY DEFINER SELECT 1 ;;\nDELIMITER ;\n";
         let expected = "\n\n\n\n\n\nALTER DATABASE  CHARACTER SET latin1 ;\nDELIMITER ;;\n\
             /*!50003 CREATE*/ /*!50017 */ /*!50003 TRIGGER `t` AFTER INSERT ON a SET @b = 'DEFINER=`a`@`b`' */;;\n\
             CREATE  PROCEDURE `p`() SQL SECURITY DEFINER SELECT 1 ;;\nDELIMITER ;\n";
+
         assert_eq!(mysql(MARIADB, dump), expected);
     }
 
@@ -384,17 +393,20 @@ mod tests {
     fn truncated_dump_is_refused() {
         let postgres = |dump: &str| refused(import(Postgres::new(POSTGRES, LoadPurpose::Import), dump));
         let mysql = |dump: &str| refused(import(Mysql::new(MARIADB), dump));
-        let (begin, end) = ("-- PostgreSQL database dump\n", "-- PostgreSQL database dump complete\n");
-        let half = "the dump is incomplete: `-- PostgreSQL database dump complete`, its last line, is missing";
+        let begin = "-- PostgreSQL database dump\n";
+        let end = "-- PostgreSQL database dump complete\n";
+        let end_is_missing =
+            "the dump is incomplete: `-- PostgreSQL database dump complete`, its last line, is missing";
 
-        assert_eq!(postgres(&format!("--\r\n{begin}SELECT 1;\n")), half);
-        assert_eq!(postgres(&format!("{begin}SELECT 1;\n{begin}SELECT 1;\n{end}")), half);
+        assert_eq!(postgres(&format!("--\r\n{begin}SELECT 1;\n")), end_is_missing);
+        assert_eq!(postgres(&format!("{begin}SELECT 1;\n{begin}SELECT 1;\n{end}")), end_is_missing);
         assert_eq!(postgres(&format!("{begin}SELECT 1;\n{end}{begin}SELECT 1;\n{end}")), "accepted");
         assert!(postgres("BEGIN;\nDELETE FROM a;\n").contains("line 1 has no `COMMIT`"));
         assert!(postgres("SELECT 1;\nDELETE FROM a").contains("line 2: the dump is incomplete"));
         assert_eq!(postgres("DELETE FROM a\n"), "accepted", "typed in one line");
         assert!(mysql("-- MariaDB dump 10.19\nSELECT 1;\n").contains("`-- Dump completed`"));
-        // Like a dump with `--skip-comments`, which leaves out both of these.
+
+        // Like a dump with `--skip-comments`, which leaves out the comments in the first and last lines.
         let set = "/*!40101 SET @OLD_CHARACTER_SET_CLIENT=@@CHARACTER_SET_CLIENT */;\n";
         let reset = "/*!40101 SET CHARACTER_SET_CLIENT=@OLD_CHARACTER_SET_CLIENT */;\n";
         assert!(mysql(&format!("{set}SELECT 1;\n")).contains("incomplete"));
@@ -406,11 +418,13 @@ mod tests {
         let postgres =
             "CREATE ROLE a;\n\\connect template1\nSET lock_timeout = 0;\n\\connect shop\nCREATE TABLE a ();\n";
         assert_eq!(refused(import(Postgres::new(POSTGRES, LoadPurpose::Import), postgres)), "accepted");
+
         let reason = refused(import(
             Postgres::new(POSTGRES, LoadPurpose::Import),
             &format!("{postgres}\\connect blog\nCREATE TABLE a ();\n"),
         ));
         assert!(reason.contains("line 7: the dump has several databases, `shop` and `blog`"), "{reason}");
+
         let mysql = "USE `shop`;\nINSERT INTO a VALUES (1);\nUSE `blog`;\nINSERT INTO a VALUES (1);\n";
         let reason = refused(import(Mysql::new(MARIADB), mysql));
         assert!(reason.contains("`shop` and `blog`"), "{reason}");

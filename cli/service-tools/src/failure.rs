@@ -4,9 +4,9 @@
 use std::fmt;
 use std::io::{self, BufRead, Read};
 
-/// The most of a line that is kept.
+/// The most bytes of a line that are kept.
 const LINE_BYTES: u64 = 1_000;
-/// The most of the reason that is shown. Servers write less, unless a value is part of it.
+/// The most bytes of the reason that are shown. Servers write less, unless the reason contains a value.
 const REASON_BYTES: usize = 1_500;
 const STATEMENT_CHARACTERS: usize = 200;
 /// MariaDB's client prints this above and below the statement.
@@ -29,21 +29,24 @@ impl ClientFailure {
     /// Reads everything that a client writes to standard error, and passes its warnings on at once.
     pub(super) fn read(mut from: impl BufRead, mut warn: impl FnMut(&str)) -> io::Result<Self> {
         let mut failure = Self::default();
-        let (mut is_statement, mut is_last) = (false, false);
+        let mut is_in_statement = false;
+        let mut is_in_final_statement = false;
+
         while let Some(line) = read_line(&mut from)? {
             let (location, text) = split_location(&line);
-            if let Some(begin) = text.strip_prefix(STATEMENT).filter(|_| !is_last) {
-                failure.statement = begin.to_owned();
-                (is_statement, is_last) = (true, true);
-            } else if is_last {
+            if !is_in_final_statement && let Some(first_line) = text.strip_prefix(STATEMENT) {
+                failure.statement = first_line.to_owned();
+                is_in_statement = true;
+                is_in_final_statement = true;
+            } else if is_in_final_statement {
                 failure.add_to_statement(text);
             } else if text == RULE {
-                is_statement = !is_statement;
+                is_in_statement = !is_in_statement;
             } else if text.starts_with("ERROR") {
                 failure.location = location;
                 failure.reason = text.trim_start_matches("ERROR:  ").to_owned();
-                is_statement = false;
-            } else if is_statement {
+                is_in_statement = false;
+            } else if is_in_statement {
                 failure.add_to_statement(text);
             } else if let Some(warning) = text.strip_prefix(WARNING) {
                 warn(&format!("{location}{warning}"));
@@ -51,6 +54,7 @@ impl ClientFailure {
                 failure.reason = format!("{}\n{text}", failure.reason);
             }
         }
+
         Ok(failure)
     }
 
@@ -71,15 +75,13 @@ impl fmt::Display for ClientFailure {
         if statement.contains(HELPER_PREFIX) {
             return f.write_str(self.reason());
         }
+
         write!(f, "{}{}", self.location, self.reason())?;
-        let mut shown: String = statement.chars().take(STATEMENT_CHARACTERS).collect();
-        if shown.len() < statement.len() {
-            shown.push('…');
+        let mut excerpt: String = statement.chars().take(STATEMENT_CHARACTERS).collect();
+        if excerpt.len() < statement.len() {
+            excerpt.push('…');
         }
-        match shown.is_empty() {
-            true => Ok(()),
-            false => write!(f, "\nin: {shown}"),
-        }
+        if excerpt.is_empty() { Ok(()) } else { write!(f, "\nin: {excerpt}") }
     }
 }
 
@@ -90,8 +92,11 @@ fn read_line(from: &mut impl BufRead) -> io::Result<Option<String>> {
     if line.last().is_some_and(|last| *last != b'\n') {
         from.skip_until(b'\n')?;
     }
-    let text = String::from_utf8_lossy(&line);
-    Ok((!line.is_empty()).then(|| text.trim_end().to_owned()))
+
+    if line.is_empty() {
+        return Ok(None);
+    }
+    Ok(Some(String::from_utf8_lossy(&line).trim_end().to_owned()))
 }
 
 /// Replaces a prefix such as `psql:<stdin>:12: ` with `line 12: `.

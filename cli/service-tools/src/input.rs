@@ -43,7 +43,7 @@ const DUMPS: [(&str, &str); 5] = [
     ("-- phpMyAdmin SQL Dump", "mysql"),
 ];
 
-/// Comments and a statement about the search path may precede that line.
+/// Comments and a statement about the search path may precede the line that identifies a dump.
 const DUMP_LINES: usize = 5;
 
 pub(super) enum DumpFile {
@@ -59,29 +59,31 @@ pub(super) fn open(file: impl Read + Send + 'static, protocol: &str) -> io::Resu
         let decoder = MultiGzDecoder::new(BufReader::new(input));
         (head, input) = peek(Box::new(decoder))?;
     }
+
     if ARCHIVES.iter().any(|prefix| head.starts_with(prefix)) && protocol == "pgsql" {
         return Ok(DumpFile::Archive(input));
     }
+
     let (head, input) = peek(encoding::decode(&head, input)?)?;
-    match other(&head, protocol) {
+    match other_format(&head, protocol) {
         None => Ok(DumpFile::Sql(input)),
-        Some(what) => Err(io::Error::other(format!("this file is {what}"))),
+        Some(description) => Err(io::Error::other(format!("this file is {description}"))),
     }
 }
 
 /// The format of a file that is not SQL for this kind of database.
-fn other(head: &[u8], protocol: &str) -> Option<String> {
-    let packed = PACKED.iter().find(|(prefix, _)| head.starts_with(prefix));
-    if let Some((_, name)) = packed {
+fn other_format(head: &[u8], protocol: &str) -> Option<String> {
+    if let Some((_, name)) = PACKED.iter().find(|(prefix, _)| head.starts_with(prefix)) {
         return Some(format!("compressed with {name}: unpack it first"));
     }
+
     let text = String::from_utf8_lossy(head);
     let text = text.trim_start();
     let lowercase = text.to_ascii_lowercase();
-    let other = OTHERS.iter().find(|(prefix, _)| lowercase.starts_with(prefix));
-    if let Some((_, what)) = other {
-        return Some((*what).to_owned());
+    if let Some((_, description)) = OTHERS.iter().find(|(prefix, _)| lowercase.starts_with(prefix)) {
+        return Some((*description).to_owned());
     }
+
     let has_line = |prefix: &str| text.lines().take(DUMP_LINES).any(|line| line.starts_with(prefix));
     match DUMPS.iter().find(|(prefix, _)| has_line(prefix)) {
         Some((_, "mysql")) if protocol == "pgsql" => {
@@ -102,6 +104,7 @@ fn is_table(text: &str) -> bool {
     let Some(end) = first.find([',', ';']) else {
         return false;
     };
+
     let (cell, rest) = first.split_at(end);
     let separator = &rest[..1];
     let is_word = !cell.trim_matches('"').contains(|letter: char| !letter.is_alphanumeric() && letter != '_');
@@ -133,9 +136,10 @@ mod tests {
         let DumpFile::Sql(mut sql) = input else {
             return Err("an archive".to_owned());
         };
+
         let mut text = String::new();
-        let read = sql.read_to_string(&mut text);
-        read.map_err(|error| error.to_string()).map(|_| text)
+        sql.read_to_string(&mut text).map_err(|error| error.to_string())?;
+        Ok(text)
     }
 
     fn utf_16(text: &str, bytes: fn(u16) -> [u8; 2]) -> Vec<u8> {
@@ -158,9 +162,11 @@ mod tests {
             utf_16(&dump, u16::to_le_bytes),
             dump.replace('\n', "\r").into_bytes(),
         ];
+
         for (number, file) in files.iter().enumerate() {
             assert!(read(file, "pgsql").as_ref() == Ok(&dump), "file {number}");
         }
+
         let windows = dump.replace('\n', "\r\n");
         assert_eq!(read(windows.as_bytes(), "pgsql"), Ok(windows), "strings keep their line ends");
     }

@@ -1,4 +1,5 @@
-//! `pm kept-paths STEP STORE PATH…`: moves files from the working directory into the store of an application's kept paths.
+//! `pm kept-paths STEP STORE PATH…`: moves files from the working directory into the store of an application's kept
+//! paths.
 //!
 //! ```text
 //! first, collect, recover: files ─copy─► stage/one ─merge─► stage/all      store: stage/all ─merge─► the store
@@ -28,7 +29,7 @@ pub fn main() -> ExitCode {
         return ExitCode::SUCCESS;
     };
     // If stderr is closed, there is still the exit code.
-    writeln!(io::stderr(), "{error}").unwrap_or_default();
+    writeln!(io::stderr(), "{error}").ok();
     ExitCode::FAILURE
 }
 
@@ -39,6 +40,7 @@ fn run(words: &[String]) -> io::Result<()> {
     };
     let store = Store { root: root.into(), stage: Path::new(root).join(STAGE) };
     let paths: Vec<&Path> = arguments.iter().map(|path| Path::new(path.trim_end_matches('/'))).collect();
+
     let outcome = match step.as_str() {
         "first" => remove_if_present(&store.stage).and_then(|()| store.collect(&paths)),
         "collect" => store.collect(&paths),
@@ -57,8 +59,12 @@ fn run(words: &[String]) -> io::Result<()> {
         }),
         _ => return Err(usage()),
     };
+
     // An incomplete copy must not keep the disk full. The first error is the one to report.
-    outcome.inspect_err(|_| remove_if_present(&store.stage).unwrap_or_default())
+    if outcome.is_err() {
+        remove_if_present(&store.stage).ok();
+    }
+    outcome
 }
 
 /// The directory with the kept paths of an application.
@@ -78,31 +84,39 @@ impl Store {
         remove_if_present(&copies)?;
         fs::create_dir_all(&copies)?;
         fs::create_dir_all(self.collected())?;
+
         let identity = |path: &Path| fs::metadata(path).ok().map(|file| (file.dev(), file.ino()));
         for path in paths {
             if !path.exists() || identity(path) == identity(&self.root.join(path)) {
                 continue;
             }
-            let logs = ["-wal", "-journal"].map(|suffix| with_suffix(path, suffix));
+
             copy(path, &copies)?;
-            for log in logs.iter().filter(|log| path.is_file() && log.is_file()) {
-                copy(log, &copies)?;
+            for log in ["-wal", "-journal"].map(|suffix| with_suffix(path, suffix)) {
+                if path.is_file() && log.is_file() {
+                    copy(&log, &copies)?;
+                }
             }
         }
+
         // The links of files that are already kept would lead to themselves.
         for file in files_below(&copies)? {
             if fs::read_link(copies.join(&file)).is_ok_and(|target| target == self.root.join(&file)) {
                 fs::remove_file(copies.join(file))?;
             }
         }
+
         merge(&copies, &self.collected(), Replacing::Older)
     }
 
-    /// Adds the files of earlier instances. No current instance has written them, so they only replace the package's.
+    /// Adds the files of earlier instances. No current instance has written them, so they only replace the package's
+    /// files.
     fn recover(&self, paths: &[&Path]) -> io::Result<()> {
         let earlier = self.root.join(EARLIER_FILES);
         let is_new = |path: &&Path| !exists(&self.root.join(path)) && !exists(&self.collected().join(path));
-        self.collect(&Vec::from_iter(paths.iter().copied().filter(is_new)))?;
+        let new_paths: Vec<&Path> = paths.iter().copied().filter(is_new).collect();
+
+        self.collect(&new_paths)?;
         merge(&earlier.join("files"), &self.collected(), Replacing::All)?;
         self.set_aside(&earlier, "earlier", "several instances had written the same files; the older ones are in")
     }
@@ -125,6 +139,7 @@ impl Store {
         if files_below(rest)?.is_empty() {
             return remove_if_present(rest);
         }
+
         let now = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
         let mut names = (now..u64::MAX).map(|time| self.root.join(format!(".pm-not-carried-{time}-{label}")));
         let aside = names.find(|name| !exists(name)).unwrap_or_default();
@@ -136,11 +151,11 @@ impl Store {
     fn add_package_files(&self, paths: &[&Path]) -> io::Result<()> {
         remove_if_present(&self.stage)?;
         let is_new = |path: &&Path| path.exists() && !exists(&self.root.join(path));
-        let new: Vec<&Path> = paths.iter().copied().filter(is_new).collect();
-        if new.is_empty() {
+        let new_paths: Vec<&Path> = paths.iter().copied().filter(is_new).collect();
+        if new_paths.is_empty() {
             return Ok(());
         }
-        self.collect(&new)?;
+        self.collect(&new_paths)?;
         self.commit()
     }
 
@@ -152,6 +167,7 @@ impl Store {
             let reason = format!("a directory above {} is a link: replace it with a directory", kept.display());
             return Err(io::Error::other(reason));
         }
+
         create_parent(&kept)?;
         if argument.ends_with('/') && !exists(&kept) {
             fs::create_dir(&kept)?;
@@ -181,25 +197,29 @@ fn create_parent(path: &Path) -> io::Result<PathBuf> {
 /// A relative link to another directory of the package stays, so that both names show the kept files.
 fn make_mount_point(path: &Path) -> io::Result<()> {
     create_parent(path)?;
-    let mut point = path.to_owned();
+
+    let mut mount_point = path.to_owned();
     if fs::read_link(path).is_ok_and(|target| target.is_relative()) {
         // Unlike `canonicalize`, this also resolves a link whose target does not exist yet.
         let resolved = Command::new("realpath").args(["-m", "--"]).arg(path).output()?.stdout;
-        let (target, home) = (PathBuf::from(String::from_utf8_lossy(&resolved).trim_end()), env::current_dir()?);
+        let target = PathBuf::from(String::from_utf8_lossy(&resolved).trim_end());
+        let home = env::current_dir()?;
         if target.starts_with(&home) && target != home {
-            point = target;
+            mount_point = target;
         }
     }
-    if !is_directory(&point) {
-        remove_if_present(&point)?;
+
+    if !is_directory(&mount_point) {
+        remove_if_present(&mount_point)?;
     }
-    fs::create_dir_all(point)
+    fs::create_dir_all(mount_point)
 }
 
 fn make_link(path: &Path, kept: &Path) -> io::Result<()> {
     if fs::read_link(path).is_ok_and(|target| target == kept) {
         return Ok(());
     }
+
     let parent = create_parent(path)?;
     remove_if_present(path)?;
     symlink(kept, path)?;

@@ -81,7 +81,7 @@ pub enum ClientTask {
 
 impl ClientTask {
     /// True for a task on all directories of the application.
-    const fn is_on_all(self) -> bool {
+    const fn is_on_all_directories(self) -> bool {
         matches!(
             self,
             Self::Pack
@@ -129,18 +129,19 @@ enum Service {
 pub fn run(arguments: &ClientArguments) -> Result<(), ToolError> {
     let ClientArguments { task, service, beside: selector } = arguments;
     let task = *task;
-    if task.is_on_all() {
+    if task.is_on_all_directories() {
         return directory::transfer::run(task, &directories()?, selector);
     }
+
     match (find(task, service.as_ref())?, selector.database.clone()) {
         (Service::Database(database), None) => match selector.with {
-            Some(order) => database.copy(order).run(task),
+            Some(order) => database.staging_copy(order).run(task),
             None => database.run(task),
         },
         (Service::Database(database), Some(name)) if selector.schema => {
-            database::test_restore::restore(&database.other(name), TestDepth::Schema)
+            database::test_restore::restore(&database.with_name(name), TestDepth::Schema)
         }
-        (Service::Database(database), Some(name)) => database.other(name).run(task),
+        (Service::Database(database), Some(name)) => database.with_name(name).run(task),
         (Service::Directory(_) | Service::Bucket, Some(_)) => Err(failed("`--database` is for databases only")),
         (Service::Directory(path), None) => directory::run(task, &path, selector),
         (Service::Bucket, None) => {
@@ -155,6 +156,7 @@ fn failed(reason: impl Into<String>) -> ToolError {
 
 /// The services that the application has.
 fn services() -> Result<Map<String, Value>, ToolError> {
+    // A missing variable gives an empty text, which fails like any other invalid JSON.
     let services = std::env::var("PM_SERVICES").unwrap_or_default();
     serde_json::from_str(&services).map_err(|_| failed("this command only works inside an application"))
 }
@@ -170,28 +172,32 @@ fn directories() -> Result<Vec<PathBuf>, ToolError> {
     Ok(paths.collect())
 }
 
+/// The service with these credentials. None if it has no data that these tools can use.
+fn service_of(credentials: Value) -> Option<Service> {
+    let Value::Object(credentials) = credentials else {
+        return None;
+    };
+
+    let protocol = credentials.get("protocol")?.as_str()?;
+    if protocol == "directory" {
+        let path = credentials.get("directory")?.as_str()?;
+        return Some(Service::Directory(path.into()));
+    }
+    if protocol == "s3" {
+        return Some(Service::Bucket);
+    }
+
+    let kind = KINDS.iter().find(|kind| kind.protocol == protocol)?;
+    let database = Database { protocol: kind.protocol, kind: kind.database.as_ref()?, credentials, is_live: true };
+    Some(Service::Database(database))
+}
+
 /// The service with this name, or the only database that supports the task.
 fn find(task: ClientTask, wanted: Option<&ServiceName>) -> Result<Service, ToolError> {
-    let services = services()?;
-    let services = services.into_iter().filter_map(|(name, credentials)| {
-        let Value::Object(credentials) = credentials else {
-            return None;
-        };
-        let protocol = credentials.get("protocol")?.as_str()?;
-        if protocol == "directory" {
-            let path = credentials.get("directory")?.as_str()?;
-            return Some((name, Service::Directory(path.into())));
-        }
-        if protocol == "s3" {
-            return Some((name, Service::Bucket));
-        }
-        let kind = KINDS.iter().find(|kind| kind.protocol == protocol)?;
-        let database = Database { protocol: kind.protocol, kind: kind.database.as_ref()?, credentials, is_live: true };
-        Some((name, Service::Database(database)))
-    });
-    let mut services: Vec<(String, Service)> = services.collect();
-    let names: Vec<String> = services.iter().map(|(name, _)| name.clone()).collect();
-    let names = names.join(", ");
+    let mut services: Vec<(String, Service)> =
+        services()?.into_iter().filter_map(|(name, credentials)| Some((name, service_of(credentials)?))).collect();
+    let names = services.iter().map(|(name, _)| name.as_str()).collect::<Vec<_>>().join(", ");
+
     services.retain(|(name, service)| match wanted {
         Some(wanted) => name == wanted.as_str(),
         None => match service {
@@ -199,6 +205,7 @@ fn find(task: ClientTask, wanted: Option<&ServiceName>) -> Result<Service, ToolE
             Service::Directory(_) | Service::Bucket => false,
         },
     });
+
     match services.pop() {
         Some((_, service)) if services.is_empty() => Ok(service),
         Some(_) => Err(failed(format!("the application has several services: choose one of {names}"))),

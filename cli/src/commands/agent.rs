@@ -31,7 +31,13 @@ pub(crate) struct AgentArguments {
     #[command(flatten)]
     settings: NodeArguments,
     /// A file with the join token, which keeps the token out of the list of processes.
-    #[arg(long, value_name = "FILE", conflicts_with = "join", value_parser = value::path(), value_hint = ValueHint::FilePath)]
+    #[arg(
+        long,
+        value_name = "FILE",
+        conflicts_with = "join",
+        value_parser = value::path(),
+        value_hint = ValueHint::FilePath
+    )]
     join_file: Option<PathBuf>,
     /// Print log entries of level info too.
     ///
@@ -48,17 +54,19 @@ const TOKEN_FILE_MAX_BYTES: u64 = 16 * 1024;
 
 /// Runs the node until a signal arrives.
 pub(crate) fn run(arguments: AgentArguments, output: Output) -> CommandResult {
-    let AgentArguments { configuration, settings: typed, join_file, verbose, stop } = arguments;
-    let mut overrides = NodeSettings::from(typed);
+    let AgentArguments { configuration, settings: flags, join_file, verbose, stop } = arguments;
+    let mut overrides = NodeSettings::from(flags);
     if let Some(path) = join_file {
         overrides.join = Some(read_token(&path)?);
     }
+
     let settings = configuration::settings(&configuration, overrides.clone())?;
     let directory = configuration::data_directory(&settings);
     if stop {
         let directory = NodeDirectory::lock_existing(&directory).map_err(explain)?;
         return stop_applications(&directory, output);
     }
+
     let directory = NodeDirectory::lock(&directory).map_err(explain)?;
     let log = directory.log();
     let announce = |node: &RunningNode| announce(node, output).map_err(NodeError);
@@ -72,7 +80,7 @@ pub(crate) fn connect(data_dir: &Path, global: &GlobalArguments) -> CommandResul
     Connection::for_node(identity, addresses.api, global)
 }
 
-/// Reads the join token from a file, which keeps it out of the list of processes.
+/// Reads the join token from a file, which keeps the token out of the list of processes.
 fn read_token(path: &Path) -> CommandResult<String> {
     let mut text = String::new();
     File::open(path)
@@ -91,6 +99,7 @@ fn announce(node: &RunningNode, output: Output) -> CommandResult {
     if output.is_json() {
         return output.result(&node.addresses, |_| String::new());
     }
+
     let roles: Vec<String> = node.roles.iter().map(variant_name).collect();
     write_stderr(&format!(
         "Node {} of cluster {} runs: {}\nAPI     {}",

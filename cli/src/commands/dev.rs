@@ -45,7 +45,13 @@ pub(crate) struct DevArguments {
     #[arg(long, value_name = "DIR", value_parser = value::path(), value_hint = ValueHint::DirPath)]
     deploy: Option<PathBuf>,
     /// The data directory; created if it does not exist.
-    #[arg(long, value_name = "DIR", default_value = ".paasmaker", value_parser = value::path(), value_hint = ValueHint::DirPath)]
+    #[arg(
+        long,
+        value_name = "DIR",
+        default_value = ".paasmaker",
+        value_parser = value::path(),
+        value_hint = ValueHint::DirPath
+    )]
     data_dir: PathBuf,
     /// Do not open the console in the browser.
     #[arg(long)]
@@ -97,12 +103,13 @@ pub(crate) struct DevArguments {
 /// What fails when a role ends.
 const ACTION: &str = "keep the cluster running";
 
-/// Runs the cluster until a signal arrives, or stops the applications of an earlier one.
+/// Runs the cluster until a signal arrives, or stops the applications of an earlier run.
 pub(crate) fn run(arguments: &DevArguments, global: &GlobalArguments) -> CommandResult {
     if arguments.stop {
         let data = DataDirectory::lock_existing(&arguments.data_dir).map_err(explain)?;
         return stop_applications(&data, Output::new(global.format));
     }
+
     let data = DataDirectory::lock(&arguments.data_dir).map_err(explain)?;
     process::run(&data.log(), arguments.verbose, foreground(arguments, global, &data).map_err(NodeError))
         .map_err(|NodeError(error)| error)
@@ -129,6 +136,7 @@ async fn foreground(arguments: &DevArguments, global: &GlobalArguments, data: &D
     let output = Output::new(global.format);
     let mut roles = Roles::new();
     let settings = settings(arguments, data);
+
     let started = tokio::select! {
         node = RunningNode::start(&settings, data, &mut roles) => node.map(Ok),
         signal = signals.next() => Ok(Err(signal)),
@@ -144,6 +152,7 @@ async fn foreground(arguments: &DevArguments, global: &GlobalArguments, data: &D
             return Err(explain(error));
         }
     };
+
     if let Err(error) = log_in(&node.addresses.api, &node.administrator_token, None) {
         // The cluster is usable without a login: PM_URL and PM_TOKEN do the same.
         write_stderr(error.human().trim_end());
@@ -151,16 +160,17 @@ async fn foreground(arguments: &DevArguments, global: &GlobalArguments, data: &D
     if arguments.tls {
         trust::set_up_tls(&node, data.path()).await?;
     }
+
     // From here on, programs that wait for the port can run `pm`.
     node.port.ready();
     // Written last: programs that wait for this file expect everything else to be ready.
     if let Err(error) = data.save_addresses(&node.addresses) {
-        // Not fatal either. The disk may be full, and freeing space takes a running cluster.
+        // This failure is not fatal. The disk may be full, and freeing space takes a running cluster.
         write_stderr(explain(error).human().trim_end());
     }
     announce(&node.addresses, data.path(), output)?;
 
-    let first = {
+    let early_signal = {
         let access = Access::plain(&node.addresses.api, &node.administrator_token);
         let connection = Connection::to(access, global.workspace.clone(), output)?;
         show_console(arguments, &connection).await;
@@ -174,7 +184,8 @@ async fn foreground(arguments: &DevArguments, global: &GlobalArguments, data: &D
             failure = roles.failure(ACTION) => Err(explain(failure)),
         }
     };
-    let outcome = match first {
+
+    let outcome = match early_signal {
         Ok(None) => tokio::select! {
             signal = signals.next() => Ok(signal),
             failure = roles.failure(ACTION) => Err(explain(failure)),
@@ -182,6 +193,7 @@ async fn foreground(arguments: &DevArguments, global: &GlobalArguments, data: &D
         Ok(Some(signal)) => Ok(signal),
         Err(error) => Err(error),
     };
+
     match outcome {
         Ok(signal) => end(signal, roles, data, output, &mut signals).await,
         Err(error) => {
@@ -207,8 +219,9 @@ async fn first_deployment(arguments: &DevArguments, connection: &Connection, rou
     let Some(directory) = &arguments.deploy else {
         return Ok(());
     };
+
     let deployment = Deployment::of_directory(directory.clone());
-    let answered = async {
+    let deploy_and_probe = async {
         let deployed = deployment.deploy(connection).await?;
         // Workers have no URL. Anything else gets one request, as from a browser.
         let status = match deployed.urls.first() {
@@ -222,8 +235,9 @@ async fn first_deployment(arguments: &DevArguments, connection: &Connection, rou
         };
         Ok::<_, CommandError>((deployed, status))
     };
-    match answered.await {
-        Ok((deployed, status)) => output.result(&deployed, |deployed| answers(deployed, status)),
+
+    match deploy_and_probe.await {
+        Ok((deployed, status)) => output.result(&deployed, |deployed| describe_deployment(deployed, status)),
         Err(error) => {
             let text = if output.is_json() { error.json() } else { error.human() };
             write_stderr(text.trim_end());
@@ -234,7 +248,7 @@ async fn first_deployment(arguments: &DevArguments, connection: &Connection, rou
     }
 }
 
-fn answers(deployed: &DeployOutput, status: Option<u16>) -> String {
+fn describe_deployment(deployed: &DeployOutput, status: Option<u16>) -> String {
     let DeployOutput { version, application, .. } = deployed;
     match status {
         None => format!("Release {version} of `{application}` is running, without a hostname."),
@@ -248,12 +262,14 @@ fn announce(addresses: &Addresses, data: &Path, output: Output) -> CommandResult
     if output.is_json() {
         return output.result(addresses, |_| String::new());
     }
+
     let https = addresses.https.as_ref().map_or_else(String::new, |https| {
         let root = data.join(trust::FILE);
         format!("Https   {https}, once browsers trust {}\n", root.display())
     });
     write_stderr(&format!(
-        "Console {}/ (`pm console` opens it signed in)\nAPI     {}\nRouter  {}\n{https}Data    {}\nCtrl-C ends the cluster and stops the applications.",
+        "Console {}/ (`pm console` opens it signed in)\nAPI     {}\nRouter  {}\n{https}Data    {}\n\
+         Ctrl-C ends the cluster and stops the applications.",
         console::local(&addresses.api),
         addresses.api,
         addresses.router,
@@ -269,9 +285,9 @@ async fn end(
     output: Output,
     signals: &mut Signals,
 ) -> CommandResult {
-    let ended = roles.stop().await.map_err(explain);
+    let roles_stopped = roles.stop().await.map_err(explain);
     // Runs even if a role failed, because nothing else would stop the applications later.
-    end_applications(signal, data, output, signals).await.and(ended)
+    end_applications(signal, data, output, signals).await.and(roles_stopped)
 }
 
 async fn end_applications(
@@ -285,12 +301,14 @@ async fn end_applications(
     if running.is_empty() {
         return Ok(());
     }
+
     let print_running = || {
         progress.line(&format!(
             "{} application processes keep running; `pm dev` takes them over again, `pm dev --stop` stops them.",
             running.len()
         ));
     };
+
     match signal {
         ExitSignal::Terminate => print_running(),
         ExitSignal::Interrupt => {
@@ -334,9 +352,8 @@ mod tests {
 
     /// Runs as the process whose role panics: this test's program, started again with a data directory.
     fn run_dev_with_panicking_role(data: &str) {
-        let typed = ["dev", "--api-port=0", "--router-port=0", "--instance-ports=21000-21001"];
-        let typed = typed.into_iter().chain(["--data-dir", data]);
-        let verb = Arguments::<DevArguments>::parse_from(typed);
+        let options = ["dev", "--api-port=0", "--router-port=0", "--instance-ports=21000-21001"];
+        let verb = Arguments::<DevArguments>::parse_from(options.into_iter().chain(["--data-dir", data]));
         let global = Arguments::<GlobalArguments>::parse_from(["pm"]);
         run(&verb.inner, &global.inner).unwrap();
     }
@@ -346,6 +363,7 @@ mod tests {
         if let Ok(data) = std::env::var(DATA) {
             return run_dev_with_panicking_role(&data);
         }
+
         let directory = tempfile::tempdir().unwrap();
         let mut child = Command::new(std::env::current_exe().unwrap())
             .args(["--exact", "--nocapture"])
@@ -358,7 +376,7 @@ mod tests {
             .stderr(Stdio::piped())
             .spawn()
             .unwrap();
-        let stderr = BufReader::new(child.stderr.take().unwrap())
+        let has_printed_message = BufReader::new(child.stderr.take().unwrap())
             .lines()
             .map_while(Result::ok)
             .any(|line| line.contains(MESSAGE));
@@ -366,7 +384,7 @@ mod tests {
 
         let status = child.wait().unwrap();
 
-        assert!(stderr);
+        assert!(has_printed_message);
         assert_eq!(status.code(), Some(101));
         testing::check_speed("the exit", panicked.elapsed(), Duration::from_secs(1));
     }

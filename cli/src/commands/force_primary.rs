@@ -33,28 +33,32 @@ pub(crate) fn run(arguments: &ForceArguments, output: Output) -> CommandResult {
     const ACTION: &str = "force a primary to serve";
     let overrides = NodeSettings { data_dir: arguments.data_dir.clone(), ..NodeSettings::default() };
     let settings = configuration::settings(&arguments.configuration, overrides)?;
-    let all = LeasedPrimary::all(&configuration::data_directory(&settings).join("heart"));
-    let all =
-        all.map_err(|error| CommandError::file(ACTION, &error).next("run this as root on the primary's machine"))?;
+    let primaries = LeasedPrimary::all(&configuration::data_directory(&settings).join("heart"))
+        .map_err(|error| CommandError::file(ACTION, &error).next("run this as root on the primary's machine"))?;
+
     let full_name = |primary: &LeasedPrimary| format!("{}/{}", primary.workspace, primary.name);
     let is_match = |primary: &&LeasedPrimary| {
         arguments.server.as_ref().is_none_or(|name| *name == primary.name || *name == full_name(primary))
     };
-    let [primary] = all.iter().filter(is_match).collect::<Vec<_>>()[..] else {
-        let reason = if all.is_empty() {
+    let [primary] = primaries.iter().filter(is_match).collect::<Vec<_>>()[..] else {
+        let reason = if primaries.is_empty() {
             "this machine has no primary of a database with a standby".to_owned()
         } else {
-            format!("name one of {}", all.iter().map(full_name).collect::<Vec<_>>().join(", "))
+            format!("name one of {}", primaries.iter().map(full_name).collect::<Vec<_>>().join(", "))
         };
         return Err(CommandError::failed(ACTION, reason));
     };
+
     let name = full_name(primary);
     if !arguments.yes {
         let warning = format!(
-            "`{name}` will accept writes without its standby. If the standby has taken over, or does so before a pacemaker reaches this machine, there will be two databases, and applications will lose the writes of this one. Make sure that the standby's machine is off."
+            "`{name}` will accept writes without its standby. If the standby has taken over, or does so before a \
+             pacemaker reaches this machine, there will be two databases, and applications will lose the writes of \
+             this one. Make sure that the standby's machine is off."
         );
         confirm::ask(&warning, &primary.name, ACTION, &format!("pm service force-primary {name} --yes"))?;
     }
+
     primary.force().map_err(|error| CommandError::file(ACTION, &error))?;
     output.result(&json!({ "server": name }), |_| format!("`{name}` serves alone until a pacemaker reaches it."))
 }

@@ -23,10 +23,9 @@ use self::changes::Changes;
 pub(crate) async fn run(global: &GlobalArguments) -> CommandResult {
     let action = "read the step";
     let mut line = String::new();
-    let read = io::stdin().lock().read_line(&mut line);
-    read.map_err(|error| CommandError::file(action, &error))?;
-    let step = serde_json::from_str(&line);
-    let step = step.map_err(|_| CommandError::usage(action, "this verb is only for `pm up`"))?;
+    io::stdin().lock().read_line(&mut line).map_err(|error| CommandError::file(action, &error))?;
+    let step = serde_json::from_str(&line).map_err(|_| CommandError::usage(action, "this verb is only for `pm up`"))?;
+
     let response = execute(step, global).await.map_err(|error| StepError {
         code: error.code.clone(),
         doing: error.action.clone(),
@@ -41,6 +40,7 @@ async fn execute(step: Step, global: &GlobalArguments) -> CommandResult<Value> {
     if matches!(step, Step::Install | Step::AddSoftware { .. }) {
         Changes::begin(service::has_unit()).map_err(not_recorded)?;
     }
+
     Ok(match step {
         Step::Inspect => json!(facts::inspect()?),
         Step::Install => json!(service::install(facts::node()?.is_some())?),

@@ -84,27 +84,27 @@ pub(crate) struct NodeArguments {
 }
 
 impl From<NodeArguments> for NodeSettings {
-    fn from(typed: NodeArguments) -> Self {
+    fn from(arguments: NodeArguments) -> Self {
         Self {
-            data_dir: typed.data_dir,
-            join: typed.join,
-            roles: typed.roles,
-            advertise: typed.advertise,
-            listen: typed.listen,
-            instance_address: typed.instance_address,
-            instance_ports: typed.instance_ports,
-            name: typed.name,
-            zone: typed.zone,
-            tags: typed.tags,
-            router_port: typed.router_port,
-            router_https_port: typed.router_https_port,
-            router_address: typed.router_address,
-            ssh_port: typed.ssh_port,
-            trusted_clients: typed.trusted_clients,
-            access_log: typed.access_log,
-            builds: typed.builds,
-            builds_only: typed.builds_only,
-            ..Self::from(typed.sandboxes)
+            data_dir: arguments.data_dir,
+            join: arguments.join,
+            roles: arguments.roles,
+            advertise: arguments.advertise,
+            listen: arguments.listen,
+            instance_address: arguments.instance_address,
+            instance_ports: arguments.instance_ports,
+            name: arguments.name,
+            zone: arguments.zone,
+            tags: arguments.tags,
+            router_port: arguments.router_port,
+            router_https_port: arguments.router_https_port,
+            router_address: arguments.router_address,
+            ssh_port: arguments.ssh_port,
+            trusted_clients: arguments.trusted_clients,
+            access_log: arguments.access_log,
+            builds: arguments.builds,
+            builds_only: arguments.builds_only,
+            ..Self::from(arguments.sandboxes)
         }
     }
 }
@@ -134,18 +134,24 @@ pub(crate) struct SandboxArguments {
     #[arg(long, env = "PM_HOST_DIRECTORIES", value_name = "DIRS", value_delimiter = ',')]
     pub(crate) host_directories: Option<Vec<HostDirectory>>,
     /// The source of toolchains: `conda-forge`, the URL of a mirror, or `off` [default: conda-forge].
-    #[arg(long, env = "PM_TOOLCHAINS", value_name = "CHANNEL", hide_env_values = true, value_parser = |text: &str| ToolchainChannel::try_from(text.to_owned()))]
+    #[arg(
+        long,
+        env = "PM_TOOLCHAINS",
+        value_name = "CHANNEL",
+        hide_env_values = true,
+        value_parser = |text: &str| ToolchainChannel::try_from(text.to_owned())
+    )]
     pub(crate) toolchains: Option<ToolchainChannel>,
 }
 
 impl From<SandboxArguments> for NodeSettings {
-    fn from(typed: SandboxArguments) -> Self {
+    fn from(arguments: SandboxArguments) -> Self {
         Self {
-            isolation: typed.isolation,
-            application_users: typed.application_users,
-            default_limits: typed.default_limits,
-            host_directories: typed.host_directories,
-            toolchains: typed.toolchains,
+            isolation: arguments.isolation,
+            application_users: arguments.application_users,
+            default_limits: arguments.default_limits,
+            host_directories: arguments.host_directories,
+            toolchains: arguments.toolchains,
             ..Self::default()
         }
     }

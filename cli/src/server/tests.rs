@@ -48,30 +48,42 @@ fn write_verb(text: &mut String, path: &str, verb: &Command) {
         }
         return;
     }
-    let positionals = verb.get_positionals().map(|one| format!("{}{one}", if one.is_last_set() { "-- " } else { "" }));
+
+    let positionals =
+        verb.get_positionals().map(|argument| format!("{}{argument}", if argument.is_last_set() { "-- " } else { "" }));
     let usage: Vec<String> = std::iter::once(path.to_owned()).chain(positionals).collect();
     writeln!(text, "- `{}`: {}.", usage.join(" "), verb.get_about().unwrap()).unwrap();
+
     for flag in verb.get_arguments() {
-        if !(flag.is_positional() || flag.is_global_set() || flag.is_hide_set() || flag.get_id() == "help") {
-            let defaults = flag.get_default_values().first().filter(|_| flag.get_action().takes_values());
-            let default = defaults.map(|value| format!(" [default: {}]", value.display())).unwrap_or_default();
-            writeln!(text, "  - `{flag}`: {}{default}.", flag.get_help().unwrap()).unwrap();
+        if flag.is_positional() || flag.is_global_set() || flag.is_hide_set() || flag.get_id() == "help" {
+            continue;
         }
+
+        let default = match flag.get_default_values().first() {
+            Some(value) if flag.get_action().takes_values() => format!(" [default: {}]", value.display()),
+            _ => String::new(),
+        };
+        writeln!(text, "  - `{flag}`: {}{default}.", flag.get_help().unwrap()).unwrap();
     }
 }
 
 fn reference() -> String {
     let mut root = definition();
     root.build();
-    let mut text = "# Commands\n\nThis page is generated from the help. `pm COMMAND --help` has more details, and the global options\n\
-        `--format`, `--url`, `--ca`, `--workspace` and `--verbose`. In a project's directory, you can leave out\n\
-        `<APPLICATION>`. `pm completions SHELL` prints a completion script.\n".to_owned();
+
+    let mut text = "# Commands\n\nThis page is generated from the help. `pm COMMAND --help` has more details, and the \
+         global options\n\
+         `--format`, `--url`, `--ca`, `--workspace` and `--verbose`. In a project's directory, you can leave out\n\
+         `<APPLICATION>`. `pm completions SHELL` prints a completion script.\n"
+        .to_owned();
+
     for (heading, names) in help::sections() {
         writeln!(text, "\n## {heading}\n").unwrap();
         for name in names {
             write_verb(&mut text, &format!("pm {name}"), root.find_subcommand(name).unwrap());
         }
     }
+
     text.push_str("\n## Other spellings\n\nThe help does not list these, but they keep working.\n\n");
     for (old, new) in RENAMED {
         writeln!(text, "- `pm {old}` is `pm {new}`.").unwrap();
@@ -79,6 +91,7 @@ fn reference() -> String {
     for (group, members) in help::GROUPS {
         writeln!(text, "- `{group}` is optional before `{}`.", members.replace(' ', "`, `")).unwrap();
     }
+
     text
 }
 
@@ -98,8 +111,10 @@ fn error_in(example: &str) -> Option<clap::error::ErrorKind> {
     let ends = [" &&", " #", " >", " <", " |", " \\", " …"];
     let command = ends.iter().fold(example, |line, end| line.split(end).next().unwrap());
     // The cut may be inside the quotes of a one-off command.
-    let command = command.split_once(" -- ").map_or_else(|| command.to_owned(), |(own, _)| format!("{own} -- true"));
+    let command =
+        command.split_once(" -- ").map_or_else(|| command.to_owned(), |(before, _)| format!("{before} -- true"));
     let words = common::launch::words(&command).unwrap();
+
     super::program().register();
     let error = Arguments::read(words.into_iter().map(std::ffi::OsString::from)).err()?;
     Some(error.kind())
@@ -108,7 +123,9 @@ fn error_in(example: &str) -> Option<clap::error::ErrorKind> {
 #[test]
 fn examples_in_the_manual_fit_the_command_line() {
     use clap::error::ErrorKind::{DisplayHelp, DisplayVersion};
-    let (mut checked, mut wrong) = (0, Vec::new());
+    let mut checked = 0;
+    let mut wrong = Vec::new();
+
     for (path, page) in crate::embedded_manual::MANUAL.pages() {
         let blocks = page.split("```sh\n").skip(1).filter_map(|rest| rest.split("```").next());
         for line in blocks.flat_map(str::lines).filter(|line| line.starts_with("pm ")) {
@@ -117,9 +134,12 @@ fn examples_in_the_manual_fit_the_command_line() {
             let error = error_in(&example).filter(|kind| !matches!(kind, DisplayHelp | DisplayVersion));
 
             checked += 1;
-            wrong.extend(error.map(|kind| (path, line, kind)));
+            if let Some(kind) = error {
+                wrong.push((path, line, kind));
+            }
         }
     }
+
     assert!(checked > 200 && wrong.is_empty(), "{checked}: {wrong:#?}");
 }
 
@@ -127,7 +147,9 @@ fn examples_in_the_manual_fit_the_command_line() {
 #[test]
 fn sentences_in_the_manual_name_only_verbs_and_flags_that_exist() {
     use clap::error::ErrorKind::{InvalidSubcommand, UnknownArgument};
-    let (mut checked, mut wrong) = (0, Vec::new());
+    let mut checked = 0;
+    let mut wrong = Vec::new();
+
     for (path, page) in crate::embedded_manual::MANUAL.pages() {
         let page = page.replace('\n', " ").replace("pm COMMAND", "pm status");
         for command in page.split('`').filter(|text| text.starts_with("pm ") && !text.contains(['[', '<'])) {
@@ -137,5 +159,6 @@ fn sentences_in_the_manual_name_only_verbs_and_flags_that_exist() {
             }
         }
     }
+
     assert!(checked > 200 && wrong.is_empty(), "{checked}: {wrong:#?}");
 }

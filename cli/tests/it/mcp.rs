@@ -39,7 +39,8 @@ impl McpServer {
 
     async fn send(&mut self, mut message: Value) {
         message["jsonrpc"] = json!("2.0");
-        let (input, line) = (self.process.stdin.as_mut().unwrap(), format!("{message}\n"));
+        let input = self.process.stdin.as_mut().unwrap();
+        let line = format!("{message}\n");
         input.write_all(line.as_bytes()).await.unwrap();
     }
 

@@ -3,14 +3,14 @@
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-/// What a command said.
+/// The exit code and output of a command.
 pub(crate) struct PmOutput {
     pub(crate) code: i32,
     pub(crate) stdout: String,
     pub(crate) stderr: String,
 }
 
-/// Runs `pm` with no login but what is in `config_home`.
+/// Runs `pm` with only the login that is in `config_home`.
 pub(crate) fn pm(config_home: &Path, arguments: &[&str]) -> PmOutput {
     pm_with(config_home, arguments, &[])
 }

@@ -17,6 +17,7 @@ fn usage_errors_exit_with_code_2() {
         &["version", "promote", "hello"],
     ] {
         let output = pm(home.path(), arguments);
+
         assert_eq!(output.code, 2, "{arguments:?}: {}", output.stderr);
         assert_eq!(output.stdout, "", "{arguments:?}");
     }
@@ -25,8 +26,9 @@ fn usage_errors_exit_with_code_2() {
 #[test]
 fn help_of_every_verb_goes_to_stdout() {
     let home = tempfile::tempdir().unwrap();
-    let all = pm(home.path(), &["--help"]);
-    assert_eq!(all.code, 0);
+    let overview = pm(home.path(), &["--help"]);
+    assert_eq!(overview.code, 0);
+
     for verb in [
         "dev",
         "agent",
@@ -46,11 +48,12 @@ fn help_of_every_verb_goes_to_stdout() {
         "workspace",
         "node",
     ] {
-        assert!(all.stdout.contains(&format!("  {verb} ")), "{verb}");
-        let one = pm(home.path(), &[verb, "--help"]);
-        assert_eq!((one.code, one.stderr.as_str()), (0, ""), "{verb}");
+        assert!(overview.stdout.contains(&format!("  {verb} ")), "{verb}");
+        let help = pm(home.path(), &[verb, "--help"]);
+        assert_eq!((help.code, help.stderr.as_str()), (0, ""), "{verb}");
     }
-    assert!(all.stdout.contains("Exit codes"));
+
+    assert!(overview.stdout.contains("Exit codes"));
 }
 
 #[test]

@@ -29,7 +29,9 @@ fn directory_with(manifest: &str) -> tempfile::TempDir {
 fn a_good_manifest_is_valid() {
     let directory = directory_with(VALID);
     let path = directory.path().to_str().unwrap();
+
     let output = pm(directory.path(), &["validate", path]);
+
     assert_eq!(output.code, 0, "{}", output.stderr);
     assert!(output.stdout.contains("`hello` is valid"), "{}", output.stdout);
 
@@ -42,6 +44,7 @@ fn a_good_manifest_is_valid() {
 fn all_errors_are_shown_with_their_positions() {
     let directory = directory_with(INVALID);
     let path = directory.path().to_str().unwrap();
+
     for verb in ["validate", "deploy"] {
         let output = pm(directory.path(), &[verb, path]);
         assert_eq!((output.code, output.stdout.as_str()), (1, ""), "{verb}");
@@ -49,6 +52,7 @@ fn all_errors_are_shown_with_their_positions() {
         assert!(output.stderr.contains("manifest.yml:5:"), "{}", output.stderr);
         assert!(output.stderr.contains("name"), "{}", output.stderr);
     }
+
     let json = pm(directory.path(), &["validate", path, "--format", "json"]);
     let error: serde_json::Value = serde_json::from_str(&json.stderr).unwrap();
     let faults = error["error"]["faults"].as_array().unwrap();
@@ -59,6 +63,7 @@ fn all_errors_are_shown_with_their_positions() {
 fn missing_manifest_is_reported() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().to_str().unwrap();
+
     for verb in ["validate", "deploy"] {
         let output = pm(directory.path(), &[verb, path]);
         assert_eq!(output.code, 1);
@@ -71,7 +76,9 @@ fn key_that_has_no_effect_gets_a_notice() {
     let text = VALID.replace("{name: hello}", "{name: hello, tags: {a: 1}}");
     let directory = directory_with(&text);
     let path = directory.path().to_str().unwrap();
+
     let output = pm(directory.path(), &["validate", path]);
+
     assert_eq!(output.code, 0, "{}", output.stderr);
     assert!(output.stdout.contains("notice:"), "{}", output.stdout);
     assert!(output.stdout.contains("application.tags"), "{}", output.stdout);
@@ -115,7 +122,9 @@ fn cron_that_is_never_due_is_reported_with_its_position() {
 "
     ));
     let path = directory.path().to_str().unwrap();
+
     let output = pm(directory.path(), &["validate", path]);
+
     assert_eq!((output.code, output.stdout.as_str()), (1, ""));
     assert!(output.stderr.contains("manifest.yml:7:19:"), "{}", output.stderr);
     assert!(output.stderr.contains("never matches"), "{}", output.stderr);
@@ -126,7 +135,9 @@ fn cron_that_is_never_due_is_reported_with_its_position() {
 #[test]
 fn the_schema_is_a_json_schema() {
     let home = tempfile::tempdir().unwrap();
+
     let output = pm(home.path(), &["validate", "--schema"]);
+
     assert_eq!(output.code, 0);
     let schema: serde_json::Value = serde_json::from_str(&output.stdout).unwrap();
     assert!(schema["$schema"].as_str().unwrap().contains("json-schema"));

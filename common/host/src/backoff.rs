@@ -16,7 +16,7 @@ impl Backoff {
         Self { first, longest, next: first }
     }
 
-    /// Returns the time to wait before the next attempt, and doubles it for the one after that.
+    /// Returns the time to wait before the next attempt, and doubles it for the following attempt.
     pub fn next_wait(&mut self) -> Duration {
         let wait = self.next;
         self.next = wait.saturating_mul(2).min(self.longest);

@@ -17,26 +17,32 @@ thread_local! {
     static IS_CONTAINED: Cell<bool> = const { Cell::new(false) };
 }
 
-/// The time and the source line of the last contained panic. Its message may have secrets, so it is not kept.
-static LAST: Mutex<Option<(Instant, String)>> = Mutex::new(None);
+/// A panic that did not end the process. Its message may have secrets, so it is not kept.
+#[derive(Clone)]
+struct ContainedPanic {
+    at: Instant,
+    source_line: String,
+}
+
+static LAST_PANIC: Mutex<Option<ContainedPanic>> = Mutex::new(None);
 
 /// Runs a function whose panic does not end the process.
 ///
 /// # Errors
 /// If it panics.
 pub fn contain_blocking<T>(work: impl FnOnce() -> T) -> io::Result<T> {
-    let outer = IS_CONTAINED.replace(true);
+    let was_contained = IS_CONTAINED.replace(true);
     let outcome = catch_unwind(AssertUnwindSafe(work));
-    IS_CONTAINED.set(outer);
+    IS_CONTAINED.set(was_contained);
     outcome.map_err(|_| io::Error::other("it hit a bug in Paasmaker: the agent's log says where"))
 }
 
-/// The same for a future, but not for the tasks that it spawns.
+/// Runs a future whose panic does not end the process. The tasks that it spawns are not covered.
 ///
 /// # Errors
 /// If it panics.
 pub fn contain<F: Future>(work: F) -> impl Future<Output = io::Result<F::Output>> {
-    // An `async fn` would keep the future twice, and routers have one for each connection.
+    // An `async fn` would keep the future twice, and routers have such a future for each connection.
     let mut work = Box::pin(work);
     future::poll_fn(move |context| match contain_blocking(|| work.as_mut().poll(context)) {
         Ok(progress) => progress.map(Ok),
@@ -44,18 +50,20 @@ pub fn contain<F: Future>(work: F) -> impl Future<Output = io::Result<F::Output>
     })
 }
 
-/// Remembers a contained panic. Returns false for any other.
+/// Remembers a contained panic. Returns false if the panic is not contained.
 pub fn record(panic: &PanicHookInfo<'_>) -> bool {
-    let is_contained = IS_CONTAINED.get();
-    if is_contained {
-        let line = panic.location().map(ToString::to_string).unwrap_or_default();
-        *LAST.lock().unwrap_or_else(PoisonError::into_inner) = Some((Instant::now(), line));
+    if !IS_CONTAINED.get() {
+        return false;
     }
-    is_contained
+
+    let source_line = panic.location().map(ToString::to_string).unwrap_or_default();
+    *LAST_PANIC.lock().unwrap_or_else(PoisonError::into_inner) =
+        Some(ContainedPanic { at: Instant::now(), source_line });
+    true
 }
 
 /// The source line of the last contained panic, if that was recent.
 pub fn recent() -> Option<String> {
-    let (at, line) = LAST.lock().unwrap_or_else(PoisonError::into_inner).clone()?;
-    (at.elapsed() < REPORTED_FOR).then_some(line)
+    let ContainedPanic { at, source_line } = LAST_PANIC.lock().unwrap_or_else(PoisonError::into_inner).clone()?;
+    (at.elapsed() < REPORTED_FOR).then_some(source_line)
 }

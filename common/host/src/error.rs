@@ -1,4 +1,4 @@
-//! Errors in words.
+//! Formats errors as text.
 
 use std::error::Error;
 
@@ -6,6 +6,7 @@ use std::error::Error;
 pub fn error_chain(error: &dyn Error) -> String {
     let mut text = error.to_string();
     let mut source = error.source();
+
     while let Some(cause) = source {
         let message = cause.to_string();
         if !text.contains(&message) {
@@ -14,6 +15,7 @@ pub fn error_chain(error: &dyn Error) -> String {
         }
         source = cause.source();
     }
+
     text
 }
 

@@ -10,32 +10,35 @@ use rustix::io::Errno;
 
 use crate::removal::remove_file_if_present;
 
-/// Replaces a file that only its owner may read. When this returns, the content is on the disk under this name, and so are
-/// the directories above it. If it fails, the former file is unchanged. Blocks.
+/// Replaces a file that only its owner may read. When this returns, the content is on the disk under this name, and so
+/// are the directories above it. If it fails, the former file is unchanged. Blocks.
 ///
 /// # Errors
 /// When something cannot be written.
 pub fn write_private(path: &Path, content: &[u8]) -> io::Result<()> {
     let directory = parent(path);
     create_private_directory(directory)?;
-    // Two processes may replace the same file.
+
+    // Two processes may replace the same file, so each writes its own partial file.
     let mut partial = path.as_os_str().to_owned();
     partial.push(format!(".{}.partial", process::id()));
     let partial = PathBuf::from(partial);
+
     let written = create_private(&partial).and_then(|mut file| {
         file.write_all(content)?;
         file.sync_all()?;
         fs::rename(&partial, path)
     });
     if written.is_err() {
-        // It would take the space that the next attempt needs. The first error is the one to report.
+        // The partial file would take the space that the next attempt needs. The first error is the one to report.
         fs::remove_file(&partial).ok();
         return written;
     }
+
     sync_directory(directory)
 }
 
-/// Creates a file that only its owner may read, in place of one that is there.
+/// Creates a file that only its owner may read, replacing any existing file.
 ///
 /// # Errors
 /// When it cannot be created.
@@ -52,27 +55,30 @@ pub fn write_in_place() -> OpenOptions {
     options
 }
 
-/// Creates a directory that only its owner may enter, and those above it. Their names are on the disk when this returns.
+/// Creates a directory that only its owner may enter, and the directories above it. Their names are on the disk when
+/// this returns.
 ///
 /// # Errors
-/// When one cannot be created.
+/// When a directory cannot be created.
 pub fn create_private_directory(directory: &Path) -> io::Result<()> {
     if directory.is_dir() {
         return Ok(());
     }
+
     let parent_dir = parent(directory);
     create_private_directory(parent_dir)?;
     match DirBuilder::new().mode(0o700).create(directory) {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists && directory.is_dir() => {}
         created => created?,
     }
+
     sync_directory(parent_dir)
 }
 
 /// Writes the names in a directory to the disk, after files in it were created, renamed or removed.
 ///
-/// Some network and FUSE file systems cannot sync a directory, and home directories may be on one. That is not an
-/// error: no other call would make the names safer there.
+/// Some network and FUSE file systems cannot sync a directory, and home directories may be on such a file system. That
+/// is not an error: no other call would make the names safer there.
 ///
 /// # Errors
 /// When the disk reports an error.
@@ -90,10 +96,10 @@ fn is_sync_unsupported(error: &io::Error) -> bool {
 /// Gives a file, a directory or a link to an application's user and group. Does nothing without a user, where the
 /// heart cannot change owners.
 pub fn set_owner(path: &Path, user: Option<u32>) -> io::Result<()> {
-    match user {
-        Some(_) => lchown(path, user, user),
-        None => Ok(()),
+    if user.is_none() {
+        return Ok(());
     }
+    lchown(path, user, user)
 }
 
 fn parent(path: &Path) -> &Path {

@@ -18,7 +18,8 @@ impl Interval {
         Self { name, default }
     }
 
-    /// Its length. Only a debug build reads [`INTERVALS_VARIABLE`], so nothing changes it in the program that users get.
+    /// The length of the interval. Only a debug build reads [`INTERVALS_VARIABLE`], so nothing changes the length in
+    /// the program that users get.
     pub fn get(self) -> Duration {
         if !cfg!(debug_assertions) {
             return self.default;
@@ -27,10 +28,12 @@ impl Interval {
     }
 
     fn length_in(self, settings: &str) -> Duration {
-        let mut pairs = settings.split(',').filter_map(|pair| pair.split_once('='));
-        let value = pairs.rfind(|(name, _)| *name == self.name);
-        let milliseconds = value.and_then(|(_, number)| number.parse().ok());
-        milliseconds.map_or(self.default, Duration::from_millis)
+        settings
+            .split(',')
+            .filter_map(|pair| pair.split_once('='))
+            .rfind(|(name, _)| *name == self.name)
+            .and_then(|(_, milliseconds)| milliseconds.parse().ok())
+            .map_or(self.default, Duration::from_millis)
     }
 }
 

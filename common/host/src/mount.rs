@@ -12,16 +12,18 @@ use rustix::io::Errno;
 /// # Errors
 /// If the path is missing, or is an ordinary directory. The error names the path.
 pub fn check_mounted(path: &Path) -> io::Result<()> {
-    let failed = |error: Errno| {
+    let open_error = |error: Errno| {
         let error = io::Error::from(error);
         io::Error::new(error.kind(), format!("could not open {}: {error}", path.display()))
     };
+
     let flags = OFlags::DIRECTORY | OFlags::CLOEXEC;
-    let directory = open(path, flags, Mode::empty()).map_err(failed)?;
+    let directory = open(path, flags, Mode::empty()).map_err(open_error)?;
+
     // Device numbers would miss a bind mount.
     match openat2(directory, "..", flags | OFlags::PATH, Mode::empty(), ResolveFlags::NO_XDEV) {
         Err(Errno::XDEV) => Ok(()),
-        Err(error) => Err(failed(error)),
+        Err(error) => Err(open_error(error)),
         Ok(_) => {
             let reason = format!("nothing is mounted at {}", path.display());
             Err(io::Error::new(io::ErrorKind::NotFound, reason))

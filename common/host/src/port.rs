@@ -83,7 +83,7 @@ pub fn listen_on(address: SocketAddr) -> io::Result<TcpListener> {
 /// Binds an address. If that is `::` and fails, as on a machine without IPv6, binds `0.0.0.0` instead.
 ///
 /// # Errors
-/// That of the last attempt.
+/// The error of the last attempt.
 pub fn or_ipv4<T>(address: SocketAddr, bind: impl Fn(SocketAddr) -> io::Result<T>) -> io::Result<T> {
     match bind(address) {
         Err(_) if address.ip() == Ipv6Addr::UNSPECIFIED => bind((Ipv4Addr::UNSPECIFIED, address.port()).into()),
@@ -104,10 +104,10 @@ pub fn socket(address: SocketAddr) -> io::Result<Socket> {
     Ok(socket)
 }
 
-fn bind_both_families(port: u16, is_reused: bool) -> io::Result<Socket> {
+fn bind_both_families(port: u16, reuses_address: bool) -> io::Result<Socket> {
     let socket = Socket::new(Domain::IPV6, Type::STREAM, Some(Protocol::TCP))?;
     socket.set_only_v6(false)?;
-    socket.set_reuse_address(is_reused)?;
+    socket.set_reuse_address(reuses_address)?;
     socket.bind(&SocketAddr::from((Ipv6Addr::UNSPECIFIED, port)).into())?;
     Ok(socket)
 }

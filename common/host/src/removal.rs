@@ -25,8 +25,9 @@ pub fn remove_if_present(path: &Path) -> io::Result<()> {
     if !metadata.is_dir() {
         return fs::remove_file(path);
     }
-    let mut target = TreeRemoval { top: open_for_removal(CWD, path)?, moved: 0 };
-    while target.remove_level()? {}
+
+    let mut removal = TreeRemoval { top: open_for_removal(CWD, path)?, last_number: 0 };
+    while removal.remove_level()? {}
     fs::remove_dir(path)
 }
 
@@ -45,7 +46,7 @@ pub fn remove_file_if_present(path: &Path) -> io::Result<()> {
 struct TreeRemoval {
     top: OwnedFd,
     /// The number in the name of the last directory that was moved up.
-    moved: u64,
+    last_number: u64,
 }
 
 impl TreeRemoval {
@@ -58,6 +59,7 @@ impl TreeRemoval {
             if is_self_or_parent(name.to_bytes()) {
                 continue;
             }
+
             was_empty = false;
             if !unlink(self.top.as_fd(), name)? {
                 self.empty(name)?;
@@ -68,6 +70,7 @@ impl TreeRemoval {
                 }
             }
         }
+
         Ok(!was_empty)
     }
 
@@ -77,6 +80,7 @@ impl TreeRemoval {
             Err(Errno::NOENT) => return Ok(()),
             directory => directory?,
         };
+
         for entry in Dir::read_from(&directory)? {
             let entry = entry?;
             let name = entry.file_name();
@@ -89,20 +93,21 @@ impl TreeRemoval {
                 Err(errno) => return Err(errno.into()),
             }
         }
+
         Ok(())
     }
 
     fn move_up(&mut self, directory: BorrowedFd<'_>, name: &std::ffi::CStr) -> io::Result<()> {
-        let mut is_opened = false;
+        let mut is_made_writable = false;
         loop {
-            self.moved += 1;
-            let target = format!(".removed-{}", self.moved);
+            self.last_number += 1;
+            let target = format!(".removed-{}", self.last_number);
             match renameat(directory, name, &self.top, target) {
                 Ok(()) | Err(Errno::NOENT) => return Ok(()),
                 // Moving a directory changes its entry `..`, so it must be writable.
-                Err(Errno::ACCESS) if !is_opened => {
+                Err(Errno::ACCESS) if !is_made_writable => {
                     chmodat(directory, name, Mode::RWXU, AtFlags::empty())?;
-                    is_opened = true;
+                    is_made_writable = true;
                 }
                 // The application has a file with this name, so try the next number.
                 Err(Errno::EXIST | Errno::NOTEMPTY | Errno::NOTDIR) => {}
@@ -133,9 +138,11 @@ fn open_for_removal(parent: impl AsFd, name: impl Arg + Copy) -> Result<OwnedFd,
         }
         directory => directory?,
     };
+
     if !Mode::from_raw_mode(fstat(&directory)?.st_mode).contains(Mode::RWXU) {
         fchmod(&directory, Mode::RWXU)?;
     }
+
     Ok(directory)
 }
 
@@ -189,20 +196,24 @@ mod tests {
         let temp_dir = tempfile::tempdir().unwrap();
         fs::set_permissions(temp_dir.path(), Permissions::from_mode(0o777)).unwrap();
         let target = temp_dir.path().join("doomed");
+
         let removing = std::thread::spawn(move || {
             // Root may do everything. This changes the user of this thread only.
             nix::unistd::setfsuid(nix::unistd::Uid::from_raw(NOBODY));
             fs::create_dir_all(target.join("cache/module/deep"))?;
             fs::write(target.join("cache/module/deep/file"), "")?;
+
             for (directory, mode) in
                 [("cache/module/deep", 0o555), ("cache/module", 0o500), ("cache", 0o000), ("", 0o555)]
             {
                 let permissions = Permissions::from_mode(mode);
                 fs::set_permissions(target.join(directory), permissions)?;
             }
+
             remove_if_present(&target)?;
             target.try_exists()
         });
+
         assert!(!removing.join().unwrap().unwrap());
     }
 
@@ -213,6 +224,7 @@ mod tests {
         fs::create_dir_all(outside.join("kept/deep")).unwrap();
         fs::write(outside.join("file"), "kept").unwrap();
         fs::create_dir_all(target.join("a/b/c")).unwrap();
+
         for link in ["link", "a/link", "a/b/link", "a/b/c/link"] {
             symlink(&outside, target.join(link)).unwrap();
         }

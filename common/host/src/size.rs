@@ -9,25 +9,29 @@ pub fn directory_size(directory: &Path) -> u64 {
     use std::os::unix::fs::MetadataExt as _;
     /// The unit of `st_blocks`.
     const BLOCK: u64 = 512;
-    let mut open = vec![directory.to_owned()];
+
+    let mut pending = vec![directory.to_owned()];
     let mut bytes = 0_u64;
-    let mut linked = HashSet::new();
-    while let Some(directory) = open.pop() {
+    let mut linked_inodes = HashSet::new();
+
+    while let Some(directory) = pending.pop() {
         // Files that vanish meanwhile are skipped.
         for entry in fs::read_dir(&directory).into_iter().flatten().flatten() {
             let Ok(metadata) = entry.metadata() else {
                 continue;
             };
             let has_other_names = !metadata.is_dir() && metadata.nlink() > 1;
-            if has_other_names && !linked.insert((metadata.dev(), metadata.ino())) {
+            if has_other_names && !linked_inodes.insert((metadata.dev(), metadata.ino())) {
                 continue;
             }
+
             bytes = bytes.saturating_add(metadata.blocks().saturating_mul(BLOCK));
             if metadata.is_dir() {
-                open.push(entry.path());
+                pending.push(entry.path());
             }
         }
     }
+
     bytes
 }
 
@@ -45,9 +49,9 @@ mod tests {
         fs::write(other.join("file"), vec![1; 1_000_000]).unwrap();
         std::os::unix::fs::symlink(&other, measured.join("link")).unwrap();
 
-        let found = directory_size(&temp_dir.path().join("own"));
+        let size = directory_size(&temp_dir.path().join("own"));
 
-        assert!((100_000..500_000).contains(&found), "{found}");
+        assert!((100_000..500_000).contains(&size), "{size}");
     }
 
     #[test]
@@ -59,8 +63,8 @@ mod tests {
             fs::hard_link(&file, temp_dir.path().join(number.to_string())).unwrap();
         }
 
-        let found = directory_size(temp_dir.path());
+        let size = directory_size(temp_dir.path());
 
-        assert!((100_000..200_000).contains(&found), "{found}");
+        assert!((100_000..200_000).contains(&size), "{size}");
     }
 }

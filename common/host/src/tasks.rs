@@ -10,7 +10,7 @@ use tokio::runtime::{Builder, Runtime};
 use tokio::task::{JoinError, JoinHandle};
 use tokio::time::{Instant, Interval, MissedTickBehavior};
 
-/// A future without its type. tokio compiles some hundred functions for each type of task, so tasks share this one.
+/// A future without its type. tokio compiles some hundred functions for each type of task, so tasks share this type.
 pub type BoxedTask<T = ()> = Pin<Box<dyn Future<Output = T> + Send>>;
 
 /// Turns a future into a [`BoxedTask`].
@@ -30,15 +30,14 @@ pub fn spawn_blocking<T: Send + 'static>(
     let work: Box<dyn FnOnce() -> Box<dyn Any + Send> + Send> = Box::new(|| Box::new(work()));
     let mut task = tokio::task::spawn_blocking(work);
     std::future::poll_fn(move |context| {
-        let result = Pin::new(&mut task).poll(context);
-        result.map_ok(|value| *value.downcast().expect("the work returns a T"))
+        Pin::new(&mut task).poll(context).map_ok(|value| *value.downcast().expect("the work returns a T"))
     })
 }
 
 /// Runs work on a thread that may block.
 ///
 /// # Errors
-/// That of the work, or if the runtime shuts down first.
+/// If the work fails, or the runtime shuts down first.
 pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send + 'static) -> io::Result<T> {
     spawn_blocking(work).await.map_err(io::Error::other)?
 }
@@ -55,10 +54,10 @@ pub fn ticker(period: Duration) -> Interval {
     interval
 }
 
-/// A [`ticker`] for checks that run all the time. All of these tick at multiples of their period since the same
+/// A [`ticker`] for checks that run all the time. All aligned tickers tick at multiples of their period since the same
 /// instant, because waking an idle process costs more than most checks do.
 ///
-/// The second tick, and the one after a stall, can come sooner than `period`, so this cannot limit a rate.
+/// The second tick, and the tick after a stall, can come sooner than `period`, so this cannot limit a rate.
 pub fn aligned_ticker(period: Duration) -> Interval {
     let mut interval = tokio::time::interval_at(next_aligned_tick(period) - period, period);
     interval.set_missed_tick_behavior(MissedTickBehavior::Skip);
@@ -68,7 +67,8 @@ pub fn aligned_ticker(period: Duration) -> Interval {
 /// The next tick of every [`aligned_ticker`] with this period.
 pub fn next_aligned_tick(period: Duration) -> Instant {
     static ORIGIN: LazyLock<Instant> = LazyLock::new(Instant::now);
-    let (origin, now) = (*ORIGIN, Instant::now());
+    let origin = *ORIGIN;
+    let now = Instant::now();
     let since_last = now.duration_since(origin).as_nanos() % period.as_nanos();
     now + period - Duration::from_nanos(u64::try_from(since_last).unwrap_or(0))
 }

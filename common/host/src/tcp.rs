@@ -6,7 +6,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 /// The tables for IPv4 and IPv6.
 pub const TCP_TABLES: [&str; 2] = ["/proc/net/tcp", "/proc/net/tcp6"];
-/// The state of a socket that waits for connections. A table lists these first.
+/// The state of a socket that waits for connections. A table lists such sockets first.
 pub const TCP_LISTEN: u8 = 0x0A;
 /// The state of an open connection.
 pub const TCP_ESTABLISHED: u8 = 0x01;
@@ -37,6 +37,7 @@ pub fn tcp_sockets(table: &str) -> io::Result<impl Iterator<Item = TcpSocket> + 
         Err(error) if error.kind() == io::ErrorKind::NotFound => None,
         file => Some(file?),
     };
+
     let lines = file.into_iter().flat_map(|file| BufReader::new(file).lines());
     Ok(lines.map_while(Result::ok).filter_map(|line| parse(&line)))
 }
@@ -45,29 +46,32 @@ pub fn tcp_sockets(table: &str) -> io::Result<impl Iterator<Item = TcpSocket> + 
 /// headline.
 fn parse(line: &str) -> Option<TcpSocket> {
     let mut fields = line.split_ascii_whitespace();
-    let end = |field: &str| {
+    let socket_address = |field: &str| {
         let (address, port) = field.rsplit_once(':')?;
         Some(SocketAddr::new(parse_address(address)?, u16::from_str_radix(port, 16).ok()?))
     };
+
     Some(TcpSocket {
-        local: end(fields.nth(1)?)?,
-        remote: end(fields.next()?)?,
+        local: socket_address(fields.nth(1)?)?,
+        remote: socket_address(fields.next()?)?,
         state: u8::from_str_radix(fields.next()?, 16).ok()?,
-        // The queues, the timer and the retransmits come first, and the timeout between the two.
+        // The queues, the timer and the retransmits precede the user, and the timeout precedes the inode.
         user: fields.nth(3)?.parse().ok()?,
         inode: fields.nth(1)?.parse().ok()?,
     })
 }
 
-/// Parses words of four bytes, each in the machine's byte order.
+/// Parses an address that is written as words of four bytes, each in the machine's byte order.
 fn parse_address(text: &str) -> Option<IpAddr> {
     let word = |at: usize| {
         let word = u32::from_str_radix(text.get(at..at + 8)?, 16).ok()?;
         Some(word.to_ne_bytes())
     };
+
     if text.len() == 8 {
         return Some(Ipv4Addr::from(word(0)?).into());
     }
+
     let words = [word(0)?, word(8)?, word(16)?, word(24)?];
     let bytes: [u8; 16] = words.concat().try_into().ok()?;
     Some(Ipv6Addr::from(bytes).into())
@@ -86,8 +90,11 @@ mod tests {
             let stream = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
 
             let state = |local: SocketAddr| {
-                let mut sockets = TCP_TABLES.iter().flat_map(|table| tcp_sockets(table).unwrap());
-                sockets.find(|socket| socket.local == local).map(|socket| socket.state)
+                TCP_TABLES
+                    .iter()
+                    .flat_map(|table| tcp_sockets(table).unwrap())
+                    .find(|socket| socket.local == local)
+                    .map(|socket| socket.state)
             };
 
             assert_eq!(state(listener.local_addr().unwrap()), Some(TCP_LISTEN));

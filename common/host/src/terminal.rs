@@ -27,6 +27,7 @@ pub fn render_line(line: &[u8]) -> String {
         let unreadable = part.matches(char::REPLACEMENT_CHARACTER).count();
         unreadable >= UNREADABLE_MIN && unreadable * 4 > part.chars().count()
     };
+
     text.rsplit('\r')
         .map(|part| {
             if is_unreadable(part) { BINARY_LINE.to_owned() } else { strip_str(part).to_string().trim_end().to_owned() }

@@ -23,12 +23,8 @@ impl Pattern {
     /// # Errors
     /// If the text is far too long.
     pub fn new(text: Option<&str>) -> io::Result<Self> {
-        let build = |text| {
-            let mut builder = RegexBuilder::new(&expression(text));
-            builder.case_insensitive(true).build()
-        };
-        let regex = text.map(build).transpose();
-        regex.map(Self).map_err(io::Error::other)
+        let build = |text| RegexBuilder::new(&expression(text)).case_insensitive(true).build();
+        text.map(build).transpose().map(Self).map_err(io::Error::other)
     }
 
     /// True if a line contains the text.
@@ -42,19 +38,21 @@ impl Pattern {
         let mut from = 0;
         std::iter::from_fn(move || {
             let rest = bytes.get(from..).filter(|rest| !rest.is_empty())?;
-            let found = match &self.0 {
+            let match_start = match &self.0 {
                 Some(regex) => regex.find(rest)?.start(),
                 None => 0,
             };
-            let start = from + after_last_line(&rest[..found]).unwrap_or(0);
-            let length = rest[found..].iter().position(|byte| *byte == b'\n');
-            let end = length.map_or(bytes.len(), |length| from + found + length);
+
+            let start = from + after_last_line(&rest[..match_start]).unwrap_or(0);
+            let length = rest[match_start..].iter().position(|byte| *byte == b'\n');
+            let end = length.map_or(bytes.len(), |length| from + match_start + length);
             from = end + 1;
             Some(start..end)
         })
     }
 }
 
+/// A regular expression that matches `text` literally, and allows color codes anywhere but inside a word.
 fn expression(text: &str) -> String {
     let mut expression = String::new();
     let mut previous: Option<char> = None;
@@ -84,17 +82,19 @@ impl LastLines {
         Self { limit: limit as usize, ..Self::default() }
     }
 
-    /// A search that repeats `step`, which adds lines, until it breaks, and then yields the newest `limit` ones.
+    /// A search that repeats `step`, which adds lines, until it breaks, and then yields the newest `limit` lines.
     pub fn collect(
         limit: u32,
         mut step: impl FnMut(&mut Self) -> io::Result<ControlFlow<()>> + Send + 'static,
     ) -> FoundLines {
-        let (mut last, mut is_complete) = (Self::new(limit), false);
+        let mut last_lines = Self::new(limit);
+        let mut is_complete = false;
+
         Box::new(std::iter::from_fn(move || {
             if is_complete {
-                return last.lines.pop_first().map(|(_, line)| Ok(Some(line)));
+                return last_lines.lines.pop_first().map(|(_, line)| Ok(Some(line)));
             }
-            Some(step(&mut last).map(|flow| {
+            Some(step(&mut last_lines).map(|flow| {
                 is_complete = flow.is_break();
                 None
             }))
@@ -107,11 +107,13 @@ impl LastLines {
         self.arrivals += 1;
         self.bytes += line.line.len();
         self.lines.insert(key, line);
+
         while self.lines.len() > self.limit || self.bytes > LAST_LINES_MAX_BYTES {
             let dropped = self.lines.pop_first();
             self.bytes -= dropped.map_or(0, |(_, line)| line.line.len());
             self.limit = self.limit.min(self.lines.len());
         }
+
         self.lines.contains_key(&key)
     }
 
@@ -139,16 +141,15 @@ mod tests {
     #[test]
     fn text_filter_is_literal_and_case_insensitive() {
         let log = "an ERROR, error\nfine\nÜBEL [a.*]\n\x1b[31mWARN\x1b[0m: db\nlast error";
-        let found = |text| {
+        let matching_lines = |text| {
             let pattern = Pattern::new(Some(text)).unwrap();
-            let lines = pattern.lines_in(log.as_bytes());
-            lines.map(|range| &log[range]).collect::<Vec<_>>()
+            pattern.lines_in(log.as_bytes()).map(|range| &log[range]).collect::<Vec<_>>()
         };
 
-        assert_eq!(found("Error"), ["an ERROR, error", "last error"]);
-        assert_eq!(found("übel"), ["ÜBEL [a.*]"]);
-        assert_eq!(found("[a.*]"), ["ÜBEL [a.*]"]);
-        assert_eq!(found("warn: db"), ["\x1b[31mWARN\x1b[0m: db"]);
-        assert_eq!(found("f.ne"), [""; 0]);
+        assert_eq!(matching_lines("Error"), ["an ERROR, error", "last error"]);
+        assert_eq!(matching_lines("übel"), ["ÜBEL [a.*]"]);
+        assert_eq!(matching_lines("[a.*]"), ["ÜBEL [a.*]"]);
+        assert_eq!(matching_lines("warn: db"), ["\x1b[31mWARN\x1b[0m: db"]);
+        assert_eq!(matching_lines("f.ne"), [""; 0]);
     }
 }

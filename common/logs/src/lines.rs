@@ -62,6 +62,7 @@ fn read_with(log_directory: &Path, after: u64, limit: usize, trim: impl Fn(&mut 
         // A line that ends at a gap will never be finished.
         let is_last = segments.last().is_none_or(|last| last.start <= chunk.next_offset);
         trim(&mut chunk, is_last);
+
         Ok(Lines {
             lines: lines_of(&segments, &chunk, &Pattern::default())?,
             next_offset: chunk.next_offset,
@@ -70,19 +71,20 @@ fn read_with(log_directory: &Path, after: u64, limit: usize, trim: impl Fn(&mut 
     })
 }
 
-/// If a chunk was cut at `limit`, leaves the line that was cut for the next one, unless it is the only line.
+/// If a chunk was cut at `limit`, leaves the line that was cut for the next chunk, unless it is the only line.
 pub(crate) fn end_with_line(chunk: &mut Chunk, limit: usize) {
     if chunk.bytes.len() == limit {
         chunk.truncate(after_last_line(&chunk.bytes).unwrap_or(limit));
     }
 }
 
-/// The lines of a chunk that match. Times are read only if there are any.
+/// The lines of a chunk that match. Times are read only if a line matches.
 pub(crate) fn lines_of(segments: &[Segment], chunk: &Chunk, pattern: &Pattern) -> io::Result<Vec<Line>> {
-    let found: Vec<Range<usize>> = pattern.lines_in(&chunk.bytes).collect();
-    if found.is_empty() {
+    let ranges: Vec<Range<usize>> = pattern.lines_in(&chunk.bytes).collect();
+    if ranges.is_empty() {
         return Ok(Vec::new());
     }
+
     let times = times_in(segments, chunk.start()..chunk.next_offset)?;
     let line = |range: Range<usize>| {
         let offset = chunk.start() + range.start as u64;
@@ -90,7 +92,8 @@ pub(crate) fn lines_of(segments: &[Segment], chunk: &Chunk, pattern: &Pattern) -
         let bytes = bytes.strip_suffix(b"\r").unwrap_or(bytes);
         Line { offset, time: times.at(offset).unwrap_or_default(), text: String::from_utf8_lossy(bytes).into_owned() }
     };
-    Ok(found.into_iter().map(line).collect())
+
+    Ok(ranges.into_iter().map(line).collect())
 }
 
 #[cfg(test)]

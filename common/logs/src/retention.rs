@@ -18,7 +18,7 @@ const SEGMENT_MIN_BYTES: u64 = 64 << 10;
 /// All logs together get one part in this many of their disk, whatever applications ask for.
 const DISK_PARTS: u64 = 10;
 
-/// Logs leave this much of a disk free, or their share of a small one.
+/// Logs leave this much of a disk free, or their share of a small disk.
 const RESERVE_MAX_BYTES: u64 = 2 << 30;
 
 /// The bytes that all logs on the disk of this directory may take.
@@ -42,8 +42,8 @@ struct SizedSegment {
     is_open: bool,
 }
 
-/// Applies the limits of each application. If the logs still take more than `budget`, the largest
-/// ones shrink to the same size. Copies from different nodes are limited separately, like their originals.
+/// Applies the limits of each application. If the logs still take more than `budget`, the largest logs shrink to the
+/// same size. Copies from different nodes are limited separately, like their originals.
 ///
 /// # Errors
 /// If a log cannot be read or removed.
@@ -53,65 +53,74 @@ pub fn enforce_retention(logs: &[StoredLog], now: Timestamp, budget: u64) -> io:
         let key = (log.owner.application, log.owner.node);
         by_application.entry(key).or_default().push(log);
     }
+
     let mut applications = Vec::new();
     for logs in by_application.values() {
         let retention = retention_of(logs);
-        let mut all = Vec::new();
+        let mut sized_segments = Vec::new();
         for log in logs {
             match measure(log) {
                 // The log has just moved or rotated; the next round will see it.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                weighed => all.extend(weighed?),
+                measured => sized_segments.extend(measured?),
             }
         }
-        all.sort_by_key(|one| Reverse((one.time, one.segment.start)));
-        let bytes: u64 = all.iter().map(|one| one.bytes).sum();
-        applications.push((bytes.min(retention.bytes), retention.age, all));
+
+        sized_segments.sort_by_key(|sized| Reverse((sized.time, sized.segment.start)));
+        let bytes: u64 = sized_segments.iter().map(|sized| sized.bytes).sum();
+        applications.push((bytes.min(retention.bytes), retention.age, sized_segments));
     }
+
     applications.sort_by_key(|(bytes, _, _)| *bytes);
-    let (mut budget, mut remaining) = (budget, applications.len() as u64);
+    let mut budget = budget;
+    let mut remaining = applications.len() as u64;
     for (bytes, age, newest_first) in applications {
         let allowed = bytes.min(budget / remaining);
-        (budget, remaining) = (budget - allowed, remaining - 1);
+        budget -= allowed;
+        remaining -= 1;
+
         let mut total = 0;
-        for one in newest_first {
-            total += one.bytes;
-            if !one.is_open && (total > allowed || now.since(one.time) > age) {
-                one.segment.remove()?;
+        for sized in newest_first {
+            total += sized.bytes;
+            if !sized.is_open && (total > allowed || now.since(sized.time) > age) {
+                sized.segment.remove()?;
             }
         }
     }
+
     for log in logs.iter().filter(|log| log.moves_to.is_none()) {
         if segments(&log.directory)?.is_empty() {
             remove_if_present(&log.directory)?;
         }
     }
+
     Ok(())
 }
 
-/// The most generous limits of the newest settled instance and those after it.
+/// The most generous limits of the newest settled instance and of the instances after it.
 fn retention_of(logs: &[&StoredLog]) -> LogRetention {
     let owners = logs.iter().map(|log| &log.owner);
-    let settled = owners.clone().filter(|owner| owner.is_settled);
-    let settled = settled.map(|owner| owner.instance).max();
-    let recent = owners.filter(|owner| Some(owner.instance) >= settled);
-    let widest = recent
+    let newest_settled = owners.clone().filter(|owner| owner.is_settled).map(|owner| owner.instance).max();
+
+    owners
+        .filter(|owner| Some(owner.instance) >= newest_settled)
         .map(|owner| owner.retention)
-        .reduce(|one, other| LogRetention { bytes: one.bytes.max(other.bytes), age: one.age.max(other.age) });
-    widest.unwrap_or_default()
+        .reduce(|widest, next| LogRetention { bytes: widest.bytes.max(next.bytes), age: widest.age.max(next.age) })
+        .unwrap_or_default()
 }
 
 fn measure(log: &StoredLog) -> io::Result<Vec<SizedSegment>> {
-    let all = segments(&log.directory)?;
-    let open = all.last().map(|last| last.start);
+    let log_segments = segments(&log.directory)?;
+    let last_start = log_segments.last().map(|last| last.start);
+
     let measure = |segment: Segment| {
-        let marks = fs::metadata(segment.times_path()).map_or(0, |file| file.len());
+        let marks_bytes = fs::metadata(segment.times_path()).map_or(0, |file| file.len());
         Ok(SizedSegment {
             time: last_time(&segment)?,
-            bytes: (fs::metadata(&segment.path)?.len() + marks).max(SEGMENT_MIN_BYTES),
-            is_open: log.moves_to.is_some() && open == Some(segment.start),
+            bytes: (fs::metadata(&segment.path)?.len() + marks_bytes).max(SEGMENT_MIN_BYTES),
+            is_open: log.moves_to.is_some() && last_start == Some(segment.start),
             segment,
         })
     };
-    all.into_iter().map(measure).collect()
+    log_segments.into_iter().map(measure).collect()
 }

@@ -30,26 +30,28 @@ pub fn search(mut logs: Vec<StoredLog>, search: &LogSearch) -> io::Result<FoundL
     logs.sort_by_key(|log| log.owner.instance);
     // A log that has just moved may be listed twice.
     logs.dedup_by_key(|log| log.owner.instance);
+
     let pattern = Pattern::new(search.grep.as_deref())?;
-    let cursors = logs.into_iter().map(|log| Cursor::open(log, search));
-    let mut cursors = cursors.collect::<io::Result<Vec<_>>>()?;
+    let mut cursors = logs.into_iter().map(|log| Cursor::open(log, search)).collect::<io::Result<Vec<_>>>()?;
     cursors.retain(|cursor| cursor.start < cursor.end);
+
     let Some(count) = search.tail else {
         return Ok(Box::new(Merge::new(cursors, pattern, search.clone())?));
     };
+
     let search = search.clone();
-    // Later instances have the newer lines, so that most earlier ones need not be read.
-    Ok(LastLines::collect(count, move |last| {
+    // Later instances have the newer lines, so that most earlier instances need not be read.
+    Ok(LastLines::collect(count, move |last_lines| {
         let Some(cursor) = cursors.last_mut() else {
             return Ok(ControlFlow::Break(()));
         };
-        if cursor.start >= cursor.end || !last.wants(cursor.time_at(cursor.end - 1)?) {
+        if cursor.start >= cursor.end || !last_lines.wants(cursor.time_at(cursor.end - 1)?) {
             cursors.pop();
             return Ok(ControlFlow::Continue(()));
         }
-        let lines = cursor.take_last(&pattern)?.into_iter().rev();
-        for line in lines.filter(|line| search.covers(line.time)) {
-            if !last.push(cursor.describe(line)) {
+
+        for line in cursor.take_last(&pattern)?.into_iter().rev().filter(|line| search.covers(line.time)) {
+            if !last_lines.push(cursor.describe(line)) {
                 break;
             }
         }
@@ -70,11 +72,16 @@ impl Cursor {
         let mut cursor = Self { segments: segments(log.current_directory())?, log, start: 0, end: 0 };
         (cursor.start, cursor.end) = cursor.read(|segments| {
             let length = read_from(segments, u64::MAX, 1)?.next_offset;
-            let start = offset_at(segments, search.since.unwrap_or_default())?;
-            let start = start.map(|start| line_start(segments, start)).transpose()?;
-            let end = search.until.map(|until| offset_after(segments, until));
-            let end = end.transpose()?.flatten();
-            let end = end.map(|end| line_end(segments, end)).transpose()?;
+            let start = offset_at(segments, search.since.unwrap_or_default())?
+                .map(|start| line_start(segments, start))
+                .transpose()?;
+            let end = search
+                .until
+                .map(|until| offset_after(segments, until))
+                .transpose()?
+                .flatten()
+                .map(|end| line_end(segments, end))
+                .transpose()?;
             Ok((start.unwrap_or(length), end.unwrap_or(length)))
         })?;
         Ok(cursor)
@@ -98,36 +105,44 @@ impl Cursor {
 
     /// Searches the first block.
     fn take_first(&mut self, pattern: &Pattern) -> io::Result<Vec<Line>> {
-        let (start, end) = (self.start, self.end);
+        let start = self.start;
+        let end = self.end;
         let (next, lines) = self.read(|segments| {
             let mut chunk = read_from(segments, start, block(end - start))?;
             end_with_line(&mut chunk, BLOCK_BYTES);
             let next = (!chunk.bytes.is_empty()).then_some(chunk.next_offset);
             Ok((next, lines_of(segments, &chunk, pattern)?))
         })?;
+
         self.start = next.unwrap_or(end);
         Ok(lines)
     }
 
     /// Searches the last block.
     fn take_last(&mut self, pattern: &Pattern) -> io::Result<Vec<Line>> {
-        let (start, end) = (self.start, self.end);
+        let start = self.start;
+        let end = self.end;
         let (from, lines) = self.read(|segments| {
             let mut from = line_start(segments, end.saturating_sub(BLOCK_BYTES as u64))?.max(start);
             let mut chunk = loop {
                 let length = usize::try_from(end.saturating_sub(from)).map_err(io::Error::other)?;
                 let chunk = read_from(segments, from, length)?;
-                let mut starts = segments.iter().map(|segment| segment.start);
                 // If the chunk ended at a gap, the output after the gap comes first.
-                match starts.find(|start| (chunk.next_offset + 1..end).contains(start)) {
+                match segments
+                    .iter()
+                    .map(|segment| segment.start)
+                    .find(|start| (chunk.next_offset + 1..end).contains(start))
+                {
                     Some(after_gap) => from = after_gap,
                     None => break chunk,
                 }
             };
+
             // The read may have skipped removed output, and so ended late.
             chunk.truncate(usize::try_from(end.saturating_sub(chunk.start())).unwrap_or(0));
             Ok((from, lines_of(segments, &chunk, pattern)?))
         })?;
+
         self.end = from;
         Ok(lines)
     }
@@ -179,7 +194,8 @@ struct Merge {
 
 impl Merge {
     fn new(cursors: Vec<Cursor>, pattern: Pattern, search: LogSearch) -> io::Result<Self> {
-        let (mut logs, mut queue) = (Vec::new(), BinaryHeap::new());
+        let mut logs = Vec::new();
+        let mut queue = BinaryHeap::new();
         for mut cursor in cursors {
             queue.push(Reverse((cursor.time_at(cursor.start)?, logs.len())));
             logs.push((cursor, VecDeque::new()));
@@ -195,11 +211,13 @@ impl Merge {
             *pending = cursor.take_first(&self.pattern)?.into();
             pending.retain(|line| self.search.covers(line.time));
         }
+
         match pending.front() {
             Some(next) => self.queue.push(Reverse((next.time, index))),
             None if cursor.start < cursor.end => self.queue.push(Reverse((time, index))),
             None => pending.shrink_to_fit(),
         }
+
         Ok(line.map(|line| cursor.describe(line)))
     }
 }

@@ -20,7 +20,7 @@ const SUFFIX: &str = ".log";
 
 /// The most retries of a read whose segment was removed by rotation before it could be opened.
 ///
-/// This takes a whole new segment each time, so even two in a row are rare.
+/// Each such removal takes a whole new segment of output, so even two in a row are rare.
 const ROTATION_RETRIES: usize = 8;
 
 /// The bytes to read at once when searching backwards for line endings.
@@ -131,8 +131,8 @@ pub fn length(log_directory: &Path) -> io::Result<u64> {
 pub fn line_start(log_directory: &Path, offset: u64) -> io::Result<u64> {
     let segments = segments(log_directory)?;
     let mut buffer = vec![0_u8; SEARCH_STEP];
-    let before = segments.iter().rev().filter(|one| one.start < offset);
-    for segment in before {
+
+    for segment in segments.iter().rev().filter(|segment| segment.start < offset) {
         let file = File::open(&segment.path)?;
         let mut end = file.metadata()?.len().min(offset - segment.start);
         while end > 0 {
@@ -140,13 +140,15 @@ pub fn line_start(log_directory: &Path, offset: u64) -> io::Result<u64> {
             let start = end - step;
             let chunk = &mut buffer[..usize::try_from(step).unwrap_or(SEARCH_STEP)];
             file.read_exact_at(chunk, start)?;
-            let line_end = |byte: &u8| matches!(*byte, b'\n' | b'\r');
-            if let Some(position) = chunk.iter().rposition(line_end) {
+
+            let is_line_end = |byte: &u8| matches!(*byte, b'\n' | b'\r');
+            if let Some(position) = chunk.iter().rposition(is_line_end) {
                 return Ok(segment.start + start + position as u64 + 1);
             }
             end = start;
         }
     }
+
     Ok(segments.first().map_or(0, |oldest| oldest.start))
 }
 
@@ -159,17 +161,19 @@ pub fn segments(log_directory: &Path) -> io::Result<Vec<Segment>> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
         entries => entries?,
     };
-    let mut found = Vec::new();
+
+    let mut segments = Vec::new();
     for entry in entries {
         let entry = entry?;
         let start =
             entry.file_name().to_str().and_then(|name| name.strip_prefix(PREFIX)?.strip_suffix(SUFFIX)?.parse().ok());
         if let Some(start) = start {
-            found.push(Segment { start, path: entry.path() });
+            segments.push(Segment { start, path: entry.path() });
         }
     }
-    found.sort_by_key(|segment| segment.start);
-    Ok(found)
+
+    segments.sort_by_key(|segment| segment.start);
+    Ok(segments)
 }
 
 /// The path of the segment that starts at `start`.
@@ -188,6 +192,7 @@ pub(crate) fn read_from(segments: &[Segment], after: u64, limit: usize) -> io::R
         if !chunk.bytes.is_empty() && segment.start > chunk.next_offset {
             break;
         }
+
         let file = File::open(&segment.path)?;
         let end = segment.start + file.metadata()?.len();
         let is_last = index + 1 == segments.len();
@@ -196,16 +201,18 @@ pub(crate) fn read_from(segments: &[Segment], after: u64, limit: usize) -> io::R
         if is_last {
             chunk.next_offset = chunk.next_offset.min(end);
         }
-        let wanted =
+
+        let wanted_bytes =
             usize::try_from(end.saturating_sub(chunk.next_offset)).unwrap_or(usize::MAX).min(limit - chunk.bytes.len());
-        let filled = chunk.bytes.len();
-        chunk.bytes.resize(filled + wanted, 0);
-        file.read_exact_at(&mut chunk.bytes[filled..], chunk.next_offset - segment.start)?;
-        chunk.next_offset += wanted as u64;
+        let filled_bytes = chunk.bytes.len();
+        chunk.bytes.resize(filled_bytes + wanted_bytes, 0);
+        file.read_exact_at(&mut chunk.bytes[filled_bytes..], chunk.next_offset - segment.start)?;
+        chunk.next_offset += wanted_bytes as u64;
         if chunk.bytes.len() == limit {
             break;
         }
     }
+
     if segments.is_empty() {
         chunk.next_offset = 0;
     }
@@ -214,27 +221,30 @@ pub(crate) fn read_from(segments: &[Segment], after: u64, limit: usize) -> io::R
 
 fn search_lines(log_directory: &Path, lines: u64) -> io::Result<u64> {
     let segments = segments(log_directory)?;
-    let mut wanted = lines;
+    let mut remaining_lines = lines;
     let mut is_last_byte = true;
     let mut buffer = vec![0_u8; SEARCH_STEP];
+
     for segment in segments.iter().rev() {
         let file = File::open(&segment.path)?;
         let mut end = file.metadata()?.len();
         if lines == 0 {
             return Ok(segment.start + end);
         }
+
         while end > 0 {
             let step = end.min(SEARCH_STEP as u64);
             let start = end - step;
             let chunk = &mut buffer[..usize::try_from(step).unwrap_or(SEARCH_STEP)];
             file.read_exact_at(chunk, start)?;
+
             for (position, byte) in chunk.iter().enumerate().rev() {
                 // A line ending at the very end of the log does not begin another line.
                 let begins_a_line = *byte == b'\n' && !is_last_byte;
                 is_last_byte = false;
                 if begins_a_line {
-                    wanted -= 1;
-                    if wanted == 0 {
+                    remaining_lines -= 1;
+                    if remaining_lines == 0 {
                         return Ok(segment.start + start + position as u64 + 1);
                     }
                 }
@@ -242,6 +252,7 @@ fn search_lines(log_directory: &Path, lines: u64) -> io::Result<u64> {
             end = start;
         }
     }
+
     Ok(segments.first().map_or(0, |oldest| oldest.start))
 }
 

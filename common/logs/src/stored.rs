@@ -27,8 +27,7 @@ pub struct StoredLog {
 impl StoredLog {
     /// The directory of an instance's log below `root`: `<root>/<application>/<instance>`.
     pub fn path_for(root: &Path, owner: &LogOwner) -> PathBuf {
-        let application = root.join(owner.application.to_string());
-        application.join(owner.instance.to_string())
+        root.join(owner.application.to_string()).join(owner.instance.to_string())
     }
 
     /// The log in the directory of an instance that exists; none if its owner has not been written.
@@ -37,15 +36,15 @@ impl StoredLog {
         Some(Self { moves_to: Some(Self::path_for(root, &owner)), owner, directory })
     }
 
-    /// The log at a [place](Self::path_for); none if the path is not such a place.
+    /// The log in a directory that [`Self::path_for`] named; none if the path does not have that form.
     pub fn at(directory: PathBuf) -> Option<Self> {
         let number = |path: &Path| path.file_name()?.to_str()?.parse().ok();
-        let unknown = LogOwner {
+        let owner_from_path = LogOwner {
             application: ApplicationId(number(directory.parent()?)?),
             instance: InstanceId(number(&directory)?),
             ..LogOwner::default()
         };
-        Some(Self { owner: read_owner(&directory).unwrap_or(unknown), directory, moves_to: None })
+        Some(Self { owner: read_owner(&directory).unwrap_or(owner_from_path), directory, moves_to: None })
     }
 
     /// The logs of one application below `root`.
@@ -57,7 +56,7 @@ impl StoredLog {
         Ok(paths.into_iter().filter_map(Self::at).collect())
     }
 
-    /// The places of all logs below `root`.
+    /// The directories of all logs below `root`.
     ///
     /// # Errors
     /// If a directory is unreadable.
@@ -77,15 +76,18 @@ impl StoredLog {
         if self.owner.is_settled || self.moves_to.is_none() {
             return Ok(());
         }
-        let described = fs::metadata(self.directory.join(OWNER))?.modified()?;
-        self.owner.is_settled = now.since(timestamp(described)) >= SETTLING_TIME;
+
+        let owner_written = fs::metadata(self.directory.join(OWNER))?.modified()?;
+        self.owner.is_settled = now.since(timestamp(owner_written)) >= SETTLING_TIME;
         write_owner(&self.directory, &self.owner)
     }
 
     /// The directory in which the log is at this moment.
     pub fn current_directory(&self) -> &Path {
-        let moved = self.moves_to.as_ref().filter(|_| !self.directory.is_dir());
-        moved.unwrap_or(&self.directory)
+        match &self.moves_to {
+            Some(destination) if !self.directory.is_dir() => destination,
+            _ => &self.directory,
+        }
     }
 }
 
@@ -103,11 +105,13 @@ pub fn write_owner(log_directory: &Path, owner: &LogOwner) -> io::Result<()> {
     if read_owner(log_directory).as_ref() == Some(owner) {
         return Ok(());
     }
+
     if let Err(error) = fs::create_dir(log_directory)
         && error.kind() != io::ErrorKind::AlreadyExists
     {
         return Err(error);
     }
+
     let partial = log_directory.join("owner.partial");
     fs::write(&partial, serde_json::to_vec(owner)?)?;
     fs::rename(partial, log_directory.join(OWNER))

@@ -1,8 +1,9 @@
 //! The times of a segment's output, in a file next to it.
 //!
-//! The file is a list of marks. Each has 16 bytes: a logical offset and the milliseconds since 1970, both little-endian.
-//! It says that the output from that offset on was written at that time. So the output itself stays unchanged, and a
-//! time is found by bisection. An older `pm` wrote no marks; its output gets the time of the segment's last change.
+//! The file is a list of marks. Each has 16 bytes: a logical offset and the milliseconds since 1970, both
+//! little-endian. A mark says that the output from that offset on was written at that time. So the output itself stays
+//! unchanged, and a time is found by bisection. An older `pm` wrote no marks; its output gets the time of the segment's
+//! last change.
 
 use std::fs::{self, File, OpenOptions};
 use std::io;
@@ -16,7 +17,7 @@ use common::time::{Span, Timestamp};
 
 use crate::segments::{Segment, length, retry_on_rotation, segments};
 
-/// The length at which a segment ends. Limits remove whole segments, so they are this exact.
+/// The length at which a segment ends. Limits remove whole segments, so this is also their precision.
 pub const SEGMENT_BYTES: u64 = 4 << 20;
 /// The longest time that a segment covers, so that the lines of a quiet instance expire too.
 pub const SEGMENT_SPAN: Span = Span::seconds(24 * 60 * 60);
@@ -25,6 +26,7 @@ pub const SEGMENT_SPAN: Span = Span::seconds(24 * 60 * 60);
 const PRECISION: Span = Span(10);
 const MARK_BYTES: u64 = 16;
 
+/// A logical offset, and the time at which the output from that offset on was written.
 type Mark = (u64, Timestamp);
 
 /// The marks of a segment.
@@ -65,7 +67,8 @@ impl Marks {
 
     /// The number of marks before the first one for which `is_before` is false.
     fn bisect(&self, is_before: impl Fn(Mark) -> bool) -> io::Result<u64> {
-        let (mut low, mut high) = (0, self.count);
+        let mut low = 0;
+        let mut high = self.count;
         while low < high {
             let middle = low.midpoint(high);
             if is_before(self.get(middle)?) {
@@ -98,17 +101,22 @@ impl TimeWriter {
     /// If the disk fails.
     pub fn open(segment: &Segment) -> io::Result<Self> {
         let output = fs::metadata(&segment.path)?;
-        let mut options = OpenOptions::new();
-        options.create(true).truncate(false).read(true).write(true);
-        let mut marks = Marks::of(options.open(segment.times_path())?)?;
+        let file = OpenOptions::new().create(true).truncate(false).read(true).write(true).open(segment.times_path())?;
+        let mut marks = Marks::of(file)?;
+
         // A power cut may have left zeros, or marks for output that is lost.
         let end = segment.start + output.len();
         marks.count = marks.bisect(|(offset, time)| offset < end && time.0 > 0)?;
         marks.file.set_len(marks.count * MARK_BYTES)?;
-        let last = marks.count.checked_sub(1).map(|index| marks.get(index));
-        let last = last.transpose()?;
-        let first = last.map(|_| marks.get(0)).transpose()?;
-        let first = first.map(|(_, time)| time);
+
+        let last = marks.count.checked_sub(1).map(|index| marks.get(index)).transpose()?;
+        let first = if last.is_some() {
+            let (_, time) = marks.get(0)?;
+            Some(time)
+        } else {
+            None
+        };
+
         let mut writer = Self { marks, first, last };
         if last.is_none() && output.len() > 0 {
             writer.record(segment.start, timestamp(output.modified()?))?;
@@ -122,14 +130,15 @@ impl TimeWriter {
     /// If the disk fails.
     pub fn record(&mut self, offset: u64, time: Timestamp) -> io::Result<()> {
         let index = match self.last {
-            Some((_, last)) if last.0.abs_diff(time.0) < PRECISION.0 => return Ok(()),
+            Some((_, last_time)) if last_time.0.abs_diff(time.0) < PRECISION.0 => return Ok(()),
             // No output followed the last mark.
-            Some((last, _)) if last >= offset => self.marks.count - 1,
+            Some((last_offset, _)) if last_offset >= offset => self.marks.count - 1,
             Some(_) | None => self.marks.count,
         };
+
         let mark = [offset.to_le_bytes(), time.0.to_le_bytes()];
-        let file = &self.marks.file;
-        file.write_all_at(mark.as_flattened(), index * MARK_BYTES)?;
+        self.marks.file.write_all_at(mark.as_flattened(), index * MARK_BYTES)?;
+
         self.marks.count = index + 1;
         self.first.get_or_insert(time);
         self.last = Some((offset, time));
@@ -144,8 +153,8 @@ impl TimeWriter {
 }
 
 pub(crate) fn timestamp(time: SystemTime) -> Timestamp {
-    let since = time.duration_since(SystemTime::UNIX_EPOCH);
-    Timestamp(u64::try_from(since.unwrap_or_default().as_millis()).unwrap_or(u64::MAX))
+    let since_epoch = time.duration_since(SystemTime::UNIX_EPOCH);
+    Timestamp(u64::try_from(since_epoch.unwrap_or_default().as_millis()).unwrap_or(u64::MAX))
 }
 
 /// The time of a segment's last output.
@@ -164,16 +173,19 @@ pub(crate) fn last_time(segment: &Segment) -> io::Result<Timestamp> {
 pub(crate) fn times_in(segments: &[Segment], range: Range<u64>) -> io::Result<LogTimes> {
     let first = segments.partition_point(|segment| segment.start <= range.start);
     let overlapping = segments.iter().skip(first.saturating_sub(1));
+
     let mut times = Vec::new();
     for segment in overlapping.take_while(|segment| segment.start < range.end) {
         let Some(marks) = Marks::open(segment)? else {
             times.push((segment.start, last_time(segment)?));
             continue;
         };
+
         let first_mark = marks.bisect(|(offset, time)| offset <= range.start && time.0 > 0)?;
         let end = marks.bisect(|(offset, time)| offset < range.end && time.0 > 0)?;
         times.extend(marks.range(first_mark.saturating_sub(1)..end.max(first_mark))?);
     }
+
     Ok(LogTimes(times))
 }
 
@@ -196,6 +208,7 @@ pub(crate) fn offset_at(segments: &[Segment], time: Timestamp) -> io::Result<Opt
         let Some(marks) = Marks::open(segment)? else {
             return Ok(Some(segment.start));
         };
+
         let index = marks.bisect(|(_, written)| written < time && written.0 > 0)?;
         let (offset, _) = marks.get(index.min(marks.count - 1))?;
         return Ok(Some(offset.max(segment.start)));

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 
-/// A file that is parsed again only after another one was renamed to its path.
+/// A file that is parsed again only after another file was renamed to its path.
 #[derive(Debug)]
 pub struct CachedFile<T> {
     path: PathBuf,
@@ -30,7 +30,7 @@ impl<T: DeserializeOwned> CachedFile<T> {
         Self { path, last: Mutex::default() }
     }
 
-    /// The current content, or the last one while the file is missing or unreadable.
+    /// The current content, or the previous content while the file is missing or unreadable.
     pub fn get(&self) -> Option<Arc<T>> {
         let inode = fs::metadata(&self.path).ok().map(|file| file.ino());
         let mut last = self.last.lock();

@@ -5,7 +5,7 @@
 //! another machine            TLS to that node's tunnel, which dials there                  `tunnel`
 //! otherwise                  TCP to the allocated port
 //! ```
-//! It depends only on files in the node's data directory, so it works while the agent is dead.
+//! The dialer depends only on files in the node's data directory, so it works while the agent is dead.
 
 mod link;
 pub mod local;
@@ -39,13 +39,14 @@ use crate::tls::{NodeIdentity, Tls};
 /// The name of the mesh in the [`tunnel_directory`].
 pub const MESH_FILE: &str = "mesh.json";
 
-/// The time for the handshake of a tunnel whose machine responds. When encryption begins, all connections have one at once.
+/// The time for the handshake of a tunnel whose machine responds. When encryption begins, all connections make their
+/// handshakes at once.
 const BUSY_TUNNEL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The wait for a reply on an idle link. After that, a new connection shows whether the machine is busy or dead.
 const REUSE_TIMEOUT: Duration = Duration::from_millis(250);
 
-/// A connection without TLS on the left, or with it on the right.
+/// A connection: `Left` without TLS, `Right` with TLS.
 pub type Stream = Either<TcpStream, Box<Link>>;
 
 /// The other end of a connection.
@@ -55,7 +56,8 @@ pub struct Destination {
     pub address: SocketAddr,
     /// The instance, if the connection may bypass its forwarder.
     pub instance: Option<InstanceId>,
-    /// A port in the instance's own network, for which the allocated port is no substitute. 0 is that of its type.
+    /// A port in the instance's own network, for which the allocated port is no substitute. 0 means the port of the
+    /// instance's type.
     pub inner_port: Option<u16>,
 }
 
@@ -79,7 +81,7 @@ struct NodeFiles {
     spares: SpareSockets,
 }
 
-/// The directory of the tunnel, next to that of any role.
+/// The directory of the tunnel, next to the directory of any role.
 pub fn tunnel_directory(role: &Path) -> PathBuf {
     role.with_file_name("tunnel")
 }
@@ -104,12 +106,13 @@ impl Dialer {
     /// The identity of the node.
     ///
     /// # Errors
-    /// If it cannot be read.
+    /// If the identity cannot be read.
     pub fn tls(&self) -> io::Result<&Tls> {
         let files = self.files()?;
         if let Some(tls) = files.tls.get() {
             return Ok(tls);
         }
+
         let identity = NodeIdentity::load(&files.heart.with_file_name("tls")).map_err(io::Error::other)?;
         let tls = Tls::new(identity.ok_or(io::ErrorKind::NotFound)?).map_err(io::Error::other)?;
         Ok(files.tls.get_or_init(|| tls))
@@ -126,11 +129,12 @@ impl Dialer {
         }
     }
 
-    /// The same within a time limit. A kernel accepts connections however busy its machine is, but a tunnel's handshake
-    /// needs the processors of both machines. So that gets more time once the other machine has responded.
+    /// Like [`Self::connect`], within a time limit. A kernel accepts connections however busy its machine is, but a
+    /// tunnel's handshake needs the processors of both machines. So the handshake gets more time once the other machine
+    /// has responded.
     ///
     /// # Errors
-    /// The outer one if the time is up.
+    /// [`Elapsed`] if the time is up.
     pub async fn connect_within(&self, to: Destination, limit: Duration) -> Result<io::Result<Stream>, Elapsed> {
         let tunnel = match self.route(to) {
             Ok(Some(tunnel)) => tunnel,
@@ -139,12 +143,14 @@ impl Dialer {
             }
             Err(error) => return Ok(Err(error)),
         };
+
         Box::pin(async {
             let request = TunnelRequest::connect(to);
             if let Some(outcome) = self.ask_on_idle_link(tunnel, request).await {
                 return Ok(outcome);
             }
-            let socket = timeout(limit, TcpStream::connect(tunnel.1)).await?;
+
+            let socket = timeout(limit, TcpStream::connect(tunnel.address)).await?;
             timeout(BUSY_TUNNEL_TIMEOUT, async { self.ask_on_new_link(tunnel, request, socket?).await }).await
         })
         .await
@@ -155,22 +161,25 @@ impl Dialer {
         if let Some(outcome) = self.ask_on_idle_link(tunnel, request).await {
             return outcome;
         }
-        let socket = TcpStream::connect(tunnel.1).await?;
+
+        let socket = TcpStream::connect(tunnel.address).await?;
         self.ask_on_new_link(tunnel, request, socket).await
     }
 
     /// The outcome of a request; none if no idle link works.
     async fn ask_on_idle_link(&self, tunnel: TunnelAddress, request: TunnelRequest) -> Option<io::Result<Stream>> {
-        // A start takes longer than the wait for a link.
+        // Starting an instance takes longer than the wait for a reply on an idle link.
         if matches!(request, TunnelRequest::Wake(_)) {
             return None;
         }
+
         let links = &self.files().ok()?.links;
-        let sent = request.send(links.take(tunnel)?, ReturnAddress(links.clone(), tunnel));
+        let sent = request.send(links.take(tunnel)?, ReturnAddress { pool: links.clone(), tunnel });
         let Ok(Ok(reply)) = timeout(REUSE_TIMEOUT, sent).await else {
             links.forget(tunnel);
             return None;
         };
+
         Some(reply.ok_or_else(|| io::ErrorKind::ConnectionRefused.into()))
     }
 
@@ -180,8 +189,8 @@ impl Dialer {
         request: TunnelRequest,
         socket: TcpStream,
     ) -> io::Result<Stream> {
-        let link = tunnel::open(self.tls()?, tunnel.0, socket).await?;
-        let return_address = ReturnAddress(self.files()?.links.clone(), tunnel);
+        let link = tunnel::open(self.tls()?, tunnel.node, socket).await?;
+        let return_address = ReturnAddress { pool: self.files()?.links.clone(), tunnel };
         let reply = request.send(link, return_address).await?;
         Ok(reply.ok_or(io::ErrorKind::ConnectionRefused)?)
     }
@@ -194,10 +203,12 @@ impl Dialer {
             // An offered database may be on a node's machine, but not behind its tunnel.
             (None, None) => mesh.is_encrypted && mesh.leads_to(to.address),
         });
+
         // Routes can name a node a moment before the mesh does.
         if mesh.as_ref().is_some_and(|mesh| mesh.nodes.values().all(|node| node.address != to.address.ip())) {
             return Err(rustix::io::Errno::HOSTUNREACH.into());
         }
+
         self.tunnel_to(mesh.as_deref(), to.address)
     }
 
@@ -215,14 +226,16 @@ impl Dialer {
     /// # Errors
     /// As for TCP.
     pub async fn connect_plainly(&self, to: Destination) -> io::Result<TcpStream> {
-        let inside = match (&self.0, to.instance) {
+        let inner_stream = match (&self.0, to.instance) {
             (Some(files), Some(instance)) => {
-                let (heart, port) = (&files.heart, to.inner_port.unwrap_or(0));
+                let heart = &files.heart;
+                let port = to.inner_port.unwrap_or(0);
                 files.spares.connect(heart, instance, port).await.ok()
             }
             _ => None,
         };
-        let stream = match inside {
+
+        let stream = match inner_stream {
             Some(stream) => stream,
             None if to.inner_port.is_some() => return Err(io::ErrorKind::ConnectionRefused.into()),
             None => TcpStream::connect(to.address).await?,
@@ -246,11 +259,15 @@ impl Dialer {
         Ok(self.0.as_deref().ok_or(io::ErrorKind::NotFound)?)
     }
 
-    /// The tunnel for an address on another machine. If several nodes have had the address, the newest is chosen.
+    /// The tunnel for an address on another machine. If several nodes have had the address, the newest node is chosen.
     fn tunnel_to(&self, mesh: Option<&Mesh>, to: SocketAddr) -> io::Result<Option<TunnelAddress>> {
         let Some(mesh) = mesh else { return Ok(None) };
-        let tunnels = mesh.remote_tunnels(self.tls()?.identity().node).filter(|(_, address, _)| *address == to.ip());
-        let chosen = tunnels.max_by_key(|(node, _, ports)| (ports.leads_to(to.port()), *node));
-        Ok(chosen.map(|(node, address, ports)| (node, (address, ports.tunnel).into())))
+
+        let chosen = mesh
+            .remote_tunnels(self.tls()?.identity().node)
+            .filter(|remote| remote.address == to.ip())
+            .max_by_key(|remote| (remote.ports.leads_to(to.port()), remote.node));
+        Ok(chosen
+            .map(|remote| TunnelAddress { node: remote.node, address: (remote.address, remote.ports.tunnel).into() }))
     }
 }

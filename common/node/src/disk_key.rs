@@ -27,8 +27,8 @@ impl DiskKey {
             Err(error) if error.kind() == io::ErrorKind::NotFound => generate(path)?,
             bytes => bytes?,
         };
-        let key = RandomizedNonceKey::new(&AES_256_GCM, &bytes);
-        key.map(Self).map_err(|_| {
+
+        RandomizedNonceKey::new(&AES_256_GCM, &bytes).map(Self).map_err(|_| {
             let message = format!("{} is not a key of {KEY_BYTES} bytes", path.display());
             io::Error::new(io::ErrorKind::InvalidData, message)
         })
@@ -40,8 +40,10 @@ impl DiskKey {
     /// If the operating system provides no random numbers.
     pub fn seal(&self, text: &[u8]) -> io::Result<Vec<u8>> {
         let mut sealed = text.to_vec();
-        let nonce = self.0.seal_in_place_append_tag(Aad::from(MAGIC), &mut sealed);
-        let nonce = nonce.map_err(|_| io::Error::other("could not encrypt the data"))?;
+        let nonce = self
+            .0
+            .seal_in_place_append_tag(Aad::from(MAGIC), &mut sealed)
+            .map_err(|_| io::Error::other("could not encrypt the data"))?;
         Ok([MAGIC, nonce.as_ref(), &sealed].concat())
     }
 
@@ -53,16 +55,18 @@ impl DiskKey {
         if !bytes.starts_with(MAGIC) {
             return Ok(bytes);
         }
+
         let damaged = || {
             let message = "it is damaged, or sealed with another key";
             io::Error::new(io::ErrorKind::InvalidData, message)
         };
+
         let start = MAGIC.len() + NONCE_LEN;
         let nonce = bytes.get(MAGIC.len()..start).ok_or_else(damaged)?;
         let nonce = Nonce::try_assume_unique_for_key(nonce).map_err(|_| damaged())?;
         let sealed = bytes.get_mut(start..).ok_or_else(damaged)?;
-        let opened = self.0.open_in_place(nonce, Aad::from(MAGIC), sealed);
-        opened.map(|text| text.to_vec()).map_err(|_| damaged())
+
+        self.0.open_in_place(nonce, Aad::from(MAGIC), sealed).map(|text| text.to_vec()).map_err(|_| damaged())
     }
 }
 
@@ -88,8 +92,9 @@ mod tests {
         let reloaded = DiskKey::load(&directory.path().join("key")).unwrap();
         assert_eq!(reloaded.open(sealed.clone()).unwrap(), b"open sesame");
         assert_eq!(reloaded.open(b"{}".to_vec()).unwrap(), b"{}");
-        let other = DiskKey::load(&directory.path().join("other")).unwrap();
-        assert!(other.open(sealed.clone()).is_err());
+
+        let other_key = DiskKey::load(&directory.path().join("other")).unwrap();
+        assert!(other_key.open(sealed.clone()).is_err());
         assert!(reloaded.open(sealed[..40].to_vec()).is_err());
     }
 }

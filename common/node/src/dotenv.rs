@@ -58,8 +58,8 @@ impl EarlierLines {
     /// Appends what the `$` at the start of a text stands for: the value of `${NAME}`, or else itself. Returns the
     /// number of bytes that this has consumed.
     fn append_reference(&mut self, text: &str, value: &mut String) -> Result<usize, ValueError> {
-        let known = referenced_name(text).and_then(|name| self.variables.get_key_value(name));
-        let Some((name, replacement)) = known else {
+        let variable = referenced_name(text).and_then(|name| self.variables.get_key_value(name));
+        let Some((name, replacement)) = variable else {
             value.push('$');
             return Ok(1);
         };
@@ -78,24 +78,23 @@ impl EarlierLines {
     }
 }
 
-/// Parses the variables. The last one of the same name wins.
+/// Parses the variables. If a name occurs several times, its last value wins.
 ///
 /// # Errors
 /// The first line that cannot be parsed.
 pub fn parse(text: &str) -> Result<Dotenv, DotenvError> {
-    let all = match text.trim_start().starts_with('{') {
-        true => read_object(text)?,
-        false => read_lines(text)?,
-    };
-    let mut found = Dotenv::default();
-    for (name, value) in all {
+    let assignments = if text.trim_start().starts_with('{') { read_object(text)? } else { read_lines(text)? };
+
+    let mut dotenv = Dotenv::default();
+    for (name, value) in assignments {
         if let Ok(name) = name.parse() {
-            found.variables.insert(name, value);
+            dotenv.variables.insert(name, value);
         } else {
-            found.reserved.insert(name, value);
+            dotenv.reserved.insert(name, value);
         }
     }
-    Ok(found)
+
+    Ok(dotenv)
 }
 
 /// The rest of the sentence "line N …", if a name is invalid.
@@ -117,31 +116,36 @@ fn read_lines(text: &str) -> Result<BTreeMap<String, String>, DotenvError> {
     let mut earlier = EarlierLines::default();
     let mut rest = text.as_str();
     let mut line = 1;
+
     while !rest.is_empty() {
-        let (first, after) = rest.split_once('\n').unwrap_or((rest, ""));
-        let trimmed = first.trim();
+        let (first_line, after) = rest.split_once('\n').unwrap_or((rest, ""));
+        let trimmed = first_line.trim();
         if trimmed.is_empty() || trimmed.starts_with('#') {
-            (rest, line) = (after, line + 1);
+            rest = after;
+            line += 1;
             continue;
         }
-        let statement = first.trim_start();
+
+        let statement = first_line.trim_start();
         let statement = statement.strip_prefix("export ").unwrap_or(statement);
-        let separator = statement.find(['=', ':']);
-        let separator = separator
+        let separator = statement
+            .find(['=', ':'])
             .ok_or_else(|| DotenvError { line, reason: "has no `=` between a name and a value".to_owned() })?;
         let name = statement[..separator].trim();
         if let Some(reason) = name_fault(name) {
             return Err(DotenvError { line, reason });
         }
+
         // Parse the rest of the whole text, because a value may span several lines.
-        let value = &rest[first.len() - statement.len() + separator + 1..];
-        let (value, consumed) =
-            read_value(value, &mut earlier).map_err(|error| DotenvError { line, reason: error.to_string() })?;
-        let consumed = &rest[..first.len() - statement.len() + separator + 1 + consumed];
+        let value_start = first_line.len() - statement.len() + separator + 1;
+        let (value, value_length) = read_value(&rest[value_start..], &mut earlier)
+            .map_err(|error| DotenvError { line, reason: error.to_string() })?;
+        let consumed = &rest[..value_start + value_length];
         line += consumed.matches('\n').count() + 1;
         rest = rest[consumed.len()..].split_once('\n').map_or("", |(_, after)| after);
         earlier.variables.insert(name.to_owned(), value);
     }
+
     Ok(earlier.variables)
 }
 
@@ -151,6 +155,7 @@ fn read_object(text: &str) -> Result<BTreeMap<String, String>, DotenvError> {
         line: error.line().max(1),
         reason: "is not part of a JSON object with variables".to_owned(),
     })?;
+
     for name in object.keys() {
         if let Some(reason) = name_fault(name) {
             let before = text.split(&format!("\"{name}\"")).next();
@@ -158,13 +163,13 @@ fn read_object(text: &str) -> Result<BTreeMap<String, String>, DotenvError> {
             return Err(DotenvError { line, reason });
         }
     }
-    let value = |value: Value| match value {
+
+    let text_of = |value: Value| match value {
         Value::Null => None,
         Value::String(text) => Some(text),
         other => Some(other.to_string()),
     };
-    let variables = object.into_iter();
-    Ok(variables.filter_map(|(name, reported)| Some((name, value(reported)?))).collect())
+    Ok(object.into_iter().filter_map(|(name, value)| Some((name, text_of(value)?))).collect())
 }
 
 /// The value at the start of a text, and the length up to the end of its line, which may hold a comment.
@@ -180,7 +185,9 @@ fn read_value(text: &str, earlier: &mut EarlierLines) -> Result<(String, usize),
         let value = if is_comment { "" } else { value };
         return Ok((expand(value, earlier)?, indent + line.len()));
     };
+
     let (mut value, mut consumed) = read_quoted(inner, quote, earlier)?;
+
     // As in a shell, text that follows without a space is part of the value: `'it'\''s'`. After a semicolon or a
     // comment, it is not.
     let continues = |next: &char| !next.is_whitespace() && !";#".contains(*next);
@@ -191,6 +198,7 @@ fn read_value(text: &str, earlier: &mut EarlierLines) -> Result<(String, usize),
             consumed += length;
             continue;
         }
+
         consumed += next.len_utf8();
         let literal = match next {
             '\\' => inner[consumed..].chars().next().ok_or(ValueError::UnclosedQuote)?,
@@ -201,10 +209,11 @@ fn read_value(text: &str, earlier: &mut EarlierLines) -> Result<(String, usize),
         }
         value.push(literal);
     }
+
     Ok((value, indent + consumed))
 }
 
-/// The text in the quotes at the start of a text, and its length including them.
+/// The text in the quotes at the start of a text, and its length including the quotes.
 fn read_quoted(text: &str, quote: char, earlier: &mut EarlierLines) -> Result<(String, usize), ValueError> {
     let mut value = String::new();
     let mut characters = text.char_indices().skip(1);
@@ -272,18 +281,18 @@ pub fn write<'a>(variables: impl IntoIterator<Item = (&'a str, &'a str)>) -> Str
         let allowed = |character: char| character.is_ascii_alphanumeric() || "-_./:@%+,=".contains(character);
         value.chars().all(allowed)
     };
-    let line = |(name, value): (&str, &str)| match value {
+    let format_line = |(name, value): (&str, &str)| match value {
         value if is_plain(value) => format!("{name}={value}\n"),
         value if !needs_double_quotes(value) => format!("{name}='{value}'\n"),
         value => {
-            let value = value.replace('\\', "\\\\").replace('"', "\\\"");
-            let value = value.replace('\n', "\\n").replace('\r', "\\r");
-            // Node and Python keep the backslash of `\$`, so only substitutions get one.
+            let value = value.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n").replace('\r', "\\r");
+            // Node and Python keep the backslash of `\$`, so only substitutions get a backslash.
             let value = value.replace("${", "\\${").replace("$(", "\\$(");
             format!("{name}=\"{value}\"\n")
         }
     };
-    variables.into_iter().map(line).collect()
+
+    variables.into_iter().map(format_line).collect()
 }
 
 #[cfg(test)]
@@ -291,8 +300,7 @@ mod tests {
     use super::*;
 
     fn read(text: &str) -> BTreeMap<String, String> {
-        let variables = parse(text).unwrap().variables.into_iter();
-        variables.map(|(name, value)| (name.to_string(), value)).collect()
+        parse(text).unwrap().variables.into_iter().map(|(name, value)| (name.to_string(), value)).collect()
     }
 
     #[test]
@@ -325,15 +333,17 @@ mod tests {
         ] {
             assert_eq!(read(text)["A"], value, "{text}");
         }
-        let both = read("HOST=db\nURL=http://${HOST}/ \nRAW='${HOST}'");
-        assert_eq!(both["RAW"], "${HOST}");
-        assert_eq!(both["URL"], "http://db/");
+
+        let variables = read("HOST=db\nURL=http://${HOST}/ \nRAW='${HOST}'");
+        assert_eq!(variables["RAW"], "${HOST}");
+        assert_eq!(variables["URL"], "http://db/");
     }
 
     #[test]
     fn line_without_an_assignment_is_reported() {
         let error = parse("A=\"1\n2\"\n\nnothing here\n").unwrap_err();
         assert_eq!(error.to_string(), "line 4 has no `=` between a name and a value");
+
         for (text, line, reason) in [
             ("A=1\nB='open\n", 2, "no end"),
             ("A='1\n2'\ndiscovery.type=single\n", 3, "`discovery.type`"),
@@ -348,19 +358,21 @@ mod tests {
 
     #[test]
     fn variables_of_the_platform_are_left_out_by_name() {
-        let found = parse("PORT=80\nPM_NODE=1\nA=1").unwrap();
+        let dotenv = parse("PORT=80\nPM_NODE=1\nA=1").unwrap();
 
-        assert_eq!(Vec::from_iter(found.reserved.keys()), ["PM_NODE", "PORT"]);
-        assert_eq!(found.variables.len(), 1);
+        assert_eq!(Vec::from_iter(dotenv.reserved.keys()), ["PM_NODE", "PORT"]);
+        assert_eq!(dotenv.variables.len(), 1);
     }
 
     #[test]
     fn variables_round_trip_through_a_dotenv_file() {
         let values = ["", "a b", "it's", "a\n'b' \"c\" \\ ${A}", "#", "ü\\n", "a=b"];
         let names = ["A", "B", "C", "D", "E", "F", "G"];
+
         let text = write(names.into_iter().zip(values));
-        let found: Vec<String> = read(&text).into_values().collect();
-        assert_eq!(found, values);
+        let read_back: Vec<String> = read(&text).into_values().collect();
+
+        assert_eq!(read_back, values);
     }
 
     #[test]

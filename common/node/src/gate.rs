@@ -16,7 +16,7 @@ pub struct Gate {
 }
 
 impl Gate {
-    /// Accepts tokens with this SHA-256 hash, in hexadecimal. Without a hash, only pacemakers have access.
+    /// Accepts tokens with one of these SHA-256 hashes, in hexadecimal. Without a hash, only pacemakers have access.
     pub fn new(token_hashes: Vec<String>) -> Self {
         Self { token_hashes: token_hashes.into() }
     }
@@ -30,7 +30,7 @@ impl Gate {
     fn has_valid_token(&self, headers: &HeaderMap) -> bool {
         headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok()?.strip_prefix("Bearer ")).is_some_and(|token| {
             let hash = Digest::of(token.as_bytes());
-            self.token_hashes.iter().any(|known| known == hash.as_str())
+            self.token_hashes.iter().any(|known_hash| known_hash == hash.as_str())
         })
     }
 }

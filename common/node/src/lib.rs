@@ -1,8 +1,8 @@
 //! The parts that all roles of a node share.
 //!
-//! They reach each other ([`tls`], [`dialer`], [`supervisor`]), protect their routes and secrets ([`Gate`], [`DiskKey`],
-//! [`rule_key`]), ask outside services ([`http`], [`registry`], [`openid`]), and read what people type ([`dotenv`],
-//! [`hostname`]).
+//! With these parts, roles reach each other ([`tls`], [`dialer`], [`supervisor`]), protect their routes and secrets
+//! ([`Gate`], [`DiskKey`], [`rule_key`]), ask outside services ([`http`], [`registry`], [`openid`]), and read what
+//! people type ([`dotenv`], [`hostname`]).
 
 mod cached_file;
 #[cfg(target_os = "linux")]

@@ -40,7 +40,7 @@ pub type Metadata = ProviderMetadata<
     CoreSubjectIdentifierType,
 >;
 
-/// True if users without a browser can log in.
+/// The metadata that says whether users without a browser can log in.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 pub struct DeviceMetadata {
     /// The endpoint at which such a login starts.
@@ -73,9 +73,9 @@ impl ProviderError {
 
 /// An HTTP client for providers. It follows no redirects, so that only the provider decides where requests go.
 #[derive(Clone, Debug)]
-pub struct Http(reqwest::Client);
+pub struct ProviderClient(reqwest::Client);
 
-impl Http {
+impl ProviderClient {
     /// Creates a client for the provider of this issuer.
     ///
     /// # Errors
@@ -85,8 +85,7 @@ impl Http {
         if is_loopback(issuer) {
             builder = builder.no_proxy();
         }
-        let client = builder.build();
-        client.map(Self).map_err(|error| ProviderError::of(&error))
+        builder.build().map(Self).map_err(|error| ProviderError::of(&error))
     }
 
     /// Reads the provider's metadata and keys.
@@ -95,8 +94,7 @@ impl Http {
     /// If the provider cannot be reached, or its answer is invalid.
     pub async fn discover(&self, issuer: &str) -> Result<Metadata, ProviderError> {
         let issuer = issuer_url(issuer)?;
-        let found = Metadata::discover_async(issuer, self).await;
-        found.map_err(|error| ProviderError::of(&error))
+        Metadata::discover_async(issuer, self).await.map_err(|error| ProviderError::of(&error))
     }
 }
 
@@ -106,36 +104,37 @@ impl Http {
 /// If the URL is not valid; the text shows an example.
 pub fn issuer_url(text: &str) -> Result<IssuerUrl, ProviderError> {
     let is_allowed = text.starts_with("https://") || is_loopback(text);
-    let url = IssuerUrl::new(text.to_owned()).ok();
-    url.filter(|_| is_allowed).ok_or_else(|| {
-        ProviderError(format!("`{text}` is not the URL of an issuer, such as https://login.example.com/realms/company"))
-    })
+    if is_allowed && let Ok(url) = IssuerUrl::new(text.to_owned()) {
+        return Ok(url);
+    }
+
+    Err(ProviderError(format!(
+        "`{text}` is not the URL of an issuer, such as https://login.example.com/realms/company"
+    )))
 }
 
 fn is_loopback(url: &str) -> bool {
-    let url = reqwest::Url::parse(url).ok();
-    let host = url.as_ref().and_then(|url| url.host_str());
-    host.is_some_and(|host| {
-        let address = host.trim_matches(['[', ']']);
-        let address: Option<std::net::IpAddr> = address.parse().ok();
-        host == "localhost" || address.is_some_and(|address| address.is_loopback())
-    })
+    let Ok(url) = reqwest::Url::parse(url) else { return false };
+    let Some(host) = url.host_str() else { return false };
+
+    let address: Option<std::net::IpAddr> = host.trim_matches(['[', ']']).parse().ok();
+    host == "localhost" || address.is_some_and(|address| address.is_loopback())
 }
 
-impl<'c> AsyncHttpClient<'c> for Http {
+impl<'c> AsyncHttpClient<'c> for ProviderClient {
     type Error = ProviderError;
     type Future = Pin<Box<dyn Future<Output = Result<HttpResponse, ProviderError>> + Send + 'c>>;
 
     fn call(&'c self, request: HttpRequest) -> Self::Future {
         Box::pin(async move {
-            let request = reqwest::Request::try_from(request);
-            let request = request.map_err(|error| ProviderError::of(&error))?;
-            let answer = self.0.execute(request).await;
-            let mut answer = answer.map_err(|error| ProviderError::of(&error))?;
+            let request = reqwest::Request::try_from(request).map_err(|error| ProviderError::of(&error))?;
+            let mut provider_response = self.0.execute(request).await.map_err(|error| ProviderError::of(&error))?;
+
             let mut response = HttpResponse::new(Vec::new());
-            *response.status_mut() = answer.status();
-            response.headers_mut().clone_from(answer.headers());
-            while let Some(part) = answer.chunk().await.map_err(|error| ProviderError::of(&error))? {
+            *response.status_mut() = provider_response.status();
+            response.headers_mut().clone_from(provider_response.headers());
+
+            while let Some(part) = provider_response.chunk().await.map_err(|error| ProviderError::of(&error))? {
                 if response.body().len().saturating_add(part.len()) > ANSWER_MAX_BYTES {
                     return Err(ProviderError(format!("the answer has more than {ANSWER_MAX_BYTES} bytes")));
                 }

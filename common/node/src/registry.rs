@@ -32,16 +32,18 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 #[derive(Debug, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages say it")]
 pub enum RegistryError {
-    #[error("this is not the name of an image, which has only lower-case letters before its tag")]
+    #[error("this is not a valid image name: letters before the tag must be lower-case")]
     Name,
     #[error("{0} has no such image or tag, or not for this processor")]
     NotFound(String),
     #[error(
-        "{0} refused access: check the name, and for a private image, run `pm workspace registry add {0} --username NAME`"
+        "{0} refused access: check the name, and for a private image, run `pm workspace registry add {0} \
+         --username NAME`"
     )]
     Denied(String),
     #[error(
-        "{0} refuses more requests for now (429): log in with `pm workspace registry add {0} --username NAME`, or use a mirror"
+        "{0} refuses more requests for now (429): log in with `pm workspace registry add {0} --username NAME`, or \
+         use a mirror"
     )]
     RateLimited(String),
     #[error("{0} responded with {1}")]
@@ -50,7 +52,11 @@ pub enum RegistryError {
     Unreachable(String, String),
     #[error("{0} did not respond with a valid image")]
     Invalid(String),
-    #[error("it has {} compressed in {layers} layers, but the limits are {} and {LAYERS_MAX} layers", ByteSize(*bytes), ByteSize(IMAGES_MAX_BYTES))]
+    #[error(
+        "it has {} compressed in {layers} layers, but the limits are {} and {LAYERS_MAX} layers",
+        ByteSize(*bytes),
+        ByteSize(IMAGES_MAX_BYTES)
+    )]
     TooLarge { bytes: u64, layers: usize },
     #[error("could not write a layer")]
     Write(#[source] std::io::Error),
@@ -75,7 +81,7 @@ pub struct RemoteImage {
 common::debug_fields!(RemoteImage, reference);
 
 impl RemoteImage {
-    /// The registry that is asked for it.
+    /// The registry that is asked for the image.
     pub fn registry(&self) -> &str {
         self.reference.resolve_registry()
     }
@@ -87,11 +93,12 @@ impl RemoteImage {
     pub fn new(name: &str, registries: &[RegistryAccess]) -> Result<Self, RegistryError> {
         let mut reference: Reference = name.parse().map_err(|_| RegistryError::Name)?;
         let registry = reference.registry().to_ascii_lowercase();
-        let known = registries.iter().find(|one| one.registry == registry).cloned();
-        let access = known.unwrap_or(RegistryAccess { registry, mirror: None, login: None });
+        let configured = registries.iter().find(|access| access.registry == registry).cloned();
+        let access = configured.unwrap_or(RegistryAccess { registry, mirror: None, login: None });
         if let Some(mirror) = &access.mirror {
             reference.set_mirror_registry(mirror.clone());
         }
+
         let is_local = access.is_local();
         let client = Client::new(ClientConfig {
             protocol: if is_local { ClientProtocol::Http } else { ClientProtocol::Https },
@@ -102,6 +109,7 @@ impl RemoteImage {
         let login = access.login.map_or(RegistryAuth::Anonymous, |(name, password)| {
             RegistryAuth::Basic(name, password.reveal().to_owned())
         });
+
         Ok(Self { client, reference, login, is_local })
     }
 
@@ -110,14 +118,13 @@ impl RemoteImage {
         Some(name.parse::<Reference>().ok()?.repository().to_owned())
     }
 
-    /// The digest that its tag has now. Docker Hub does not count this as a pull.
+    /// The digest that the image's tag has now. Docker Hub does not count this as a pull.
     ///
     /// # Errors
-    /// If the registry does not have it, or does not respond.
+    /// If the registry does not have the image, or does not respond.
     pub async fn digest(&self) -> Result<String, RegistryError> {
         self.with_retries(|| async {
-            let digest = self.client.fetch_manifest_digest(&self.reference, &self.login);
-            digest.await.map_err(|error| self.explain(&error))
+            self.client.fetch_manifest_digest(&self.reference, &self.login).await.map_err(|error| self.explain(&error))
         })
         .await
     }
@@ -125,17 +132,18 @@ impl RemoteImage {
     /// The manifest under a digest, for this machine's processor.
     ///
     /// # Errors
-    /// If it is unavailable, or the image is too large for a package.
+    /// If the manifest is unavailable, or the image is too large for a package.
     pub async fn manifest(&self, digest: &str) -> Result<OciImageManifest, RegistryError> {
         let mut pinned = self.reference.clone_with_digest(digest.to_owned());
         if self.reference.namespace().is_some() {
             pinned.set_mirror_registry(self.reference.resolve_registry().to_owned());
         }
+
         let pull = || async {
-            let pulled = self.client.pull_image_manifest(&pinned, &self.login).await;
-            pulled.map_err(|error| self.explain(&error))
+            self.client.pull_image_manifest(&pinned, &self.login).await.map_err(|error| self.explain(&error))
         };
         let (manifest, _) = self.with_retries(pull).await?;
+
         let bytes = manifest.layers.iter().map(blob_size).fold(0, u64::saturating_add);
         let layers = manifest.layers.len();
         if bytes > IMAGES_MAX_BYTES || layers > LAYERS_MAX {
@@ -144,6 +152,7 @@ impl RemoteImage {
         if blob_size(&manifest.config) > CONFIG_MAX_BYTES {
             return Err(self.invalid());
         }
+
         Ok(manifest)
     }
 
@@ -164,13 +173,12 @@ impl RemoteImage {
     /// Downloads a part of a manifest to a file, and checks its size and its digest.
     ///
     /// # Errors
-    /// If it is unavailable, or is not what the manifest says.
+    /// If the part is unavailable, or is not what the manifest says.
     pub async fn download(&self, blob: &OciDescriptor, path: &Path) -> Result<(), RegistryError> {
         self.with_retries(|| async {
-            let file = tokio::fs::File::create(path).await;
-            let mut file = file.map_err(RegistryError::Write)?;
+            let mut file = tokio::fs::File::create(path).await.map_err(RegistryError::Write)?;
             let copied = self.copy_blob(blob, &mut file).await;
-            // Also after a failure: a pending write must not land in the next attempt's file.
+            // Flush after a failure too: a pending write must not land in the next attempt's file.
             copied.and(file.flush().await.map_err(RegistryError::Write))
         })
         .await
@@ -180,6 +188,7 @@ impl RemoteImage {
         // Only the digest is passed on, because a descriptor may name any other URL.
         let started = Box::pin(self.client.pull_blob_stream(&self.reference, blob.digest.as_str())).await;
         let mut stream = started.map_err(|error| self.explain(&error))?;
+
         let mut remaining = blob_size(blob);
         while let Some(chunk) = stream.next().await {
             let chunk = chunk.map_err(|error| self.unreachable(&error))?;
@@ -198,24 +207,27 @@ impl RemoteImage {
                 Err(RegistryError::Denied(_)) => {}
                 outcome => return outcome,
             }
+
             // The library continues without a token if it cannot get one, so an outage looks like a refusal.
             self.check_token_service().await?;
             Box::pin(request()).await
         };
+
         Box::pin(retry(attempt, |outcome| outcome.as_ref().is_err_and(RegistryError::is_transient))).await
     }
 
     /// Requests a token, if the registry uses them, to learn the status that the library discards.
     async fn check_token_service(&self) -> Result<(), RegistryError> {
-        let failed = |error: reqwest::Error| self.unreachable(&error.without_url());
-        let client = crate::http::following_redirects().timeout(TIMEOUT).build().map_err(failed)?;
+        let to_unreachable = |error: reqwest::Error| self.unreachable(&error.without_url());
+        let client = crate::http::following_redirects().timeout(TIMEOUT).build().map_err(to_unreachable)?;
         let scheme = if self.is_local { "http" } else { "https" };
         let host = self.reference.resolve_registry();
-        let ping = client.get(format!("{scheme}://{host}/v2/"));
-        let response = ping.send().await.map_err(failed)?;
+
+        let response = client.get(format!("{scheme}://{host}/v2/")).send().await.map_err(to_unreachable)?;
         if is_transient_status(response.status()) {
             return Err(RegistryError::Status(host.to_owned(), response.status()));
         }
+
         let parameter = |name: &str| {
             let challenge = response.headers().get(WWW_AUTHENTICATE)?.to_str().ok()?;
             let parameters = challenge.strip_prefix("Bearer ")?;
@@ -225,13 +237,15 @@ impl RemoteImage {
         let Some(realm) = parameter("realm") else {
             return Ok(());
         };
+
         let scope = format!("repository:{}:pull", self.reference.repository());
         let query = [("scope", Some(&*scope)), ("service", parameter("service"))];
         let mut request = client.get(realm).query(&query);
         if let RegistryAuth::Basic(name, password) = &self.login {
             request = request.basic_auth(name, Some(password));
         }
-        match request.send().await.map_err(failed)?.status() {
+
+        match request.send().await.map_err(to_unreachable)?.status() {
             StatusCode::OK => Ok(()),
             status if is_transient_status(status) => {
                 Err(RegistryError::Status(format!("the token service of {host}"), status))

@@ -29,7 +29,7 @@ pub struct VisitorSession {
     pub expires: Timestamp,
 }
 
-/// The purpose of a signed value. It is valid for no other.
+/// The purpose of a signed value. The value is valid for no other purpose.
 #[derive(Clone, Copy, Debug, Serialize)]
 pub enum SignedFor<'a> {
     /// The password of this user.

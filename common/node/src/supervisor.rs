@@ -62,18 +62,30 @@ impl SignedConnection {
         Self::open(stream, password, ["response", "request"]).await
     }
 
-    async fn open(mut stream: TcpStream, password: &Secret, [sent, received]: [&str; 2]) -> io::Result<Self> {
-        let (mut ours, mut theirs) = ([0; NONCE_BYTES], [0; NONCE_BYTES]);
-        getrandom::fill(&mut ours).map_err(io::Error::other)?;
+    async fn open(
+        mut stream: TcpStream,
+        password: &Secret,
+        [sending_purpose, receiving_purpose]: [&str; 2],
+    ) -> io::Result<Self> {
+        let mut our_nonce = [0; NONCE_BYTES];
+        let mut their_nonce = [0; NONCE_BYTES];
+        getrandom::fill(&mut our_nonce).map_err(io::Error::other)?;
+
         stream.set_nodelay(true)?;
-        stream.write_all(&ours).await?;
-        stream.read_exact(&mut theirs).await?;
+        stream.write_all(&our_nonce).await?;
+        stream.read_exact(&mut their_nonce).await?;
+
         let password = hmac::Key::new(hmac::HMAC_SHA256, password.reveal().as_bytes());
         let derive = |purpose: &str, sender: &[u8], receiver: &[u8]| {
             let key = hmac::sign(&password, &[purpose.as_bytes(), sender, receiver].concat());
             hmac::Key::new(hmac::HMAC_SHA256, key.as_ref())
         };
-        Ok(Self { stream, sending: derive(sent, &ours, &theirs), receiving: derive(received, &theirs, &ours) })
+
+        Ok(Self {
+            stream,
+            sending: derive(sending_purpose, &our_nonce, &their_nonce),
+            receiving: derive(receiving_purpose, &their_nonce, &our_nonce),
+        })
     }
 
     /// Sends this side's message.
@@ -93,9 +105,11 @@ impl SignedConnection {
     /// If the connection fails, or the other side has another password.
     pub async fn receive<T: DeserializeOwned>(&mut self) -> io::Result<T> {
         let length = self.stream.read_u32().await?.min(MESSAGE_MAX_BYTES);
-        let (mut signature, mut body) = ([0; SIGNATURE_BYTES], Vec::new());
+        let mut signature = [0; SIGNATURE_BYTES];
+        let mut body = Vec::new();
         self.stream.read_exact(&mut signature).await?;
         (&mut self.stream).take(length.into()).read_to_end(&mut body).await?;
+
         hmac::verify(&self.receiving, &body, &signature)
             .map_err(|_| io::Error::new(io::ErrorKind::PermissionDenied, "the signature is wrong"))?;
         Ok(serde_json::from_slice(&body)?)
@@ -111,7 +125,9 @@ mod tests {
     /// Asks a supervisor whose password is `right`. Returns what the client and the supervisor have received.
     async fn exchange(password: &str) -> (io::Result<bool>, io::Result<SupervisorRequest>) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let (address, password) = (listener.local_addr().unwrap(), Secret::new(password.to_owned()));
+        let address = listener.local_addr().unwrap();
+        let password = Secret::new(password.to_owned());
+
         let supervisor = async {
             let (mut stream, _) = listener.accept().await?;
             stream.read_exact(&mut [0; MAGIC.len()]).await?;
@@ -119,6 +135,7 @@ mod tests {
             let request = connection.receive().await?;
             connection.send(&true).await.map(|()| request)
         };
+
         tokio::join!(call(address, &password, &SupervisorRequest::Describe, Duration::from_secs(60)), supervisor)
     }
 

@@ -10,7 +10,7 @@
 //! | Certificate shown by | Chain | Cluster | Role, number | Expiry |
 //! |---|---|---|---|---|
 //! | a server | checked | checked | as [`ExpectedPeer`] says | refused, except for tunnels |
-//! | a client | checked | checked | recorded in [`PeerIdentity`] | recorded: one endpoint takes it |
+//! | a client | checked | checked | recorded in [`PeerIdentity`] | recorded: one route accepts expired certificates |
 //!
 //! A certificate that is not valid *yet* is accepted: the clock of the machine that signed it may be ahead, and
 //! rejecting a node whose clock is behind would gain nothing.
@@ -84,7 +84,7 @@ pub struct PeerIdentity {
 }
 
 impl PeerIdentity {
-    /// True if the certificate has expired at `now`, because connections may outlive it, or a wrong clock.
+    /// True if the certificate has expired at `now`. A connection may outlive its certificate, or a clock may be wrong.
     pub fn is_expired_at(&self, now: Timestamp) -> bool {
         self.expires <= now
     }
@@ -131,6 +131,7 @@ impl Tls {
         let active = ActiveIdentity::new(identity, &roots, 0)?;
         let (active, receiver) = watch::channel(Arc::new(active));
         let resolver = Arc::new(CertificateResolver(receiver));
+
         let mut server = ServerConfig::builder_with_provider(provider())
             .with_protocol_versions(&[&rustls::version::TLS13])
             .map_err(TlsError::Configuration)?
@@ -139,21 +140,23 @@ impl Tls {
         server.alpn_protocols = vec![PROTOCOL.to_vec()];
         server.session_storage = Arc::new(NoServerSessionStorage {});
         server.send_tls13_tickets = 0;
+
         Ok(Self { active: Arc::new(active), roots, server: Arc::new(server) })
     }
 
-    /// Replaces the identity with a renewed one, which new connections present.
+    /// Replaces the identity with a renewed identity, which new connections present.
     ///
     /// # Errors
     /// If the new identity has another cluster, authority or node.
     pub fn replace(&self, identity: NodeIdentity) -> Result<(), TlsError> {
         let current = self.identity();
-        let is_same = current.cluster == identity.cluster
+        let is_same_node = current.cluster == identity.cluster
             && current.node == identity.node
             && Roots::from_pem(&identity.authority)?.certificate == self.roots.certificate;
-        if !is_same {
+        if !is_same_node {
             return Err(TlsError::OtherIdentity);
         }
+
         let active = ActiveIdentity::new(identity, &self.roots, self.generation() + 1)?;
         self.active.send_replace(Arc::new(active));
         Ok(())
@@ -196,23 +199,25 @@ impl Tls {
 impl ActiveIdentity {
     fn new(identity: NodeIdentity, roots: &Roots, generation: u64) -> Result<Self, TlsError> {
         let (certificate, key) = identity.parts()?;
-        let read = certificate::read(&certificate)?;
-        let subject = &read.subject;
+        let contents = certificate::read(&certificate)?;
+        let subject = &contents.subject;
         if subject.cluster != identity.cluster || subject.node != identity.node {
             return Err(TlsError::OtherIdentity);
         }
-        roots.check_signed(&certificate, read.valid_from)?;
+        roots.check_signed(&certificate, contents.valid_from)?;
+
         let key = provider().key_provider.load_private_key(key).map_err(TlsError::Configuration)?;
         // Include the authority's certificate, because a machine that joins checks its fingerprint.
         let certified = CertifiedKey::new(vec![certificate, roots.certificate.clone()], key);
         certified.keys_match().map_err(TlsError::Configuration)?;
-        let signed = Timestamp(0).after(Span::seconds(read.valid_from.as_secs())).after(BACKDATED);
-        let lifetime = read.expires.since(signed);
+
+        let signed_at = Timestamp(0).after(Span::seconds(contents.valid_from.as_secs())).after(BACKDATED);
+        let lifetime = contents.expires.since(signed_at);
         Ok(Self {
             identity: Arc::new(identity),
             certified: Arc::new(certified),
-            renew_at: signed.after(Span(lifetime.0 / 2)),
-            expires: read.expires,
+            renew_at: signed_at.after(Span(lifetime.0 / 2)),
+            expires: contents.expires,
             generation,
         })
     }
@@ -240,17 +245,17 @@ impl ResolvesClientCert for CertificateResolver {
     }
 }
 
-/// The identity in the client's certificate; none if it presented none.
+/// The identity in the client's certificate; none if the client presented no certificate.
 ///
 /// The handshake has checked the chain and the cluster, but not the expiry.
 pub fn peer_identity(connection: &ServerConnection) -> Option<PeerIdentity> {
     let certificate = connection.peer_certificates()?.first()?;
-    let read = certificate::read(certificate).ok()?;
+    let contents = certificate::read(certificate).ok()?;
     Some(PeerIdentity {
-        cluster: read.subject.cluster,
-        node: read.subject.node,
-        roles: read.subject.roles,
-        expires: read.expires,
+        cluster: contents.subject.cluster,
+        node: contents.subject.node,
+        roles: contents.subject.roles,
+        expires: contents.expires,
     })
 }
 
@@ -283,17 +288,18 @@ pub fn no_trust_config() -> ClientConfig {
 
 pub(crate) fn client_config(
     verifier: impl rustls::client::danger::ServerCertVerifier + 'static,
-    presented: Option<CertificateResolver>,
+    resolver: Option<CertificateResolver>,
 ) -> ClientConfig {
     let builder = ClientConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&rustls::version::TLS13])
         .expect("the provider has the cipher suites of TLS 1.3")
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(verifier));
-    let mut config = match presented {
-        Some(presented) => builder.with_client_cert_resolver(Arc::new(presented)),
+    let mut config = match resolver {
+        Some(resolver) => builder.with_client_cert_resolver(Arc::new(resolver)),
         None => builder.with_no_client_auth(),
     };
+
     config.alpn_protocols = vec![PROTOCOL.to_vec()];
     config.resumption = Resumption::disabled();
     config

@@ -24,14 +24,16 @@ impl BuildContext {
             ignore_file = clean(directory).join(".dockerignore");
         }
         let text = fs::read_to_string(source.join(&ignore_file)).unwrap_or_default();
+
         let mut context = Self {
             source: source.canonicalize().unwrap_or_else(|_| source.to_owned()),
             directory: clean(directory),
             dockerignore: rules(&clean(directory), &to_gitignore(&text)),
             named: BTreeSet::new(),
         };
-        let paths = patterns.iter().flat_map(|pattern| context.expand(pattern));
-        let paths: Vec<PathBuf> = paths.filter(|path| context.contains(path)).collect();
+
+        let paths: Vec<PathBuf> =
+            patterns.iter().flat_map(|pattern| context.expand(pattern)).filter(|path| context.contains(path)).collect();
         for path in paths.into_iter().chain([clean(dockerfile), ignore_file]) {
             // Docker follows the links in a named path.
             if let Ok(target) = source.join(&path).canonicalize()
@@ -40,6 +42,7 @@ impl BuildContext {
                 context.named.extend([path, target.to_owned()]);
             }
         }
+
         context
     }
 
@@ -58,19 +61,28 @@ impl BuildContext {
         if has_wildcard && pattern.iter().count() == 1 {
             return Vec::new();
         }
+
         // `src/*` names only `src`, so that it does not bring in `src/.env`.
-        while ["*", "**", "*.*", ".*"].iter().any(|all| pattern.ends_with(all)) {
+        while ["*", "**", "*.*", ".*"].iter().any(|wildcard| pattern.ends_with(wildcard)) {
             pattern.pop();
         }
+
         let mut paths = vec![self.directory.clone()];
         for name in &pattern {
             for parent in std::mem::take(&mut paths) {
                 let glob = rules(&parent, &format!("/{}", name.display()));
-                let entries = self.source.join(&parent).read_dir().into_iter().flatten();
-                let children = entries.flatten().map(|entry| parent.join(entry.file_name()));
+                let children = self
+                    .source
+                    .join(&parent)
+                    .read_dir()
+                    .into_iter()
+                    .flatten()
+                    .flatten()
+                    .map(|entry| parent.join(entry.file_name()));
                 paths.extend(children.filter(|path| glob.verdict(path, false) == Verdict::Ignored));
             }
         }
+
         paths
     }
 }
@@ -88,9 +100,10 @@ fn clean(path: &str) -> PathBuf {
     cleaned
 }
 
-/// Compiles the valid patterns. The build reports invalid patterns.
+/// Compiles the valid patterns.
 fn rules(directory: &Path, patterns: &str) -> Rules {
     let mut rules = Rules::default();
+    // The build reports invalid patterns.
     rules.add(directory, patterns.as_bytes()).ok();
     rules
 }
@@ -122,8 +135,8 @@ mod tests {
     /// A source with these files, and with the ignored files in `web`.
     fn source(files: &[(&str, &str)]) -> tempfile::TempDir {
         let source = tempfile::tempdir().unwrap();
-        let empty = IGNORED.map(|path| (path, ""));
-        for (path, text) in empty.iter().chain(files) {
+        let empty_files = IGNORED.map(|path| (path, ""));
+        for (path, text) in empty_files.iter().chain(files) {
             let path = source.path().join("web").join(path);
             fs::create_dir_all(path.parent().unwrap()).unwrap();
             fs::write(path, text).unwrap();
@@ -139,8 +152,7 @@ mod tests {
     }
 
     fn packed(contents: &Contents) -> String {
-        let paths = IGNORED.into_iter().filter(|path| contents.has(&Path::new("web").join(path)));
-        Vec::from_iter(paths).join(" ")
+        IGNORED.into_iter().filter(|path| contents.has(&Path::new("web").join(path))).collect::<Vec<_>>().join(" ")
     }
 
     /// D8

@@ -38,7 +38,7 @@ const MANIFEST: &str = "manifest.yml";
 /// The block size of an archive, which is also the size of each entry's header.
 pub(super) const BLOCK_BYTES: u64 = 512;
 
-/// Longer paths and targets need an additional entry before their own.
+/// Longer paths and targets need an additional entry before their own entry.
 const SHORT_PATH_BYTES: usize = 100;
 
 /// How many files to name if there are too many bytes.
@@ -109,6 +109,7 @@ fn fingerprint(directory: &Path, entries: &[Entry]) -> io::Result<u32> {
             EntryKind::Link { target, .. } => sum.write_all(target.as_bytes())?,
         }
     }
+
     Ok(sum.crc().sum())
 }
 
@@ -121,8 +122,9 @@ impl Contents {
         Self::read(directory, Origin::Source, &[PMIGNORE], &Exemptions::default())
     }
 
-    /// Does the same for a project without a manifest, but also without what `.gitignore` lists. That does
-    /// not concern the `exemptions`. Nor does it concern the `.htaccess` of a subdirectory, which may protect its files.
+    /// Like [`from_source`](Self::from_source), for a project without a manifest, but also without what `.gitignore`
+    /// lists. `.gitignore` does not apply to the `exemptions`, nor to the `.htaccess` of a subdirectory, which may
+    /// protect the files there.
     ///
     /// # Errors
     /// The same as [`from_source`](Self::from_source).
@@ -138,24 +140,24 @@ impl Contents {
         Self::read(directory, Origin::Build, &[], &Exemptions::default())
     }
 
-    /// True if it has an entry at this path, or a link on the way.
+    /// True if there is an entry at this path, or a link on the way.
     pub fn has(&self, path: &Path) -> bool {
         let mut entries = &self.entries;
         for name in path.iter().filter(|name| *name != ".") {
             match entries.iter().find(|entry| entry.name == name).map(|entry| &entry.kind) {
                 Some(EntryKind::Directory { entries: inner, .. }) => entries = inner,
-                found => return found.is_some(),
+                kind => return kind.is_some(),
             }
         }
         true
     }
 
     /// A fingerprint for each entry of a directory, which changes with any file below that entry. A directory with more
-    /// than `most` entries has a single one, under the empty name.
+    /// than `max_entries` entries has a single fingerprint, under the empty name.
     ///
     /// # Errors
     /// If a file cannot be read.
-    pub fn fingerprints(&self, directory: &Path, most: usize) -> io::Result<BTreeMap<String, u32>> {
+    pub fn fingerprints(&self, directory: &Path, max_entries: usize) -> io::Result<BTreeMap<String, u32>> {
         let mut entries = &self.entries[..];
         for name in directory.iter().filter(|name| *name != ".") {
             entries = match entries.iter().find(|entry| entry.name == name).map(|entry| &entry.kind) {
@@ -163,15 +165,19 @@ impl Contents {
                 Some(_) | None => &[],
             };
         }
+
         let directory = self.directory.join(directory);
-        if entries.len() > most {
+        if entries.len() > max_entries {
             return Ok([(String::new(), fingerprint(&directory, entries)?)].into());
         }
-        let each = entries.iter().map(|entry| {
-            let name = entry.name.to_string_lossy().into_owned();
-            Ok((name, fingerprint(&directory, std::slice::from_ref(entry))?))
-        });
-        each.collect()
+
+        entries
+            .iter()
+            .map(|entry| {
+                let name = entry.name.to_string_lossy().into_owned();
+                Ok((name, fingerprint(&directory, std::slice::from_ref(entry))?))
+            })
+            .collect()
     }
 
     /// The paths that were left out only because of `.gitignore`, without the contents of directories.
@@ -200,7 +206,7 @@ impl Contents {
             ignore_files,
             limits,
             rules: Rules::default(),
-            own_rules: Rules::default(),
+            pmignore_rules: Rules::default(),
             exemptions,
             is_in_ignored: false,
             is_in_named: false,
@@ -211,12 +217,14 @@ impl Contents {
             skipped: Vec::new(),
             entry_counts: BTreeMap::new(),
         };
+
         let root =
             open_directory(CWD, directory, OFlags::empty()).map_err(|errno| walk.read_error(Path::new(""), errno))?;
         let entries = walk.list(&root, Path::new(""))?;
         if walk.bytes > limits.total_bytes {
             return Err(PackError::TooLarge { bytes: walk.bytes, limit: limits.total_bytes, largest: walk.largest });
         }
+
         Ok(Self {
             directory: directory.to_owned(),
             origin,
@@ -234,12 +242,12 @@ impl Contents {
 struct Walk<'a> {
     directory: &'a Path,
     origin: Origin,
-    /// Names of files that list what not to pack. Later ones win.
+    /// Names of files that list what not to pack. Later files win.
     ignore_files: &'static [&'static str],
     limits: Limits,
     rules: Rules,
-    /// Only those of [`PMIGNORE`], which also apply to tracked files.
-    own_rules: Rules,
+    /// Only the rules of [`PMIGNORE`], which also apply to tracked files.
+    pmignore_rules: Rules,
     exemptions: &'a Exemptions,
     /// True in a directory that is only packed for its exempt files.
     is_in_ignored: bool,
@@ -257,22 +265,27 @@ struct Walk<'a> {
 impl Walk<'_> {
     fn list(&mut self, directory: &OwnedFd, relative: &Path) -> Result<Vec<Entry>, PackError> {
         let names = names(directory).map_err(|errno| self.read_error(relative, errno))?;
-        let (depth, own_depth) = (self.rules.depth(), self.own_rules.depth());
+
+        let depth = self.rules.depth();
+        let pmignore_depth = self.pmignore_rules.depth();
         for file in self.ignore_files {
             if names.iter().any(|name| name == file) {
                 self.add_rules(relative, file)?;
             }
         }
+
         // `dist/*` ignores a directory just as `dist` does.
         self.is_in_named |= relative.parent().is_some()
             && self.exemptions.named.contains(relative)
             && self.rules.verdict(&self.directory.join(relative).join("any entry"), false) == Verdict::Ignored;
+
         let mut entries = Vec::new();
         for name in names {
             entries.extend(self.entry(directory, relative.join(&name), name)?);
         }
+
         self.rules.leave(depth);
-        self.own_rules.leave(own_depth);
+        self.pmignore_rules.leave(pmignore_depth);
         Ok(entries)
     }
 
@@ -281,24 +294,26 @@ impl Walk<'_> {
         if EXCLUDED_NAMES.iter().any(|excluded| name == **excluded) {
             return Ok(None);
         }
-        let found = match statat(parent, &name, AtFlags::SYMLINK_NOFOLLOW) {
+
+        let stat = match statat(parent, &name, AtFlags::SYMLINK_NOFOLLOW) {
             Err(Errno::NOENT) => return Ok(self.skip(relative, Reason::Vanished)),
-            found => found.map_err(|errno| self.read_error(&relative, errno))?,
+            result => result.map_err(|errno| self.read_error(&relative, errno))?,
         };
-        let file_type = FileType::from_raw_mode(found.st_mode);
+        let file_type = FileType::from_raw_mode(stat.st_mode);
         if self.origin == Origin::Source
             && file_type == FileType::RegularFile
             && macos::is_metadata(&name, || first_bytes(parent, &name))
         {
             return Ok(None);
         }
+
         let path = self.directory.join(&relative);
         let is_directory = file_type == FileType::Directory;
         let verdict = self.rules.verdict(&path, is_directory);
         let is_ignored = verdict == Verdict::Ignored || self.is_in_ignored;
         let is_named = self.is_in_named || (is_ignored && self.exemptions.named.contains(&relative));
         if is_ignored && relative != Path::new(MANIFEST) {
-            if self.own_rules.verdict(&path, is_directory) == Verdict::Ignored {
+            if self.pmignore_rules.verdict(&path, is_directory) == Verdict::Ignored {
                 return Ok(None);
             }
             if !is_named && !self.is_exempt(&relative) {
@@ -306,36 +321,40 @@ impl Walk<'_> {
                 return Ok(None);
             }
         }
+
         let kind = match file_type {
             FileType::Directory => {
-                let outer = (self.is_in_ignored, self.is_in_named);
-                (self.is_in_ignored, self.is_in_named) = (is_ignored, is_named);
-                let kind = self.subdirectory(parent, &relative, &name, &found)?;
-                (self.is_in_ignored, self.is_in_named) = outer;
+                let was_in_ignored = self.is_in_ignored;
+                let was_in_named = self.is_in_named;
+                self.is_in_ignored = is_ignored;
+                self.is_in_named = is_named;
+                let kind = self.subdirectory(parent, &relative, &name, &stat)?;
+                self.is_in_ignored = was_in_ignored;
+                self.is_in_named = was_in_named;
                 kind
             }
-            FileType::Symlink => self.link(parent, &relative, &name, &found)?,
+            FileType::Symlink => self.link(parent, &relative, &name, &stat)?,
             FileType::RegularFile if self.origin == Origin::Source && is_pulled(parent, &name) => {
                 return Ok(self.skip(relative, Reason::PulledSecrets));
             }
-            FileType::RegularFile => Some(self.file(&relative, &found)?),
+            FileType::RegularFile => Some(self.file(&relative, &stat)?),
             FileType::Socket => return Ok(self.skip(relative, Reason::Socket)),
             FileType::Fifo => return Ok(self.skip(relative, Reason::Pipe)),
             FileType::CharacterDevice | FileType::BlockDevice | FileType::Unknown => {
                 return Ok(self.skip(relative, Reason::Device));
             }
         };
+
         let Some(kind) = kind else {
             return Ok(self.skip(relative, Reason::Vanished));
         };
-        Ok(Some(Entry { name, kind, is_included: is_named || verdict == Verdict::Wanted }))
+        Ok(Some(Entry { name, kind, is_included: is_named || verdict == Verdict::Included }))
     }
 
     /// True if `.gitignore` does not apply to a path, or to something below it.
     fn is_exempt(&self, relative: &Path) -> bool {
         let leads_to = |paths: &BTreeSet<PathBuf>| {
-            let next = paths.range(relative.to_owned()..).next();
-            next.is_some_and(|path| path.starts_with(relative))
+            paths.range(relative.to_owned()..).next().is_some_and(|path| path.starts_with(relative))
         };
         let is_access_rule = relative.ends_with(".htaccess") && relative.components().count() > 1;
         is_access_rule || leads_to(&self.exemptions.tracked) || leads_to(&self.exemptions.named)
@@ -346,7 +365,7 @@ impl Walk<'_> {
         parent: &OwnedFd,
         relative: &Path,
         name: &OsStr,
-        found: &Stat,
+        stat: &Stat,
     ) -> Result<Option<EntryKind>, PackError> {
         self.count(relative, 0, 0)?;
         let directory = match open_directory(parent, name, OFlags::NOFOLLOW) {
@@ -354,8 +373,8 @@ impl Walk<'_> {
             directory => directory.map_err(|errno| self.read_error(relative, errno))?,
         };
         Ok(Some(EntryKind::Directory {
-            mode: macos::mode(found),
-            modified: found.st_mtime,
+            mode: macos::mode(stat),
+            modified: stat.st_mtime,
             entries: self.list(&directory, relative)?,
         }))
     }
@@ -365,7 +384,7 @@ impl Walk<'_> {
         parent: &OwnedFd,
         relative: &Path,
         name: &OsStr,
-        found: &Stat,
+        stat: &Stat,
     ) -> Result<Option<EntryKind>, PackError> {
         let target = match readlinkat(parent, name, Vec::new()) {
             // EINVAL: it is not a link any more.
@@ -377,50 +396,55 @@ impl Walk<'_> {
             Origin::Build => target,
         };
         self.count(relative, 0, target.as_bytes().len())?;
-        Ok(Some(EntryKind::Link { modified: found.st_mtime, target }))
+        Ok(Some(EntryKind::Link { modified: stat.st_mtime, target }))
     }
 
-    fn file(&mut self, relative: &Path, found: &Stat) -> Result<EntryKind, PackError> {
-        let size = u64::try_from(found.st_size).unwrap_or(0);
+    fn file(&mut self, relative: &Path, stat: &Stat) -> Result<EntryKind, PackError> {
+        let size = u64::try_from(stat.st_size).unwrap_or(0);
         self.count(relative, size, 0)?;
+
         let smallest = self.largest.last().map_or(0, |file| file.bytes);
         if self.largest.len() < LARGEST_LISTED || size > smallest {
             self.largest.truncate(LARGEST_LISTED - 1);
-            let path = relative.to_owned();
-            self.largest.push(LargeFile { bytes: size, path });
+            self.largest.push(LargeFile { bytes: size, path: relative.to_owned() });
             self.largest.sort_by(|a, b| b.cmp(a));
         }
         Ok(EntryKind::File { size })
     }
 
-    /// Counts an entry. It continues to count bytes above the limit, so that the error can name the largest files, but
-    /// not entries, because there may be millions.
-    fn count(&mut self, relative: &Path, size: u64, target: usize) -> Result<(), PackError> {
+    /// Counts an entry. Bytes are still counted above their limit, so that the error can name the largest files. The
+    /// limit of entries ends the walk at once, because there may be millions.
+    fn count(&mut self, relative: &Path, size: u64, target_length: usize) -> Result<(), PackError> {
         let path = || self.directory.join(relative);
         if relative.components().count() > self.limits.depth {
             let limit = self.limits.depth;
             return Err(PackError::TooDeep { path: path(), limit });
         }
+
         let length = relative.as_os_str().len();
-        if length.max(target) > self.limits.path_bytes {
+        if length.max(target_length) > self.limits.path_bytes {
             let limit = self.limits.path_bytes;
             return Err(PackError::PathTooLong { path: path(), limit });
         }
+
         self.count += 1;
-        let top_level = relative.parent().and_then(|parent| parent.iter().next());
-        let top_level = top_level.unwrap_or_default().to_owned();
+        let top_level = relative.parent().and_then(|parent| parent.iter().next()).unwrap_or_default().to_owned();
         *self.entry_counts.entry(top_level).or_default() += 1;
         if self.count > self.limits.entries {
-            let fullest = self.entry_counts.iter().max_by_key(|(_, count)| **count);
-            let fullest = fullest.map_or_else(PathBuf::new, |(top_level, _)| PathBuf::from(top_level));
+            let fullest = self
+                .entry_counts
+                .iter()
+                .max_by_key(|(_, count)| **count)
+                .map_or_else(PathBuf::new, |(top_level, _)| PathBuf::from(top_level));
             return Err(PackError::TooMany { limit: self.limits.entries, fullest: self.directory.join(fullest) });
         }
-        let long: u64 = [length, target]
+
+        let long_path_bytes: u64 = [length, target_length]
             .into_iter()
             .filter(|length| *length >= SHORT_PATH_BYTES)
             .map(|length| BLOCK_BYTES + padded(length as u64 + 1))
             .sum();
-        self.bytes = self.bytes.saturating_add(BLOCK_BYTES + long).saturating_add(padded(size));
+        self.bytes = self.bytes.saturating_add(BLOCK_BYTES + long_path_bytes).saturating_add(padded(size));
         Ok(())
     }
 
@@ -433,14 +457,15 @@ impl Walk<'_> {
             _ => fs::read(&path),
         };
         let content = content.map_err(|source| PackError::Read { path: path.clone(), source })?;
+
         let mut added = self.rules.add(&directory, &content);
         if file == PMIGNORE {
-            added = added.and_then(|()| self.own_rules.add(&directory, &content));
+            added = added.and_then(|()| self.pmignore_rules.add(&directory, &content));
         }
         added.map_err(|fault| PackError::Pattern { path, line: fault.line, reason: fault.reason })
     }
 
-    fn skip<Kept>(&mut self, path: PathBuf, reason: Reason) -> Option<Kept> {
+    fn skip<T>(&mut self, path: PathBuf, reason: Reason) -> Option<T> {
         self.skipped.push(SkippedFile { path, reason });
         None
     }
@@ -473,6 +498,7 @@ fn names(directory: &OwnedFd) -> Result<Vec<OsString>, Errno> {
             names.push(OsString::from_vec(name));
         }
     }
+
     macos::compose_all(&mut names, |name| macos::inode(directory, name));
     names.sort_unstable();
     Ok(names)
@@ -494,10 +520,7 @@ pub(super) fn open_directory(
 
 pub(super) fn read_error(directory: &Path, relative: &Path, source: io::Error) -> PackError {
     PackError::Read {
-        path: match relative.as_os_str().is_empty() {
-            true => directory.to_owned(),
-            false => directory.join(relative),
-        },
+        path: if relative.as_os_str().is_empty() { directory.to_owned() } else { directory.join(relative) },
         source,
     }
 }

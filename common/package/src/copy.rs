@@ -1,4 +1,4 @@
-//! Copies a tree, so that an instance has its own writable one.
+//! Copies a tree, so that an instance has its own writable tree.
 
 use std::fs::{self, File, OpenOptions};
 use std::io;
@@ -12,20 +12,20 @@ use rustix::fs::OFlags;
 
 use super::pack::NO_TIME;
 
-/// The time for files that have none. It is the same on every node, and later for a later version, so that browsers
-/// that ask for changes get them.
+/// The time for files that have no time of their own. It is the same on every node, and later for a later version, so
+/// that browsers that ask for changes get them.
 pub fn time_of_deployment(subject: &Subject) -> SystemTime {
     let now = SystemTime::now();
-    subject.deployed.map_or(now, |deployed| {
-        // Whole seconds, as in packages. If the cluster's clock is ahead, the files would be from the future.
-        let since_epoch = Duration::from_secs(deployed.0 / 1000);
-        now.min(SystemTime::UNIX_EPOCH + since_epoch)
-    })
+    let Some(deployed) = subject.deployed else { return now };
+
+    // Whole seconds, as in packages. If the cluster's clock is ahead, the files would be from the future.
+    let since_epoch = Duration::from_secs(deployed.0 / 1000);
+    now.min(SystemTime::UNIX_EPOCH + since_epoch)
 }
 
 /// Copies the tree `from` to `to`, which must not exist, with modes, times and symbolic links.
 ///
-/// Files without a time get `deployed`, and all files belong to `owner`, if there is one. Files share their blocks
+/// Files without a time get `deployed`, and all files belong to `owner`, if an owner is given. Files share their blocks
 /// with the original if the file system supports it (reflink), or else are copied inside the kernel. In both cases,
 /// writing to the copy does not change the original.
 ///
@@ -34,6 +34,7 @@ pub fn time_of_deployment(subject: &Subject) -> SystemTime {
 /// was copied so far.
 pub fn copy_tree(from: &Path, to: &Path, deployed: SystemTime, owner: Option<u32>) -> io::Result<()> {
     fs::create_dir(to)?;
+
     for entry in fs::read_dir(from)? {
         let entry = entry?;
         let target = to.join(entry.file_name());
@@ -52,6 +53,7 @@ pub fn copy_tree(from: &Path, to: &Path, deployed: SystemTime, owner: Option<u32
             ));
         }
     }
+
     let metadata = fs::metadata(from)?;
     let directory = File::open(to)?;
     directory.set_modified(modified(&metadata, deployed)?)?;
@@ -65,11 +67,13 @@ fn copy_file(from: &Path, to: &Path, deployed: SystemTime, owner: Option<u32>) -
     let mut source = OpenOptions::new().read(true).custom_flags(no_follow).open(from)?;
     let metadata = source.metadata()?;
     let mode = metadata.permissions().mode();
+
     let mut target = OpenOptions::new().write(true).create_new(true).mode(mode).open(to)?;
     if rustix::fs::ioctl_ficlone(&target, &source).is_err() {
         // Uses copy_file_range, or plain reads if the kernel does not support it.
         io::copy(&mut source, &mut target)?;
     }
+
     target.set_modified(modified(&metadata, deployed)?)?;
     set_owner(to, owner)?;
     // The umask was applied to the mode at creation.

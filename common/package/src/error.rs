@@ -112,6 +112,9 @@ pub struct LargeFile {
 }
 
 fn names(files: &[LargeFile]) -> String {
-    let names = files.iter().map(|file| format!("{} ({})", file.path.display(), ByteSize(file.bytes)));
-    names.collect::<Vec<_>>().join(", ")
+    files
+        .iter()
+        .map(|file| format!("{} ({})", file.path.display(), ByteSize(file.bytes)))
+        .collect::<Vec<_>>()
+        .join(", ")
 }

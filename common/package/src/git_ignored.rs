@@ -51,10 +51,11 @@ fn find(directory: &Path, entries: &[Entry]) -> Vec<GitIgnored> {
         // Git ignores the whole directory, so the user deployed it on purpose.
         return Vec::new();
     };
-    let mut search = Search { top: &top, rules, found: Vec::new() };
+
+    let mut search = Search { top: &top, rules, hints: Vec::new() };
     search.directory(entries, Path::new(""), false);
-    search.found.sort_by_key(|found| std::cmp::Reverse(found.bytes));
-    search.found
+    search.hints.sort_by_key(|hint| std::cmp::Reverse(hint.bytes));
+    search.hints
 }
 
 /// The rules of the repository above `top`; `None` if they ignore `top` itself.
@@ -64,20 +65,22 @@ fn ancestor_rules(top: &Path) -> Option<Rules> {
     let Some(repository) = top.ancestors().find(is_repository) else {
         return Some(rules);
     };
+
     let mut ancestors: Vec<&Path> = top.ancestors().take_while(|directory| *directory != repository).collect();
     ancestors.reverse();
     let mut parent = repository;
     for directory in ancestors {
-        add(&mut rules, parent);
+        add_gitignore(&mut rules, parent);
         if rules.verdict(directory, true) == Verdict::Ignored {
             return None;
         }
         parent = directory;
     }
+
     Some(rules)
 }
 
-fn add(rules: &mut Rules, directory: &Path) {
+fn add_gitignore(rules: &mut Rules, directory: &Path) {
     // Git's own files are not ours to criticize, so skip invalid lines.
     if let Ok(content) = fs::read(directory.join(GITIGNORE)) {
         rules.add(directory, &content).ok();
@@ -87,22 +90,24 @@ fn add(rules: &mut Rules, directory: &Path) {
 struct Search<'a> {
     top: &'a Path,
     rules: Rules,
-    found: Vec<GitIgnored>,
+    hints: Vec<GitIgnored>,
 }
 
 impl Search<'_> {
     fn directory(&mut self, entries: &[Entry], relative: &Path, is_ignored: bool) -> Totals {
         let depth = self.rules.depth();
         if entries.iter().any(|entry| entry.name == GITIGNORE) {
-            add(&mut self.rules, &self.top.join(relative));
+            add_gitignore(&mut self.rules, &self.top.join(relative));
         }
+
         let mut sum = Totals::default();
         for entry in entries {
-            let one = self.entry(entry, &relative.join(&entry.name), is_ignored);
-            sum.files += one.files;
-            sum.bytes += one.bytes;
-            sum.is_tracked |= one.is_tracked;
+            let totals = self.entry(entry, &relative.join(&entry.name), is_ignored);
+            sum.files += totals.files;
+            sum.bytes += totals.bytes;
+            sum.is_tracked |= totals.is_tracked;
         }
+
         self.rules.leave(depth);
         sum
     }
@@ -110,25 +115,28 @@ impl Search<'_> {
     fn entry(&mut self, entry: &Entry, relative: &Path, is_ignored: bool) -> Totals {
         let is_directory = matches!(entry.kind, EntryKind::Directory { .. });
         let is_ignored = is_ignored || self.rules.verdict(&self.top.join(relative), is_directory) == Verdict::Ignored;
-        let known = self.found.len();
+
+        let earlier_hints = self.hints.len();
         let mut sum = match &entry.kind {
             EntryKind::Directory { entries, .. } => self.directory(entries, relative, is_ignored),
             EntryKind::File { size } => Totals { files: 1, bytes: *size, is_tracked: !is_ignored },
             EntryKind::Link { .. } => Totals { files: 1, bytes: 0, is_tracked: !is_ignored },
         };
-        // `.pmignore` explicitly includes it.
+
+        // `.pmignore` explicitly includes the entry.
         sum.is_tracked |= entry.is_included;
         if entry.is_included {
-            self.found.truncate(known);
+            self.hints.truncate(earlier_hints);
         } else if !sum.is_tracked && (sum.bytes > LARGE_BYTES || sum.files > MANY_FILES) {
-            self.found.truncate(known);
-            self.found.push(GitIgnored {
+            self.hints.truncate(earlier_hints);
+            self.hints.push(GitIgnored {
                 path: relative.to_owned(),
                 files: sum.files,
                 bytes: sum.bytes,
                 pattern: pattern(relative, is_directory),
             });
         }
+
         sum
     }
 }
@@ -142,6 +150,7 @@ fn pattern(relative: &Path, is_directory: bool) -> String {
         }
         pattern.push(character);
     }
+
     if is_directory {
         pattern.push('/');
     } else if pattern.ends_with(' ') {

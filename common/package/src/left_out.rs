@@ -30,19 +30,21 @@ pub enum Reason {
 }
 
 impl SkippedFile {
-    /// Lists them in one sentence, with the paths of the first ones; `None` if there are none.
-    pub fn notice(all: &[Self]) -> Option<String> {
+    /// Lists skipped files in one sentence, with the paths of the first few; `None` if there are no files.
+    pub fn notice(files: &[Self]) -> Option<String> {
         /// More names would not help users.
         const LISTED_MAX: usize = 5;
-        if all.is_empty() {
+        if files.is_empty() {
             return None;
         }
-        let named: Vec<String> = all.iter().take(LISTED_MAX).map(ToString::to_string).collect();
-        let more = match all.len().saturating_sub(LISTED_MAX) {
+
+        let listed: Vec<String> = files.iter().take(LISTED_MAX).map(ToString::to_string).collect();
+        let more = match files.len().saturating_sub(LISTED_MAX) {
             0 => String::new(),
             more => format!(" and {more} more"),
         };
-        Some(format!("not in the package: {}{more}", named.join(", ")))
+
+        Some(format!("not in the package: {}{more}", listed.join(", ")))
     }
 }
 

@@ -32,4 +32,4 @@ pub use left_out::{Reason, SkippedFile};
 pub use limits::Limits;
 pub use pack::Packed;
 #[cfg(target_os = "linux")]
-pub use unpack::{ImageTree, Owners, Summary, UnpackError, unpack};
+pub use unpack::{ImageTree, Owners, UnpackError, UnpackSummary, unpack};

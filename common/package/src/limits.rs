@@ -28,7 +28,7 @@ const TOTAL_BYTES: u64 = SOURCE_BYTES + IMAGES_MAX_BYTES;
 /// Layers of programs and libraries grow two to three times when they are unpacked.
 const IMAGE_BYTES: u64 = 3 * IMAGES_MAX_BYTES;
 
-/// Images with several toolchains have about a million files, and those that a later layer replaces count too.
+/// Images with several toolchains have about a million files, and files that a later layer replaces count too.
 const IMAGE_ENTRIES: u64 = 2_000_000;
 
 /// The kernel's PATH_MAX is 4,096 with the terminating NUL, and the destination needs part of it.

@@ -13,14 +13,18 @@ const APPLE_DOUBLE: [u8; 4] = [0x00, 0x05, 0x16, 0x07];
 
 /// True for a file that macOS writes without being asked.
 pub(super) fn is_metadata(name: &OsStr, first_bytes: impl FnOnce() -> Option<[u8; 4]>) -> bool {
-    name == ".DS_Store" || name.as_encoded_bytes().starts_with(b"._") && first_bytes() == Some(APPLE_DOUBLE)
+    if name == ".DS_Store" {
+        return true;
+    }
+
+    name.as_encoded_bytes().starts_with(b"._") && first_bytes() == Some(APPLE_DOUBLE)
 }
 
 /// Composes the accents in the names of a directory, as git does on a Mac.
 pub(super) fn compose_all(names: &mut [OsString], inode: impl Fn(&str) -> Option<u64>) {
     for index in 0..names.len() {
         let name = names[index].to_str().and_then(|name| composed(name, &inode));
-        // A name that is listed too is a hard link.
+        // If the composed name is listed too, it is a hard link.
         if let Some(name) = name.map(OsString::from).filter(|name| !names.contains(name)) {
             names[index] = name;
         }
@@ -29,9 +33,12 @@ pub(super) fn compose_all(names: &mut [OsString], inode: impl Fn(&str) -> Option
 
 /// Composes the accents in the target of a link, so that it still names its file.
 pub(super) fn compose_target(parent: &OwnedFd, target: CString) -> CString {
-    let path = target.to_str().ok();
-    let path = path.and_then(|path| composed(path, |path| inode(parent, path)));
-    path.and_then(|path| CString::new(path).ok()).unwrap_or(target)
+    target
+        .to_str()
+        .ok()
+        .and_then(|path| composed(path, |path| inode(parent, path)))
+        .and_then(|path| CString::new(path).ok())
+        .unwrap_or(target)
 }
 
 /// The spelling with composed accents, if it differs and names the same file. On Linux it names another file, so an
@@ -46,8 +53,8 @@ pub(super) fn inode(parent: &OwnedFd, path: &str) -> Option<u64> {
 }
 
 #[allow(clippy::useless_conversion, reason = "a mode has 16 bits on macOS")]
-pub(super) fn mode(found: &Stat) -> u32 {
-    found.st_mode.into()
+pub(super) fn mode(stat: &Stat) -> u32 {
+    stat.st_mode.into()
 }
 
 #[cfg(test)]
@@ -70,9 +77,9 @@ mod tests {
             fs::write(directory.path().join(name), content).unwrap();
         }
         std::os::unix::fs::symlink(files[0].0, directory.path().join("link")).unwrap();
+
         let contents = Contents::from_source(directory.path()).unwrap();
-        let packed = contents.pack(&directory.path().join("package"), &drop);
-        packed.unwrap().reference.digest
+        contents.pack(&directory.path().join("package"), &drop).unwrap().reference.digest
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Writes the files of a directory to an archive.
 //!
 //! The archive is compressed in independent frames, whose borders depend mostly on names. So a changed file changes
-//! only its own frame, and the others need not be sent again.
+//! only its own frame, and the other frames need not be sent again.
 
 use std::collections::BTreeSet;
 use std::ffi::{CStr, OsStr};
@@ -47,7 +47,7 @@ const READ_AHEAD_BYTES: u64 = 4 << 20;
 pub struct Packed {
     /// The package.
     pub reference: PackageReference,
-    /// Files that are not in it although no rule excludes them.
+    /// Files that are not in the package although no rule excludes them.
     pub left_out: Vec<SkippedFile>,
 }
 
@@ -76,6 +76,7 @@ impl Contents {
     pub fn pack(&self, out: &Path, progress: &dyn Fn(u64)) -> Result<Packed, PackError> {
         let mut shrunk = BTreeSet::new();
         let mut skipped = BTreeSet::new();
+
         let result = loop {
             match self.attempt(out, &skipped, progress) {
                 Ok(packed) => break Ok(packed),
@@ -89,8 +90,9 @@ impl Contents {
                 }
             }
         };
+
         if result.is_err() {
-            // An error here is ignored, because the first one matters.
+            // An error here is ignored, because the first error matters.
             drop(fs::remove_file(out));
         }
         result
@@ -98,13 +100,13 @@ impl Contents {
 
     fn attempt(&self, out: &Path, skipped: &BTreeSet<PathBuf>, progress: &dyn Fn(u64)) -> Result<Packed, Stop> {
         let write_error = |source| PackError::Write { path: out.to_owned(), source };
-        let counted = CountedFile {
+        let counted_file = CountedFile {
             file: File::create(out).map_err(write_error)?,
             hasher: Hasher::default(),
             size: 0,
             limit: self.compressed_limit(),
         };
-        let frames = Frames::new(counted).map_err(write_error)?;
+        let frames = Frames::new(counted_file).map_err(write_error)?;
         let mut packer = Packer {
             contents: self,
             out,
@@ -115,9 +117,11 @@ impl Contents {
             buffer: Vec::new(),
             builder: Builder::new(frames),
         };
+
         let root = open_directory(CWD, &self.directory, OFlags::empty())
             .map_err(|errno| packer.read_error(Path::new(""), errno.into()))?;
         packer.add_all(&root, Path::new(""), &self.entries)?;
+
         let left_out = std::mem::take(&mut packer.left_out);
         let finished =
             packer.builder.into_inner().and_then(Frames::finish).map_err(|source| self.write_error(out, source))?;
@@ -181,13 +185,13 @@ impl Frames {
         Ok(Self { file, compressor: zstd::bulk::Compressor::new(COMPRESSION_LEVEL)?, buffer: Vec::new() })
     }
 
-    /// Starts a new frame before a file, if the current one is large enough and this file may start one.
+    /// Starts a new frame before a file, if the current frame is large enough and this file may start a frame.
     fn begin_at(&mut self, path: &Path) -> io::Result<()> {
-        let bytes = path.as_os_str().as_bytes().iter();
-        let sum = bytes.fold(0_u8, |sum, byte| sum.wrapping_add(*byte));
-        match self.buffer.len() >= FRAME_MIN_BYTES && sum.is_multiple_of(FRAME_START_ODDS) {
-            true => self.end_frame(),
-            false => Ok(()),
+        let sum = path.as_os_str().as_bytes().iter().fold(0_u8, |sum, byte| sum.wrapping_add(*byte));
+        if self.buffer.len() >= FRAME_MIN_BYTES && sum.is_multiple_of(FRAME_START_ODDS) {
+            self.end_frame()
+        } else {
+            Ok(())
         }
     }
 
@@ -261,6 +265,7 @@ impl Packer<'_> {
         if header.set_link_name_literal(target).is_ok() {
             return self.append(&mut header, path, &[]);
         }
+
         self.builder
             .append_link(&mut header, path, OsStr::from_bytes(target))
             .map_err(|source| self.contents.write_error(self.out, source))
@@ -271,6 +276,7 @@ impl Packer<'_> {
             self.skip(path, Reason::Changing);
             return Ok(());
         }
+
         // Non-blocking: if the file has been replaced by a pipe, opening it would wait for the other end.
         let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
         let file = match openat(parent, name, flags, Mode::empty()) {
@@ -282,11 +288,13 @@ impl Packer<'_> {
             self.skip(path, Reason::Vanished);
             return Ok(());
         }
+
         let mode = metadata.permissions().mode();
         let mut header = self.header(EntryType::Regular, mode, metadata.mtime(), metadata.len());
         if metadata.len() > READ_AHEAD_BYTES {
             return self.add_large_file(file, &mut header, path, metadata.len());
         }
+
         let mut content = std::mem::take(&mut self.buffer);
         content.clear();
         file.take(metadata.len()).read_to_end(&mut content).map_err(|source| self.read_error(&path, source))?;
@@ -306,6 +314,7 @@ impl Packer<'_> {
         if content.file.limit() > 0 {
             return Err(Stop::Shorter(path));
         }
+
         self.done += BLOCK_BYTES + padded(size);
         Ok(())
     }
@@ -320,16 +329,14 @@ impl Packer<'_> {
     }
 
     fn header(&self, kind: EntryType, mode: u32, modified: i64, size: u64) -> Header {
-        let mode = match kind {
-            EntryType::Directory => mode | 0o100,
-            _ => mode,
-        };
+        let mode = if kind == EntryType::Directory { mode | 0o100 } else { mode };
         let (mode, modified) = match self.contents.origin {
             Origin::Source if self.contents.keeps_modes => (mode & 0o777, NO_TIME),
             Origin::Source => (plain_mode(mode), NO_TIME),
             // A time before 1970 can only be a mistake.
             Origin::Build => (mode & 0o777, u64::try_from(modified).unwrap_or(0)),
         };
+
         let mut header = Header::new_gnu();
         header.set_entry_type(kind);
         header.set_mode(mode);
@@ -386,10 +393,10 @@ impl io::Read for Content<'_> {
                 self.failure = Some(error);
                 Ok(0)
             }
-            Ok(read) => {
-                self.done += read as u64;
+            Ok(count) => {
+                self.done += count as u64;
                 (self.progress)(self.done);
-                Ok(read)
+                Ok(count)
             }
             interrupted => interrupted,
         }

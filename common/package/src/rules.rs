@@ -1,4 +1,4 @@
-//! Evaluates files in gitignore's syntax: those in a path's own directory, and in the directories above.
+//! Evaluates files in gitignore's syntax: the files in a path's own directory, and in the directories above.
 
 use std::path::{Path, PathBuf};
 
@@ -21,11 +21,11 @@ struct File {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
     /// No pattern matches.
-    Silent,
-    /// It is ignored.
+    NoMatch,
+    /// The path is ignored.
     Ignored,
-    /// A pattern with `!` includes it.
-    Wanted,
+    /// A pattern with `!` includes the path.
+    Included,
 }
 
 /// An invalid line.
@@ -44,7 +44,7 @@ impl Rules {
     /// The first invalid line.
     pub(super) fn add(&mut self, directory: &Path, content: &[u8]) -> Result<(), Fault> {
         let mut builder = GitignoreBuilder::new("");
-        let mut first = None;
+        let mut first_fault = None;
         for (index, line) in text(content).lines().enumerate() {
             let reason = if line.contains(char::REPLACEMENT_CHARACTER) {
                 "is not UTF-8 text"
@@ -53,14 +53,16 @@ impl Rules {
             } else {
                 continue;
             };
-            first.get_or_insert(Fault { line: index + 1, reason });
+            first_fault.get_or_insert(Fault { line: index + 1, reason });
         }
+
         let patterns = builder.build().unwrap_or_else(|_| {
-            first.get_or_insert(Fault { line: 1, reason: "starts a file with too many patterns" });
+            first_fault.get_or_insert(Fault { line: 1, reason: "starts a file with too many patterns" });
             Gitignore::empty()
         });
         self.files.push(File { directory: directory.to_owned(), patterns });
-        first.map_or(Ok(()), Err)
+
+        first_fault.map_or(Ok(()), Err)
     }
 
     /// How many files apply.
@@ -83,10 +85,10 @@ impl Rules {
             match file.patterns.matched(relative, is_directory) {
                 Match::None => {}
                 Match::Ignore(_) => return Verdict::Ignored,
-                Match::Whitelist(_) => return Verdict::Wanted,
+                Match::Whitelist(_) => return Verdict::Included,
             }
         }
-        Verdict::Silent
+        Verdict::NoMatch
     }
 }
 
@@ -94,9 +96,11 @@ impl Rules {
 fn text(content: &[u8]) -> String {
     let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
         let (pairs, _) = bytes.as_chunks::<2>();
-        let units = pairs.iter().copied().map(unit);
-        char::decode_utf16(units).map(|character| character.unwrap_or(char::REPLACEMENT_CHARACTER)).collect()
+        char::decode_utf16(pairs.iter().copied().map(unit))
+            .map(|character| character.unwrap_or(char::REPLACEMENT_CHARACTER))
+            .collect()
     };
+
     match content {
         // PowerShell's `>` writes UTF-16.
         [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
@@ -134,29 +138,29 @@ mod tests {
     /// The expectations are the output of `git check-ignore --no-index`.
     #[test]
     fn patterns_match_as_in_gitignore() {
-        use Verdict::{Ignored, Silent, Wanted};
+        use Verdict::{Ignored, Included, NoMatch};
         for (content, path, expected) in [
             ("node_modules", "a/node_modules/", Ignored),
-            ("node_modules/", "node_modules", Silent),
+            ("node_modules/", "node_modules", NoMatch),
             ("/dist/", "dist/", Ignored),
-            ("/dist/", "a/dist/", Silent),
-            ("a/b", "c/a/b", Silent),
+            ("/dist/", "a/dist/", NoMatch),
+            ("a/b", "c/a/b", NoMatch),
             ("**/b", "c/a/b", Ignored),
             ("a/**", "a/b/c", Ignored),
-            ("*.log\n!kept.log", "a/kept.log", Wanted),
+            ("*.log\n!kept.log", "a/kept.log", Included),
             ("*.log\n!kept.log", "other.log", Ignored),
-            ("# a comment\n\n", "# a comment", Silent),
+            ("# a comment\n\n", "# a comment", NoMatch),
             ("\\#name", "#name", Ignored),
             ("\\!name", "!name", Ignored),
             ("name   ", "name", Ignored),
             ("name\\ ", "name ", Ignored),
             ("a b", "a b", Ignored),
             ("{{project}}", "{{project}}/", Ignored),
-            ("{a,b}", "a", Silent),
+            ("{a,b}", "a", NoMatch),
             ("[ab].txt", "b.txt", Ignored),
-            ("[!ab].txt", "b.txt", Silent),
+            ("[!ab].txt", "b.txt", NoMatch),
             ("a?c", "abc", Ignored),
-            ("a*c", "a/c", Silent),
+            ("a*c", "a/c", NoMatch),
         ] {
             assert_eq!(verdict(content.as_bytes(), path), expected, "{content:?} and {path:?}");
         }
@@ -188,8 +192,9 @@ mod tests {
         let depth = rules.depth();
         rules.add(Path::new("/top/a"), b"!*.log\n/b").unwrap();
 
-        assert_eq!(rules.verdict(Path::new("/top/a/x.log"), false), Verdict::Wanted);
+        assert_eq!(rules.verdict(Path::new("/top/a/x.log"), false), Verdict::Included);
         assert_eq!(rules.verdict(Path::new("/top/a/b"), false), Verdict::Ignored);
+
         rules.leave(depth);
         assert_eq!(rules.verdict(Path::new("/top/c/x.log"), false), Verdict::Ignored);
     }

@@ -36,7 +36,7 @@ impl EntryMetadata {
 
 /// The totals of an unpacked package.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Summary {
+pub struct UnpackSummary {
     /// Regular files, hard links included.
     pub files: u64,
     /// Directories, implied ones included.
@@ -45,7 +45,7 @@ pub struct Summary {
     pub links: u64,
     /// The size of all regular files, with each hard link counted as a file.
     pub bytes: u64,
-    /// The same in whole blocks, as on disk.
+    /// The size of these files in whole blocks, as on disk.
     pub bytes_on_disk: u64,
 }
 
@@ -116,20 +116,23 @@ impl UnpackError {
 ///
 /// # Errors
 /// Says what was refused or failed. `destination` is then removed, unless it existed before.
-pub fn unpack(package: impl Read, destination: &Path, limits: &Limits) -> Result<Summary, UnpackError> {
+pub fn unpack(package: impl Read, destination: &Path, limits: &Limits) -> Result<UnpackSummary, UnpackError> {
     fs::create_dir(destination).map_err(|source| UnpackError::write(destination.to_owned(), source))?;
+
     let result = unpack_into(package, destination, limits);
     if result.is_err() {
-        // An error here is ignored, because the first one matters. The directory has a temporary name anyway.
+        // An error here is ignored, because the first error matters. The directory has a temporary name anyway.
         drop(remove_if_present(destination));
     }
+
     result
 }
 
-fn unpack_into(package: impl Read, destination: &Path, limits: &Limits) -> Result<Summary, UnpackError> {
+fn unpack_into(package: impl Read, destination: &Path, limits: &Limits) -> Result<UnpackSummary, UnpackError> {
     let stream = stream::open(package, limits)?;
     let mut archive = Archive::new(stream, limits);
     let mut layout = Layout::new(destination, limits)?;
+
     while let Some(entry) = archive.next_entry()? {
         match &entry.kind {
             EntryKind::Directory => layout.add_directory(&entry.path, entry.metadata)?,
@@ -144,5 +147,6 @@ fn unpack_into(package: impl Read, destination: &Path, limits: &Limits) -> Resul
             EntryKind::Special { reason } => return Err(UnpackError::refused(&entry.path, reason)),
         }
     }
+
     layout.finish()
 }

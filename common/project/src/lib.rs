@@ -31,7 +31,7 @@ use toml::de::{DeTable, DeValue};
 pub use containers::compose::{ComposeOptions, ComposeSettings};
 pub use languages::version::toolchain::Toolchains;
 pub use languages::workspace::needs_workspace;
-pub use needs::{Existing, ExistingType, Needs};
+pub use needs::{ExistingApplication, ExistingType, Needs};
 pub use plan::draft::write::without_suggestions;
 pub use plan::rules::Generation;
 use plan::rules::Rule;
@@ -67,7 +67,7 @@ pub struct Source<'a> {
     /// The choice of files to build from.
     pub approach: Approach,
     /// The existing parts of the application; none if it runs without a plan.
-    pub existing: Option<&'a Existing>,
+    pub existing: Option<&'a ExistingApplication>,
     /// The choices for a compose file.
     pub compose: ComposeOptions<'a>,
     /// The directory of the only application to run, if the project is a workspace.
@@ -120,8 +120,7 @@ impl Source<'_> {
 
     /// The types of the application's current release.
     fn running_types(&self) -> impl Iterator<Item = &ExistingType> {
-        let existing = self.compose.existing.into_iter();
-        existing.flat_map(|existing| existing.types.values())
+        self.compose.existing.into_iter().flat_map(|existing| existing.types.values())
     }
 
     /// True if `paths` has a file in a directory, which ends with a slash.
@@ -163,7 +162,10 @@ impl Source<'_> {
 
     /// The text of a file that may be missing.
     fn text(&self, path: &str) -> Option<String> {
-        self.has(path).then(|| (self.read)(path)).flatten()
+        if !self.has(path) {
+            return None;
+        }
+        (self.read)(path)
     }
 }
 
@@ -172,7 +174,8 @@ impl Source<'_> {
 pub struct DetectedProject {
     /// A manifest, with a comment for each reason.
     pub manifest: String,
-    /// The conclusions, each with its file; then the parts of the files that the manifest lacks, with what to do instead.
+    /// The conclusions, each with its file; then the parts of the files that the manifest lacks, with what to do
+    /// instead.
     pub plan: Vec<PlanItem>,
     /// The settings that its compose file needs.
     pub settings: ComposeSettings,
@@ -183,27 +186,29 @@ pub struct DetectedProject {
 impl DetectedProject {
     /// The conclusions as sentences.
     pub fn reasons(&self) -> Vec<String> {
-        let conclusions = self.plan.iter().filter(|item| item.kind == PlanItemKind::Conclusion);
-        conclusions.map(ToString::to_string).collect()
+        self.plan.iter().filter(|item| item.kind == PlanItemKind::Conclusion).map(ToString::to_string).collect()
     }
 
     /// The warnings and the notices as sentences.
     pub fn notices(&self) -> Vec<String> {
-        let others = self.plan.iter().filter(|item| item.kind != PlanItemKind::Conclusion);
-        others.map(ToString::to_string).collect()
+        self.plan.iter().filter(|item| item.kind != PlanItemKind::Conclusion).map(ToString::to_string).collect()
     }
 }
 
 /// The project's files do not say how to run it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
-pub struct Unknown(String);
+pub struct DetectionError(String);
 
 /// The directories near the top that look like applications.
 fn application_directories<'a>(source: &Source<'a>) -> BTreeSet<&'a str> {
-    let marked = source.paths.iter().filter_map(|path| path.rsplit_once('/'));
-    let marked = marked.filter(|(directory, file)| MARKER_FILES.contains(file) && directory.matches('/').count() < 2);
-    marked.map(|(directory, _)| directory).collect()
+    source
+        .paths
+        .iter()
+        .filter_map(|path| path.rsplit_once('/'))
+        .filter(|(directory, file)| MARKER_FILES.contains(file) && directory.matches('/').count() < 2)
+        .map(|(directory, _)| directory)
+        .collect()
 }
 
 /// The text under these keys of a TOML file. Of an array, the first item counts.
@@ -213,9 +218,12 @@ fn toml_text(file: &str, keys: &[&str]) -> Option<String> {
 
 /// The texts of the array under these keys of a TOML file.
 fn toml_list(file: &str, keys: &[&str]) -> Vec<String> {
-    let value = toml_value(file, keys);
-    let items = value.iter().filter_map(DeValue::as_array).flatten();
-    items.filter_map(|item| item.get_ref().as_str().map(str::to_owned)).collect()
+    toml_value(file, keys)
+        .iter()
+        .filter_map(DeValue::as_array)
+        .flatten()
+        .filter_map(|item| item.get_ref().as_str().map(str::to_owned))
+        .collect()
 }
 
 fn toml_value<'a>(file: &'a str, keys: &[&str]) -> Option<DeValue<'a>> {

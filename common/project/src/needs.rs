@@ -5,7 +5,7 @@
 //! lead to a database, and `values` decides on the rest. `django` and `environments` adapt settings that read no
 //! variables.
 //!
-//! Running applications must not change, so only those that had a plan at their first deployment get one.
+//! Running applications must not change, so an application only gets a plan if its first deployment had one.
 
 mod code;
 mod databases;
@@ -29,7 +29,7 @@ use common::manifest::{runtime, variable_name};
 
 use crate::Source;
 use crate::languages::dependencies::Dependencies;
-use crate::languages::frameworks::{self, Used};
+use crate::languages::frameworks::{self, UsedFramework};
 use crate::languages::python;
 use crate::needs::code::Code;
 use crate::pattern::pattern;
@@ -38,7 +38,7 @@ use crate::plan::rules::{Generation, Rule};
 
 /// The parts of an application that its project need not provide.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Existing {
+pub struct ExistingApplication {
     /// The variables that users have set, for it or its workspace. Secrets are empty.
     pub variables: BTreeMap<String, String>,
     /// The names of the variables in the manifest of its current release.
@@ -51,7 +51,7 @@ pub struct Existing {
     pub types: BTreeMap<String, ExistingType>,
     /// The names of its services.
     pub databases: BTreeSet<String>,
-    /// The variables that those set.
+    /// The variables that its services set.
     pub service_variables: BTreeSet<String>,
     /// The launch command that a user has set for `web`. It counts if no file of the project names a program.
     pub start_command: Option<String>,
@@ -59,11 +59,11 @@ pub struct Existing {
     pub dockerfile: Option<String>,
     /// The rules that it keeps.
     pub generation: Generation,
-    /// The paths of its images' volumes, except for those of `pm keep`.
+    /// The paths of its images' volumes, except for the paths of `pm keep`.
     pub volumes: BTreeSet<String>,
 }
 
-impl Existing {
+impl ExistingApplication {
     /// True if the application keeps a database of the same name elsewhere, which it has turned out to use instead.
     pub(crate) fn has_replaced(&self, guess: &Path) -> bool {
         let kept = self.kept.as_deref().unwrap_or_default();
@@ -97,11 +97,11 @@ pub struct Needs {
     /// Variables without which the application cannot start, and that only its user knows. Each has the place that
     /// reads it.
     pub required: BTreeMap<String, String>,
-    /// True if the project mentions SQLite, and has no other database and no kept one.
+    /// True if the project mentions SQLite, and has no other database and no kept database.
     pub may_create_database: bool,
     /// True if it has no database server, and its code cannot be searched, or only suggests a path of SQLite.
     pub hides_its_files: bool,
-    /// True if the project has templates for pages, so that it should have a first one.
+    /// True if the project has templates for pages, so that it should have a home page.
     pub has_pages: bool,
     /// The kept paths and volumes that only patterns in the code suggest, without a slash at their ends.
     pub guessed_paths: BTreeSet<String>,
@@ -123,16 +123,16 @@ enum Storage {
 /// A project, as all parts of this module see it.
 struct Survey<'a> {
     source: &'a Source<'a>,
-    existing: &'a Existing,
+    existing: &'a ExistingApplication,
     /// The runtime of its language.
     language: &'static str,
     packages: Dependencies,
-    frameworks: Vec<Used>,
+    frameworks: Vec<UsedFramework>,
     code: Code,
 }
 
 impl Survey<'_> {
-    fn uses(&self, name: &str) -> Option<&Used> {
+    fn uses(&self, name: &str) -> Option<&UsedFramework> {
         self.frameworks.iter().find(|used| used.framework.name == name)
     }
 }
@@ -142,11 +142,13 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) {
     let Some(existing) = source.existing else {
         return;
     };
+
     for (name, value) in existing.generation.variables() {
         draft.set(name, *value);
     }
     let layout = pattern!(r"^([\w-]+/){0,2}(templates|views)/(index|home)\.\w+$");
     draft.needs.has_pages = source.paths.iter().any(|path| layout.is_match(path));
+
     if !draft.has_members {
         add_from_code(source, existing, draft);
     }
@@ -158,7 +160,7 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) {
 }
 
 /// Adds the needs of a project in a language whose code is searched.
-fn add_from_code(source: &Source<'_>, existing: &Existing, draft: &mut Draft) {
+fn add_from_code(source: &Source<'_>, existing: &ExistingApplication, draft: &mut Draft) {
     let is_site = |process: &Process| matches!(process.program, Program::Files(_));
     // A site needs nothing, unless it declares variables for its build.
     let has_schema = source.has(variables::SCHEMA) && source.follows(Rule::DeclaredVariables);
@@ -168,6 +170,7 @@ fn add_from_code(source: &Source<'_>, existing: &Existing, draft: &mut Draft) {
     let Some((language, packages)) = language(source, draft) else {
         return;
     };
+
     let mut survey = Survey {
         source,
         existing,
@@ -176,6 +179,7 @@ fn add_from_code(source: &Source<'_>, existing: &Existing, draft: &mut Draft) {
         packages,
         code: Code::read(source, language),
     };
+
     let settings = django::Settings::find(&mut survey, draft);
     let mut variables = variables::find(&survey);
     add_frameworks(&survey, draft);
@@ -188,6 +192,7 @@ fn add_from_code(source: &Source<'_>, existing: &Existing, draft: &mut Draft) {
     port::add(&survey, &variables, draft);
     values::add(&survey, &variables, draft);
     files::add(&survey, &variables, storage, draft);
+
     if let Some(settings) = &settings {
         settings.adapt(&survey, draft);
     }
@@ -195,12 +200,13 @@ fn add_from_code(source: &Source<'_>, existing: &Existing, draft: &mut Draft) {
         environments::adapt(file, storage, draft);
     }
     migrations::add(&survey, storage, draft);
+
     draft.needs.may_create_database = storage == Storage::Files && files::has_unknown_sqlite(&survey, draft);
     draft.needs.hides_its_files = storage == Storage::Files && files::are_hidden(source, draft);
 }
 
 /// Asks for a random value of this length, unless the application has one.
-pub(super) fn generate(existing: &Existing, (name, length): (&str, usize), place: &str, draft: &mut Draft) {
+pub(super) fn generate(existing: &ExistingApplication, name: &str, length: usize, place: &str, draft: &mut Draft) {
     if !existing.variables.contains_key(name) && variable_name(name).is_ok() {
         draft.explain(place, format!("{name} is a generated secret"));
         draft.unset(name);
@@ -211,7 +217,7 @@ pub(super) fn generate(existing: &Existing, (name, length): (&str, usize), place
 /// The language of a project and its packages. An image has no language in the draft.
 fn language(source: &Source<'_>, draft: &Draft) -> Option<(&'static str, Dependencies)> {
     type Reader = fn(&Source<'_>) -> Dependencies;
-    let all: [(&str, bool, Reader); 4] = [
+    let languages: [(&str, bool, Reader); 4] = [
         (runtime::RUBY, source.has("Gemfile"), Dependencies::ruby),
         (
             runtime::PYTHON,
@@ -225,9 +231,9 @@ fn language(source: &Source<'_>, draft: &Draft) -> Option<(&'static str, Depende
         (runtime::PHP, source.has("composer.json"), Dependencies::php),
         (runtime::NODE, source.has("package.json"), Dependencies::node),
     ];
-    let (plugin, _, read) = all.into_iter().find(|(plugin, has_file, _)| {
-        let chosen = draft.language.as_ref();
-        chosen.map_or(*has_file, |language| language.plugin == *plugin)
+
+    let (plugin, _, read) = languages.into_iter().find(|(plugin, has_file, _)| {
+        draft.language.as_ref().map_or(*has_file, |language| language.plugin == *plugin)
     })?;
     Some((plugin, read(source)))
 }
@@ -235,7 +241,7 @@ fn language(source: &Source<'_>, draft: &Draft) -> Option<(&'static str, Depende
 /// Adds what the entries of the project's frameworks list.
 fn add_frameworks(survey: &Survey<'_>, draft: &mut Draft) {
     let mut names = Vec::from_iter(survey.frameworks.iter().map(|used| used.framework.name));
-    // Most frameworks have it among their packages.
+    // Most frameworks have Vite among their packages.
     if names.len() > 1 {
         names.retain(|name| *name != "Vite");
     }
@@ -244,19 +250,25 @@ fn add_frameworks(survey: &Survey<'_>, draft: &mut Draft) {
     if let Some(first) = survey.frameworks.first() {
         draft.explain(&first.file, format!("it uses {}", names.join(", ")));
     }
+
     let is_image = draft.is_image();
-    for Used { framework, file } in &survey.frameworks {
+    for UsedFramework { framework, file } in &survey.frameworks {
         for (name, value) in framework.variables {
             draft.replace(name, *value);
         }
         for (name, length) in framework.secrets {
-            generate(survey.existing, (name, *length), file, draft);
+            generate(survey.existing, name, *length, file, draft);
         }
-        for path in framework.keep.iter().filter(|_| !is_image) {
-            draft.keep(path, file);
+        if !is_image {
+            for path in framework.keep {
+                draft.keep(path, file);
+            }
         }
     }
-    if let Some(application) = survey.uses("Flask").and_then(|_| python::flask_application(survey.source)) {
+
+    if survey.uses("Flask").is_some()
+        && let Some(application) = python::flask_application(survey.source)
+    {
         draft.env.entry("FLASK_APP".to_owned()).or_insert(application);
     }
 }

@@ -1,4 +1,4 @@
-//! Chooses the files that a project is built from: its compose file, its `Dockerfile`, or those of its language.
+//! Chooses the files that a project is built from: its compose file, its `Dockerfile`, or the files of its language.
 
 use common::application::image::Capability;
 
@@ -11,7 +11,7 @@ use crate::needs::{self, keep};
 use crate::plan::draft::{self, Draft, check_names};
 use crate::plan::rules::Rule;
 use crate::platforms::{app_json, apt, declarations, divio, dotcloud, procfile, thirty_loops};
-use crate::{Approach, DetectedProject, Source, Unknown, application_directories};
+use crate::{Approach, DetectedProject, DetectionError, Source, application_directories};
 
 /// Files that indicate a language which can only be built with a manifest.
 const NEEDS_MANIFEST: [(&str, &str); 2] = [("build.sbt", "Scala"), ("project.clj", "Clojure")];
@@ -54,23 +54,29 @@ const LANGUAGES: [fn(&Source<'_>, &mut Draft) -> bool; 13] = [
 ///
 /// # Errors
 /// If no file says how to run the project.
-pub fn recognise(name: &str, source: &Source<'_>) -> Result<DetectedProject, Unknown> {
-    let best = choice::best(source)?;
-    let usual = docker::built_file(source);
-    let file = best.first().copied().unwrap_or(&usual);
+pub fn recognise(name: &str, source: &Source<'_>) -> Result<DetectedProject, DetectionError> {
+    let best_dockerfiles = choice::best(source)?;
+    let default_file = docker::built_file(source);
+    let file = best_dockerfiles.first().copied().unwrap_or(&default_file);
+
     let services = built_image::own_services(&source.building(file, None), &mut Draft::new(name));
     let stage = match services.and_then(|services| services.build()) {
-        Some((_, stage, _)) => stage.map(|stage| stage.to_lowercase()),
+        Some(build) => build.stage.map(|stage| stage.to_lowercase()),
         None if source.follows(Rule::ContainerFiles) => choice::production_stage(source, file),
         None => None,
     };
     let stage = declarations::fly::stage(source).or(stage);
     let stage = source.stage.or(stage.as_deref());
+
     let planned = best_draft(name, &source.building(file, stage));
     let mut draft = declarations::review::review(source, planned)?;
-    if draft.is_image() && source.follows(Rule::ContainerFiles) {
-        draft.refusal.take().map(Unknown).map_or(Ok(()), Err)?;
+    if draft.is_image()
+        && source.follows(Rule::ContainerFiles)
+        && let Some(reason) = draft.refusal.take()
+    {
+        return Err(DetectionError(reason));
     }
+
     if source.dockerfile.is_some() && !draft.is_image() {
         draft.warn("--dockerfile is ignored, because the project has no ./Dockerfile".to_owned());
     } else if let Some(declared) = docker::declared_file(source).filter(|path| path != file) {
@@ -79,12 +85,13 @@ pub fn recognise(name: &str, source: &Source<'_>) -> Result<DetectedProject, Unk
         ));
     }
     // A whole compose file names its own Dockerfiles, and records no plan.
-    if draft.is_image() && draft.env.contains_key(common::suggestions::PLAN) && best.len() > 1 {
-        draft.settings.dockerfile_choices = best.into_iter().map(str::to_owned).collect();
+    if draft.is_image() && draft.env.contains_key(common::suggestions::PLAN) && best_dockerfiles.len() > 1 {
+        draft.settings.dockerfile_choices = best_dockerfiles.into_iter().map(str::to_owned).collect();
     } else if !draft.is_image() {
-        let others = choice::all(source).into_iter();
-        for path in others.filter(|path| *path != docker::FILE).take(NAMED_MAX) {
-            let flag = format!("--dockerfile={}", common::text::typed(path));
+        for path in
+            choice::production_dockerfiles(source).into_iter().filter(|path| *path != docker::FILE).take(NAMED_MAX)
+        {
+            let flag = format!("--dockerfile={}", common::text::shell_word(path));
             draft.notice(format!("{path} is not used: `pm deploy {flag}` builds it"));
         }
     }
@@ -92,35 +99,42 @@ pub fn recognise(name: &str, source: &Source<'_>) -> Result<DetectedProject, Unk
 }
 
 /// The draft from the files that fit best, once the Dockerfile is chosen.
-fn best_draft(name: &str, source: &Source<'_>) -> Result<Draft, Unknown> {
+fn best_draft(name: &str, source: &Source<'_>) -> Result<Draft, DetectionError> {
     let has_compose = compose::FILES.iter().any(|file| source.has(file));
     let has_dockerfile = source.has_anywhere(&docker::built_file(source));
     let from_compose = || compose::draft(name, source);
     let from_divio = || divio::draft(name, source);
-    let from_dockerfile = |kept: &[_]| from_divio().unwrap_or_else(|| built_image::draft(name, source, kept));
+    let from_dockerfile =
+        |kept_paths: &[_]| from_divio().unwrap_or_else(|| built_image::draft(name, source, kept_paths));
     if source.approach == Approach::Compose && has_compose {
         return from_compose();
     }
+
     let is_new_divio =
         source.approach == Approach::Best && source.supports(Capability::Dockerfiles) && from_divio().is_some();
     let native = from_language(name, source);
-    let kept = native.as_ref().map_or(&[][..], |draft| &draft.keep);
-    if source.approach == Approach::Dockerfile && has_dockerfile || is_new_divio {
-        return Ok(from_dockerfile(kept));
+    let kept_paths = native.as_ref().map_or(&[][..], |draft| &draft.keep);
+    let asks_for_dockerfile = source.approach == Approach::Dockerfile && has_dockerfile;
+    if asks_for_dockerfile || is_new_divio {
+        return Ok(from_dockerfile(kept_paths));
     }
+
     // The files of other platforms say how to run the project, so its containers are for development.
     let has_platform_file =
         [procfile::FILE, thirty_loops::FILE].iter().chain(&dotcloud::FILES).any(|file| source.has(file));
-    let is_open = !has_platform_file && source.approach == Approach::Best;
+    let may_use_containers = !has_platform_file && source.approach == Approach::Best;
     let has_language = LANGUAGES.iter().any(|add| add(source, &mut Draft::new(name)));
     let is_translated = native.as_ref().is_ok_and(|draft| draft.is_translated);
-    if is_open
+    let prefers_dockerfile = || {
+        has_dockerfile
+            && source.follows(Rule::PreferDockerfile)
+            && compose::runs_published_image(&Draft::new(name).name, source)
+    };
+    if may_use_containers
         && has_compose
         && !has_language
         && !is_translated
-        && !(has_dockerfile
-            && source.follows(Rule::PreferDockerfile)
-            && compose::runs_published_image(&Draft::new(name).name, source))
+        && !prefers_dockerfile()
         && source.supports(Capability::Images)
     {
         return from_compose().or_else(|error| {
@@ -129,7 +143,8 @@ fn best_draft(name: &str, source: &Source<'_>) -> Result<Draft, Unknown> {
             Ok(draft)
         });
     }
-    if !is_open || !has_dockerfile {
+
+    if !may_use_containers || !has_dockerfile {
         return native;
     }
     match native {
@@ -137,7 +152,7 @@ fn best_draft(name: &str, source: &Source<'_>) -> Result<Draft, Unknown> {
             built_image::explain_translation(source, &mut draft);
             Ok(draft)
         }
-        Ok(_) | Err(_) => Ok(from_dockerfile(kept)),
+        Ok(_) | Err(_) => Ok(from_dockerfile(kept_paths)),
     }
 }
 
@@ -155,7 +170,7 @@ pub fn from_image(name: &str, reference: &str, port: Option<u16>) -> DetectedPro
 }
 
 /// Concludes how to run a project on the system of the nodes.
-fn from_language(name: &str, source: &Source<'_>) -> Result<Draft, Unknown> {
+fn from_language(name: &str, source: &Source<'_>) -> Result<Draft, DetectionError> {
     let mut draft = Draft::new(name);
     let mut is_old_platform = false;
     let is_complete = if procfile::add(source, &mut draft) {
@@ -177,26 +192,28 @@ fn from_language(name: &str, source: &Source<'_>) -> Result<Draft, Unknown> {
         keep::add(source, &mut draft);
         is_built
     };
-    let is_known = is_complete || LANGUAGES.iter().any(|add| add(source, &mut draft));
-    let unsupported = NEEDS_MANIFEST.iter().find(|(file, _)| !is_known && source.has(file));
-    if let Some((file, language)) = unsupported {
-        return Err(Unknown(format!(
+
+    let is_recognised = is_complete || LANGUAGES.iter().any(|add| add(source, &mut draft));
+    if !is_recognised && let Some((file, language)) = NEEDS_MANIFEST.iter().find(|(file, _)| source.has(file)) {
+        return Err(DetectionError(format!(
             "there is no manifest.yml, and according to {file}, this is {language}, which cannot be built without one"
         )));
     }
+
     draft.build_as_declared();
     static_site::add_built(source, &mut draft);
-    if !is_known && draft.has_no_processes() {
+    if !is_recognised && draft.has_no_processes() {
         static_site::add(source, &mut draft);
         php::add_single_page(source, &mut draft);
     }
-    if is_known && draft.has_no_processes() {
+    if is_recognised && draft.has_no_processes() {
         docker::add_command(source, &mut draft);
     }
     compose::add_pending_workers(&mut draft);
     if let Some(reason) = draft.refusal {
-        return Err(Unknown(reason));
+        return Err(DetectionError(reason));
     }
+
     version::toolchain::add_other_languages(source, &mut draft);
     app_json::add(source, &mut draft);
     apt::add_aptfile(source, &mut draft);
@@ -206,11 +223,14 @@ fn from_language(name: &str, source: &Source<'_>) -> Result<Draft, Unknown> {
     if source.has(".htaccess") {
         draft.notice(format!(".htaccess is only used for access rules: {SITES}"));
     }
+
     if draft.processes.is_empty() {
-        let process = configured_process(source, is_known).ok_or_else(|| no_processes_error(source, is_known))?;
+        let process =
+            configured_process(source, is_recognised).ok_or_else(|| no_processes_error(source, is_recognised))?;
         draft.processes.push(process);
     }
     check_names(&draft)?;
+
     // These platforms have their own conventions.
     if !is_old_platform {
         needs::add(source, &mut draft);
@@ -221,13 +241,16 @@ fn from_language(name: &str, source: &Source<'_>) -> Result<Draft, Unknown> {
     Ok(draft)
 }
 
-/// The web process with the command that a user has set for the application, unless this looks like the wrong directory.
-fn configured_process(source: &Source<'_>, is_known: bool) -> Option<draft::Process> {
+/// The web process with the command that a user has set for the application, unless the source looks like the wrong
+/// directory.
+fn configured_process(source: &Source<'_>, is_recognised: bool) -> Option<draft::Process> {
     let command = source.existing?.start_command.as_ref()?;
-    let names_a_file = |path: &String| command.contains(path.as_str());
-    if !(source.paths.iter().any(names_a_file) || is_known && application_directories(source).is_empty()) {
+    let names_a_file = source.paths.iter().any(|path| command.contains(path.as_str()));
+    let is_single_application = || is_recognised && application_directories(source).is_empty();
+    if !names_a_file && !is_single_application() {
         return None;
     }
+
     let program = draft::Program::Shell(command.replace("%(port)d", "$PORT").replace("%%", "%"));
     Some(draft::Process::new(draft::WEB, program, "the application's configuration"))
 }
@@ -235,8 +258,8 @@ fn configured_process(source: &Source<'_>, is_known: bool) -> Option<draft::Proc
 /// Adds the `Dockerfile` and the compose file. Returns true if they also say how to build the project.
 fn add_containers(source: &Source<'_>, draft: &mut Draft) -> bool {
     let has_own_server = || {
-        let mut own = Draft::new(&draft.name);
-        LANGUAGES.iter().any(|add| add(source, &mut own)) && !own.has_no_processes()
+        let mut language_draft = Draft::new(&draft.name);
+        LANGUAGES.iter().any(|add| add(source, &mut language_draft)) && !language_draft.has_no_processes()
     };
     // Half of a Dockerfile, or its server for development, is worse than the framework's own rules.
     if source.follows(Rule::SkipUnfitDockerfile)
@@ -253,27 +276,29 @@ fn add_containers(source: &Source<'_>, draft: &mut Draft) -> bool {
         compose::add_databases(source, draft);
         return false;
     }
+
     let is_built = docker::add(source, draft);
     compose::add(source, draft);
     is_built
 }
 
 /// The reason why nothing would run, with one next step.
-fn no_processes_error(source: &Source<'_>, is_known: bool) -> Unknown {
+fn no_processes_error(source: &Source<'_>, is_recognised: bool) -> DetectionError {
     let directories = application_directories(source);
-    let first = directories.iter().take(NAMED_MAX);
-    let named = Vec::from_iter(first.map(|name| format!("`{name}`")));
+    let quoted_names = Vec::from_iter(directories.iter().take(NAMED_MAX).map(|name| format!("`{name}`")));
     let compose_file = compose::FILES.iter().find(|file| source.has(file));
+
     let reason = if let Some(file) = compose_file
-        && !named.is_empty()
+        && !quoted_names.is_empty()
     {
         format!(
-            "no file here says which program to run, but {file} describes the project: run `pm deploy --compose`, or deploy one of {}",
-            named.join(", ")
+            "no file here says which program to run, but {file} describes the project: \
+             run `pm deploy --compose`, or deploy one of {}",
+            quoted_names.join(", ")
         )
-    } else if source.paths.iter().any(|path| path.eq_ignore_ascii_case("procfile")) && !is_known {
+    } else if source.paths.iter().any(|path| path.eq_ignore_ascii_case("procfile")) && !is_recognised {
         "the Procfile names no process, or is not spelled `Procfile`".to_owned()
-    } else if let Some((first, (last, others))) = directories.first().zip(named.split_last()) {
+    } else if let Some((first, (last, others))) = directories.first().zip(quoted_names.split_last()) {
         let subject = match others {
             [] => format!("{last} looks like an application"),
             _ => format!("{} and {last} look like applications", others.join(", ")),
@@ -282,19 +307,20 @@ fn no_processes_error(source: &Source<'_>, is_known: bool) -> Unknown {
             "no file here says which program to run, but {subject}: run `pm deploy {}`",
             common::launch::quoted(first)
         )
-    } else if is_known {
+    } else if is_recognised {
         "no file says which program to run: write a Procfile with a line such as `web: COMMAND`".to_owned()
     } else {
-        "no Procfile, requirements.txt, package.json, index.html or similar file says what to run: write a Procfile with a line such as `web: COMMAND`".to_owned()
+        "no Procfile, requirements.txt, package.json, index.html or similar file says what to run: \
+         write a Procfile with a line such as `web: COMMAND`"
+            .to_owned()
     };
-    Unknown(reason)
+    DetectionError(reason)
 }
 
 /// A project with the files of several platforms has probably moved from one to another.
-fn warn_other_platforms(source: &Source<'_>, draft: &mut Draft, counts: &str) {
-    let all = dotcloud::FILES.iter().chain(&compose::FILES);
-    let all = all.chain(&[thirty_loops::FILE, docker::FILE]).copied();
-    for other in all.filter(|file| *file != counts && source.has(file)) {
-        draft.notice(format!("{other} is not read, because {counts} is used"));
+fn warn_other_platforms(source: &Source<'_>, draft: &mut Draft, used_file: &str) {
+    let files = dotcloud::FILES.iter().chain(&compose::FILES).chain(&[thirty_loops::FILE, docker::FILE]).copied();
+    for file in files.filter(|file| *file != used_file && source.has(file)) {
+        draft.notice(format!("{file} is not read, because {used_file} is used"));
     }
 }

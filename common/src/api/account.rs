@@ -13,13 +13,13 @@ use crate::time::Timestamp;
 /// Show your account.
 pub const VIEW: Endpoint<(), NoQuery, (), Json<AccountView>> =
     Endpoint::get("/v1/account", "read the account", "Show your sessions, and whether you have a second factor")
-        .access(Access::Known)
+        .access(Access::Authenticated)
         .fresh();
 
 /// End one of your sessions.
 pub const END_SESSION: Endpoint<TokenId, NoQuery, (), ()> =
     Endpoint::delete("/v1/account/sessions/{session}", "end the session", "End one of your sessions")
-        .access(Access::Known);
+        .access(Access::Authenticated);
 
 /// End all your sessions except that of the request.
 pub const END_OTHER_SESSIONS: Endpoint<(), NoQuery, (), ()> = Endpoint::delete(
@@ -27,7 +27,7 @@ pub const END_OTHER_SESSIONS: Endpoint<(), NoQuery, (), ()> = Endpoint::delete(
     "end the other sessions",
     "End all your sessions except that of the request",
 )
-.access(Access::Known);
+.access(Access::Authenticated);
 
 /// Set up or remove your second factor.
 pub const SET_SECOND_FACTOR: Endpoint<(), NoQuery, Json<SecondFactorRequest>, ()> = Endpoint::put(
@@ -35,8 +35,8 @@ pub const SET_SECOND_FACTOR: Endpoint<(), NoQuery, Json<SecondFactorRequest>, ()
     "change the second factor",
     "Set up a second factor, which ends your other sessions, or remove it",
 )
-.access(Access::Known)
-.key(true);
+.access(Access::Authenticated)
+.with_idempotency_key();
 
 /// The code of the problem for a right password that needs a code too.
 pub const CODE_REQUIRED: &str = "code_required";
@@ -95,7 +95,8 @@ pub struct Authenticator {
     pub key: Secret,
     /// The current code, which proves that the app has the key.
     pub code: Secret,
-    /// Up to 20 random codes with at least 20 digits, each of which replaces the app once. They need protocol version 4.
+    /// Up to 20 random codes with at least 20 digits, each of which replaces the app once. They need protocol
+    /// version 4.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub recovery_codes: Vec<Secret>,
 }

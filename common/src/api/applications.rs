@@ -33,7 +33,7 @@ use crate::time::Timestamp;
 /// Deploy a source that was uploaded before.
 pub const DEPLOY: Endpoint<(), NoQuery, Json<DeployRequest>, Json<JobStarted>> =
     Endpoint::post("/v1/deployments", "deploy", "Deploy a source that was uploaded before")
-        .answers(202)
+        .success_status(202)
         .role(UserRole::Developer)
         .anywhere()
         .compared();
@@ -54,16 +54,16 @@ pub const DELETE: Endpoint<ApplicationId, NoQuery, (), Json<JobStarted>> = Endpo
     "delete the application",
     "Delete an application with all its releases, after a final backup of its services, which is kept for a week",
 )
-.answers(202)
+.success_status(202)
 .role(UserRole::Operator);
 
-/// The same without a final backup.
+/// Delete an application without a final backup.
 pub const DELETE_WITHOUT_BACKUP: Endpoint<ApplicationId, NoQuery, (), Json<JobStarted>> = Endpoint::post(
     "/v1/applications/{application}/delete-without-backup",
     "delete the application without a backup",
     "Delete an application without making a final backup; the last backup of each service is kept for a week",
 )
-.answers(202)
+.success_status(202)
 .role(UserRole::Operator);
 
 /// Roll back to the previous version.
@@ -72,7 +72,7 @@ pub const ROLLBACK: Endpoint<ApplicationId, NoQuery, (), Json<JobStarted>> = End
     "roll the application back",
     "Roll back to the previous release",
 )
-.answers(202)
+.success_status(202)
 .role(UserRole::Developer)
 .compared();
 
@@ -82,7 +82,7 @@ pub const RESTART: Endpoint<ApplicationId, NoQuery, (), Json<JobStarted>> = Endp
     "restart the application",
     "Replace the processes of the current release with new ones",
 )
-.answers(202)
+.success_status(202)
 .role(UserRole::Developer)
 .compared();
 
@@ -92,7 +92,7 @@ pub const COPY: Endpoint<ApplicationId, NoQuery, Json<CopyRequest>, Json<JobStar
     "deploy the application to another workspace",
     "Deploy the current release's package to another workspace, without building it again",
 )
-.answers(202)
+.success_status(202)
 .role(UserRole::Developer)
 .compared();
 
@@ -102,7 +102,7 @@ pub const REBUILD: Endpoint<ApplicationId, NoQuery, Json<RebuildRequest>, Json<J
     "build the application again",
     "Build the source of the current release again, with the current settings, and deploy the result",
 )
-.answers(202)
+.success_status(202)
 .role(UserRole::Developer)
 .compared();
 
@@ -122,7 +122,7 @@ pub const ACT_ON_VERSION: Endpoint<(ApplicationId, VersionNumber, VersionAction)
         "change the release",
         "Start, stop, promote or deregister a release",
     )
-    .answers(202)
+    .success_status(202)
     .role(UserRole::Developer)
     .compared();
 
@@ -201,7 +201,7 @@ pub struct ProjectFacts {
     pub plan: Vec<PlanItem>,
     /// Settings that the release gets, such as the answers to a recipe's questions.
     pub settings: Vec<SettingChange>,
-    /// The values in `.env` files. Each becomes a setting, unless a command has set or unset that.
+    /// The values in `.env` files. Each becomes a setting, unless a command has already set or unset it.
     pub imports: Vec<SettingChange>,
     /// The directories that fill a volume once. The comparison warns if they change.
     pub seeds: Seeds,
@@ -239,14 +239,22 @@ impl Default for Observation {
     }
 }
 
+/// A service that an application uses.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct UsedService {
+    /// The plugin that provides the service.
+    pub plugin: String,
+    /// The name of the service.
+    pub name: String,
+}
+
 impl ApplicationView {
-    /// The plugin and the name of each service that it uses. A managed server counts as the shared one of its kind.
-    pub fn used_services(&self) -> impl DoubleEndedIterator<Item = (String, String)> {
-        let used = self.services.iter().filter(|service| service.is_used || self.current.is_none());
-        used.map(|service| {
+    /// The services that it uses. A managed server counts as the shared one of its kind.
+    pub fn used_services(&self) -> impl DoubleEndedIterator<Item = UsedService> {
+        self.services.iter().filter(|service| service.is_used || self.current.is_none()).map(|service| {
             let plugin = service.kind.as_ref().unwrap_or(&service.plugin).as_str();
             let plugin = crate::manifest::service::server(plugin).map_or(plugin, |server| server.shared);
-            (plugin.to_owned(), service.name.to_string())
+            UsedService { plugin: plugin.to_owned(), name: service.name.to_string() }
         })
     }
 }
@@ -460,8 +468,7 @@ impl ServiceView {
 
     /// True for a directory on storage that all nodes mount.
     pub fn is_shared_directory(&self) -> bool {
-        let kind = self.kind.as_ref();
-        kind.is_some_and(|kind| kind.as_str() == FILESYSTEM && *kind != self.plugin)
+        self.kind.as_ref().is_some_and(|kind| kind.as_str() == FILESYSTEM && *kind != self.plugin)
     }
 }
 
@@ -493,7 +500,8 @@ pub struct VersionView {
     /// The commit that it was built from.
     pub revision: Option<Revision>,
     /// Why the cluster went back to the previous version automatically.
-    pub retreat: Option<String>,
+    #[serde(rename = "retreat")]
+    pub auto_rollback_reason: Option<String>,
     /// True if the version has never been current: it failed, was aborted, or was deployed without being promoted.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_untried: bool,
@@ -603,9 +611,9 @@ impl ApplicationView {
             None => self.versions.first().map(|newest| newest.number) == Some(number),
             Some(current) => {
                 // After a rollback, the previous version has a higher number.
-                let is_before = self.previous == Some(number);
+                let is_previous = self.previous == Some(number);
                 let is_new = number > current && version.state != VersionState::Running;
-                number == current || (is_new && !is_before)
+                number == current || (is_new && !is_previous)
             }
         }
     }
@@ -613,25 +621,32 @@ impl ApplicationView {
     /// The last removed instances of each type that have no successor: the type was stopped or scaled to 0, or their
     /// version failed to start. Returns at most `per_type` for each type, newest last.
     pub fn last_gone(&self, per_type: usize) -> Vec<&GoneInstance> {
-        let shown = || self.versions.iter().filter(|one| self.is_shown(one));
+        let shown_versions = || self.versions.iter().filter(|version| self.is_shown(version));
         let has_instance = |name: &InstanceTypeName| {
-            let mut types = shown().flat_map(|version| &version.instance_types);
-            types.any(|one| one.name == *name && !one.instances.is_empty())
+            shown_versions()
+                .flat_map(|version| &version.instance_types)
+                .any(|instance_type| instance_type.name == *name && !instance_type.instances.is_empty())
         };
         let has_failed = |gone: &GoneInstance| {
-            self.current != Some(gone.version) && shown().any(|version| version.number == gone.version)
+            self.current != Some(gone.version) && shown_versions().any(|version| version.number == gone.version)
         };
-        let mut found: Vec<&GoneInstance> = Vec::new();
+
+        let mut selected: Vec<&GoneInstance> = Vec::new();
         for gone in self.gone.iter().rev() {
-            let same_type = found.iter().filter(|other| other.instance_type == gone.instance_type);
-            let same_type: Vec<VersionNumber> = same_type.map(|other| other.version).collect();
-            let is_recent = same_type.iter().all(|version| *version == gone.version);
-            if same_type.len() < per_type && is_recent && (has_failed(gone) || !has_instance(&gone.instance_type)) {
-                found.push(gone);
+            let selected_versions: Vec<VersionNumber> = selected
+                .iter()
+                .filter(|newer| newer.instance_type == gone.instance_type)
+                .map(|newer| newer.version)
+                .collect();
+            let is_recent = selected_versions.iter().all(|version| *version == gone.version);
+            let has_no_successor = has_failed(gone) || !has_instance(&gone.instance_type);
+            if selected_versions.len() < per_type && is_recent && has_no_successor {
+                selected.push(gone);
             }
         }
-        found.reverse();
-        found
+
+        selected.reverse();
+        selected
     }
 }
 

@@ -14,14 +14,14 @@ use crate::time::{Span, Timestamp};
 type Service = (ApplicationId, ServiceName);
 
 /// Make a backup that is kept for a week.
-pub const TEMPORARY: Endpoint<Service, NoQuery, Json<TemporaryRequest>, Json<OrderAccepted>> =
-    Endpoint::post(
-        "/v1/applications/{application}/services/{service}/temporary-backups",
-        "back the service up",
-        "Make a backup that is kept for a week and displaces no other; `services` of the application shows when it is complete",
-    )
-    .answers(202)
-    .role(UserRole::Developer);
+pub const TEMPORARY: Endpoint<Service, NoQuery, Json<TemporaryRequest>, Json<OrderAccepted>> = Endpoint::post(
+    "/v1/applications/{application}/services/{service}/temporary-backups",
+    "back the service up",
+    "Make a backup that is kept for a week and displaces no other; \
+     `services` of the application shows when it is complete",
+)
+.success_status(202)
+.role(UserRole::Developer);
 
 /// Store a file as a backup for a week.
 pub const UPLOAD: Endpoint<Service, NoQuery, Octets, Json<BackupUploaded>> = Endpoint::post(
@@ -30,7 +30,7 @@ pub const UPLOAD: Endpoint<Service, NoQuery, Octets, Json<BackupUploaded>> = End
     "Store a downloaded backup or an export as a backup of a service for a week, so that it can be restored",
 )
 .waits()
-.key(false)
+.without_idempotency_key()
 .role(UserRole::Developer);
 
 /// Back up all services of an application.
@@ -39,7 +39,7 @@ pub const BACK_UP_SET: Endpoint<ApplicationId, NoQuery, Json<SetRequest>, Json<S
     "back up the services",
     "Back up all services of an application as one set: first the databases, then the files",
 )
-.answers(202)
+.success_status(202)
 .role(UserRole::Developer);
 
 /// Restore such a set.
@@ -48,7 +48,7 @@ pub const RESTORE_SET: Endpoint<ApplicationId, NoQuery, Json<RestoreSetRequest>,
     "restore the services",
     "Restore a set of backups; no data is replaced until all of them are loaded",
 )
-.answers(202)
+.success_status(202)
 .role(UserRole::Developer);
 
 /// A request for a set of backups.
@@ -154,18 +154,19 @@ impl TestRestore {
 
     /// The result as a sentence without a period: `test restore succeeded 6 hours ago, in 41 s (backup 3: 2 files)`.
     pub fn describe(&self, now: Timestamp) -> String {
-        let what = match self.depth {
+        let test_name = match self.depth {
             TestDepth::Schema => "test restore of the schema",
             TestDepth::Full => "test restore",
         };
         let ago = now.since(self.at).rounded();
         let source = if self.is_of_archive() { "the archive".to_owned() } else { format!("backup {}", self.backup) };
         if let Some(reason) = &self.failure {
-            return format!("{what} failed {ago} ago ({source}): {reason}");
+            return format!("{test_name} failed {ago} ago ({source}): {reason}");
         }
+
         let contents = self.contents.as_ref().map(|text| format!(": {text}"));
         format!(
-            "{what} succeeded {ago} ago, in {}s ({source}{})",
+            "{test_name} succeeded {ago} ago, in {}s ({source}{})",
             self.took.0.div_ceil(1_000),
             contents.unwrap_or_default()
         )
@@ -188,7 +189,8 @@ impl FileConsistency {
         match self {
             Self::Frozen(time) => format!("The files are of one moment: the application was frozen for {}ms.", time.0),
             Self::Live(reason) => format!(
-                "The files are not of one moment, because {reason}. SQLite databases among them are intact; other databases may not be."
+                "The files are not of one moment, because {reason}. SQLite databases among them are intact; \
+                 other databases may not be."
             ),
         }
     }

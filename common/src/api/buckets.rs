@@ -30,7 +30,8 @@ pub const SET_BUCKET: Endpoint<(), NoQuery, Json<BucketRequest>, ()> = Endpoint:
 pub const UNKNOWN: Endpoint<(), NoQuery, (), Json<UnknownBackups>> = Endpoint::get(
     "/v1/backups/unknown",
     "list the unknown backups",
-    "List this cluster's backups in its buckets that are missing from its state, such as those made after the state backup that it was recovered from",
+    "List this cluster's backups in its buckets that are missing from its state, such as those made after the state \
+     backup that it was recovered from",
 )
 .role(UserRole::Admin)
 .fresh();
@@ -39,9 +40,10 @@ pub const UNKNOWN: Endpoint<(), NoQuery, (), Json<UnknownBackups>> = Endpoint::g
 pub const ADOPT: Endpoint<(), NoQuery, Json<AdoptRequest>, Json<OrderAccepted>> = Endpoint::post(
     "/v1/backups/unknown",
     "add the unknown backup",
-    "Add an unknown backup in a bucket to the backups of a service; `services` of the application shows when that is done",
+    "Add an unknown backup in a bucket to the backups of a service; \
+     `services` of the application shows when that is done",
 )
-.answers(202)
+.success_status(202)
 .role(UserRole::Admin);
 
 /// A request to choose where backups are stored.
@@ -84,7 +86,7 @@ impl Bucket {
         if self.region.as_deref().is_some_and(|region| !is_name(region) || region.contains(':')) {
             return Err("The region is not a name such as `eu-central-1`.");
         }
-        if !self.access_key.chars().all(|one| one.is_ascii_graphic()) {
+        if !self.access_key.chars().all(|character| character.is_ascii_graphic()) {
             return Err("The access key has a space, or a character that is not ASCII.");
         }
         Ok(())
@@ -136,8 +138,8 @@ pub struct AdoptRequest {
 }
 
 impl UnknownBackup {
-    /// True unless it is clearly older than a backup of the cluster. An object is written before it is recorded, and its
-    /// time is that of another clock.
+    /// True unless the object is clearly older than a backup of the cluster. There is a margin, because an object is
+    /// written before it is recorded, and its time comes from another clock.
     pub fn may_follow(&self, cluster_backup: Timestamp) -> bool {
         self.at.after(Span::seconds(60)) > cluster_backup
     }

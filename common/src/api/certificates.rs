@@ -136,7 +136,8 @@ pub struct CertificateView {
     pub is_renewed: bool,
 }
 
-/// The reason for a missing certificate that ends by itself within seconds. The state stores it, so it never changes.
+/// The reason for a missing certificate when the cause goes away by itself within seconds. The state stores this text,
+/// so it must never change.
 pub const ROUTERS_NOT_READY: &str = "the routers have not received the account at the authority yet";
 
 /// A hostname without a certificate.

@@ -55,7 +55,7 @@ pub const REMOVE_MEMBER: Endpoint<NodeId, NoQuery, (), ()> = Endpoint::delete(
     "remove the pacemaker from the group",
     "Remove a pacemaker from the group permanently",
 )
-.key(false);
+.without_idempotency_key();
 
 /// Change the cluster's hostname.
 pub const SET_HOSTNAME: Endpoint<HostPattern, NoQuery, (), ()> = Endpoint::put(
@@ -74,7 +74,7 @@ pub const FORGET_HOSTNAME: Endpoint<HostPattern, NoQuery, (), ()> = Endpoint::de
 /// Create a token that lets one node join.
 pub const CREATE_JOIN_TOKEN: Endpoint<(), NoQuery, Json<CreateJoinToken>, Json<JoinTokenCreated>> =
     Endpoint::post("/v1/cluster/join-tokens", "create a join token", "Create a token that lets one node join")
-        .answers(201);
+        .success_status(201);
 
 /// Connect two pacemakers: the connection is upgraded to the binary protocol of the Raft group. It is authenticated
 /// without tokens, because it is needed before there is any state to look them up in.
@@ -84,7 +84,7 @@ pub const PEER: Endpoint<(), NoQuery, (), ()> = Endpoint::get(
     "Connect pacemakers by the binary protocol of the Raft group",
 )
 .access(Access::Peer)
-.answers(101);
+.success_status(101);
 
 /// An overview of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -166,8 +166,8 @@ pub struct MemberView {
     /// The version of its program.
     pub release: Option<String>,
     /// The protocol version that it last reported.
-    #[serde(default)]
-    pub known_release: Option<ProtocolVersion>,
+    #[serde(rename = "known_release", default)]
+    pub known_protocol: Option<ProtocolVersion>,
     /// How far its clock is ahead of the leader's, in milliseconds, if both respond.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub clock_ahead_ms: Option<i64>,

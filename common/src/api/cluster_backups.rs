@@ -33,7 +33,7 @@ pub const CREATE: Endpoint<(), NoQuery, Json<ClusterBackupRequest>, ()> = Endpoi
     "order a backup of the cluster",
     "Order a backup of the cluster into the bucket, and optionally schedule more",
 )
-.answers(202);
+.success_status(202);
 
 /// End the schedule.
 pub const END_SCHEDULE: Endpoint<(), NoQuery, (), ()> = Endpoint::delete(

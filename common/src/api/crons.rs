@@ -56,7 +56,7 @@ pub const RUNS: Endpoint<ApplicationId, RunFilter, (), Json<Vec<CronRunView>>> =
 /// Run a cron now.
 pub const START: Endpoint<ApplicationId, NoQuery, Json<CronRequest>, Json<CronRunView>> =
     Endpoint::post("/v1/applications/{application}/cron-runs", "run the cron", "Run a cron now")
-        .answers(202)
+        .success_status(202)
         .role(UserRole::Developer);
 
 /// Show a run of a cron.
@@ -72,7 +72,7 @@ pub const RUN_LOG: Endpoint<RunId, RunLogQuery, (), Text> = Endpoint::get(
 )
 .fresh()
 .waits()
-.answer_headers(&[LOG_OFFSET, LOG_END]);
+.response_headers(&[LOG_OFFSET, LOG_END]);
 
 /// Filters for the list of runs.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
@@ -240,8 +240,8 @@ pub struct CronRequest {
     pub cron: String,
 }
 
-/// From this many failures in a row, a cron is shown among the application's problems. One may be due to a deployment,
-/// two may be a coincidence.
+/// From this many failures in a row, a cron is shown among the application's problems. One failure may be due to a
+/// deployment, and two may be a coincidence.
 pub const CRON_FAILURES_SHOWN: u32 = 3;
 
 /// A cron that keeps failing.

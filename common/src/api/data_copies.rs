@@ -49,7 +49,7 @@ impl DataCopy {
         matches!(self.kind, CopyKind::Archive | CopyKind::Backup)
     }
 
-    /// `the archive`, `backup 3`.
+    /// The name for messages, such as `the archive` or `backup 3`.
     pub fn name(&self) -> String {
         match self.kind {
             CopyKind::Live => "the live data".to_owned(),
@@ -77,6 +77,7 @@ impl DataCopy {
             1 => "lost with that machine",
             _ => "survives the loss of one machine",
         };
+
         format!("{}{test}: {survives}", self.location)
     }
 }

@@ -34,7 +34,7 @@ pub const ROLL_BACK_CODE: Endpoint<ApplicationId, NoQuery, Json<CodeRollback>, J
     "roll the code back",
     "Run the code of an earlier release with the current settings",
 )
-.answers(202)
+.success_status(202)
 .role(UserRole::Developer)
 .compared();
 
@@ -44,14 +44,14 @@ pub const STOP: Endpoint<ApplicationId, NoQuery, (), Json<JobStarted>> = Endpoin
     "stop the application",
     "Stop the instances and crons of an application, and keep its files and quantities",
 )
-.answers(202)
+.success_status(202)
 .role(UserRole::Developer)
 .compared();
 
 /// Start a stopped application.
 pub const START: Endpoint<ApplicationId, NoQuery, (), Json<JobStarted>> =
     Endpoint::post("/v1/applications/{application}/start", "start the application", "Start a stopped application")
-        .answers(202)
+        .success_status(202)
         .role(UserRole::Developer)
         .compared();
 
@@ -61,7 +61,7 @@ pub const PUBLISH: Endpoint<ApplicationId, NoQuery, Json<PublishRequest>, Json<J
     "publish the application",
     "Take an application to another workspace, with its settings, data and domains",
 )
-.answers(202)
+.success_status(202)
 .role(UserRole::Developer)
 .compared();
 
@@ -71,7 +71,7 @@ pub const UNDELETE: Endpoint<WorkspaceStub, NoQuery, Json<UndeleteRequest>, Json
     "undo the deletion",
     "Bring back an application that was deleted within the last week, with its data",
 )
-.answers(202)
+.success_status(202)
 .role(UserRole::Operator)
 .compared();
 

@@ -20,9 +20,9 @@ pub const MEASURE_NODE: Endpoint<(), NoQuery, (), Json<DiskMeasurement>> =
 pub const CHECK: Endpoint<(), NoQuery, (), Json<DiskCheck>> =
     Endpoint::get("/v1/node/disk/check", "check the disk of a node", "Check how fast the disk of a node is");
 
-/// A disk that needs longer to write and flush a small file is too slow. A busy hard disk needs a fifth of this.
+/// A disk that needs longer to write and flush a small file is too slow. A busy hard disk needs a fifth as long.
 pub const SLOW_WRITE: Span = Span(1_500);
-/// On a disk that is fuller, in percent, old packages are deleted.
+/// Old packages are deleted when a disk is fuller than this percentage.
 pub const NEARLY_FULL_PERCENT: u64 = 80;
 
 /// The used and free bytes of a disk. Space that is reserved for root counts as neither, as in `df`.

@@ -9,7 +9,7 @@ use super::{Endpoint, Json, NoQuery};
 use crate::id::HostPattern;
 use crate::secret::Secret;
 
-/// The time to create and remove the test record. At Hetzner, the cluster waits half a minute for each.
+/// The time to create and remove the test record. At Hetzner, the cluster waits half a minute for each step.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// List the zones.

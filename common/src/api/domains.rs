@@ -48,7 +48,7 @@ pub const CHECK: Endpoint<(ApplicationId, HostPattern), NoQuery, (), Json<Domain
     "Check whether a domain of an application resolves to the cluster's routers",
 )
 .waits_up_to(CHECK_TIMEOUT)
-.key(false)
+.without_idempotency_key()
 .role(UserRole::Developer);
 
 /// A request to add a domain.

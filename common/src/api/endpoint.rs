@@ -42,12 +42,12 @@ pub struct Endpoint<P, Q, B, A> {
     pub takes_key: bool,
     /// True if it has a dry run, and its response has a [comparison](super::comparison).
     pub is_compared: bool,
-    /// The headers that it reads, and whether each is required.
-    pub headers: &'static [(&'static str, bool)],
+    /// The headers that it reads.
+    pub headers: &'static [RequestHeader],
     /// The HTTP status on success.
     pub status: u16,
     /// Headers that the response may have.
-    pub answer_headers: &'static [&'static str],
+    pub response_headers: &'static [&'static str],
     /// Other responses, without the errors that all endpoints share.
     pub others: &'static [Reply],
     types: PhantomData<fn(P, Q, B) -> A>,
@@ -101,17 +101,26 @@ pub enum Access {
     /// All nodes, and administrators.
     Node,
     /// All nodes, and everyone with a token.
-    Known,
+    Authenticated,
     /// Nodes with one of these roles, and administrators.
     Roles(&'static [Role]),
     /// Nodes with one of these roles, and users with this role anywhere.
     RolesAnd(&'static [Role], UserRole),
     /// Users with this role anywhere, and pacemakers, identified by their certificates.
-    Keepers(UserRole),
+    UserOrPacemaker(UserRole),
     /// Users with this role for what the path names, or for the whole cluster if it names nothing.
     User(UserRole),
     /// Users with this role anywhere. The endpoint itself limits what they see and do.
     Anywhere(UserRole),
+}
+
+/// A header that an endpoint reads.
+#[derive(Clone, Copy, Debug)]
+pub struct RequestHeader {
+    /// The name of the header.
+    pub name: &'static str,
+    /// True if every request must have it.
+    pub is_required: bool,
 }
 
 /// A response other than the usual one.
@@ -163,7 +172,7 @@ pub struct Octets;
 
 /// The body of a successful response.
 pub trait ResponseBody {
-    /// The status of the response, unless the endpoint sets another with [`Endpoint::answers`].
+    /// The status of the response, unless the endpoint sets another with [`Endpoint::success_status`].
     const STATUS: u16 = 200;
 }
 
@@ -230,7 +239,7 @@ impl<P, Q, B, A: ResponseBody> Endpoint<P, Q, B, A> {
             takes_key: matches!(method, Method::Post | Method::Put | Method::Delete),
             headers: &[],
             status: A::STATUS,
-            answer_headers: &[],
+            response_headers: &[],
             others: &[],
             types: PhantomData,
         }
@@ -292,14 +301,14 @@ impl<P, Q, B, A: ResponseBody> Endpoint<P, Q, B, A> {
         self
     }
 
-    /// Gives it a dry run and a comparison. Its handler must have no effects but the commands that it proposes.
+    /// Adds a dry run and a comparison. Its handler must have no effects but the commands that it proposes.
     #[must_use]
     pub const fn compared(mut self) -> Self {
         self.is_compared = true;
         self
     }
 
-    /// Lets it wait or stream. It enforces its own time limits.
+    /// Lets the endpoint wait or stream. It must then enforce its own time limits.
     #[must_use]
     pub const fn waits(mut self) -> Self {
         self.waits = true;
@@ -313,31 +322,38 @@ impl<P, Q, B, A: ResponseBody> Endpoint<P, Q, B, A> {
         self.waits()
     }
 
-    /// Sets whether it accepts an `Idempotency-Key`.
+    /// Accepts an `Idempotency-Key`. Call this after [`Self::access`], which turns the key off.
     #[must_use]
-    pub const fn key(mut self, takes_key: bool) -> Self {
-        self.takes_key = takes_key;
+    pub const fn with_idempotency_key(mut self) -> Self {
+        self.takes_key = true;
         self
     }
 
-    /// Sets the headers that it reads, and whether each is required.
+    /// Takes no `Idempotency-Key`, although the method is one that makes changes.
     #[must_use]
-    pub const fn headers(mut self, headers: &'static [(&'static str, bool)]) -> Self {
+    pub const fn without_idempotency_key(mut self) -> Self {
+        self.takes_key = false;
+        self
+    }
+
+    /// Sets the headers that it reads.
+    #[must_use]
+    pub const fn headers(mut self, headers: &'static [RequestHeader]) -> Self {
         self.headers = headers;
         self
     }
 
     /// Sets the HTTP status on success; the default is 200, or 204 without a body.
     #[must_use]
-    pub const fn answers(mut self, status: u16) -> Self {
+    pub const fn success_status(mut self, status: u16) -> Self {
         self.status = status;
         self
     }
 
     /// Sets the headers that the response may have.
     #[must_use]
-    pub const fn answer_headers(mut self, headers: &'static [&'static str]) -> Self {
-        self.answer_headers = headers;
+    pub const fn response_headers(mut self, headers: &'static [&'static str]) -> Self {
+        self.response_headers = headers;
         self
     }
 
@@ -405,8 +421,8 @@ impl<P: Names, Q, B, A> Endpoint<P, Q, B, A> {
     pub fn path_to(&self, names: &P) -> String {
         let mut values = names.values().into_iter();
         let parts = self.path.split('/').map(|part| {
-            let value = part.starts_with('{').then(|| values.next());
-            value.flatten().unwrap_or_else(|| part.to_owned())
+            let value = if part.starts_with('{') { values.next() } else { None };
+            value.unwrap_or_else(|| part.to_owned())
         });
         parts.collect::<Vec<_>>().join("/")
     }
@@ -418,11 +434,11 @@ mod tests {
 
     #[test]
     fn path_parameters_are_filled_in() {
-        let one: Endpoint<JobId, NoQuery, (), ()> = Endpoint::get("/v1/jobs/{job}/log", "", "");
-        let three: Endpoint<(u64, u64, &str), NoQuery, (), ()> =
+        let with_one_parameter: Endpoint<JobId, NoQuery, (), ()> = Endpoint::get("/v1/jobs/{job}/log", "", "");
+        let with_three_parameters: Endpoint<(u64, u64, &str), NoQuery, (), ()> =
             Endpoint::post("/v1/a/{a}/v/{version}/{action}", "", "");
 
-        assert_eq!(one.path_to(&JobId(7)), "/v1/jobs/7/log");
-        assert_eq!(three.path_to(&(1, 2, "stop")), "/v1/a/1/v/2/stop");
+        assert_eq!(with_one_parameter.path_to(&JobId(7)), "/v1/jobs/7/log");
+        assert_eq!(with_three_parameters.path_to(&(1, 2, "stop")), "/v1/a/1/v/2/stop");
     }
 }

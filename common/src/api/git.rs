@@ -33,7 +33,7 @@ pub const RECEIVE: Endpoint<(WorkspaceStub, String), NoQuery, Octets, Octets> = 
 .role(UserRole::Developer)
 .anywhere()
 .waits()
-.key(false);
+.without_idempotency_key();
 
 /// The query of git's first request.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]

@@ -8,14 +8,14 @@ use crate::id::{ApplicationId, ServiceName};
 use crate::rights::UserRole;
 
 /// Create an empty database for an import. The service's own client loads the dump into it.
-pub const BEGIN: Endpoint<(ApplicationId, ServiceName), NoQuery, (), Json<ImportStarted>> =
-    Endpoint::post(
-        "/v1/applications/{application}/services/{service}/imports",
-        "start the import",
-        "Create an empty database next to that of a MySQL service; `pm service client import SERVICE --database NAME` loads a dump into it",
-    )
-    .waits()
-    .role(UserRole::Developer);
+pub const BEGIN: Endpoint<(ApplicationId, ServiceName), NoQuery, (), Json<ImportStarted>> = Endpoint::post(
+    "/v1/applications/{application}/services/{service}/imports",
+    "start the import",
+    "Create an empty database next to that of a MySQL service; \
+     `pm service client import SERVICE --database NAME` loads a dump into it",
+)
+.waits()
+.role(UserRole::Developer);
 
 /// Move the loaded tables into the live database.
 pub const FINISH: Endpoint<(ApplicationId, ServiceName, u64), NoQuery, (), ()> = Endpoint::post(
@@ -25,7 +25,7 @@ pub const FINISH: Endpoint<(ApplicationId, ServiceName, u64), NoQuery, (), ()> =
 )
 .waits()
 .role(UserRole::Developer)
-.answers(200);
+.success_status(200);
 
 /// Delete the loaded tables.
 pub const ABANDON: Endpoint<(ApplicationId, ServiceName, u64), NoQuery, (), ()> = Endpoint::delete(
@@ -34,7 +34,7 @@ pub const ABANDON: Endpoint<(ApplicationId, ServiceName, u64), NoQuery, (), ()> 
     "Delete the database of an unfinished import",
 )
 .role(UserRole::Developer)
-.answers(200);
+.success_status(200);
 
 /// An import that is waiting for its data.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

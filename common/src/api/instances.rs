@@ -6,22 +6,22 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::logs::LOG_TIMES;
-use super::{Endpoint, Json, LOG_END, LOG_OFFSET, NoQuery, Text};
+use super::{Endpoint, Json, LOG_END, LOG_OFFSET, NoQuery, RequestHeader, Text};
 use crate::id::InstanceId;
 
 /// Read an instance's log from its node.
 pub const LOG: Endpoint<InstanceId, InstanceLogQuery, (), Text> =
     Endpoint::get("/v1/instances/{instance}/log", "read the instance's log", "Read the log of an instance")
         .waits()
-        .headers(&[(LOG_TIMES, false)])
-        .answer_headers(&[LOG_OFFSET, LOG_END, LOG_TIMES]);
+        .headers(&[RequestHeader { name: LOG_TIMES, is_required: false }])
+        .response_headers(&[LOG_OFFSET, LOG_END, LOG_TIMES]);
 
-/// The same, served by the heart that stores the log.
+/// Read an instance's log directly from the heart that stores the log.
 pub const HEART_LOG: Endpoint<InstanceId, InstanceLogQuery, (), Text> =
     Endpoint::get("/v1/heart/instances/{instance}/log", "read the instance's log", "Read the log of an instance")
         .waits()
-        .headers(&[(LOG_TIMES, false)])
-        .answer_headers(&[LOG_OFFSET, LOG_END, LOG_TIMES]);
+        .headers(&[RequestHeader { name: LOG_TIMES, is_required: false }])
+        .response_headers(&[LOG_OFFSET, LOG_END, LOG_TIMES]);
 
 /// Check whether a router can connect to these instances. The router serves this, and includes the result in its
 /// reports for a while.

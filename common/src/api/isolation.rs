@@ -56,7 +56,7 @@ pub struct ApplicationIsolation {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum IsolationChange {
-    /// Turns it on or off, and restarts the applications that run otherwise.
+    /// Turns isolation on or off, and restarts the applications that run with the other setting.
     Switch {
         /// The new setting.
         is_on: bool,

@@ -35,13 +35,13 @@ pub const SET_FINDINGS: Endpoint<JobId, NoQuery, Json<Vec<PlanItem>>, ()> = Endp
 pub const LOG: Endpoint<JobId, JobLogQuery, (), Text> =
     Endpoint::get("/v1/jobs/{job}/log", "read the job's log", "Read the log of a job")
         .waits()
-        .answer_headers(&[LOG_OFFSET, LOG_END]);
+        .response_headers(&[LOG_OFFSET, LOG_END]);
 
 /// Append to the log of a job. For builders, and for pacemakers that forward their output.
 pub const APPEND_LOG: Endpoint<JobId, AppendQuery, Octets, ()> =
     Endpoint::post("/v1/jobs/{job}/log", "append to the job's log", "Append to the log of a job")
         .access(Access::Roles(&[Role::Heart, Role::Pacemaker]))
-        .answer_headers(&[LOG_OFFSET])
+        .response_headers(&[LOG_OFFSET])
         .or(&[Reply {
             status: 409,
             meaning: "The log continues at another offset, or its job has ended.",

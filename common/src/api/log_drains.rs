@@ -23,7 +23,7 @@ pub const ADD: Endpoint<ApplicationId, NoQuery, Json<NewLogDrain>, Json<LogDrain
     "add the log drain",
     "Add a log drain to an application",
 )
-.answers(201)
+.success_status(201)
 .role(UserRole::Developer)
 .compared();
 

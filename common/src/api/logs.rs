@@ -20,11 +20,11 @@ pub const SEARCH: Endpoint<ApplicationId, LogSearch, (), Text> = Endpoint::get(
 )
 .waits();
 
-/// The same, in the logs that a heart stores.
+/// Search the logs that a heart stores.
 pub const HEART_SEARCH: Endpoint<(), NoQuery, Json<NodeLogSearch>, Text> =
     Endpoint::post("/v1/heart/logs/search", "search the logs", "Search the logs on a node");
 
-/// The same, in a router's access log.
+/// Search a router's access log.
 pub const ROUTER_SEARCH: Endpoint<(), NoQuery, Json<NodeLogSearch>, Text> =
     Endpoint::post("/v1/router/logs/search", "search the requests", "Search a router's access log");
 
@@ -75,9 +75,9 @@ impl LogSearch {
     }
 
     /// True if the lines of this instance and type are wanted.
-    pub fn selects(&self, instance: Option<InstanceId>, name: Option<&InstanceTypeName>) -> bool {
+    pub fn selects(&self, instance: Option<InstanceId>, instance_type: Option<&InstanceTypeName>) -> bool {
         (self.instance.is_none() || self.instance == instance)
-            && (self.instance_type.is_none() || self.instance_type.as_ref() == name)
+            && (self.instance_type.is_none() || self.instance_type.as_ref() == instance_type)
     }
 }
 
@@ -127,13 +127,18 @@ pub struct LogLine {
     pub request: Option<LoggedRequest>,
 }
 
-/// The time, instance and offset of a line.
-pub type LinePosition = (Timestamp, Option<InstanceId>, Option<u64>);
+/// The position of a line among the lines of all logs. Positions are compared field by field, from the top.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct LinePosition {
+    time: Timestamp,
+    instance: Option<InstanceId>,
+    offset: Option<u64>,
+}
 
 impl LogLine {
     /// The key by which lines are merged.
     pub const fn position(&self) -> LinePosition {
-        (self.time, self.instance, self.offset)
+        LinePosition { time: self.time, instance: self.instance, offset: self.offset }
     }
 
     /// The writer of the line: `web.7`, or `router`.
@@ -235,11 +240,15 @@ impl LogTimes {
 /// Writes `OFFSET:MILLISECONDS` pairs with commas, each relative to the one before: `120:1766376000000,35:10`.
 impl fmt::Display for LogTimes {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (mut comma, mut last_offset, mut last_time) = ("", 0, 0);
+        let mut separator = "";
+        let mut last_offset = 0;
+        let mut last_time = 0;
         for &(offset, Timestamp(time)) in &self.0 {
             let ms = time.wrapping_sub(last_time).cast_signed();
-            write!(f, "{comma}{}:{ms}", offset.saturating_sub(last_offset))?;
-            (comma, last_offset, last_time) = (",", offset, time);
+            write!(f, "{separator}{}:{ms}", offset.saturating_sub(last_offset))?;
+            separator = ",";
+            last_offset = offset;
+            last_time = time;
         }
         Ok(())
     }

@@ -26,7 +26,7 @@ pub const REBALANCE: Endpoint<(), NoQuery, (), Json<JobStarted>> = Endpoint::pos
     "spread the instances",
     "Spread the instances evenly, one move at a time",
 )
-.answers(202)
+.success_status(202)
 .role(UserRole::Operator);
 
 /// Show what would happen if a node were lost now.

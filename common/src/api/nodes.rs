@@ -20,7 +20,9 @@ pub const LIST: Endpoint<(), NoQuery, (), Json<Vec<NodeEntry>>> =
 
 /// Register a node, or update it.
 pub const REGISTER: Endpoint<(), NoQuery, Json<NodeDescription>, Json<NodeRegistered>> =
-    Endpoint::post("/v1/nodes", "register the node", "Register a node, or update it").access(Access::Node).key(true);
+    Endpoint::post("/v1/nodes", "register the node", "Register a node, or update it")
+        .access(Access::Node)
+        .with_idempotency_key();
 
 /// Show a node.
 pub const VIEW: Endpoint<NodeId, NoQuery, (), Json<NodeView>> =
@@ -64,7 +66,7 @@ pub const ASSIGNMENT: Endpoint<NodeId, WatchQuery, (), Watch<Assignment>> =
 pub const REPORT: Endpoint<(), NoQuery, Json<Report>, ()> =
     Endpoint::post("/v1/reports", "report", "Report what a node is running")
         .access(Access::Node)
-        .answer_headers(&[DRAINING]);
+        .response_headers(&[DRAINING]);
 
 /// Join the cluster as a node. The secret of the join token is the only credential.
 pub const JOIN: Endpoint<(), NoQuery, Json<JoinRequest>, Json<JoinAnswer>> =
@@ -77,7 +79,8 @@ pub const RENEW: Endpoint<(), NoQuery, Json<CertificateRequest>, Json<Certificat
 
 /// List the URLs of the pacemakers, as `https://host:port`.
 pub const PACEMAKERS: Endpoint<(), NoQuery, (), Json<Vec<String>>> =
-    Endpoint::get("/v1/pacemakers", "list the pacemakers", "List the URLs of the pacemakers").access(Access::Known);
+    Endpoint::get("/v1/pacemakers", "list the pacemakers", "List the URLs of the pacemakers")
+        .access(Access::Authenticated);
 
 /// Read the key that a node sends with [`VISITOR`](super::VISITOR), so that pacemakers trust the client address.
 /// Refused to users.

@@ -1,4 +1,4 @@
-//! Channels for notifications, and the mail server that sends those by email.
+//! Channels for notifications, and the mail server that sends email notifications.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -13,32 +13,32 @@ use crate::user::UserName;
 pub const LIST: Endpoint<(), NoQuery, (), Json<Vec<ChannelView>>> =
     Endpoint::get("/v1/channels", "list the channels", "List the channels for notifications").anywhere();
 
-/// Add a channel. Its scope decides which role that takes.
+/// Add a channel. Its scope decides which role the caller needs.
 pub const ADD: Endpoint<(), NoQuery, Json<NewChannel>, Json<ChannelView>> =
     Endpoint::post("/v1/channels", "add the channel", "Add a channel for notifications")
-        .answers(201)
+        .success_status(201)
         .role(UserRole::Viewer)
         .anywhere();
 
 /// Remove a channel, with the messages that wait for it.
 pub const REMOVE: Endpoint<ChannelId, NoQuery, (), ()> =
     Endpoint::delete("/v1/channels/{channel}", "remove the channel", "Remove a channel for notifications")
-        .answers(204)
+        .success_status(204)
         .role(UserRole::Viewer)
         .anywhere();
 
 /// Send a test message, and wait until the receiver has accepted it.
 pub const TEST: Endpoint<ChannelId, NoQuery, (), ()> =
     Endpoint::post("/v1/channels/{channel}/test", "send a test message", "Send a test message to a channel")
-        .key(false)
-        .answers(204)
+        .without_idempotency_key()
+        .success_status(204)
         .role(UserRole::Viewer)
         .anywhere();
 
 /// Set the server that sends all email.
 pub const SET_MAIL_SERVER: Endpoint<(), NoQuery, Json<MailServerRequest>, ()> =
     Endpoint::put("/v1/mail-server", "set the mail server", "Set the server that sends notifications by email")
-        .answers(204)
+        .success_status(204)
         .role(UserRole::Admin);
 
 /// Show the heartbeat.
@@ -53,7 +53,7 @@ pub const SET_HEARTBEAT: Endpoint<(), NoQuery, Json<HeartbeatRequest>, ()> = End
     "set the heartbeat",
     "Set the URL that the cluster calls every minute while it works; it is tried first",
 )
-.answers(204)
+.success_status(204)
 .role(UserRole::Admin);
 
 /// The request to set the heartbeat.

@@ -39,7 +39,7 @@ pub const CHECK: Endpoint<PluginName, NoQuery, (), Json<OfferChecked>> = Endpoin
     "check the offer",
     "Check that the server of an offer accepts the login and grants the necessary rights",
 )
-.key(false)
+.without_idempotency_key()
 .role(UserRole::Admin);
 
 /// A server, and the account that creates the applications' accounts on it.

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{Access, Content, Endpoint, Json, NoQuery, Octets, Reply, UPLOAD_OFFSET};
+use super::{Access, Content, Endpoint, Json, NoQuery, Octets, Reply, RequestHeader, UPLOAD_OFFSET};
 use crate::digest::Digest;
 use crate::id::ApplicationId;
 use crate::node::Role;
@@ -22,7 +22,10 @@ const SENDERS: Access = Access::RolesAnd(&[Role::Heart, Role::Pacemaker], UserRo
 pub const UPLOAD_LENGTH: &str = "upload-length";
 
 /// The headers that an upload must have.
-pub const UPLOAD_HEADERS: &[(&str, bool)] = &[(UPLOAD_OFFSET, true), (UPLOAD_LENGTH, true)];
+pub const UPLOAD_HEADERS: &[RequestHeader] = &[
+    RequestHeader { name: UPLOAD_OFFSET, is_required: true },
+    RequestHeader { name: UPLOAD_LENGTH, is_required: true },
+];
 /// The responses to an upload, in addition to 200, which means that the package was already stored.
 pub const UPLOAD_REPLIES: &[Reply] = &[
     Reply { status: 201, meaning: "The package is complete and stored.", headers: &[], content: Content::Nothing },
@@ -55,14 +58,14 @@ pub const LOOK_UP: Endpoint<Digest, NoQuery, (), ()> =
     Endpoint::head("/v1/packages/{digest}", "look up the package", "Check whether a package is stored")
         .access(SENDERS)
         .or(ABSENT)
-        .answers(200);
+        .success_status(200);
 
 /// Download a package, or the rest of it.
 pub const DOWNLOAD: Endpoint<Digest, NoQuery, (), Octets> =
     Endpoint::get("/v1/packages/{digest}", "download the package", "Download a package, or the rest of it")
         .access(TRANSFER_NODES)
         .waits()
-        .headers(&[("range", false)])
+        .headers(&[RequestHeader { name: "range", is_required: false }])
         .or(PARTIAL);
 
 /// Upload a package, or the part of it that starts at `Upload-Offset`.
@@ -75,7 +78,7 @@ pub const UPLOAD: Endpoint<Digest, NoQuery, Octets, ()> = Endpoint::put(
 .waits()
 .headers(UPLOAD_HEADERS)
 .or(UPLOAD_REPLIES)
-.answers(200);
+.success_status(200);
 
 /// List the parts of the application's newest source.
 pub const SOURCE: Endpoint<ApplicationId, NoQuery, (), Json<SourceView>> = Endpoint::get(
@@ -90,12 +93,13 @@ pub const SOURCE: Endpoint<ApplicationId, NoQuery, (), Json<SourceView>> = Endpo
 pub const ASSEMBLE: Endpoint<(ApplicationId, Digest), NoQuery, Octets, ()> = Endpoint::put(
     "/v1/applications/{application}/source/{digest}",
     "upload what has changed",
-    "Upload a package that combines parts of another source of the application with new bytes: a line with a Recipe in JSON, followed by the new bytes",
+    "Upload a package that combines parts of another source of the application with new bytes: \
+     a line with a Recipe in JSON, followed by the new bytes",
 )
 .role(UserRole::Developer)
 .waits()
-.key(false)
-.answers(201);
+.without_idempotency_key()
+.success_status(201);
 
 /// The largest [`Recipe`] in bytes: enough for a package with changes in ten thousand places.
 pub const RECIPE_MAX_BYTES: usize = 1024 * 1024;
@@ -142,14 +146,15 @@ pub struct RecipeChunk {
 }
 
 impl Recipe {
-    /// Assembles `wanted` from the parts of `known` wherever possible.
-    pub fn of(known: &SourceView, wanted: &[Part]) -> Self {
+    /// Assembles `wanted` from the parts of `base` wherever possible.
+    pub fn of(base: &SourceView, wanted: &[Part]) -> Self {
         let mut offsets = BTreeMap::new();
         let mut end: u64 = 0;
-        for part in &known.parts {
+        for part in &base.parts {
             offsets.insert(&part.digest, end);
             end = end.saturating_add(part.length);
         }
+
         let mut pieces: Vec<RecipeChunk> = Vec::new();
         for Part { length, digest } in wanted {
             let at = offsets.get(digest).copied();
@@ -160,19 +165,18 @@ impl Recipe {
                 Some(_) | None => pieces.push(RecipeChunk { at, length: *length }),
             }
         }
-        Self { base: known.package.clone(), pieces }
+
+        Self { base: base.package.clone(), pieces }
     }
 
     /// The size of the assembled package in bytes.
     pub fn length(&self) -> u64 {
-        let lengths = self.pieces.iter().map(|piece| piece.length);
-        lengths.fold(0, u64::saturating_add)
+        self.pieces.iter().map(|piece| piece.length).fold(0, u64::saturating_add)
     }
 
     /// The number of new bytes to send.
     pub fn sent(&self) -> u64 {
-        let new = self.pieces.iter().filter(|piece| piece.at.is_none());
-        new.map(|piece| piece.length).fold(0, u64::saturating_add)
+        self.pieces.iter().filter(|piece| piece.at.is_none()).map(|piece| piece.length).fold(0, u64::saturating_add)
     }
 }
 
@@ -197,9 +201,9 @@ mod tests {
 
     #[test]
     fn only_new_chunks_are_uploaded() {
-        let known = SourceView { package: Digest::of(b"before"), parts: ["a", "b", "c", "d"].map(part).into() };
+        let base = SourceView { package: Digest::of(b"before"), parts: ["a", "b", "c", "d"].map(part).into() };
 
-        let recipe = Recipe::of(&known, &["a", "b", "x", "y", "d", "a"].map(part));
+        let recipe = Recipe::of(&base, &["a", "b", "x", "y", "d", "a"].map(part));
 
         let pieces = recipe.pieces.iter().map(|piece| (piece.at, piece.length));
         let expected = [(Some(0), 20), (None, 20), (Some(30), 10), (Some(0), 10)];

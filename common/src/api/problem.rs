@@ -89,7 +89,7 @@ codes! {
     /// There is no such endpoint, perhaps because the pacemaker is older.
     PathNotFound = "path_not_found",
     /// Some pacemakers are too old for the request.
-    ReleaseNotInForce = "release_not_in_force",
+    ProtocolNotActive = "release_not_in_force",
     /// The backups for a point to return to are still being made.
     ReturnPointPending = "return_point_pending",
     /// The join token is not valid, or does not grant the roles.

@@ -49,7 +49,7 @@ pub const RETURN: Endpoint<ApplicationId, NoQuery, Json<ReturnRequest>, Json<Job
     "Give a protected application the definition and the data of a point",
 )
 .role(UserRole::Developer)
-.answers(202)
+.success_status(202)
 .compared();
 
 /// Replace the approvers.
@@ -63,7 +63,7 @@ pub const REQUESTS: Endpoint<(), NoQuery, (), Json<Vec<ApprovalView>>> = Endpoin
     "list the requests that wait for an approver",
     "List the requests that wait for an approver, or have been approved and not repeated yet",
 )
-.access(Access::Known)
+.access(Access::Authenticated)
 .fresh();
 
 /// Approve a request. It takes the credentials of a login, because no token is enough.
@@ -77,7 +77,7 @@ pub const REJECT: Endpoint<u64, NoQuery, (), ()> = Endpoint::delete(
     "reject the request",
     "Reject or withdraw a request that waits for an approver",
 )
-.access(Access::Known);
+.access(Access::Authenticated);
 
 /// The users who may approve requests.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -146,7 +146,7 @@ pub struct ReturnPoint {
 }
 
 impl ReturnPoint {
-    /// The smallest command that undoes what came after it. `application` is the name as it is typed.
+    /// The smallest command that undoes the changes since this point. `application` is the name as users type it.
     pub fn undo_command(&self, application: &str) -> String {
         let flag = if self.is_setting { " --no-data" } else { "" };
         format!("pm protect {application} --restore {}{flag}", self.number)
@@ -155,14 +155,19 @@ impl ReturnPoint {
     /// The effects of restoring its data, as sentences.
     pub fn describe_rewind(&self) -> Vec<String> {
         let rewound = (!self.services.is_empty()).then(|| {
-            let (names, time) = (quoted(self.services.keys()), self.data_at.unwrap_or(self.at));
+            let names = quoted(self.services.keys());
+            let time = self.data_at.unwrap_or(self.at);
             format!("the data of {names} goes back to {time}, and what was written since is set aside for a week")
         });
         let deleted = self.deleted.iter().map(|service| {
-            format!("this point's data of `{service}` was deleted, so it is not restored. If the service itself was deleted, it comes back empty, and `pm service show` lists its remaining backups")
+            format!(
+                "this point's data of `{service}` was deleted, so it is not restored. If the service itself was \
+                 deleted, it comes back empty, and `pm service show` lists its remaining backups"
+            )
         });
         let lacking = (!self.lacks.is_empty())
             .then(|| format!("the data of {} stays as it is, because the point lacks it", quoted(&self.lacks)));
+
         rewound.into_iter().chain(deleted).chain(lacking).collect()
     }
 }
@@ -174,7 +179,7 @@ pub fn quoted<'a>(names: impl IntoIterator<Item = &'a ServiceName>) -> String {
 }
 
 impl fmt::Display for ReturnPoint {
-    /// Lists what it consists of.
+    /// Lists what the point consists of.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let release = match self.release {
             Some(number) if self.has_definition => Some(format!("release {number} with all settings")),
@@ -186,9 +191,11 @@ impl fmt::Display for ReturnPoint {
             None => format!("the archive of `{name}`"),
         });
         let parts: Vec<String> = release.into_iter().chain(services).collect();
+
         if parts.is_empty() {
             return f.write_str("no release and no data");
         }
+
         f.write_str(&parts.join(", "))?;
         if !self.lacks.is_empty() {
             write!(f, "; not {}", quoted(&self.lacks))?;

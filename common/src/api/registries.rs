@@ -20,7 +20,7 @@ pub const ADD: Endpoint<WorkspaceStub, NoQuery, Json<NewRegistry>, Json<Registry
     "add the registry",
     "Add a registry to a workspace, or replace its login",
 )
-.answers(201)
+.success_status(201)
 .role(UserRole::Operator);
 
 /// Remove a registry. Versions that were pulled from it keep working.

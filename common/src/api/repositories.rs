@@ -27,7 +27,7 @@ pub const RENEW: Endpoint<ApplicationId, NoQuery, Json<Keys>, ()> = Endpoint::pu
     "renew the repository's credentials",
     "Replace the credentials of the application's repository, and nothing else",
 )
-.answers(204)
+.success_status(204)
 .role(UserRole::Developer)
 .compared();
 
@@ -46,7 +46,7 @@ pub const FETCH: Endpoint<ApplicationId, NoQuery, (), ()> = Endpoint::post(
     "fetch the repository",
     "Fetch the newest commit of the application's repository, and deploy it",
 )
-.answers(202)
+.success_status(202)
 .role(UserRole::Developer);
 
 /// Disconnect the repository from the application.
@@ -55,7 +55,7 @@ pub const DISCONNECT: Endpoint<ApplicationId, NoQuery, (), ()> = Endpoint::delet
     "disconnect the repository",
     "Disconnect the repository from the application, which keeps running",
 )
-.answers(204)
+.success_status(204)
 .role(UserRole::Developer)
 .waits_up_to(HOOK_TIMEOUT);
 
@@ -176,7 +176,6 @@ pub struct FetchView {
 impl FetchView {
     /// The reason why the commit was not deployed, also if an older program has recorded it.
     pub fn error(&self) -> Option<FetchError> {
-        let older = || self.failure.as_deref().map(FetchError::from_older_text);
-        self.error.clone().or_else(older)
+        self.error.clone().or_else(|| self.failure.as_deref().map(FetchError::from_older_text))
     }
 }

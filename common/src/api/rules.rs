@@ -43,7 +43,7 @@ pub const CREATE_TICKET: Endpoint<(), NoQuery, Json<EntryRequest>, Json<EntryTic
     "sign in to the application",
     "Get the URL that signs the caller's browser in to an application behind a login",
 )
-.key(false)
+.without_idempotency_key()
 .role(UserRole::Viewer)
 .anywhere();
 

@@ -19,18 +19,19 @@ pub const RUN: Endpoint<ApplicationId, NoQuery, Octets, Octets> = Endpoint::post
 )
 .role(UserRole::Developer)
 .waits()
-.key(false);
+.without_idempotency_key();
 
 /// Run `pm` itself in an empty sandbox with the caller's rights, as over SSH. The console deploys and imports this way.
 pub const SESSION: Endpoint<(), NoQuery, Octets, Octets> = Endpoint::post(
     "/v1/commands",
     "run the command",
-    "Run `pm` in an empty sandbox with your rights, with input and output as frames; the first frame is a JSON array of its arguments",
+    "Run `pm` in an empty sandbox with your rights, with input and output as frames; \
+     the first frame is a JSON array of its arguments",
 )
 .role(UserRole::Developer)
 .anywhere()
 .waits()
-.key(false);
+.without_idempotency_key();
 
 /// Run a one-off command in the background, as a job whose log has the output.
 pub const START: Endpoint<ApplicationId, NoQuery, Json<StartRun>, Json<JobStarted>> = Endpoint::post(
@@ -40,7 +41,7 @@ pub const START: Endpoint<ApplicationId, NoQuery, Json<StartRun>, Json<JobStarte
 )
 .role(UserRole::Developer);
 
-/// The same, served by a heart; the first frame is a [`HeartRun`].
+/// Run a one-off command directly on a heart; the first frame is a [`HeartRun`].
 pub const HEART_RUN: Endpoint<(), NoQuery, Octets, Octets> =
     Endpoint::post("/v1/heart/runs", "run the command", "Run a one-off command in a new instance").waits();
 

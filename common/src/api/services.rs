@@ -22,7 +22,7 @@ pub const BACK_UP: Endpoint<(ApplicationId, ServiceName), NoQuery, (), Json<Orde
     "back the service up",
     "Back up a service; `services` of the application shows when the backup is complete",
 )
-.answers(202)
+.success_status(202)
 .role(UserRole::Developer);
 
 /// Restore a backup in place of the present data.
@@ -32,7 +32,7 @@ pub const RESTORE: Endpoint<(ApplicationId, ServiceName), NoQuery, Json<RestoreR
         "restore the service",
         "Restore a backup in place of a service's present data; `services` of the application shows when that is done",
     )
-    .answers(202)
+    .success_status(202)
     .role(UserRole::Developer);
 
 /// Download a backup in the form in which it is stored.
@@ -61,16 +61,16 @@ pub const EXPORT: Endpoint<(ApplicationId, ServiceName), NoQuery, (), Octets> = 
 .waits()
 .role(UserRole::Developer);
 
-/// Import the keys of such an export into a Redis.
+/// Import the keys of an export from [`EXPORT`] into a Redis.
 pub const IMPORT: Endpoint<(ApplicationId, ServiceName), NoQuery, Octets, ()> = Endpoint::post(
     "/v1/applications/{application}/services/{service}/content",
     "import into the service",
     "Import the keys of an export into a Redis, replacing those with the same names",
 )
 .waits()
-.key(false)
+.without_idempotency_key()
 .role(UserRole::Developer)
-.answers(200);
+.success_status(200);
 
 /// Move a service to another node.
 pub const MOVE: Endpoint<(ApplicationId, ServiceName), NoQuery, Json<MoveRequest>, Json<OrderAccepted>> =
@@ -79,7 +79,7 @@ pub const MOVE: Endpoint<(ApplicationId, ServiceName), NoQuery, Json<MoveRequest
         "move the service",
         "Move a service's files or server to another node; it is unavailable meanwhile",
     )
-    .answers(202)
+    .success_status(202)
     .role(UserRole::Operator);
 
 /// Set how often backups are made, and how many are kept.
@@ -91,14 +91,15 @@ pub const PLAN: Endpoint<(ApplicationId, ServiceName), NoQuery, Json<PlanRequest
 .role(UserRole::Developer);
 
 /// Change the password that the application uses for a service, with a new release.
-pub const ROTATE: Endpoint<(ApplicationId, ServiceName), NoQuery, (), Json<JobStarted>> =
-    Endpoint::post(
-        "/v1/applications/{application}/services/{service}/password",
-        "change the password of the service",
-        "Change the application's password for a service, with a new release; the old one is revoked when no process uses it",
-    )
-    .answers(202)
-    .role(UserRole::Developer).compared();
+pub const ROTATE: Endpoint<(ApplicationId, ServiceName), NoQuery, (), Json<JobStarted>> = Endpoint::post(
+    "/v1/applications/{application}/services/{service}/password",
+    "change the password of the service",
+    "Change the application's password for a service, with a new release; \
+     the old one is revoked when no process uses it",
+)
+.success_status(202)
+.role(UserRole::Developer)
+.compared();
 
 /// Add a service to an application whose manifest does not name it. The application need not exist yet.
 pub const ADD: Endpoint<(), NoQuery, Json<ServiceRequest>, Json<ServiceAdded>> = Endpoint::post(
@@ -117,7 +118,7 @@ pub const ATTACH: Endpoint<(ApplicationId, ServiceName), NoQuery, Json<AttachReq
         "add the service",
         "Add a service to an application whose manifest does not name it, with a new release",
     )
-    .answers(202)
+    .success_status(202)
     .role(UserRole::Developer)
     .compared();
 
@@ -127,7 +128,7 @@ pub const DETACH: Endpoint<(ApplicationId, ServiceName), NoQuery, (), Json<JobSt
     "detach the service",
     "Detach a service that was added by command, with a new release; its data is kept",
 )
-.answers(202)
+.success_status(202)
 .role(UserRole::Developer)
 .compared();
 
@@ -140,7 +141,7 @@ pub const REMOVE: Endpoint<(ApplicationId, ServiceName), NoQuery, (), ()> = Endp
 .waits()
 .role(UserRole::Developer);
 
-/// The same without a final backup.
+/// Delete the data of an unused service without a final backup.
 pub const REMOVE_WITHOUT_BACKUP: Endpoint<(ApplicationId, ServiceName), NoQuery, (), ()> = Endpoint::post(
     "/v1/applications/{application}/services/{service}/delete-without-backup",
     "delete the service, keeping only its last backup",
@@ -228,7 +229,7 @@ impl FailingBackup {
     pub fn describe(&self, application: &str, now: Timestamp) -> String {
         let Self { service, at, failure } = self;
         let ago = now.since(*at).rounded();
-        let what = match failure {
+        let outcome = match failure {
             // `pm service show` has the complete message.
             Some(reason) => {
                 let reason = reason.lines().next().unwrap_or_default();
@@ -236,8 +237,10 @@ impl FailingBackup {
             }
             None => format!("was made {ago} ago, and the next one is overdue"),
         };
+
         format!(
-            "The last backup of `{service}` {what}. To make one now, run `pm service backup {application} {service}`."
+            "The last backup of `{service}` {outcome}. To make one now, run \
+             `pm service backup {application} {service}`."
         )
     }
 }
@@ -309,6 +312,7 @@ impl BackupView {
             let purpose = if set.is_for_cluster { ", for the cluster's backup" } else { "" };
             return format!("set {}{purpose}", set.number);
         }
+
         match (self.occasion, self.expires, &self.by) {
             (Some(BackupReason::Import), ..) => "before an import".to_owned(),
             (Some(BackupReason::Deletion), ..) => "before a deletion".to_owned(),

@@ -14,7 +14,7 @@ use crate::user::UserName;
 
 /// Log in.
 pub const LOG_IN: Endpoint<(), NoQuery, Json<LogInRequest>, Json<SessionView>> =
-    Endpoint::post("/v1/sessions", "log in", "Log in as a user").access(Access::Public).answers(201).or(&[
+    Endpoint::post("/v1/sessions", "log in", "Log in as a user").access(Access::Public).success_status(201).or(&[
         Reply {
             status: 401,
             meaning: "The name, password, code, invitation or ID token is not valid, or a code is missing.",
@@ -32,7 +32,7 @@ pub const LOG_IN: Endpoint<(), NoQuery, Json<LogInRequest>, Json<SessionView>> =
 /// Log out: end the session of the token in the request.
 pub const LOG_OUT: Endpoint<(), NoQuery, (), ()> =
     Endpoint::delete("/v1/sessions/current", "log out", "Log out: end the session of the token in the request")
-        .access(Access::Known);
+        .access(Access::Authenticated);
 
 /// Open the console, logged in, in a browser on the same machine.
 pub const OPEN_CONSOLE: Endpoint<(), NoQuery, (), Json<ConsoleOpened>> = Endpoint::post(
@@ -42,8 +42,8 @@ pub const OPEN_CONSOLE: Endpoint<(), NoQuery, (), Json<ConsoleOpened>> = Endpoin
 )
 .role(UserRole::Viewer)
 .anywhere()
-.key(false)
-.answers(201);
+.without_idempotency_key()
+.success_status(201);
 
 /// Show who is logged in.
 pub const WHOAMI: Endpoint<(), NoQuery, (), Json<WhoamiView>> = Endpoint::get(
@@ -51,7 +51,7 @@ pub const WHOAMI: Endpoint<(), NoQuery, (), Json<WhoamiView>> = Endpoint::get(
     "ask who is logged in",
     "Show who the token in the request belongs to, and what it allows",
 )
-.access(Access::Known);
+.access(Access::Authenticated);
 
 /// A request to log in.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -144,21 +144,23 @@ pub struct SettingView {
 }
 
 impl SettingView {
-    /// The service that it comes from. Pacemakers before protocol version 6 name that only in `source`.
+    /// The service that the variable comes from. Pacemakers before protocol version 6 name it only in `source`.
     pub fn service_name(&self) -> Option<&str> {
-        let released = || self.source.as_deref()?.strip_prefix("service ");
-        self.service.as_ref().map(ServiceName::as_str).or_else(released)
+        let named_in_source = || self.source.as_deref()?.strip_prefix("service ");
+        self.service.as_ref().map(ServiceName::as_str).or_else(named_in_source)
     }
-    /// The variable's source, and whether a setting among `all` overrides it.
-    pub fn describe_source(&self, all: &[Self]) -> String {
-        let overrides = |one: &Self| {
-            one.source.is_none()
-                && one.name == self.name
-                && (one.instance_type.is_none() || one.instance_type == self.instance_type)
+
+    /// The variable's source, and whether a setting among `variables` overrides it.
+    pub fn describe_source(&self, variables: &[Self]) -> String {
+        let overrides = |variable: &Self| {
+            let is_setting = variable.source.is_none();
+            let covers_type = variable.instance_type.is_none() || variable.instance_type == self.instance_type;
+            is_setting && variable.name == self.name && covers_type
         };
+
         match &self.source {
             None => "setting".to_owned(),
-            Some(source) if all.iter().any(overrides) => format!("{source} (overridden)"),
+            Some(source) if variables.iter().any(overrides) => format!("{source} (overridden)"),
             Some(source) => source.clone(),
         }
     }
@@ -171,15 +173,16 @@ pub fn describe_overrides(overrides: &BTreeMap<VariableName, ServiceName>, appli
     for (variable, service) in overrides {
         services.entry(service).or_default().push(variable.as_str());
     }
+
     let warning = |(service, variables): (&ServiceName, Vec<&str>)| {
-        let (list, typed) = (variables.join("`, `"), variables.join(" "));
-        let verb = match variables.len() {
-            1 => "overrides",
-            _ => "override",
-        };
+        let list = variables.join("`, `");
+        let arguments = variables.join(" ");
+        let verb = if variables.len() == 1 { "overrides" } else { "override" };
         format!(
-            "`{list}` {verb} the service `{service}`, so the application does not use it. To undo this, run `pm env unset {application} {typed}`."
+            "`{list}` {verb} the service `{service}`, so the application does not use it. \
+             To undo this, run `pm env unset {application} {arguments}`."
         )
     };
+
     services.into_iter().map(warning).collect()
 }

@@ -11,7 +11,7 @@ use crate::user::UserName;
 /// List your keys; administrators see all.
 pub const LIST: Endpoint<(), NoQuery, (), Json<Vec<SshKeyView>>> =
     Endpoint::get("/v1/ssh-keys", "list the SSH keys", "List your SSH keys; administrators see those of all users")
-        .access(Access::Known)
+        .access(Access::Authenticated)
         .fresh();
 
 /// Add a key.
@@ -20,17 +20,18 @@ pub const ADD: Endpoint<(), NoQuery, Json<NewSshKey>, Json<SshKeyView>> = Endpoi
     "add the SSH key",
     "Add an SSH key to your account; administrators can add one to any user",
 )
-.access(Access::Known)
-.answers(201);
+.access(Access::Authenticated)
+.success_status(201);
 
 /// Remove a key.
 pub const REMOVE: Endpoint<TokenId, NoQuery, (), ()> =
     Endpoint::delete("/v1/ssh-keys/{key}", "remove the SSH key", "Remove an SSH key, and end its connections")
-        .access(Access::Known);
+        .access(Access::Authenticated);
 
 /// The verb of `pm` that runs the command of an SSH session.
 pub const SESSION_VERB: &str = "ssh-session";
-/// The variable with that command. It is not an argument, because every user of a machine can read those.
+/// The variable that holds the command of an SSH session. The command is not passed as an argument, because every user
+/// of a machine can read arguments.
 pub const SESSION_COMMAND: &str = "PM_SSH_COMMAND";
 
 /// A key to add.

@@ -27,7 +27,7 @@ pub const TAKE_OVER: Endpoint<(ApplicationId, ServiceName), NoQuery, (), Json<Or
     "let the standby of the service take over",
     "Continue with the standby's copy of a service whose machine is down; later writes are missing",
 )
-.answers(202)
+.success_status(202)
 .role(UserRole::Operator);
 
 /// Show the sessions of a database. The text of queries may contain data, so viewers cannot read it.
@@ -111,27 +111,32 @@ impl DatabaseActivity {
     /// The facts that may explain slow requests: first the present, then the statistics.
     pub fn findings(&self) -> Vec<String> {
         let mut lines = Vec::new();
-        let (open, limit) = (self.connections, self.connections_max);
+        let open = self.connections;
+        let limit = self.connections_max;
         // A server reserves some connections for its administrator.
         if open.saturating_mul(10) >= limit.saturating_mul(9) {
             lines.push(format!("{open} of {limit} connections are in use"));
         }
+
         for session in &self.slow {
             lines.push(format!("{}: {}", session.describe(), session.query));
         }
-        let mut scanned = Vec::from_iter(&self.tables);
-        scanned.retain(|table| table.full_scans.is_some());
+
+        let mut scanned_tables = Vec::from_iter(&self.tables);
+        scanned_tables.retain(|table| table.full_scans.is_some());
         for cost in &self.queries {
             let is_slow = cost.total.0 >= SLOW_MEAN.0.saturating_mul(cost.calls);
-            if is_slow || scanned.iter().any(|table| cost.names(table)) {
+            if is_slow || scanned_tables.iter().any(|table| cost.names(table)) {
                 lines.push(format!("so far, a query has taken {}: {}", cost.describe(), cost.query));
             }
         }
+
         // Backups scan tables too, so scans alone mean nothing.
-        scanned.retain(|table| self.queries.iter().any(|cost| cost.names(table)));
-        for table in scanned {
+        scanned_tables.retain(|table| self.queries.iter().any(|cost| cost.names(table)));
+        for table in scanned_tables {
             lines.push(format!("table {} has {}", table.name, table.describe()));
         }
+
         lines
     }
 }

@@ -42,14 +42,19 @@ pub struct JobStory {
 impl JobStory {
     /// Leaves out items until the story fits into [`STORY_MAX_BYTES`]. Warnings have the first claim to that space.
     pub fn shorten(&mut self) {
-        let (mut left, mut is_shortened) = (STORY_MAX_BYTES, false);
+        let mut bytes_left = STORY_MAX_BYTES;
+        let mut is_shortened = false;
         let mut fits = |texts: [&str; 2]| {
             let bytes = texts.iter().map(|text| text.len()).fold(ITEM_BYTES, usize::saturating_add);
-            let rest = left.checked_sub(bytes);
-            left = rest.unwrap_or(left);
-            is_shortened |= rest.is_none();
-            rest.is_some()
+            let Some(rest) = bytes_left.checked_sub(bytes) else {
+                is_shortened = true;
+                return false;
+            };
+            bytes_left = rest;
+            true
         };
+
+        // The first pass gives space to risks, first steps and warnings, and the second pass to the other items.
         for is_warning in [true, false] {
             self.comparison.retain(|effect| effect.risk.is_some() != is_warning || fits([&effect.name, &effect.text]));
             self.first_steps.take_if(|steps| is_warning && !fits([steps, ""]));
@@ -58,6 +63,7 @@ impl JobStory {
                     || fits([item.file.as_deref().unwrap_or_default(), &item.text])
             });
         }
+
         self.is_shortened = is_shortened;
     }
 }

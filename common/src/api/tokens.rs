@@ -18,15 +18,15 @@ pub const LIST: Endpoint<(), NoQuery, (), Json<Vec<TokenView>>> =
 /// a pacemaker's machine, its certificate is sufficient, so that a lost token can be replaced.
 pub const CREATE: Endpoint<(), NoQuery, Json<CreateToken>, Json<TokenView>> =
     Endpoint::post("/v1/tokens", "create the token", "Create a token")
-        .access(Access::Keepers(UserRole::Viewer))
-        .key(true)
-        .answers(201);
+        .access(Access::UserOrPacemaker(UserRole::Viewer))
+        .with_idempotency_key()
+        .success_status(201);
 
 /// Revoke a token.
 pub const REVOKE: Endpoint<TokenId, NoQuery, (), ()> =
     Endpoint::delete("/v1/tokens/{token}", "revoke the token", "Revoke a token").role(UserRole::Viewer).anywhere();
 
-/// Begins the name of the temporary token with which root restores a cluster.
+/// The prefix of the name of the temporary token with which root restores a cluster.
 pub const RESTORE_PREFIX: &str = "pm-restore-";
 
 /// A request to create a token.

@@ -16,7 +16,7 @@ pub const UPGRADE: Endpoint<(ApplicationId, ServiceName), NoQuery, Json<UpgradeR
         "upgrade the service",
         "Upgrade a managed PostgreSQL to another version, or go back; without a standby, it is unavailable meanwhile",
     )
-    .answers(202)
+    .success_status(202)
     .role(UserRole::Operator);
 
 /// Delete the data that upgrades have replaced, before its week is over.
@@ -34,7 +34,7 @@ pub struct UpgradeRequest {
     /// `true`: go back to the data that the last upgrade replaced.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub undo: bool,
-    /// The major version to fetch. The server's present one updates it to the newest minor release. By default, it is
+    /// The major version to fetch. The server's current version updates it to its newest minor release. By default, it is
     /// the present version with a standby, else the current version with a toolchain, else the newest on the node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub to: Option<u32>,

@@ -56,7 +56,7 @@ pub struct Consumption {
 }
 
 impl Consumption {
-    /// Adds another time or another part.
+    /// Adds the consumption of another period or of another part.
     pub fn add(&mut self, other: Self) {
         self.cpu_ms = self.cpu_ms.saturating_add(other.cpu_ms);
         self.memory_kib_minutes = self.memory_kib_minutes.saturating_add(other.memory_kib_minutes);

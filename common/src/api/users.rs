@@ -16,7 +16,8 @@ pub const LIST: Endpoint<(), NoQuery, (), Json<Vec<UserView>>> =
 
 /// Invite a user, or let one who lost the password choose a new one.
 pub const INVITE: Endpoint<(), NoQuery, Json<InviteUser>, Json<UserView>> =
-    Endpoint::post("/v1/people", "invite the user", "Invite a user, or let one choose a new password").answers(201);
+    Endpoint::post("/v1/people", "invite the user", "Invite a user, or let one choose a new password")
+        .success_status(201);
 
 /// Remove a user, and end the user's sessions and running commands.
 pub const REMOVE: Endpoint<UserName, RemovalQuery, (), ()> =

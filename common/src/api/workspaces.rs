@@ -20,7 +20,7 @@ pub const LIST: Endpoint<(), NoQuery, (), Json<Vec<Workspace>>> =
 /// Create a workspace.
 pub const CREATE: Endpoint<(), NoQuery, Json<CreateWorkspace>, Json<Workspace>> =
     Endpoint::post("/v1/workspaces", "create the workspace", "Create a workspace")
-        .answers(201)
+        .success_status(201)
         .role(UserRole::Operator);
 
 /// Delete a workspace that has no applications.

@@ -140,6 +140,7 @@ mod tests {
         assert_eq!(key.instance_type.as_str(), "web");
         assert_eq!(key.name.as_str(), "/tasks/clean");
         assert_eq!(key.to_string(), "web//tasks/clean");
+
         for text in ["", "web", "web/", "/clean", "a_b/clean"] {
             assert!(text.parse::<CronKey>().is_err(), "{text}");
         }

@@ -60,7 +60,7 @@ pub enum Capability {
 }
 
 impl Capability {
-    /// The version that stands for it.
+    /// The version of the image runtime that stands for this capability.
     pub const fn version(self) -> &'static str {
         match self {
             Self::Images => "1",
@@ -79,16 +79,19 @@ impl Capability {
         match self {
             Self::Images | Self::Compose => "a newer `pm`",
             Self::Network => {
-                "iproute2 and nftables (`pm runtime add network`), or, if the agent is not root, passt and permission to open /dev/net/tun (`sudo chmod 666 /dev/net/tun`)"
+                "iproute2 and nftables (`pm runtime add network`), or, if the agent is not root, passt and permission \
+                 to open /dev/net/tun (`sudo chmod 666 /dev/net/tun`)"
             }
             Self::Dockerfiles => {
                 "an agent that runs as root, and either toolchains or buildah (`pm runtime add buildah`)"
             }
             Self::Isolation => {
-                "a current `pm` whose agent runs as root and has sandboxes, and iproute2 and nftables (`pm runtime add network`)"
+                "a current `pm` whose agent runs as root and has sandboxes, and iproute2 and nftables \
+                 (`pm runtime add network`)"
             }
             Self::Toolchains | Self::OwnTools => {
-                "a current `pm` that has sandboxes, Python 3.10 or later (`pm runtime add python`), and no `toolchains: off` in its configuration"
+                "a current `pm` that has sandboxes, Python 3.10 or later (`pm runtime add python`), and no \
+                 `toolchains: off` in its configuration"
             }
             Self::Apt => "apt-get and an agent that runs as root",
         }
@@ -151,6 +154,15 @@ pub enum ImageSource {
     },
 }
 
+/// An image in a registry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RegistryImage<'a> {
+    /// Its name in the registry.
+    pub reference: &'a str,
+    /// Its digest, once it is pinned.
+    pub digest: Option<&'a str>,
+}
+
 impl ImageSource {
     /// The name of its directory in a package. Stored packages depend on how it is computed.
     pub fn key(&self) -> String {
@@ -164,9 +176,9 @@ impl ImageSource {
     }
 
     /// Its name in a registry, and its digest once it is pinned.
-    pub fn in_registry(&self) -> Option<(&str, Option<&str>)> {
+    pub fn in_registry(&self) -> Option<RegistryImage<'_>> {
         match self {
-            Self::Registry { reference, digest } => Some((reference, digest.as_deref())),
+            Self::Registry { reference, digest } => Some(RegistryImage { reference, digest: digest.as_deref() }),
             Self::Dockerfile { .. } => None,
         }
     }
@@ -207,7 +219,7 @@ impl InstanceTypeSpec {
 
     /// The name of its image in a registry.
     pub fn image_reference(&self) -> Option<&str> {
-        Some(self.runtime.image()?.source.in_registry()?.0)
+        Some(self.runtime.image()?.source.in_registry()?.reference)
     }
 
     /// Forgets the digest of its tag, so that the registry is asked again.
@@ -221,11 +233,12 @@ impl InstanceTypeSpec {
 
     /// Takes the volumes and the port of the same type in another release, and its digest if the tag is the same.
     pub fn pin_like(&mut self, other: &Self) {
-        let is_same = self.image_reference() == other.image_reference();
+        let has_same_tag = self.image_reference() == other.image_reference();
         let (Program::Image(image), Some(pinned)) = (&mut self.runtime.program, other.runtime.image()) else {
             return;
         };
-        if is_same {
+
+        if has_same_tag {
             image.source = pinned.source.clone();
         }
         image.volumes.clone_from(&pinned.volumes);
@@ -238,22 +251,24 @@ impl InstanceTypeSpec {
         let Program::Image(image) = &mut self.runtime.program else {
             return;
         };
+
         if let ImageSource::Registry { digest, .. } = &mut image.source {
             *digest = Some(resolved.to_owned());
         }
+
         let unlisted = image.unlisted_volumes(config);
-        let volumes = unlisted.iter().filter_map(|path| Volume::parse(path, &self.name));
-        image.volumes.extend(volumes);
-        let exposed = self.sandbox.port.or_else(|| config.port());
-        self.standalone |= self.sandbox.is_private && exposed.is_none();
-        self.sandbox.port = exposed.filter(|_| !self.standalone);
+        image.volumes.extend(unlisted.iter().filter_map(|path| Volume::parse(path, &self.name)));
+
+        let port = self.sandbox.port.or_else(|| config.port());
+        self.standalone |= self.sandbox.is_private && port.is_none();
+        self.sandbox.port = if self.standalone { None } else { port };
     }
 }
 
 impl VersionSpec {
     /// The images of its types.
     pub fn images(&self) -> impl Iterator<Item = &ImageSpec> {
-        self.instance_types.iter().filter_map(|one| one.runtime.image())
+        self.instance_types.iter().filter_map(|spec| spec.runtime.image())
     }
 
     /// The images that its build pulls or builds, each once.
@@ -270,6 +285,6 @@ impl VersionSpec {
             (has_apt, Capability::Apt),
         ]
         .into_iter()
-        .filter_map(|(is_needed, ability)| is_needed.then_some(ability))
+        .filter_map(|(is_needed, capability)| is_needed.then_some(capability))
     }
 }

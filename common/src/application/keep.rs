@@ -31,7 +31,7 @@ pub const SERVICE: &str = "kept";
 /// The key in a manifest, as notices name it.
 pub const KEY: &str = "application.keep";
 
-/// The directory in that service in which files are collected before they are moved into place.
+/// The directory in [`SERVICE`] in which files are collected before they are moved into place.
 pub const STAGE: &str = ".pm-carrying";
 /// The directory of the store into which the heart puts the files of earlier instances.
 pub const EARLIER_FILES: &str = ".pm-earlier";
@@ -49,10 +49,10 @@ pub const DATA_PATHS: &str = "/v1/heart/data-paths";
 /// The ending of a stored path that is a file although its name has no extension. Older programs ignore it.
 const FILE_MARK: &str = "/.";
 
-/// Kept paths of one version. Each is a mount in every sandbox; real applications need fewer than ten.
+/// The most kept paths of one version. Each is a mount in every sandbox; real applications need fewer than ten.
 pub const PATHS_MAX: usize = 64;
 
-/// Bytes of a kept path. Every version in the replicated state stores them.
+/// The longest kept path, in bytes. Every version in the replicated state stores its kept paths.
 const PATH_MAX_BYTES: usize = 255;
 
 /// The cost of keeping files, for notices.
@@ -68,7 +68,7 @@ pub struct KeptPath(String);
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages say it")]
 pub enum KeepError {
-    #[error("the application's whole directory cannot be kept: name those that have data")]
+    #[error("the application's whole directory cannot be kept: name the directories that have data")]
     Everything,
     #[error("only paths below {0} can be kept: write one such as `data`, without `..`")]
     Outside(String),
@@ -91,7 +91,8 @@ pub enum KeepError {
     #[error("an image keeps directories by their absolute paths, such as `/srv`: not `/`, `/dev`, `/proc` or `/sys`")]
     NotInImage,
     #[error(
-        "no instance is known to have written a file `{0}`: run `pm keep` once it exists, or add a slash if it is a directory"
+        "no instance is known to have written a file `{0}`: run `pm keep` once it exists, or add a slash if it \
+         is a directory"
     )]
     FileInImage(String),
     #[error("volumes are stored in a directory `image-volumes`, but another service has this name")]
@@ -114,6 +115,7 @@ impl KeptPath {
         } else if text.contains(", ") {
             return Err(KeepError::Several);
         }
+
         let outside = || KeepError::Outside(home.to_owned());
         let start = if text.starts_with('/') { home } else { "~" };
         let relative = match Path::new(text).strip_prefix(start) {
@@ -121,12 +123,12 @@ impl KeptPath {
             Err(_) if text.starts_with('/') => return Err(outside()),
             Err(_) => text,
         };
-        let names = relative.split('/');
-        let names: Vec<&str> = names.filter(|name| !["", "."].contains(name)).collect();
+
+        let names: Vec<&str> = relative.split('/').filter(|name| !["", "."].contains(name)).collect();
         match names.first() {
             None => return Err(KeepError::Everything),
             Some(&STAGE) => return Err(KeepError::Reserved),
-            // These would be read as another path the next time.
+            // The paths in the next two cases would be read as another path the next time.
             Some(&"~") => return Err(outside()),
             Some(_) if names.iter().any(|name| name.trim() != *name) => {
                 return Err(KeepError::Unusable);
@@ -134,6 +136,7 @@ impl KeptPath {
             Some(_) if names.contains(&"..") => return Err(outside()),
             Some(_) => {}
         }
+
         let mut path = Self(names.join("/"));
         if text.ends_with('/') && !path.is_directory() {
             path.0.push('/');
@@ -149,8 +152,9 @@ impl KeptPath {
         if text.contains(['*', '?', '$']) {
             return Err(KeepError::Pattern);
         }
+
         let path = Self(absolute_path(text).ok_or(KeepError::NotInImage)?);
-        if ["/dev", "/proc", "/sys"].iter().any(|one| path.path().starts_with(one)) {
+        if ["/dev", "/proc", "/sys"].iter().any(|reserved| path.path().starts_with(reserved)) {
             Err(KeepError::NotInImage)
         } else if path.is_directory() {
             Ok(path)
@@ -163,7 +167,7 @@ impl KeptPath {
         }
     }
 
-    /// The same for a path that is known to be a database if it has an extension.
+    /// Like [`Self::in_image`], but for a path that is known to be a database if it has an extension.
     ///
     /// # Errors
     /// If it cannot be a volume.
@@ -177,7 +181,7 @@ impl KeptPath {
     /// The same path as a file, whatever its name is.
     #[must_use]
     pub fn to_file(&self) -> Self {
-        let mark = self.path().extension().map_or(FILE_MARK, |_| "");
+        let mark = if self.path().extension().is_some() { "" } else { FILE_MARK };
         Self(format!("{}{mark}", self.path().display()))
     }
 
@@ -217,7 +221,8 @@ impl KeptPath {
     /// True if it is created as a directory when nothing exists there: it ends with a slash, or has no extension
     /// and is not known to be a file.
     pub fn is_directory(&self) -> bool {
-        self.0.ends_with('/') || self.path().extension().is_none() && !self.0.ends_with(FILE_MARK)
+        let is_file = self.path().extension().is_some() || self.0.ends_with(FILE_MARK);
+        self.0.ends_with('/') || !is_file
     }
 
     /// True if `other` is this path, or is below it.
@@ -225,14 +230,14 @@ impl KeptPath {
         other.path().starts_with(self.path())
     }
 
-    /// True if a volume at this path would hide `kept`, because that is a file of an image below it.
+    /// True if a volume at this path would hide `kept`, because `kept` is a file of an image below this path.
     pub fn hides(&self, kept: &Self) -> bool {
         kept.is_in_image() && !kept.is_directory() && self.covers(kept) && !kept.covers(self)
     }
 
     /// True if one of `kept` covers this path.
     pub fn is_in(&self, kept: &[Self]) -> bool {
-        kept.iter().any(|one| one.covers(self))
+        kept.iter().any(|kept_path| kept_path.covers(self))
     }
 }
 
@@ -271,9 +276,10 @@ pub fn describe_found(paths: &[KeptPath], instead_of: &[KeptPath]) -> String {
 }
 
 impl VersionSpec {
-    /// True if its manifest was concluded with the second generation of rules or a later one, by `pm deploy` or by `pm init`.
+    /// True if its manifest was concluded with the second generation of rules or a later one, by `pm deploy` or by
+    /// `pm init`.
     pub fn has_current_plan(&self) -> bool {
-        // `apply` depends on this list, so it cannot grow. Later generations write the second's value.
+        // `apply` depends on this list, so it cannot grow. Later generations write the value of the second generation.
         self.instance_types
             .iter()
             .filter_map(|spec| spec.env.get(PLAN))
@@ -285,8 +291,11 @@ impl VersionSpec {
     /// # Errors
     /// If it cannot be kept.
     pub fn parse_kept_path(&self, text: &str) -> Result<KeptPath, KeepError> {
-        let images = self.images().count();
-        if images == self.instance_types.len() || images > 0 && text.starts_with('/') {
+        let image_count = self.images().count();
+        let has_only_images = image_count == self.instance_types.len();
+        let is_image_path = image_count > 0 && text.starts_with('/');
+
+        if has_only_images || is_image_path {
             KeptPath::in_image(text)
         } else {
             KeptPath::parse(text, self.home.as_deref().unwrap_or(HOME))
@@ -295,11 +304,11 @@ impl VersionSpec {
 
     /// The paths that a node has found, without those that are already kept, or cannot be.
     pub fn unkept_among(&self, found: &BTreeSet<String>) -> Vec<KeptPath> {
-        let paths = found.iter().filter_map(|text| {
-            let in_image = text.starts_with('/').then(|| KeptPath::found_in_image(text));
-            in_image.unwrap_or_else(|| self.parse_kept_path(text)).ok()
-        });
-        paths.filter(|path| !path.is_in(&self.keep)).collect()
+        let parse = |text: &String| {
+            if text.starts_with('/') { KeptPath::found_in_image(text) } else { self.parse_kept_path(text) }
+        };
+
+        found.iter().filter_map(|text| parse(text).ok()).filter(|path| !path.is_in(&self.keep)).collect()
     }
 
     /// True if a kept path or a volume covers the `path` of some [`UnkeptFiles`].
@@ -308,6 +317,7 @@ impl VersionSpec {
         if written.is_absolute() {
             return self.images().any(|image| image.has_volume_for(written));
         }
+
         let has_package = self.images().count() < self.instance_types.len();
         has_package && self.keep.iter().any(|kept| written.starts_with(kept.path()))
     }
@@ -324,13 +334,15 @@ impl VersionSpec {
             }
             if !path.is_in(&self.keep) {
                 self.unlink(path)?;
-                self.keep.retain(|known| !path.covers(known));
+                self.keep.retain(|kept| !path.covers(kept));
                 self.keep.push(path.clone());
             }
         }
+
         if self.keep.len() > PATHS_MAX {
             return Err(KeepError::TooMany);
         }
+
         self.end_unsafe_overlap();
         if self.keep.iter().all(KeptPath::is_in_image) || self.add_directory(SERVICE) {
             Ok(())
@@ -341,7 +353,7 @@ impl VersionSpec {
 
     /// Stops keeping a path, whether it is a volume or not.
     pub fn remove_kept_path(&mut self, path: &KeptPath) {
-        self.keep.retain(|known| known.path() != path.path());
+        self.keep.retain(|kept| kept.path() != path.path());
         for spec in &mut self.instance_types {
             if let Program::Image(image) = &mut spec.runtime.program {
                 image.volumes.retain(|volume| Path::new(&volume.path) != path.path());
@@ -352,38 +364,43 @@ impl VersionSpec {
     /// Adds a directory service of the platform, unless it exists. If it is the first directory, all types become
     /// exclusive unless they may overlap. Returns false if another kind of service has the name.
     pub(crate) fn add_directory(&mut self, name: &'static str) -> bool {
-        if let Some(service) = self.services.iter().find(|one| one.name.as_str() == name) {
+        if let Some(service) = self.services.iter().find(|service| service.name.as_str() == name) {
             return service.is_directory();
         }
+
         if !self.services.iter().any(ServiceSpec::is_directory) {
             for instance_type in &mut self.instance_types {
                 instance_type.exclusive |= instance_type.overlap.is_none();
             }
         }
-        self.services.push(service(name));
+        self.services.push(directory_service(name));
         true
     }
 
     /// Removes the command of a `filesystemlinker` for a path. It would delete the kept files to make its link.
     fn unlink(&mut self, path: &KeptPath) -> Result<(), KeepError> {
-        let linked = |command: &str| {
+        let linked_path = |command: &str| {
             let (quoted, _) = command.strip_prefix("[ -L ")?.split_once(" ] || { mkdir")?;
             KeptPath::parse(quoted.trim_matches('\''), HOME).ok()
         };
-        let types = self.instance_types.iter_mut();
-        for script in types.flat_map(|one| &mut one.startup) {
+
+        for script in self.instance_types.iter_mut().flat_map(|spec| &mut spec.startup) {
             let commands = &mut script.commands;
-            commands.retain(|one| linked(one).is_none_or(|other| other.path() != path.path()));
-            let mut others = commands.iter().filter_map(|one| linked(one));
-            if let Some(other) = others.find(|other| other.covers(path) || path.covers(other)) {
-                return Err(KeepError::Linked(other.0));
+            commands.retain(|command| linked_path(command).is_none_or(|link| link.path() != path.path()));
+
+            let conflict = commands
+                .iter()
+                .filter_map(|command| linked_path(command))
+                .find(|link| link.covers(path) || path.covers(link));
+            if let Some(link) = conflict {
+                return Err(KeepError::Linked(link.0));
             }
         }
         Ok(())
     }
 }
 
-fn service(name: &'static str) -> ServiceSpec {
+fn directory_service(name: &'static str) -> ServiceSpec {
     ServiceSpec::new(
         ServiceName::parse(name).expect("the name is valid"),
         PluginName::parse(FILESYSTEM).expect("the name is valid"),

@@ -22,14 +22,15 @@ pub enum Overlap {
 impl VersionSpec {
     /// True if its releases overlap only because it keeps nothing but uploads.
     pub fn overlaps_on_uploads(&self) -> bool {
-        self.instance_types.iter().any(|one| one.overlap == Some(Overlap::OnUploads))
+        self.instance_types.iter().any(|spec| spec.overlap == Some(Overlap::OnUploads))
     }
 
     /// Lets the types without an `exclusive` key overlap, if only uploads are kept.
     pub fn allow_overlap_on_uploads(&mut self) {
-        for one in &mut self.instance_types {
-            if !self.keep.is_empty() && !one.leased && one.overlap.is_none() {
-                (one.exclusive, one.overlap) = (false, Some(Overlap::OnUploads));
+        for spec in &mut self.instance_types {
+            if !self.keep.is_empty() && !spec.leased && spec.overlap.is_none() {
+                spec.exclusive = false;
+                spec.overlap = Some(Overlap::OnUploads);
             }
         }
         self.end_unsafe_overlap();
@@ -38,21 +39,24 @@ impl VersionSpec {
     /// Ends [`Overlap::OnUploads`] if a path or a directory service may contain a database.
     pub(super) fn end_unsafe_overlap(&mut self) {
         let is_uploads = |kept: &KeptPath| UPLOADS.iter().any(|name| kept.path().ends_with(name));
-        let mut directories = self.services.iter().filter(|one| one.is_directory());
-        if self.keep.iter().all(is_uploads) && directories.all(|one| one.name.as_str() == SERVICE) {
+        let has_other_directory =
+            self.services.iter().any(|service| service.is_directory() && service.name.as_str() != SERVICE);
+        if self.keep.iter().all(is_uploads) && !has_other_directory {
             return;
         }
-        for one in &mut self.instance_types {
-            if one.overlap == Some(Overlap::OnUploads) {
-                (one.exclusive, one.overlap) = (true, None);
+
+        for spec in &mut self.instance_types {
+            if spec.overlap == Some(Overlap::OnUploads) {
+                spec.exclusive = true;
+                spec.overlap = None;
             }
         }
     }
 
-    /// True if visitors get nothing from it until the old release has stopped.
+    /// True if visitors get nothing from this version until the old release has stopped.
     pub fn starts_at_handover(&self) -> bool {
         let types = || self.instance_types.iter();
-        types().all(|one| one.exclusive) || types().any(|one| one.exclusive && one.is_public())
+        types().all(|spec| spec.exclusive) || types().any(|spec| spec.exclusive && spec.is_public())
     }
 
     /// The cost of its kept files, for notices.
@@ -60,7 +64,8 @@ impl VersionSpec {
         if self.starts_at_handover() {
             COST_NOTICE
         } else {
-            "all instances run on one machine, and two releases use the files at once during a deployment, which is safe for uploads but not for databases"
+            "all instances run on one machine, and two releases use the files at once during a deployment, which is \
+             safe for uploads but not for databases"
         }
     }
 }

@@ -1,5 +1,5 @@
-//! References in variables: `${{services.NAME.KEY}}`, `${{app.url}}`, `${{app.hostname}}`, and the same two
-//! for one type, as in `${{types.NAME.url}}`.
+//! References in variables: `${{services.NAME.KEY}}`, `${{app.url}}`, `${{app.hostname}}`, and the URL or hostname
+//! of one type, as in `${{types.NAME.url}}`.
 //!
 //! Secrets, references without a target, and all other text stay literal.
 
@@ -27,7 +27,7 @@ enum Reference<'a> {
     Hostname(Option<&'a str>),
 }
 
-/// Parses the text after an [`OPENING`], and returns the rest with the reference.
+/// Parses the text after an [`OPENING`], and returns the reference and the text that follows it.
 fn parse(text: &str) -> Option<(Reference<'_>, &str)> {
     let (path, rest) = text.split_once("}}")?;
     let reference = match path.trim() {
@@ -47,8 +47,7 @@ fn parse(text: &str) -> Option<(Reference<'_>, &str)> {
 }
 
 fn references(value: &str) -> impl Iterator<Item = Reference<'_>> {
-    let parsed = value.split(OPENING).skip(1).filter_map(parse);
-    parsed.map(|(reference, _)| reference)
+    value.split(OPENING).skip(1).filter_map(parse).map(|(reference, _)| reference)
 }
 
 /// True if a value contains a reference.
@@ -67,8 +66,9 @@ pub fn describe_unknown(value: &str, services: &ServiceCredentials) -> Option<St
             let names = join_or(&names, ", ", "none");
             return Some(format!("the unknown service `{service}` (known services: {names})"));
         };
-        let keys = credentials.reveal().as_object()?.keys().map(String::as_str);
-        let keys: Vec<&str> = keys.filter(|known| *known != FORWARDED).collect();
+
+        let keys: Vec<&str> =
+            credentials.reveal().as_object()?.keys().map(String::as_str).filter(|name| *name != FORWARDED).collect();
         let names = keys.join(", ");
         (!keys.contains(&key)).then(|| format!("the unknown key `{key}` of `{service}` (known keys: {names})"))
     })
@@ -81,11 +81,13 @@ pub fn resolve_application(
     urls: &BTreeMap<InstanceTypeName, String>,
 ) {
     let url_of = |wanted: Option<&str>| {
-        let all = urls.iter();
-        let matching = all.filter(|(name, _)| wanted.is_none_or(|one| one == name.as_str()));
-        let (_, url) = matching.min_by_key(|(name, _)| name.as_str() != "web")?;
+        let (_, url) = urls
+            .iter()
+            .filter(|(name, _)| wanted.is_none_or(|wanted| wanted == name.as_str()))
+            .min_by_key(|(name, _)| name.as_str() != "web")?;
         Some(url.trim_end_matches('/'))
     };
+
     for (_, value) in env.iter_mut().filter(|(name, _)| !secrets.contains(*name)) {
         *value = substitute(value, |reference| match reference {
             Reference::Url(name) => url_of(name).map(str::to_owned),
@@ -110,12 +112,14 @@ pub fn resolve_services(
         if secrets.contains(name) {
             continue;
         }
+
         *value = substitute(value, |reference| {
             let Reference::Credential { service, key } = reference else {
                 return None;
             };
             let credential: &Value = services.get(service)?.reveal().get(key)?;
             let text = credential.as_str().map_or_else(|| credential.to_string(), str::to_owned);
+
             let masked = texts_to_mask("PM_SERVICES", &json!({ key: credential }).to_string());
             if !masked.is_empty() || passwords.iter().any(|password| text.contains(password)) {
                 secrets.insert(name.clone());
@@ -130,7 +134,7 @@ fn substitute(value: &str, mut value_of: impl FnMut(Reference<'_>) -> Option<Str
     let mut parts = value.split(OPENING);
     let mut result = parts.next().unwrap_or_default().to_owned();
     for part in parts {
-        let parsed = parse(part).filter(|_| result.len() < VALUE_MAX_BYTES);
+        let parsed = if result.len() < VALUE_MAX_BYTES { parse(part) } else { None };
         match parsed.and_then(|(reference, rest)| Some((value_of(reference)?, rest))) {
             // A template is interpolated afterwards, which must not change a password.
             Some((text, rest)) if is_template(value) => {
@@ -145,7 +149,10 @@ fn substitute(value: &str, mut value_of: impl FnMut(Reference<'_>) -> Option<Str
 
 /// True if a value looks like a secret, and that secret is more than a reference.
 pub fn reveals_secret(name: &str, value: &str) -> bool {
-    let is_literal = |text: &String| !has_reference(value) || value.contains(text.as_str()) && !text.contains("${{");
+    let is_literal = |text: &String| {
+        let is_written_out = value.contains(text.as_str()) && !text.contains("${{");
+        !has_reference(value) || is_written_out
+    };
     texts_to_mask(name, value).iter().any(is_literal)
 }
 
@@ -177,7 +184,8 @@ mod tests {
             ("me:${{services.db.password}}", "me:pa$word", true),
             (literal, literal, false),
         ] {
-            let (mut env, mut secrets) = (variable(value), BTreeSet::new());
+            let mut env = variable(value);
+            let mut secrets = BTreeSet::new();
 
             resolve_application(&mut env, &secrets, &urls);
             resolve_services(&mut env, &mut secrets, &services(), &[]);

@@ -9,20 +9,22 @@ use crate::application::image::interpolation::{Interpolated, interpolate};
 /// The prefix of the variables under `environment`, until they are filled.
 const OWN_PREFIX: &str = "PM_OWN_";
 
-/// The variable that is set, until then, if a process gets no others.
+/// The variable that is set, until templates are filled, if a process gets only the variables under `environment`.
 const ONLY_OWN: &str = "PM_ONLY_OWN";
 
-/// Adds the templates of an image to the variables of its type. `own` has the names of the settings for only that type.
+/// Adds the templates of an image to the variables of its type. `type_settings` has the names of the settings that
+/// apply only to that type.
 pub fn add_own_templates<'a>(
     env: &mut BTreeMap<String, String>,
     image: &ImageSpec,
-    own: impl Iterator<Item = &'a str>,
+    type_settings: impl Iterator<Item = &'a str>,
 ) {
-    let mut templates = image.own_templates(env, own);
+    let mut templates = image.own_templates(env, type_settings);
     mark_templates(&mut templates);
     for (name, template) in templates {
         env.insert(format!("{OWN_PREFIX}{name}"), template);
     }
+
     if image.container.is_isolated() {
         env.insert(ONLY_OWN.to_owned(), String::new());
     }
@@ -42,39 +44,38 @@ pub(super) fn is_template(value: &str) -> bool {
 /// Removes the variables that [`mark_templates`] has marked, and returns their templates.
 pub fn take_templates(env: &mut BTreeMap<String, String>) -> BTreeMap<String, String> {
     let prefix = format!("{MARKER}{MARKER}");
-    let marked = env.extract_if(.., |_, value| is_template(value));
-    marked.map(|(name, value)| (name, value.replacen(&prefix, "", 1))).collect()
+    env.extract_if(.., |_, value| is_template(value))
+        .map(|(name, value)| (name, value.replacen(&prefix, "", 1)))
+        .collect()
 }
 
 /// Fills in templates with the other variables. A variable that contains a secret becomes one.
 ///
-/// Those of an image's `environment` come last, and may replace all others.
+/// The templates of an image's `environment` come last, and may replace all other variables.
 pub fn fill_templates(
     mut templates: BTreeMap<String, String>,
     env: &mut BTreeMap<String, String>,
     secrets: &mut BTreeSet<String>,
 ) {
     let is_own = |name: &String, _: &mut String| name.starts_with(OWN_PREFIX);
-    // Without a `$`, a value was not marked, so it is its own template.
-    let own: Vec<_> = templates.extract_if(.., is_own).chain(env.extract_if(.., is_own)).collect();
-    let fill = |name: &String, template: &str, env: &BTreeMap<_, _>, secrets: &BTreeSet<_>| {
-        let filled = interpolate(template, &|name| env.get(name).cloned());
-        let is_secret = secrets.contains(name) || filled.used.iter().any(|one| secrets.contains(one));
-        (is_secret, filled)
-    };
+    // A value without a `$` was not marked, so it is still in `env`, and serves as its own template.
+    let own_templates: Vec<_> = templates.extract_if(.., is_own).chain(env.extract_if(.., is_own)).collect();
+
     let mut values = Vec::new();
     for (name, template) in &templates {
-        values.push((name.as_str(), fill(name, template, env, secrets)));
+        values.push((name.as_str(), fill_template(name, template, env, secrets)));
     }
     set_filled(values.drain(..), env, secrets);
-    for (name, template) in &own {
-        let (is_secret, filled) = fill(name, template, env, secrets);
-        if let Some(short) = name.strip_prefix(OWN_PREFIX)
-            && !is_left_out(template, &filled)
+
+    for (name, template) in &own_templates {
+        let filled = fill_template(name, template, env, secrets);
+        if let Some(unprefixed) = name.strip_prefix(OWN_PREFIX)
+            && !is_left_out(template, &filled.interpolated)
         {
-            values.push((short, (is_secret, filled)));
+            values.push((unprefixed, filled));
         }
     }
+
     if env.contains_key(ONLY_OWN) {
         env.retain(|name, _| name == "PM_COMMIT");
     }
@@ -82,18 +83,35 @@ pub fn fill_templates(
     set_filled(values.into_iter(), env, secrets);
 }
 
+struct FilledTemplate {
+    interpolated: Interpolated,
+    /// True if the variable is a secret, or its template has used one.
+    is_secret: bool,
+}
+
+fn fill_template(
+    name: &str,
+    template: &str,
+    env: &BTreeMap<String, String>,
+    secrets: &BTreeSet<String>,
+) -> FilledTemplate {
+    let interpolated = interpolate(template, &|variable| env.get(variable).cloned());
+    let is_secret = secrets.contains(name) || interpolated.used.iter().any(|variable| secrets.contains(variable));
+    FilledTemplate { interpolated, is_secret }
+}
+
 fn set_filled<'a>(
-    values: impl Iterator<Item = (&'a str, (bool, Interpolated))>,
+    values: impl Iterator<Item = (&'a str, FilledTemplate)>,
     env: &mut BTreeMap<String, String>,
     secrets: &mut BTreeSet<String>,
 ) {
-    for (name, (is_secret, filled)) in values {
+    for (name, FilledTemplate { interpolated, is_secret }) in values {
         if is_secret {
             secrets.insert(name.to_owned());
         } else {
             secrets.remove(name);
         }
-        env.insert(name.to_owned(), filled.text);
+        env.insert(name.to_owned(), interpolated.text);
     }
 }
 
@@ -114,8 +132,7 @@ mod tests {
     use crate::application::image::container::{VALUE_PREFIX, fill_argument};
 
     fn variables(pairs: &[(&str, &str)]) -> BTreeMap<String, String> {
-        let pairs = pairs.iter();
-        pairs.map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
+        pairs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
     }
 
     #[test]
@@ -130,9 +147,12 @@ mod tests {
     /// The variables and the secrets of a process with these parameters.
     fn process(parameters: &str) -> (BTreeMap<String, String>, BTreeSet<String>) {
         let manifest = format!(
-            "manifest: {{format: 1}}\napplication: {{name: a}}\ninstances:\n  - name: web\n    runtime: {{plugin: paasmaker.runtime.image, version: 1, parameters: {{image: 'a:1', {parameters}}}}}"
+            "manifest: {{format: 1}}\napplication: {{name: a}}\n\
+             instances:\n  - name: web\n    runtime: {{plugin: paasmaker.runtime.image, version: 1, parameters: \
+             {{image: 'a:1', {parameters}}}}}"
         );
         let spec = crate::manifest::parse(&manifest).unwrap().spec;
+
         let mut env = variables(&[("URL", "db://me:${PASSWORD}@db")]);
         mark_templates(&mut env);
         env.extend(variables(&[("PASSWORD", "p$w d"), ("OTHER", "x"), ("LEVEL", "debug")]));

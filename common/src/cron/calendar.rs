@@ -64,6 +64,7 @@ pub(super) fn date_time(minute: i64) -> Option<DateTime> {
     if minute > LAST_MINUTE {
         return None;
     }
+
     let (year, month, day) = date(minute.div_euclid(DAY));
     let minute_of_day = minute.rem_euclid(DAY);
     DateTime::new(
@@ -128,6 +129,7 @@ mod tests {
             assert_eq!(month, Month::from_index(month.index));
             assert_eq!(month.days, i64::from(expected.days_in_month()));
             assert_eq!(month.first_weekday(), i64::from(expected.first_of_month().weekday().to_sunday_zero_offset()));
+
             expected = expected.tomorrow().unwrap();
             day += 1;
         }

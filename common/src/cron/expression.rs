@@ -140,15 +140,18 @@ pub(super) fn parse(text: &str) -> Result<Pattern, ScheduleError> {
     if text.len() > EXPRESSION_MAX_BYTES {
         return Err(ScheduleError::TooLong);
     }
+
     let expanded = expand_nickname(text.trim())?;
     let fields: Vec<&str> = expanded.split_whitespace().collect();
     let Ok(fields) = <[&str; 5]>::try_from(fields.as_slice()) else {
         return Err(ScheduleError::FieldCount { found: fields.len() });
     };
+
     for (text, field) in fields.iter().zip(&FIELDS) {
         check::check(text, field)?;
     }
-    let Ok(cron) = read(fields) else {
+
+    let Ok(cron) = parse_with_croner(fields) else {
         return Err(invalid_field(fields));
     };
     let pattern = bits::pattern(fields, &cron);
@@ -159,8 +162,8 @@ pub(super) fn parse(text: &str) -> Result<Pattern, ScheduleError> {
 }
 
 /// Lets croner parse the fields that it supports, and replaces periods with `*`.
-fn read(fields: [&str; 5]) -> Result<Cron, CronError> {
-    let plain: Vec<String> = fields
+fn parse_with_croner(fields: [&str; 5]) -> Result<Cron, CronError> {
+    let supported_fields: Vec<String> = fields
         .into_iter()
         .zip(&FIELDS)
         .map(|(text, field)| match bits::period(text) {
@@ -169,10 +172,10 @@ fn read(fields: [&str; 5]) -> Result<Cron, CronError> {
             None => wrap::as_lists(text, field),
         })
         .collect();
-    CronParser::builder().seconds(Seconds::Disallowed).year(Year::Disallowed).build().parse(&plain.join(" "))
+    CronParser::builder().seconds(Seconds::Disallowed).year(Year::Disallowed).build().parse(&supported_fields.join(" "))
 }
 
-/// croner accepts 7 as Sunday, except for the last Sunday of a month.
+/// Replaces 7 with 0 where it names the last Sunday of a month. croner accepts 7 as Sunday everywhere else.
 fn last_sunday_as_zero(weekday: &str) -> String {
     let entries: Vec<&str> = weekday
         .split(',')
@@ -185,14 +188,14 @@ fn last_sunday_as_zero(weekday: &str) -> String {
     entries.join(",")
 }
 
-/// Parses each field with all others replaced by `*`, to find the one with the fault.
+/// Parses each field with all others replaced by `*`, to find the field with the fault.
 fn invalid_field(fields: [&str; 5]) -> ScheduleError {
     for (index, (text, field)) in fields.into_iter().zip(&FIELDS).enumerate() {
         let mut isolated = ["*"; 5];
         if let Some(slot) = isolated.get_mut(index) {
             *slot = text;
         }
-        if let Err(error) = read(isolated) {
+        if let Err(error) = parse_with_croner(isolated) {
             return field.fault(text, error.to_string());
         }
     }

@@ -3,7 +3,8 @@
 //! It ignores time zones: minutes are counted from 1970-01-01T00:00 in local time, as if every day had 24 hours.
 #![expect(
     clippy::arithmetic_side_effects,
-    reason = "minutes stay within the calendar's years and periods within 32 bits, so every sum and product fits into 64 bits"
+    reason = "minutes stay within the calendar's years and periods within 32 bits, so every sum and product fits \
+         into 64 bits"
 )]
 
 use super::calendar::{DAY, HOUR, LAST_MINUTE, Month};
@@ -40,7 +41,7 @@ impl Pattern {
         None
     }
 
-    /// The minute itself if it matches. Otherwise a later one before which none matches.
+    /// The minute itself if it matches. Otherwise a later minute, such that no minute before it matches.
     fn earliest(&self, minute: i64) -> i64 {
         let day = minute.div_euclid(DAY);
         let month = Month::from_day(day);
@@ -48,15 +49,18 @@ impl Pattern {
         if next_month != month.index {
             return Month::from_index(next_month).first_day * DAY;
         }
+
         let next_day = self.days.next(day, month);
         if next_day != day {
             return next_day * DAY;
         }
+
         let hour = minute.div_euclid(HOUR);
         let next_hour = self.hours.next(hour);
         if next_hour != hour {
             return next_hour * HOUR;
         }
+
         self.minutes.next(minute)
     }
 }
@@ -113,10 +117,10 @@ impl Days {
         let end = month.end_day();
         let kind = usize::try_from((month.days - SHORTEST_MONTH) * 7 + month.first_weekday());
         let days = kind.ok().and_then(|kind| self.by_month.get(kind)).copied().unwrap_or_default();
+
         let rest = days >> (day - month.first_day);
-        let listed = if rest == 0 { end } else { day + i64::from(rest.trailing_zeros()) };
-        let counted = self.every.iter().flatten();
-        counted.map(|period| Unit::Every(*period).next(day)).fold(listed, i64::min).min(end)
+        let next_listed = if rest == 0 { end } else { day + i64::from(rest.trailing_zeros()) };
+        self.every.iter().flatten().map(|period| Unit::Every(*period).next(day)).fold(next_listed, i64::min).min(end)
     }
 }
 
@@ -130,6 +134,7 @@ mod tests {
         for (value, expected) in [(0, 0), (1, 15), (45, 45), (46, 60), (-1, 0), (-60, -60)] {
             assert_eq!(quarters.next(value), expected, "{value}");
         }
+
         for (value, expected) in [(0, 0), (1, 7), (7, 7), (8, 14), (-1, 0), (-8, -7)] {
             assert_eq!(Unit::Every(7).next(value), expected, "{value}");
         }

@@ -103,21 +103,24 @@ impl Zone {
             let local_ms = now_ms + offset_ms(offset);
             return Some(local_ms.div_euclid(MINUTE_MS) + 1);
         }
+
         // A clock change that happens at this very instant is included.
-        let next_ms = jiff::Timestamp::from_millisecond(now_ms + 1).ok()?;
-        let Some(change) = time_zone.preceding(next_ms).next() else {
+        let just_after = jiff::Timestamp::from_millisecond(now_ms + 1).ok()?;
+        let Some(change) = time_zone.preceding(just_after).next() else {
             let local_ms = now_ms + offset_ms(time_zone.to_offset(now));
             return Some(local_ms.div_euclid(MINUTE_MS) + 1);
         };
+
         let local_ms = now_ms + offset_ms(change.offset());
         let minute = local_ms.div_euclid(MINUTE_MS) + 1;
         let change_ms = change.timestamp().as_millisecond();
         if now_ms - change_ms > REPEATED_MAX_MS {
             return Some(minute);
         }
+
         let before = jiff::Timestamp::from_millisecond(change_ms - 1).ok()?;
-        // What the clock would have shown next before it was set back. Until it shows a later time again, every minute
-        // is a repetition.
+        // The local time that the clock would have shown next before it was set back. Until it shows a later time
+        // again, every minute is a repetition.
         let reached_ms = change_ms + offset_ms(time_zone.to_offset(before));
         let reached = reached_ms.div_euclid(MINUTE_MS) + i64::from(reached_ms % MINUTE_MS != 0);
         Some(minute.max(reached))
@@ -130,6 +133,7 @@ impl Zone {
         if let Ok(offset) = time_zone.to_fixed_offset() {
             return timestamp(local_ms - offset_ms(offset));
         }
+
         let local = calendar::date_time(minute)?;
         match time_zone.to_ambiguous_timestamp(local).offset() {
             AmbiguousOffset::Unambiguous { offset } => timestamp(local_ms - offset_ms(offset)),

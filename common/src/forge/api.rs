@@ -4,13 +4,32 @@ use serde_json::{Value, json};
 
 use super::{Forge, path_of};
 
+/// The header in which a forge expects a token.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TokenHeader {
+    /// The name of the header.
+    pub name: &'static str,
+    /// The text that precedes the token in the header's value.
+    pub prefix: &'static str,
+}
+
+/// A list in a forge's API.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ListEndpoint {
+    /// The path below the repository.
+    pub path: String,
+    /// The JSON pointer to the entries in the response.
+    pub entries_pointer: &'static str,
+}
+
 impl Forge {
     /// All kinds, in the order in which an unknown host is tried.
     pub const ALL: [Self; 3] = [Self::Gitea, Self::GitLab, Self::GitHub];
 
     /// The kind of a well-known host.
     pub fn of_host(repository: &str) -> Option<Self> {
-        match origin_of(repository)?.1.to_ascii_lowercase().as_str() {
+        let (_, host) = origin_of(repository)?;
+        match host.to_ascii_lowercase().as_str() {
             "github.com" => Some(Self::GitHub),
             "gitlab.com" => Some(Self::GitLab),
             _ => None,
@@ -19,14 +38,16 @@ impl Forge {
 
     /// The URL of a repository in the API; none for an SSH address.
     pub fn api_of(self, repository: &str) -> Option<String> {
-        let ((scheme, host), path) = (origin_of(repository)?, path_of(repository));
+        let (scheme, host) = origin_of(repository)?;
+        let path = path_of(repository);
+
         Some(match self {
             Self::GitHub if Self::of_host(repository) == Some(self) => {
                 format!("https://api.github.com/repos/{path}")
             }
             Self::GitHub => format!("{scheme}://{host}/api/v3/repos/{path}"),
             Self::Gitea => {
-                // It may be served below a path.
+                // Gitea may be served below a path.
                 let root_length = path.rmatch_indices('/').nth(1).map_or(0, |(at, _)| at.saturating_add(1));
                 let (root, name) = path.split_at(root_length);
                 format!("{scheme}://{host}/{root}api/v1/repos/{name}")
@@ -36,28 +57,33 @@ impl Forge {
         })
     }
 
-    /// The header for a token, and the text that precedes the token in it.
-    pub const fn authorization(self) -> (&'static str, &'static str) {
+    /// The header for a token.
+    pub const fn authorization(self) -> TokenHeader {
         match self {
-            Self::GitHub => ("authorization", "Bearer "),
-            Self::Gitea => ("authorization", "token "),
-            Self::GitLab => ("private-token", ""),
+            Self::GitHub => TokenHeader { name: "authorization", prefix: "Bearer " },
+            Self::Gitea => TokenHeader { name: "authorization", prefix: "token " },
+            Self::GitLab => TokenHeader { name: "private-token", prefix: "" },
         }
     }
 
-    /// The list of a commit's latest statuses: the path below the repository, and the pointer to the entries.
-    pub fn statuses_list(self, commit: &str) -> (String, &'static str) {
+    /// The list of a commit's latest statuses.
+    pub fn statuses_list(self, commit: &str) -> ListEndpoint {
         match self {
-            Self::GitHub | Self::Gitea => (format!("commits/{commit}/status"), "/statuses"),
-            Self::GitLab => (format!("repository/commits/{commit}/statuses"), ""),
+            Self::GitHub | Self::Gitea => {
+                ListEndpoint { path: format!("commits/{commit}/status"), entries_pointer: "/statuses" }
+            }
+            Self::GitLab => ListEndpoint { path: format!("repository/commits/{commit}/statuses"), entries_pointer: "" },
         }
     }
 
-    /// The list of a commit's workflow runs or pipelines, in the form of [`Self::statuses_list`].
-    pub fn runs_list(self, commit: &str) -> Option<(String, &'static str)> {
+    /// The list of a commit's workflow runs or pipelines.
+    pub fn runs_list(self, commit: &str) -> Option<ListEndpoint> {
         match self {
-            Self::GitHub => Some((format!("actions/runs?head_sha={commit}"), "/workflow_runs")),
-            Self::GitLab => Some((format!("pipelines?sha={commit}"), "")),
+            Self::GitHub => Some(ListEndpoint {
+                path: format!("actions/runs?head_sha={commit}"),
+                entries_pointer: "/workflow_runs",
+            }),
+            Self::GitLab => Some(ListEndpoint { path: format!("pipelines?sha={commit}"), entries_pointer: "" }),
             Self::Gitea => None,
         }
     }
@@ -73,8 +99,8 @@ impl Forge {
 
     /// The body that creates a webhook for pushes and pull requests.
     pub fn new_hook(self, url: &str, secret: &str) -> Value {
-        let (config, events) =
-            (json!({ "url": url, "content_type": "json", "secret": secret }), ["push", "pull_request"]);
+        let config = json!({ "url": url, "content_type": "json", "secret": secret });
+        let events = ["push", "pull_request"];
         match self {
             Self::GitHub => {
                 json!({ "name": "web", "active": true, "events": events, "config": config })
@@ -90,11 +116,11 @@ impl Forge {
 
     /// The ID of a listed webhook, if it has this URL.
     pub fn hook_id(self, hook: &Value, url: &str) -> Option<u64> {
-        let own = match self {
+        let hook_url = match self {
             Self::GitHub | Self::Gitea => hook.pointer("/config/url")?,
             Self::GitLab => hook.get("url")?,
         };
-        (own == url).then_some(hook["id"].as_u64()?)
+        (hook_url == url).then_some(hook["id"].as_u64()?)
     }
 }
 

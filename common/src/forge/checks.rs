@@ -8,14 +8,15 @@ use serde_json::Value;
 
 use super::STATUS_NAME;
 
-/// The length of a check's name in a message.
+/// The most characters of a check's name in a message.
 const NAME_MAX_CHARACTERS: usize = 60;
 
 /// The events after which a workflow of GitHub tests a commit. Schedules, Dependabot, comments and most other events
 /// also start runs, which belong to whichever commit is the newest.
 const TESTING_EVENTS: [&str; 3] = ["push", "pull_request", "merge_group"];
 
-/// The sources of GitLab's pipelines that do not test a commit. All others run the one pipeline that the commit defines.
+/// The sources of GitLab's pipelines that do not test a commit. All other sources run the one pipeline that the commit
+/// defines.
 const UNRELATED_SOURCES: [&str; 7] = [
     "schedule",
     "chat",
@@ -47,6 +48,7 @@ impl Checks {
             if is_ignored {
                 continue;
             }
+
             // GitHub creates jobs as they become ready. GitLab creates all at once, and then they say more than their
             // pipeline, whose status includes the cluster's own. An old GitLab does not name a job's pipeline.
             let may_belong = |job: &Value| job["pipeline_id"].is_null() || belongs_to(job, run);
@@ -56,12 +58,15 @@ impl Checks {
                 checks.add_as(&format!("pipeline {}", run["id"]), run);
             }
         }
-        jobs.iter().for_each(|job| checks.add(job));
+
+        for job in &jobs {
+            checks.add(job);
+        }
         checks
     }
 
     /// True if a check has failed, or has not ended.
-    pub fn hold_back(&self) -> bool {
+    pub fn block_deployment(&self) -> bool {
         !self.failed.is_empty() || !self.pending.is_empty()
     }
 
@@ -76,7 +81,7 @@ impl Checks {
     fn add_as(&mut self, name: &str, entry: &Value) {
         let name = format!("{name:.NAME_MAX_CHARACTERS$}");
         match state(entry) {
-            // These have tested nothing, and a manual job of GitLab may never be started.
+            // Such entries have tested nothing, and a manual job of GitLab may never be started.
             "skipped" | "manual" => {}
             "success" | "neutral" | "warning" => self.has_passed = true,
             _ if entry["allow_failure"] == true => self.has_passed = true,
@@ -87,7 +92,7 @@ impl Checks {
     }
 }
 
-/// True unless something other than the commit has started the run. An old GitLab does not say.
+/// True unless something other than the commit has started the run. An old GitLab does not report the source.
 fn tests_commit(run: &Value) -> bool {
     match run["event"].as_str() {
         Some(event) => TESTING_EVENTS.contains(&event),
@@ -97,10 +102,14 @@ fn tests_commit(run: &Value) -> bool {
 
 /// True if `other` repeats the work of `run`. Of two simultaneous runs, the forge may cancel either.
 fn replaces(other: &Value, run: &Value) -> bool {
-    let share = |keys: &[&str]| keys.iter().all(|key| other[key] == run[key]);
+    let have_same = |keys: &[&str]| keys.iter().all(|key| other[key] == run[key]);
     let is_void = |run: &Value| matches!(state(run), "cancelled" | "canceled" | "skipped");
-    let is_later = share(&["head_branch", "ref"]) && other["id"].as_u64() > run["id"].as_u64();
-    share(&["workflow_id", "event", "source"]) && !is_void(other) && (is_later || is_void(run))
+
+    let does_same_work = have_same(&["workflow_id", "event", "source"]);
+    let is_later = have_same(&["head_branch", "ref"]) && other["id"].as_u64() > run["id"].as_u64();
+    let takes_precedence = is_later || is_void(run);
+
+    does_same_work && !is_void(other) && takes_precedence
 }
 
 fn belongs_to(job: &Value, run: &Value) -> bool {
@@ -112,10 +121,9 @@ fn state(entry: &Value) -> &str {
     text(entry, &["conclusion", "state", "status"])
 }
 
-/// The text of the first of these keys that the entry has.
+/// The text of the first of these keys that the entry has; empty if it has none.
 fn text<'a>(entry: &'a Value, keys: &[&str]) -> &'a str {
-    let found = keys.iter().find_map(|key| entry[key].as_str());
-    found.unwrap_or_default()
+    keys.iter().find_map(|key| entry[key].as_str()).unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -205,9 +213,9 @@ mod tests {
     #[test]
     fn own_status_does_not_count_through_its_pipeline() {
         let pipeline = json!({ "id": 1, "status": "failed" });
-        let own = json!({ "name": "paasmaker: shop in default", "status": "failed", "pipeline_id": 1 });
+        let own_status = json!({ "name": "paasmaker: shop in default", "status": "failed", "pipeline_id": 1 });
 
-        assert_eq!(Checks::from_lists(&[pipeline], vec![own]), Checks::default());
+        assert_eq!(Checks::from_lists(&[pipeline], vec![own_status]), Checks::default());
     }
 
     /// Y2

@@ -19,7 +19,10 @@ pub struct HeldCommit {
 impl std::fmt::Display for HeldCommit {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(&self.reason)?;
-        self.next.iter().try_for_each(|next| write!(f, "; {next}"))
+        if let Some(next) = &self.next {
+            write!(f, "; {next}")?;
+        }
+        Ok(())
     }
 }
 

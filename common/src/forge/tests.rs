@@ -10,15 +10,15 @@ fn event(forge: Forge, name: &str, payload: &Value) -> Event {
 
 #[test]
 fn forge_is_identified_by_its_headers() {
-    let of = |sent: &[(&str, &'static str)]| {
-        let sent = sent.to_vec();
-        Forge::from_headers(|name| Some(sent.iter().find(|(sent, _)| *sent == name)?.1))
+    let identify = |headers: &[(&str, &'static str)]| {
+        let headers = headers.to_vec();
+        Forge::from_headers(|name| Some(headers.iter().find(|(header, _)| *header == name)?.1))
     };
     let gitea = [("x-github-event", "push"), ("x-gitea-event", "push")];
 
-    assert_eq!(of(&gitea), Some((Forge::Gitea, "push")));
-    assert_eq!(of(&gitea[..1]), Some((Forge::GitHub, "push")));
-    assert_eq!(of(&[("user-agent", "curl")]), None);
+    assert_eq!(identify(&gitea), Some((Forge::Gitea, "push")));
+    assert_eq!(identify(&gitea[..1]), Some((Forge::GitHub, "push")));
+    assert_eq!(identify(&[("user-agent", "curl")]), None);
 }
 
 #[test]
@@ -40,6 +40,7 @@ fn pushes_name_their_branch() {
 
     assert_eq!(event(Forge::GitHub, "push", &github), push("main", true));
     assert_eq!(event(Forge::Gitea, "push", &github), push("main", true));
+
     let delivery = Forge::GitLab.delivery("Push Hook", &gitlab).unwrap();
     assert_eq!(delivery.repository, "acme/web/shop");
     assert_eq!(delivery.event, push("sale", false));
@@ -79,10 +80,13 @@ fn pull_requests_from_forks_are_recognized() {
 
     let opened = github("opened", "acme/shop");
     assert_eq!(event(Forge::GitHub, "pull_request", &opened), expected(false, false));
+
     let pushed = github("synchronized", "eve/shop");
     assert_eq!(event(Forge::Gitea, "pull_request_sync", &pushed), expected(false, true));
+
     let labelled = github("labeled", "acme/shop");
     assert_eq!(event(Forge::GitHub, "pull_request", &labelled), Event::Other);
+
     assert_eq!(event(Forge::GitLab, "Merge Request Hook", &gitlab), expected(true, false));
 }
 
@@ -110,12 +114,13 @@ fn webhook_is_matched_to_its_repository_by_name() {
         "ssh://git@example.com:2222/acme/shop",
         "https://example.com/gitlab/acme/shop.git",
     ] {
-        assert!(is_at("acme/shop", address), "{address}");
+        assert!(matches_url("acme/shop", address), "{address}");
     }
+
     for address in ["https://github.com/notacme/shop.git", "https://github.com/acme/shop2", "shop"] {
-        assert!(!is_at("acme/shop", address), "{address}");
+        assert!(!matches_url("acme/shop", address), "{address}");
     }
-    assert!(!is_at("", "https://github.com/acme/shop"));
+    assert!(!matches_url("", "https://github.com/acme/shop"));
 }
 
 #[test]

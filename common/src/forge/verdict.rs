@@ -9,7 +9,7 @@ use crate::time::Span;
 const FIRST_CHECK_WAIT: Span = Span::seconds(2 * 60);
 /// The time after which a running check counts as failed. It is longer than most CI systems allow a job.
 const CHECK_TIMEOUT: Span = Span::seconds(2 * 3_600);
-/// The checks that a message names.
+/// The most checks that a message names.
 const NAMED_MAX: usize = 5;
 
 /// The decision about a commit. Texts list the names of checks.
@@ -17,13 +17,13 @@ const NAMED_MAX: usize = 5;
 pub enum Verdict {
     /// It is deployed, once.
     Deploy,
-    /// It waits for these checks; for the first one if the text is empty.
+    /// It waits for these checks. If the text is empty, it waits for its first check to appear.
     Wait(String),
     /// These checks have failed.
     Failed(String),
     /// These checks have not ended in time.
     TimedOut(String),
-    /// It has no checks, and may bring along commits that have not passed theirs.
+    /// It has no checks, and may bring along commits that have not passed their checks.
     Unchecked,
     /// It was deployed before, and the branch has returned to it.
     Earlier,
@@ -34,19 +34,19 @@ pub enum Verdict {
 pub struct Candidate<'a> {
     /// Its checks; none if the application does not wait for checks.
     pub checks: Option<&'a Checks>,
-    /// The verdict of the last look, if that found the same commit.
+    /// The verdict of the last inspection of the branch, if that found the same commit.
     pub previous: Option<&'a Verdict>,
     /// The time since the cluster first saw it.
     pub waited: Span,
     /// Passed checks count only after this time, because a quick check can end before a slow one is listed.
     pub least_wait: Span,
-    /// True if a webhook or a new connection has caused the look, and not a poll.
+    /// True if a webhook or a new connection has caused this inspection, and not a poll.
     pub is_asked: bool,
     /// True if the cluster has deployed it before, or tried to.
     pub was_deployed: bool,
     /// True if a rollback or a manual deployment has replaced what the branch last deployed.
     pub is_overruled: bool,
-    /// True if it is the live commit, or if that is its only parent.
+    /// True if it is the live commit, or if the live commit is its only parent.
     pub follows_live: bool,
     /// True if earlier commits of the branch had checks.
     pub expects_checks: bool,
@@ -54,15 +54,17 @@ pub struct Candidate<'a> {
 
 /// Decides whether a commit may go live without a person.
 pub fn decide(commit: &Candidate<'_>) -> Verdict {
+    let blocks_earlier_commit = commit.is_overruled || !commit.is_asked;
     let is_earlier = match commit.previous {
         Some(Verdict::Deploy) => return Verdict::Deploy,
-        Some(Verdict::Earlier) => commit.is_overruled || !commit.is_asked,
-        None => commit.was_deployed && (commit.is_overruled || !commit.is_asked),
+        Some(Verdict::Earlier) => blocks_earlier_commit,
+        None => commit.was_deployed && blocks_earlier_commit,
         Some(_) => commit.was_deployed && commit.is_overruled,
     };
     if is_earlier {
         return Verdict::Earlier;
     }
+
     let Some(checks) = commit.checks else {
         return Verdict::Deploy;
     };
@@ -116,6 +118,7 @@ mod tests {
             follows_live: false,
             expects_checks: true,
         };
+
         adjust(&mut commit);
         decide(&commit)
     }

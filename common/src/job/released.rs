@@ -1,7 +1,7 @@
 //! The stored and sent form of a job, which has only the names of steps that the first release knew.
 //!
-//! Released programs cannot read other names. So each later step is written as one that its kind of job does not have
-//! in that place, and is recognized again when it is read.
+//! Released programs cannot read other names. So each later step is written under the name of a released step that its
+//! kind of job does not have in that place, and is recognized again when it is read.
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
@@ -22,15 +22,17 @@ const RELEASED_NAMES: [(StepName, JobKind, StepName); 10] = [
 ];
 
 fn released_name(kind: JobKind, step: StepName) -> StepName {
-    let mut rows = RELEASED_NAMES.iter();
-    let row = rows.find(|row| (row.0, row.1) == (step, kind));
-    row.map_or(step, |(_, _, released)| *released)
+    RELEASED_NAMES
+        .iter()
+        .find(|(row_step, row_kind, _)| *row_step == step && *row_kind == kind)
+        .map_or(step, |(_, _, released)| *released)
 }
 
 fn true_name(kind: JobKind, released: StepName) -> StepName {
-    let mut rows = RELEASED_NAMES.iter();
-    let row = rows.find(|row| (row.2, row.1) == (released, kind));
-    row.map_or(released, |(step, _, _)| *step)
+    RELEASED_NAMES
+        .iter()
+        .find(|(_, row_kind, row_released)| *row_released == released && *row_kind == kind)
+        .map_or(released, |(step, _, _)| *step)
 }
 
 impl JobFailure {
@@ -44,8 +46,9 @@ impl JobFailure {
 
 impl Job {
     fn rename_steps(&mut self, rename: impl Fn(StepName) -> StepName) {
-        let names = self.steps.iter_mut().map(|step| &mut step.name);
-        for name in names.chain(self.failure.iter_mut().map(|failure| &mut failure.step)) {
+        let step_names = self.steps.iter_mut().map(|step| &mut step.name);
+        let failed_step = self.failure.iter_mut().map(|failure| &mut failure.step);
+        for name in step_names.chain(failed_step) {
             *name = rename(*name);
         }
     }
@@ -63,7 +66,7 @@ impl<'de> Deserialize<'de> for Job {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let mut job = Self::deserialize(deserializer)?;
         let kind = job.kind;
-        // Deployments of the first protocol version really have a step `package`, and none of the later ones.
+        // Deployments of the first protocol version really have a step `package`, and none of the later steps.
         if job.steps.iter().all(|step| step.name != StepName::Source) {
             job.rename_steps(|released| true_name(kind, released));
         }

@@ -27,7 +27,7 @@ pub enum Effect {
     /// Sets a variable for the program that follows.
     Assignment,
     /// Interprets operators and built-in commands: `&&`, `|`, `;`, `>`, `cd`.
-    Obedience,
+    Operator,
     /// Replaces the shell with a program: `exec`.
     Replacement,
     /// Inserts the home directory: `~/`.
@@ -53,43 +53,64 @@ const PORT_VARIABLES: [&str; 2] = ["PORT", "PM_PORT"];
 pub fn find_shell_syntax(launch_command: &str) -> Vec<ShellSyntax> {
     // A command that cannot be split is reported separately.
     let words = tokenize(launch_command).unwrap_or_default();
-    let mut found: Vec<ShellSyntax> = Vec::new();
+
+    let mut syntaxes: Vec<ShellSyntax> = Vec::new();
     let mut has_shell = false;
     let mut is_script = false;
+
     for (index, word) in words.iter().enumerate() {
         let text = word.masked(|_| true);
         // The script in `sh -c '…'` is interpreted by the shell that the command starts.
         if !is_script
-            && let Some(new) = in_word(word, index == 0)
-            && !found.iter().any(|known| known.effect == new.effect)
+            && let Some(syntax) = first_syntax_in(word, index == 0)
+            && !syntaxes.iter().any(|earlier| earlier.effect == syntax.effect)
         {
-            found.push(new);
+            syntaxes.push(syntax);
         }
+
         is_script = has_shell && text.starts_with('-') && text.ends_with('c');
         has_shell |= text.rsplit('/').next().is_some_and(|name| SHELLS.contains(&name));
     }
-    found
+
+    syntaxes
 }
 
 /// The first shell syntax in a word.
-fn in_word(word: &Word, is_first: bool) -> Option<ShellSyntax> {
-    let bare = word.masked(|written| written == Quoting::Bare);
+fn first_syntax_in(word: &Word, is_first: bool) -> Option<ShellSyntax> {
+    let bare = word.masked(|quoting| quoting == Quoting::Bare);
     // Shells replace variables in double quotation marks too.
-    let open = word.masked(|written| written != Quoting::Literal);
-    let entire_word = |effect| ShellSyntax { found: word.masked(|_| true), effect };
-    let variable = || {
-        let name = variable(&open)?;
-        let is_port = PORT_VARIABLES.contains(&name.as_str());
-        Some(ShellSyntax { effect: if is_port { Effect::Port } else { Effect::Variable }, found: format!("${name}") })
-    };
-    typographic(&bare)
-        .or_else(|| is_first.then(|| in_program_position(&bare)).flatten())
-        .or_else(|| is_operator(&bare).then_some(Effect::Obedience))
-        .or_else(|| (open.contains("$(") || open.contains('`')).then_some(Effect::Output))
-        .or_else(|| bare.starts_with("~/").then_some(Effect::Home))
-        .or_else(|| is_pattern(&bare).then_some(Effect::Files))
-        .map(entire_word)
-        .or_else(variable)
+    let expandable = word.masked(|quoting| quoting != Quoting::Literal);
+
+    if let Some(effect) = effect_of_whole_word(&bare, &expandable, is_first) {
+        return Some(ShellSyntax { found: word.masked(|_| true), effect });
+    }
+
+    let name = first_variable(&expandable)?;
+    let is_port = PORT_VARIABLES.contains(&name.as_str());
+    let effect = if is_port { Effect::Port } else { Effect::Variable };
+    Some(ShellSyntax { found: format!("${name}"), effect })
+}
+
+/// What a shell would do with a word, apart from replacing its variables.
+fn effect_of_whole_word(bare: &str, expandable: &str, is_first: bool) -> Option<Effect> {
+    if let Some(effect) = typographic(bare) {
+        return Some(effect);
+    }
+    if is_first && let Some(effect) = in_program_position(bare) {
+        return Some(effect);
+    }
+
+    if is_operator(bare) {
+        Some(Effect::Operator)
+    } else if expandable.contains("$(") || expandable.contains('`') {
+        Some(Effect::Output)
+    } else if bare.starts_with("~/") {
+        Some(Effect::Home)
+    } else if is_pattern(bare) {
+        Some(Effect::Files)
+    } else {
+        None
+    }
 }
 
 /// Characters that word processors and web pages use instead of quotation marks, spaces and hyphens.
@@ -113,24 +134,24 @@ fn in_program_position(bare: &str) -> Option<Effect> {
     } else if bare == "exec" {
         Some(Effect::Replacement)
     } else {
-        BUILT_IN.contains(&bare).then_some(Effect::Obedience)
+        BUILT_IN.contains(&bare).then_some(Effect::Operator)
     }
 }
 
-/// `&&`, `2>&1`, `>log`, `src;`. Inside a word, `;` and `&` are often part of a URL.
+/// True for words such as `&&`, `2>&1`, `>log` and `src;`. Inside a word, `;` and `&` are often part of a URL.
 fn is_operator(bare: &str) -> bool {
     let word = bare.trim_start_matches(|character: char| character.is_ascii_digit());
     word.starts_with(OPERATORS) || word.ends_with([';', '&'])
 }
 
-/// `*.jar`, but not `--allow-ips=*`: no file has such a name, so a shell leaves it unchanged.
+/// True for `*.jar`, but not for `--allow-ips=*`: no file has such a name, so a shell leaves it unchanged.
 fn is_pattern(bare: &str) -> bool {
     bare.contains('*') && !bare.starts_with('-')
 }
 
 /// The name of the first variable that a shell would replace.
-fn variable(open: &str) -> Option<String> {
-    open.split('$').skip(1).find_map(|after| {
+fn first_variable(expandable: &str) -> Option<String> {
+    expandable.split('$').skip(1).find_map(|after| {
         let after = after.strip_prefix('{').unwrap_or(after);
         let name: String =
             after.chars().take_while(|character| character.is_ascii_alphanumeric() || *character == '_').collect();
@@ -149,12 +170,12 @@ mod tests {
     #[test]
     fn shell_syntax_is_detected() {
         for (command, expected) in [
-            ("python3 app.py > log.txt", &[(">", Effect::Obedience)][..]),
-            ("python3 app.py 2>&1", &[("2>&1", Effect::Obedience)]),
-            ("cd src && python3 app.py", &[("cd", Effect::Obedience)]),
-            ("npm run build && npm start", &[("&&", Effect::Obedience)]),
-            ("app; other", &[("app;", Effect::Obedience)]),
-            ("app | tee log", &[("|", Effect::Obedience)]),
+            ("python3 app.py > log.txt", &[(">", Effect::Operator)][..]),
+            ("python3 app.py 2>&1", &[("2>&1", Effect::Operator)]),
+            ("cd src && python3 app.py", &[("cd", Effect::Operator)]),
+            ("npm run build && npm start", &[("&&", Effect::Operator)]),
+            ("app; other", &[("app;", Effect::Operator)]),
+            ("app | tee log", &[("|", Effect::Operator)]),
             ("exec app", &[("exec", Effect::Replacement)]),
             ("A=5000 python3 app.py", &[("A=5000", Effect::Assignment)]),
             ("app --port=$PORT", &[("$PORT", Effect::Port)]),
@@ -171,9 +192,9 @@ mod tests {
             ("publish -p ${PORT}", &[("$PORT", Effect::Port)]),
             ("bash run.sh $PORT", &[("$PORT", Effect::Port)]),
         ] {
-            let found = find_shell_syntax(command);
-            let found: Vec<_> = found.iter().map(|found| (found.found.as_str(), found.effect)).collect();
-            assert_eq!(found, expected, "{command}");
+            let syntaxes = find_shell_syntax(command);
+            let actual: Vec<_> = syntaxes.iter().map(|syntax| (syntax.found.as_str(), syntax.effect)).collect();
+            assert_eq!(actual, expected, "{command}");
         }
     }
 

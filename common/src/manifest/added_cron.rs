@@ -49,12 +49,16 @@ impl NewCron {
     pub fn spec(&self) -> Result<CronSpec, NewCronError> {
         let uri = match (&self.uri, &self.command) {
             (Some(uri), None) => read("path", &rule::URI, uri, |uri| Some(uri.to_owned()))?,
-            (None, Some(command)) => check_command(command).map(|()| String::new())?,
+            (None, Some(command)) => {
+                check_command(command)?;
+                String::new()
+            }
             (Some(_), Some(_)) | (None, None) => {
                 return Err(NewCronError { what: "cron", reason: "give either a `uri` or a `command`".to_owned() });
             }
         };
         let zone = self.timezone.as_deref().unwrap_or("UTC");
+
         Ok(CronSpec {
             name: read("name", &rule::CRON_NAME, &self.name, |text| CronName::parse(text).ok())?,
             runspec: read("schedule", &rule::RUNSPEC, &self.runspec, |text| Schedule::parse(text).ok())?,
@@ -75,18 +79,17 @@ impl NewCron {
     }
 }
 
-/// Also refuses the syntax of a shell. A manifest only gets a notice for that, but a request has no notices.
+/// Checks a command, and refuses shell syntax in it. A manifest only gets a notice for that, but a request has none.
 fn check_command(command: &str) -> Result<(), NewCronError> {
     read("command", &rule::CRON_COMMAND, command, |_| Some(()))?;
     match find_shell_syntax(command).first() {
         None => Ok(()),
-        Some(found) => Err(NewCronError { what: "command", reason: describe_shell_syntax(found, false) }),
+        Some(syntax) => Err(NewCronError { what: "command", reason: describe_shell_syntax(syntax, false) }),
     }
 }
 
 fn read<T>(what: &'static str, rule: &Rule, text: &str, parse: impl Fn(&str) -> Option<T>) -> Result<T, NewCronError> {
-    let value = (rule.check)(text).and_then(|()| parse(text).ok_or_else(String::new));
-    value.map_err(|mut reason| {
+    (rule.check)(text).and_then(|()| parse(text).ok_or_else(String::new)).map_err(|mut reason| {
         if reason.is_empty() {
             reason = format!("expected {}", rule.expected);
         }
@@ -100,19 +103,19 @@ mod tests {
 
     #[test]
     fn added_cron_is_validated_like_a_manifest_cron() {
-        let good = NewCron {
+        let valid_cron = NewCron {
             name: "clean".to_owned(),
             runspec: "@daily".to_owned(),
             command: Some("sh -c 'a && b'".to_owned()),
             ..NewCron::default()
         };
         let refusal = |change: fn(&mut NewCron)| {
-            let mut cron = good.clone();
+            let mut cron = valid_cron.clone();
             change(&mut cron);
             cron.spec().unwrap_err().to_string()
         };
 
-        assert_eq!(good.spec().unwrap().timeout, default::CRON_TIMEOUT);
+        assert_eq!(valid_cron.spec().unwrap().timeout, default::CRON_TIMEOUT);
         assert!(refusal(|cron| cron.runspec = "@dayly".into()).contains("`@daily`"));
         assert!(refusal(|cron| cron.timezone = Some("Mars".into())).contains("time zone"));
         assert!(refusal(|cron| cron.timeout = Some("2d".into())).contains("24h"));

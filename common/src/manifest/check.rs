@@ -1,7 +1,7 @@
 //! Checks the tree against the tables of the format, and collects the faults.
 //!
-//! This covers everything that depends on a single value. Rules for several values are in [`cross`](super::cross_checks). The
-//! tree's depth is bounded, so recursion is safe.
+//! This covers everything that depends on a single value. Rules for several values are in
+//! [`cross`](super::cross_checks). The tree's depth is bounded, so recursion is safe.
 
 mod free;
 
@@ -50,6 +50,7 @@ impl Checker<'_> {
         if self.faults.is_full() {
             return;
         }
+
         match shape {
             Shape::Map(table) => self.map(located, table),
             Shape::OneOrList(list) if located.node.text().is_some() => {
@@ -74,15 +75,14 @@ impl Checker<'_> {
     }
 
     fn unexpected(&mut self, located: &LocatedValue<'_>, expected: &str) {
-        let odd = odd_character(located.node);
-        let message = format!("found {}{odd}; expected {expected}", describe_node(located.node));
+        let hint = odd_character(located.node);
+        let message = format!("found {}{hint}; expected {expected}", describe_node(located.node));
         self.report(located, message);
     }
 
     /// Reports a value that should be a mapping, with a hint if the intended text is recognizable.
     fn expected_mapping(&mut self, located: &LocatedValue<'_>, expected: &str) {
-        let hint = located.node.text().and_then(mistake::mapping_hint);
-        match hint {
+        match located.node.text().and_then(mistake::mapping_hint) {
             Some(hint) => {
                 let message = format!("found {}: {hint}", describe_node(located.node));
                 self.report(located, message);
@@ -95,6 +95,7 @@ impl Checker<'_> {
         if !matches!(located.node.content, Content::Map(_)) {
             return self.expected_mapping(located, &format!("a mapping with {}", list_keys(table)));
         }
+
         let mut suggested = Vec::new();
         for entry in located.node.entries() {
             match table.key(&entry.key) {
@@ -104,6 +105,7 @@ impl Checker<'_> {
                 }
             }
         }
+
         self.require(located, table, &suggested);
     }
 
@@ -116,30 +118,32 @@ impl Checker<'_> {
         self.shape(located, &key.shape);
     }
 
-    /// Returns the key that was probably meant.
-    fn unknown_key(&mut self, located: &LocatedValue<'_>, found: &str, table: &Table) -> Option<&'static str> {
+    /// Reports an unknown key, and returns the key that was probably meant.
+    fn unknown_key(&mut self, located: &LocatedValue<'_>, name: &str, table: &Table) -> Option<&'static str> {
         if self.faults.is_full() {
             return None;
         }
-        let suggested = nearest(found, table.names());
-        let odd = mistake::odd_character(found).map(|odd| format!(": {odd}"));
+
+        let suggested = nearest(name, table.names());
+        let hint = mistake::odd_character(name).map(|hint| format!(": {hint}"));
         let message = format!(
             "unknown key {}{}{} (allowed here: {})",
-            excerpt(found),
-            odd.unwrap_or_default(),
+            excerpt(name),
+            hint.unwrap_or_default(),
             did_you_mean(suggested),
             list_keys(table)
         );
+
         self.faults.push(located.key, &located.path, message);
         suggested
     }
 
-    /// A misspelled key is reported once, not also as missing.
+    /// Reports the required keys that are missing. A misspelled key is reported once, not also as missing.
     fn require(&mut self, located: &LocatedValue<'_>, table: &'static Table, suggested: &[&str]) {
         for key in table.keys().filter(|key| key.required) {
             let is_present = |name| located.node.entry(name).is_some() || suggested.contains(&name);
             if !is_present(key.name) && !key.unless.is_some_and(is_present) {
-                let unless = key.unless.map(|other| format!(" unless there is a `{other}`"));
+                let unless = key.unless.map(|alternative| format!(" unless there is a `{alternative}`"));
                 let message = format!("`{}` is missing, and it is required{}", key.name, unless.unwrap_or_default());
                 self.faults.push(located.key, &located.path.key(key.name), message);
             }
@@ -148,13 +152,13 @@ impl Checker<'_> {
 
     fn list(&mut self, located: &LocatedValue<'_>, list: &'static List) {
         let Content::List(items) = &located.node.content else {
-            let one = located.node.text().filter(|_| matches!(list.of, Shape::Text(_)));
-            let expected = match one {
-                Some(text) => format!("a list, such as {}", excerpt(&format!("[{text}]"))),
-                None => "a list, whose entries start with a hyphen and a space".to_owned(),
+            let expected = match (&list.of, located.node.text()) {
+                (Shape::Text(_), Some(text)) => format!("a list, such as {}", excerpt(&format!("[{text}]"))),
+                _ => "a list, whose entries start with a hyphen and a space".to_owned(),
             };
             return self.unexpected(located, &expected);
         };
+
         if items.len() < list.min {
             self.unexpected(located, "a list with at least one entry");
         }
@@ -163,6 +167,7 @@ impl Checker<'_> {
             self.report(located, message);
             return;
         }
+
         for (index, item) in items.iter().enumerate() {
             let item = LocatedValue { node: item, path: located.path.index(index), key: item.position };
             self.shape(&item, &list.of);
@@ -174,28 +179,31 @@ impl Checker<'_> {
         let Content::Map(entries) = &located.node.content else {
             return self.expected_mapping(located, &format!("a mapping with {}", list_keys(table)));
         };
+
         let name = located.node.get("plugin");
-        let is_none = plugin.others == UnknownPlugins::KeptOrNone && name.is_some_and(Node::is_null);
-        let known = name.and_then(Node::text).and_then(|name| plugin.find(name));
+        let has_no_plugin = plugin.others == UnknownPlugins::KeptOrNone && name.is_some_and(Node::is_null);
+        let known_plugin = name.and_then(Node::text).and_then(|name| plugin.find(name));
+
         let mut suggested = Vec::new();
         for entry in entries {
             let inner = located.entry(entry);
-            match (table.key(&entry.key), known) {
+            match (table.key(&entry.key), known_plugin) {
                 (None, _) => suggested.extend(self.unknown_key(&inner, &entry.key, table)),
-                (Some(key), _) if is_none && key.name == "plugin" => {}
-                (Some(key), Some(known)) if matches!(key.shape, Shape::Parameters) => {
-                    self.parameters(&inner, &known.parameters);
+                (Some(key), _) if has_no_plugin && key.name == "plugin" => {}
+                (Some(key), Some(known_plugin)) if matches!(key.shape, Shape::Parameters) => {
+                    self.parameters(&inner, &known_plugin.parameters);
                 }
                 (Some(key), _) => self.known_key(&inner, key),
             }
         }
-        if is_none {
+
+        if has_no_plugin {
             return;
         }
         self.require(located, table, &suggested);
-        match known {
+        match known_plugin {
             Some(_) if suggested.contains(&"parameters") => {}
-            Some(known) => self.require_parameters(located, &known.parameters),
+            Some(known_plugin) => self.require_parameters(located, &known_plugin.parameters),
             None => self.unknown_plugin(located, plugin),
         }
     }
@@ -215,6 +223,7 @@ impl Checker<'_> {
         if located.node.entry("parameters").is_some() {
             return;
         }
+
         let path = located.path.key("parameters");
         for key in table.keys().filter(|key| key.required) {
             let message = format!("`parameters` is missing, and the plugin needs `{}` in it", key.name);
@@ -233,12 +242,13 @@ impl Checker<'_> {
         if plugin.others != UnknownPlugins::Refused || (super::rule::PLUGIN_NAME.check)(name).is_err() {
             return;
         }
-        let offered = plugin.known.iter().map(|known| known.name);
-        let suggested = did_you_mean(nearest(name, offered.clone()));
+
+        let known_names = plugin.known.iter().map(|known_plugin| known_plugin.name);
+        let suggestion = did_you_mean(nearest(name, known_names.clone()));
         let message = format!(
-            "unknown plugin {}{suggested} (allowed here: {})",
+            "unknown plugin {}{suggestion} (allowed here: {})",
             excerpt(name),
-            offered.collect::<Vec<_>>().join(", ")
+            known_names.collect::<Vec<_>>().join(", ")
         );
         self.faults.push(entry.value.position, &located.path.key("plugin"), message);
     }
@@ -250,17 +260,18 @@ impl Checker<'_> {
         if !self.is_clean(text, located.node.position, &located.path) {
             return;
         }
+
         if let Err(reason) = (rule.check)(text) {
             let expected = rule.expected;
-            let explained = match reason.as_str() {
+            let explanation = match reason.as_str() {
                 "" => format!("; expected {expected}"),
                 question if question.ends_with('?') => {
                     format!("; {question} (expected {expected})")
                 }
                 reason => format!(": {reason}; expected {expected}"),
             };
-            let odd = odd_character(located.node);
-            let message = format!("found {}{odd}{explained}", describe_node(located.node));
+            let hint = odd_character(located.node);
+            let message = format!("found {}{hint}{explanation}", describe_node(located.node));
             self.report(located, message);
         }
     }
@@ -278,28 +289,31 @@ impl Checker<'_> {
         if text.is_some_and(|text| choices.contains(&text)) {
             return;
         }
-        let suggested = text.and_then(|text| nearest(text, choices.iter().copied()));
-        let suggested = did_you_mean(suggested);
+
+        let suggestion = did_you_mean(text.and_then(|text| nearest(text, choices.iter().copied())));
         let message =
-            format!("found {}{suggested} (allowed here: {})", describe_node(located.node), choices.join(", "));
+            format!("found {}{suggestion} (allowed here: {})", describe_node(located.node), choices.join(", "));
         self.report(located, message);
     }
 
     /// Rejects control characters: none is safe in arguments, variables and logs alike.
     fn is_clean(&mut self, text: &str, position: Position, path: &Path) -> bool {
-        // Health checks write HTTP requests, the files of images may be from Windows, and entrypoints convert those.
-        let allows_return = || {
+        // Carriage returns are allowed in three places: health checks write HTTP requests, the files of images may be
+        // from Windows, and entrypoints convert such files.
+        let allows_carriage_return = || {
             let path = path.to_string();
             ["healthcheck.", "contents", "entrypoint"].iter().any(|key| path.contains(&format!(".parameters.{key}")))
         };
-        let control = |character: &char| match character {
+        let is_forbidden = |character: &char| match character {
             '\n' | '\t' => false,
-            '\r' => !allows_return(),
+            '\r' => !allows_carriage_return(),
             other => other.is_control(),
         };
-        let Some(character) = text.chars().find(control) else {
+
+        let Some(character) = text.chars().find(is_forbidden) else {
             return true;
         };
+
         let message = format!(
             "the text contains the control character U+{:04X}; only line breaks and tabs are allowed",
             u32::from(character)
@@ -311,8 +325,7 @@ impl Checker<'_> {
 
 /// Names a character in a text that is not what it looks like.
 fn odd_character(node: &Node) -> String {
-    let odd = node.text().and_then(mistake::odd_character);
-    odd.map(|odd| format!(" ({odd})")).unwrap_or_default()
+    node.text().and_then(mistake::odd_character).map(|hint| format!(" ({hint})")).unwrap_or_default()
 }
 
 /// False for values without any effect: null, 0, and anything empty.
@@ -338,5 +351,5 @@ pub(super) fn parse_integer(text: &str) -> Option<u64> {
     let digits = text.strip_prefix('+').unwrap_or(text);
     let is_decimal = digits.bytes().all(|byte| byte.is_ascii_digit());
     let is_plain = digits == "0" || !digits.starts_with('0');
-    (is_decimal && is_plain).then(|| digits.parse().ok()).flatten()
+    if is_decimal && is_plain { digits.parse().ok() } else { None }
 }

@@ -7,8 +7,8 @@ mod containers;
 mod routing;
 mod serving;
 
-use std::collections::BTreeMap;
 use std::collections::btree_map::Entry as Slot;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::excerpt::excerpt;
 use super::fault::Faults;
@@ -25,39 +25,36 @@ use crate::launch::{self, LaunchError};
 
 /// Checks the whole document.
 pub(super) fn check(root: &Node, faults: &mut Faults) {
-    let prepare = root.get("application").and_then(|node| node.get("prepare"));
-    let scripts = prepare.and_then(|prepare| prepare.get("commands"));
-    if let Some(linker) = scripts.and_then(linker) {
-        let path = Path::root().key("application").key("prepare").key("commands");
-        let message = "persistent directories exist only when instances start: move this to `startup`";
-        faults.push(linker.position, &path, message);
-    }
-    if let Some(runtime) = prepare.and_then(|prepare| prepare.get("runtime")) {
-        let path = Path::root().key("application").key("prepare");
-        warn_end_of_life(runtime, &path.key("runtime"), faults);
+    if let Some(prepare) = root.get("application").and_then(|application| application.get("prepare")) {
+        check_prepare(prepare, faults);
     }
     if let Some(application) = root.get("application") {
         check_keep(application, faults);
     }
+
     containers::check(root, faults);
     serving::check(root, faults);
     routing::check(root, faults);
+
     let instances = root.get("instances").map(Node::items).unwrap_or_default();
     let services = root.get("services").map(Node::items).unwrap_or_default();
     let mut type_names = Names::new("instance type");
     let mut service_names = Names::new("service");
     let mut hostnames = Names::new("hostname");
+
     for (index, instance) in instances.iter().enumerate() {
         let path = Path::root().key("instances").index(index);
         // Names become part of hostnames, which are not case-sensitive.
         type_names.claim(instance.get("name"), &path.key("name"), str::to_ascii_lowercase, faults);
         claim_hostnames(instance, &path, &mut hostnames, faults);
+
         check_crons(instance, &path, faults);
         check_shell_syntax(instance, &path, faults);
-        if let Some(linker) = instance.get("startup").and_then(linker)
+        if let Some(linker) = instance.get("startup").and_then(find_directory_linker)
             && !services.iter().any(|service| is_directory(service))
         {
-            let message = format!("it stores files in a service: add one with the plugin {}", service::FILESYSTEM);
+            let message =
+                format!("this script stores files in a service: add a service with the plugin {}", service::FILESYSTEM);
             faults.push(linker.position, &path.key("startup"), message);
         }
         if let Some(runtime) = instance.get("runtime") {
@@ -68,11 +65,24 @@ pub(super) fn check(root: &Node, faults: &mut Faults) {
             check_standalone(instance, &path, faults);
         }
     }
+
     for (index, service) in services.iter().enumerate() {
         let path = Path::root().key("services").index(index).key("name");
         service_names.claim(service.get("name"), &path, str::to_owned, faults);
         check_directory(service, &path, faults);
         check_keys_of_kind(service, index, faults);
+    }
+}
+
+fn check_prepare(prepare: &Node, faults: &mut Faults) {
+    let path = Path::root().key("application").key("prepare");
+
+    if let Some(linker) = prepare.get("commands").and_then(find_directory_linker) {
+        let message = "persistent directories exist only when instances start: move this to `startup`";
+        faults.push(linker.position, &path.key("commands"), message);
+    }
+    if let Some(runtime) = prepare.get("runtime") {
+        warn_end_of_life(runtime, &path.key("runtime"), faults);
     }
 }
 
@@ -90,10 +100,11 @@ fn check_keep(application: &Node, faults: &mut Faults) {
     }
 }
 
-/// Code for an old version may need changes, and the notice tells the user why.
+/// Adds a notice if a newer version replaces the requested version, because code for the old one may need changes.
 fn warn_end_of_life(runtime: &Node, path: &Path, faults: &mut Faults) {
     let text = |key| runtime.get(key).and_then(Node::text);
-    if let (Some(plugin), Some(version)) = (text("plugin"), text("version"))
+    if let Some(plugin) = text("plugin")
+        && let Some(version) = text("version")
         && runtime::is_end_of_life(plugin, version)
     {
         let message =
@@ -108,21 +119,22 @@ fn check_files_or_command(runtime: &Node, path: &Path, faults: &mut Faults) {
     let Some(parameters) = runtime.get("parameters") else {
         return;
     };
-    if let (Some(root), Some(_)) = (parameters.entry(DOCUMENT_ROOT), parameters.get(LAUNCH_COMMAND))
+    if let Some(document_root) = parameters.entry(DOCUMENT_ROOT)
+        && parameters.get(LAUNCH_COMMAND).is_some()
         && let Some(plugin) = runtime.get("plugin").and_then(Node::text)
         && runtime::has_parameter(plugin, DOCUMENT_ROOT)
         && runtime::has_parameter(plugin, LAUNCH_COMMAND)
     {
-        let message = "an instance type either serves the files of a `document_root` or runs a `launch_command`: make two instance types";
-        faults.push(root.position, &path.key("parameters").key(DOCUMENT_ROOT), message);
+        let message = "an instance type either serves the files of a `document_root` or runs a `launch_command`: \
+             make two instance types";
+        faults.push(document_root.position, &path.key("parameters").key(DOCUMENT_ROOT), message);
     }
 }
 
-/// The script that needs a directory service.
-fn linker(scripts: &Node) -> Option<&Node> {
-    let name = |script: &Node| script.get("plugin").and_then(Node::text) == Some(PERSISTENT_DIRECTORIES);
-    let mut scripts = scripts.items().iter().map(|script| &**script);
-    scripts.find(|script| name(script))
+/// The script that links persistent directories, which needs a directory service.
+fn find_directory_linker(scripts: &Node) -> Option<&Node> {
+    let is_linker = |script: &Node| script.get("plugin").and_then(Node::text) == Some(PERSISTENT_DIRECTORIES);
+    scripts.items().iter().map(|script| &**script).find(|script| is_linker(script))
 }
 
 fn is_directory(service: &Node) -> bool {
@@ -131,7 +143,8 @@ fn is_directory(service: &Node) -> bool {
 
 /// Directory services need a name that is valid for a directory.
 fn check_directory(node: &Node, path: &Path, faults: &mut Faults) {
-    if let Some(name) = node.get("name").filter(|_| is_directory(node))
+    if is_directory(node)
+        && let Some(name) = node.get("name")
         && let Some("." | "..") = name.text()
     {
         let message = "it becomes the name of a directory, so it cannot be `.` or `..`";
@@ -139,13 +152,16 @@ fn check_directory(node: &Node, path: &Path, faults: &mut Faults) {
     }
 }
 
-/// Only PostgreSQL has extensions, and only data on the cluster's machines has a standby. What the name of an offer
-/// stands for is not known here.
+/// Only PostgreSQL has extensions, and only data on the cluster's machines has a standby. A service that names an offer
+/// is skipped, because its kind is not known here.
 fn check_keys_of_kind(node: &Node, index: usize, faults: &mut Faults) {
-    let plugin = node.get("plugin").and_then(Node::text);
-    let Some(plugin) = plugin.filter(|plugin| service::names().any(|name| name == *plugin)) else {
+    let Some(plugin) = node.get("plugin").and_then(Node::text) else {
         return;
     };
+    if !service::names().any(|name| name == plugin) {
+        return;
+    }
+
     let server = service::server(plugin);
     for (key, is_allowed, message) in [
         (
@@ -155,7 +171,7 @@ fn check_keys_of_kind(node: &Node, index: usize, faults: &mut Faults) {
         ),
         ("standby", server.is_some() || is_directory(node), "only a database or a directory has a standby"),
     ] {
-        if let Some(entry) = node.entry(key).filter(|_| !is_allowed) {
+        if !is_allowed && let Some(entry) = node.entry(key) {
             let path = Path::root().key("services").index(index).key(key);
             faults.push(entry.position, &path, message);
         }
@@ -165,7 +181,13 @@ fn check_keys_of_kind(node: &Node, index: usize, faults: &mut Faults) {
 /// Names that must be unique.
 struct Names {
     kind: &'static str,
-    claimed: BTreeMap<String, (Position, String)>,
+    claimed: BTreeMap<String, FirstUse>,
+}
+
+/// Where a name first appears in the manifest.
+struct FirstUse {
+    position: Position,
+    path: String,
 }
 
 impl Names {
@@ -180,12 +202,13 @@ impl Names {
         let Some(text) = node.text() else {
             return;
         };
+
         match self.claimed.entry(normalize(text)) {
             Slot::Vacant(slot) => {
-                slot.insert((node.position, path.to_string()));
+                slot.insert(FirstUse { position: node.position, path: path.to_string() });
             }
             Slot::Occupied(first) => {
-                let (position, first_path) = first.get();
+                let FirstUse { position, path: first_path } = first.get();
                 let message = format!(
                     "the {} {} appears twice, first in {first_path} on line {}; each must be unique",
                     self.kind,
@@ -200,19 +223,19 @@ impl Names {
 
 /// A hostname belongs to one instance type. Repeating it within a type is harmless.
 fn claim_hostnames(instance: &Node, path: &Path, hostnames: &mut Names, faults: &mut Faults) {
-    let mut seen = BTreeMap::new();
+    let mut seen = BTreeSet::new();
     for (index, hostname) in instance.get("hostnames").map(Node::items).unwrap_or_default().iter().enumerate() {
         let Some(text) = hostname.text() else {
             continue;
         };
-        if seen.insert(routed_hostname(text), ()).is_none() {
+        if seen.insert(routed_hostname(text)) {
             let path = path.key("hostnames").index(index);
             hostnames.claim(Some(hostname), &path, routed_hostname, faults);
         }
     }
 }
 
-/// Chosen names must differ. Names that default to the uri may repeat, as in 2013.
+/// Checks a type's crons. Names that the user chose must differ; names that default to the uri may repeat, as in 2013.
 fn check_crons(instance: &Node, path: &Path, faults: &mut Faults) {
     let mut names = Names::new("cron");
     for (index, cron) in instance.get("crons").map(Node::items).unwrap_or_default().iter().enumerate() {
@@ -241,46 +264,48 @@ fn check_has_no_request(cron: &Node, path: &Path, faults: &mut Faults) {
 
 /// Commands with shell syntax are executed without a shell, and do something else than intended.
 fn check_shell_syntax(instance: &Node, path: &Path, faults: &mut Faults) {
-    let runtime = instance.get("runtime").filter(|runtime| {
-        let plugin = runtime.get("plugin").and_then(Node::text);
-        plugin.is_some_and(|plugin| runtime::has_parameter(plugin, LAUNCH_COMMAND))
-    });
-    let command = runtime
-        .and_then(|runtime| runtime.get("parameters"))
-        // With this parameter, variables are replaced.
-        .filter(|parameters| parameters.get("environment").is_none())
-        .and_then(|parameters| parameters.get(LAUNCH_COMMAND));
-    if let Some(command) = command {
+    let Some(runtime) = instance.get("runtime") else { return };
+    let Some(plugin) = runtime.get("plugin").and_then(Node::text) else { return };
+    let Some(parameters) = runtime.get("parameters") else { return };
+    // With the parameter `environment`, variables in the command are replaced.
+    let replaces_variables = parameters.get("environment").is_some();
+    if replaces_variables || !runtime::has_parameter(plugin, LAUNCH_COMMAND) {
+        return;
+    }
+
+    if let Some(command) = parameters.get(LAUNCH_COMMAND) {
         let path = path.key("runtime").key("parameters").key(LAUNCH_COMMAND);
         warn_shell_syntax(command, &path, !is_standalone(instance), faults);
     }
 }
 
 fn warn_shell_syntax(command: &Node, path: &Path, has_port: bool, faults: &mut Faults) {
-    for found in command.text().map(find_shell_syntax).unwrap_or_default() {
-        let message = describe_shell_syntax(&found, has_port);
+    for syntax in command.text().map(find_shell_syntax).unwrap_or_default() {
+        let message = describe_shell_syntax(&syntax, has_port);
         faults.notice(command.position, path, message);
     }
 }
 
 fn is_standalone(instance: &Node) -> bool {
-    let standalone = instance.get("standalone").and_then(Node::scalar);
-    standalone.and_then(Scalar::boolean) == Some(true)
+    instance.get("standalone").and_then(Node::scalar).and_then(Scalar::boolean) == Some(true)
 }
 
 /// What happens to a word with shell syntax, and what to write instead.
-pub(super) fn describe_shell_syntax(found: &ShellSyntax, has_port: bool) -> String {
+pub(super) fn describe_shell_syntax(syntax: &ShellSyntax, has_port: bool) -> String {
     const NO_SHELL: &str = "this command runs without a shell, so";
-    let word = excerpt(&found.found);
-    match found.effect {
+    let word = excerpt(&syntax.found);
+
+    match syntax.effect {
         Effect::Port if !has_port => {
             format!("{NO_SHELL} {word} is passed on unchanged; there is no port here")
         }
         Effect::Port => format!(
-            "{NO_SHELL} {word} is passed on unchanged; write `%(port)d` for the port, or let the program read `PORT` from its environment"
+            "{NO_SHELL} {word} is passed on unchanged; write `%(port)d` for the port, or let the program read `PORT` \
+             from its environment"
         ),
         Effect::Variable => format!(
-            "{NO_SHELL} {word} is passed on unchanged; let the program read the variable from its environment, or wrap the command in `sh -c 'exec …'`"
+            "{NO_SHELL} {word} is passed on unchanged; let the program read the variable from its environment, or \
+             wrap the command in `sh -c 'exec …'`"
         ),
         Effect::Output => {
             format!("{NO_SHELL} {word} is passed on unchanged; to use it, wrap the command in `sh -c 'exec …'`")
@@ -288,17 +313,19 @@ pub(super) fn describe_shell_syntax(found: &ShellSyntax, has_port: bool) -> Stri
         Effect::Assignment => {
             format!("{NO_SHELL} {word} is taken as the program's name; set variables under `env`")
         }
-        Effect::Obedience => {
+        Effect::Operator => {
             format!("{NO_SHELL} {word} has no special meaning; to use it, wrap the command in `sh -c '…'`")
         }
         Effect::Replacement => {
             format!("{NO_SHELL} {word} is taken as the program's name; remove it")
         }
         Effect::Home => format!(
-            "{NO_SHELL} {word} refers to a directory named `~`; write a path relative to the application's directory, or an absolute one"
+            "{NO_SHELL} {word} refers to a directory named `~`; write a path relative to the application's directory, \
+             or an absolute one"
         ),
         Effect::Files => format!(
-            "{NO_SHELL} {word} is taken as the name of one file; write its full name, or wrap the command in `sh -c 'exec …'`"
+            "{NO_SHELL} {word} is taken as the name of one file; write its full name, or wrap the command in \
+             `sh -c 'exec …'`"
         ),
         Effect::CurlyQuote => {
             format!("{word} has a curly quotation mark, which does not quote anything; use a straight one (\" or ')")
@@ -315,6 +342,7 @@ fn check_standalone(instance: &Node, path: &Path, faults: &mut Faults) {
     if let Some(health) = instance.entry("health") {
         faults.push(health.position, &path.key("health"), "a standalone type has no port for health probes");
     }
+
     if let Some(hostnames) = instance.entry("hostnames")
         && !hostnames.value.items().is_empty()
     {
@@ -335,6 +363,7 @@ fn check_standalone(instance: &Node, path: &Path, faults: &mut Faults) {
         let message = "a standalone type receives no requests, so `https` has no effect";
         faults.notice(https.position, &path.key("https"), message);
     }
+
     let Some(runtime) = instance.get("runtime") else {
         return;
     };
@@ -353,15 +382,14 @@ fn check_standalone(instance: &Node, path: &Path, faults: &mut Faults) {
 }
 
 fn has_command(runtime: &Node) -> bool {
-    let parameters = runtime.get("parameters");
-    parameters.is_some_and(|parameters| parameters.get(LAUNCH_COMMAND).is_some())
+    runtime.get("parameters").is_some_and(|parameters| parameters.get(LAUNCH_COMMAND).is_some())
 }
 
 fn check_has_no_port(runtime: &Node, path: &Path, faults: &mut Faults) {
-    let command = runtime.get("parameters").and_then(|parameters| parameters.get(LAUNCH_COMMAND));
-    let Some(command) = command else {
+    let Some(command) = runtime.get("parameters").and_then(|parameters| parameters.get(LAUNCH_COMMAND)) else {
         return;
     };
+
     // Other faults of the command were reported when it was checked by itself.
     if let Some(text) = command.text()
         && launch::arguments(text, None) == Err(LaunchError::NoPort)

@@ -21,15 +21,19 @@ const SIZE_FACTOR: usize = 16;
 pub fn read_document<T: DeserializeOwned>(text: &str) -> Result<T, Vec<Fault>> {
     let mut faults = Faults::default();
     let root = tree::build_larger(text, SIZE_FACTOR, &mut faults);
-    match root.map(|root| T::deserialize(Reader::of(&root, Path::root()))) {
-        _ if !faults.is_empty() => {}
-        Some(Ok(document)) => return Ok(document),
-        Some(Err(Mismatch { place, message })) => {
-            let (position, path) = place.unwrap_or((Position::START, Path::root()));
-            faults.push(position, &path, message);
+    let document = root.map(|root| T::deserialize(Reader::of(&root, Path::root())));
+
+    if faults.is_empty() {
+        match document {
+            Some(Ok(document)) => return Ok(document),
+            Some(Err(Mismatch { place, message })) => {
+                let (position, path) = place.unwrap_or((Position::START, Path::root()));
+                faults.push(position, &path, message);
+            }
+            None => faults.push(Position::START, &Path::root(), "it is empty"),
         }
-        None => faults.push(Position::START, &Path::root(), "it is empty"),
     }
+
     Err(faults.into_result().err().unwrap_or_default())
 }
 
@@ -50,14 +54,16 @@ impl de::Error for Mismatch {
         Self::custom("this value is out of range")
     }
 
-    fn unknown_field(found: &str, known: &'static [&'static str]) -> Self {
-        let hint = nearest(found, known.iter().copied())
-            .map_or_else(|| format!("expected one of {}", known.join(", ")), |near| format!("did you mean `{near}`?"));
-        Self::custom(format_args!("{} is not known here; {hint}", excerpt(found)))
+    fn unknown_field(name: &str, allowed: &'static [&'static str]) -> Self {
+        let hint = match nearest(name, allowed.iter().copied()) {
+            Some(suggestion) => format!("did you mean `{suggestion}`?"),
+            None => format!("expected one of {}", allowed.join(", ")),
+        };
+        Self::custom(format_args!("{} is not known here; {hint}", excerpt(name)))
     }
 
-    fn unknown_variant(found: &str, known: &'static [&'static str]) -> Self {
-        Self::unknown_field(found, known)
+    fn unknown_variant(name: &str, allowed: &'static [&'static str]) -> Self {
+        Self::unknown_field(name, allowed)
     }
 
     fn missing_field(key: &'static str) -> Self {
@@ -83,15 +89,19 @@ impl<'a> Reader<'a> {
         self.scalar.as_ref().is_some_and(Scalar::is_null)
     }
 
-    /// Visits a value that has been converted, or refuses one that is not what was `expected`.
+    /// Visits a converted value. If `value` is none, the conversion failed, and the error says what was `expected`.
     fn visit<T, R>(
         &self,
         value: Option<T>,
         expected: impl Display,
         visit: impl FnOnce(T) -> Result<R, Mismatch>,
     ) -> Result<R, Mismatch> {
-        let refused = || Err(de::Error::custom(format_args!("expected {expected}")));
-        value.map_or_else(refused, visit).map_err(|mut mismatch| {
+        let result: Result<R, Mismatch> = match value {
+            Some(value) => visit(value),
+            None => Err(de::Error::custom(format_args!("expected {expected}"))),
+        };
+
+        result.map_err(|mut mismatch| {
             mismatch.place.get_or_insert_with(|| (self.position, self.path.clone()));
             mismatch
         })
@@ -111,7 +121,7 @@ impl IntoDeserializer<'_, Mismatch> for Reader<'_> {
     }
 }
 
-/// Defines methods of a deserializer that do the same as another one.
+/// Defines methods of a deserializer that only call the method `$target`.
 macro_rules! same_as {
     ($target:ident: $($method:ident($($unused:ty),*))+) => {$(
         fn $method<V: Visitor<'de>>(self, $(_: $unused,)* visitor: V) -> Result<V::Value, Mismatch> {
@@ -148,8 +158,7 @@ impl<'de> de::Deserializer<'de> for Reader<'_> {
             Some(_) | None => self.is_null().then_some(&[][..]),
         };
         self.visit(items, "a list", |items| {
-            let numbered = items.iter().enumerate();
-            let readers = numbered.map(|(index, item)| Reader::of(item, self.path.index(index)));
+            let readers = items.iter().enumerate().map(|(index, item)| Reader::of(item, self.path.index(index)));
             visitor.visit_seq(SeqDeserializer::new(readers))
         })
     }
@@ -159,6 +168,7 @@ impl<'de> de::Deserializer<'de> for Reader<'_> {
             Some(Content::Map(entries)) => Some(&entries[..]),
             Some(_) | None => self.is_null().then_some(&[][..]),
         };
+
         self.visit(entries, "a mapping", |entries| {
             let readers = entries.iter().map(|entry| {
                 let path = self.path.key(&entry.key);

@@ -12,19 +12,20 @@ pub(super) fn advice(text: &str) -> String {
     truncate(text, ADVICE_CHARACTERS)
 }
 
-fn truncate(text: &str, characters: usize) -> String {
-    let mut result = String::from("`");
+fn truncate(text: &str, max_characters: usize) -> String {
+    let mut quoted = String::from("`");
     for (index, character) in text.chars().enumerate() {
-        if index >= characters {
-            result.push('…');
+        if index >= max_characters {
+            quoted.push('…');
             break;
         }
         if character.is_control() {
-            result.extend(character.escape_default());
+            quoted.extend(character.escape_default());
         } else {
-            result.push(character);
+            quoted.push(character);
         }
     }
-    result.push('`');
-    result
+
+    quoted.push('`');
+    quoted
 }

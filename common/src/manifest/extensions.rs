@@ -1,7 +1,7 @@
 //! The extensions of PostgreSQL that a manifest may request.
 
-/// None of these gives an application the server's files, its network or a superuser's rights. That rules out
-/// `adminpack`, `dblink`, `file_fdw`, `postgres_fdw`, `xml2` and untrusted languages.
+/// No extension in this list gives an application the server's files, its network or a superuser's rights. That rules
+/// out `adminpack`, `dblink`, `file_fdw`, `postgres_fdw`, `xml2` and untrusted languages.
 pub const EXTENSIONS: &[&str] = &[
     "autoinc",
     "bloom",

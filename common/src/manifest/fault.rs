@@ -19,6 +19,7 @@ impl Faults {
         if self.is_full() {
             return;
         }
+
         self.faults.push(Fault {
             line: position.line,
             column: position.column,
@@ -48,10 +49,12 @@ impl Faults {
             self.notices.sort_by_key(|notice| notice.line);
             return Ok(self.notices);
         }
+
         let is_full = self.is_full();
         self.faults.sort_by_key(|fault| (fault.line, fault.column));
         // Values behind aliases are checked once per use, so their faults may repeat.
         self.faults.dedup();
+
         if is_full {
             let (line, column) = self.faults.last().map_or((1, 1), |last| (last.line, last.column));
             self.faults.push(Fault {
@@ -61,6 +64,7 @@ impl Faults {
                 message: format!("no more than {FAULTS_MAX} faults are listed"),
             });
         }
+
         Err(self.faults)
     }
 }

@@ -297,7 +297,8 @@ static TIMEOUTS: Table = Table(&[
     ),
     Key::optional(
         "idle",
-        "How long a response that has started, or a WebSocket, may be idle; by default unlimited for responses, and 1h for WebSockets.",
+        "How long a response that has started, or a WebSocket, may be idle; \
+         by default unlimited for responses, and 1h for WebSockets.",
         Shape::Text(&rule::UP_TO_A_DAY),
     ),
 ]);

@@ -44,7 +44,7 @@ impl<'a> Line<'a> {
         Mistake { position: Position { line: self.number, column }, message: message.into() }
     }
 
-    /// The column after this many characters of the text.
+    /// The column after the given number of characters of the text.
     fn column_after(&self, characters: usize) -> u32 {
         let characters = u32::try_from(characters).unwrap_or(u32::MAX);
         self.column.saturating_add(characters)
@@ -53,8 +53,8 @@ impl<'a> Line<'a> {
     /// The text after the hyphen of a list entry, with its column; the line itself if it is not a list entry.
     fn entry(&self) -> (u32, &'a str) {
         let text = self.text.strip_prefix("- ").map_or(self.text, str::trim_start);
-        let before = self.text.chars().count().saturating_sub(text.chars().count());
-        (self.column_after(before), text)
+        let skipped = self.text.chars().count().saturating_sub(text.chars().count());
+        (self.column_after(skipped), text)
     }
 }
 
@@ -66,15 +66,17 @@ pub(super) fn find(text: &str, stop: Position, kind: &ErrorKind) -> Mistake {
         .map(|(number, line)| Line::new(number, line))
         .filter(|line| !line.text.is_empty() && !line.text.starts_with('#'))
         .collect();
+
     let mut upwards = lines.iter().rev();
     let Some(current) = upwards.next() else {
-        return unknown(stop);
+        return unknown_mistake(stop);
     };
     let above = upwards.next();
+
     lines
         .iter()
         .find_map(leftover)
-        .or_else(|| open(&lines, kind))
+        .or_else(|| unclosed_mark(&lines, kind))
         .or_else(|| value::find(current, stop, kind))
         .or_else(|| missing_space(current))
         .or_else(|| above.and_then(|above| missing_hyphen_space(above)))
@@ -83,11 +85,11 @@ pub(super) fn find(text: &str, stop: Position, kind: &ErrorKind) -> Mistake {
             let sibling = above.filter(|above| above.column == current.column)?;
             missing_space(sibling).or_else(|| missing_colon(sibling))
         })
-        .or_else(|| indentation(&lines))
-        .unwrap_or_else(|| unknown(stop))
+        .or_else(|| wrong_indentation(&lines))
+        .unwrap_or_else(|| unknown_mistake(stop))
 }
 
-fn unknown(position: Position) -> Mistake {
+fn unknown_mistake(position: Position) -> Mistake {
     Mistake {
         position,
         message: "check the quotation marks, brackets, colons and indentation here and on the line above".to_owned(),
@@ -109,14 +111,14 @@ fn leftover(line: &Line<'_>) -> Option<Mistake> {
 }
 
 /// A quotation mark or bracket that is opened on a line and not closed there.
-fn open(lines: &[Line<'_>], kind: &ErrorKind) -> Option<Mistake> {
-    let is_quote = matches!(
+fn unclosed_mark(lines: &[Line<'_>], kind: &ErrorKind) -> Option<Mistake> {
+    let is_quote_error = matches!(
         kind,
         ErrorKind::UnclosedQuotedScalar
             | ErrorKind::InvalidQuotedScalarIndent
             | ErrorKind::DocumentIndicatorInQuotedScalar
     );
-    let is_bracket = matches!(
+    let is_bracket_error = matches!(
         kind,
         ErrorKind::UnclosedFlowCollection { .. }
             | ErrorKind::UnexpectedEofFlowSequence
@@ -129,13 +131,15 @@ fn open(lines: &[Line<'_>], kind: &ErrorKind) -> Option<Mistake> {
             | ErrorKind::InvalidFlowScalarIndent
             | ErrorKind::MismatchedFlowCollectionEnd { .. }
     );
-    if !is_quote && !is_bracket {
+
+    if !is_quote_error && !is_bracket_error {
         return None;
     }
-    let mut upwards = lines.iter().rev();
-    upwards.find_map(|line| {
-        let (offset, character) = value::find_unclosed(line.text)?;
-        if ['"', '\''].contains(&character) != is_quote {
+
+    lines.iter().rev().find_map(|line| {
+        let value::OpenMark { offset, character } = value::find_unclosed(line.text)?;
+        let is_quotation_mark = ['"', '\''].contains(&character);
+        if is_quotation_mark != is_quote_error {
             return None;
         }
         let message = format!("`{character}` is opened here and not closed");
@@ -143,7 +147,7 @@ fn open(lines: &[Line<'_>], kind: &ErrorKind) -> Option<Mistake> {
     })
 }
 
-/// `name:shop`.
+/// A colon without a space after it, as in `name:shop`.
 fn missing_space(line: &Line<'_>) -> Option<Mistake> {
     let (column, text) = line.entry();
     let advice = space_after_colon(text)?;
@@ -154,43 +158,54 @@ fn missing_space(line: &Line<'_>) -> Option<Mistake> {
 fn space_after_colon(text: &str) -> Option<String> {
     let (key, value) = text.split_once(':')?;
     let is_value = !value.is_empty() && !value.starts_with([' ', '\t', '/', ':']);
+    if !is_key(key) || !is_value || text.contains(": ") {
+        return None;
+    }
+
     let reason = if value.starts_with(NO_BREAK_SPACES) {
         "a no-break space (U+00A0) follows the colon instead of an ordinary space"
     } else {
         "a space is missing after the colon"
     };
-    (is_key(key) && is_value && !text.contains(": ")).then(|| {
-        let corrected = format!("{key}: {}", value.trim_start());
-        format!("{reason}; write {}", advice(&corrected))
-    })
+    let corrected = format!("{key}: {}", value.trim_start());
+    Some(format!("{reason}; write {}", advice(&corrected)))
 }
 
-/// `-name: web`.
+/// A list entry without a space after its hyphen, as in `-name: web`.
 fn missing_hyphen_space(line: &Line<'_>) -> Option<Mistake> {
     let text = line.text.strip_prefix('-')?;
     let (key, _) = text.split_once(':')?;
-    is_key(key)
-        .then(|| line.mistake(format!("a space is missing after the hyphen; write {}", advice(&format!("- {text}")))))
+    if !is_key(key) {
+        return None;
+    }
+
+    let corrected = format!("- {text}");
+    Some(line.mistake(format!("a space is missing after the hyphen; write {}", advice(&corrected))))
 }
 
-/// `name shop`, `name = shop`, and text that is not indented far enough.
+/// A line without a colon: `name shop`, `name = shop`, or text that is not indented far enough.
 fn missing_colon(line: &Line<'_>) -> Option<Mistake> {
     let is_entry = line.text.starts_with('-') || line.text.starts_with(['[', ']', '{', '}']);
     if is_entry || line.text.contains(':') {
         return None;
     }
+
     let advice = colon_for_equals(line.text).unwrap_or_else(|| {
-        "this line has no colon: write a key and its value as `name: value`, and indent the continuation of a value more than its key".to_owned()
+        "this line has no colon: write a key and its value as `name: value`, and indent the continuation of a value \
+         more than its key"
+            .to_owned()
     });
     Some(line.mistake(advice))
 }
 
 fn colon_for_equals(text: &str) -> Option<String> {
     let (key, value) = text.split_once('=')?;
-    is_key(key.trim()).then(|| {
-        let corrected = format!("{}: {}", key.trim(), value.trim());
-        format!("a colon is missing between the key and its value; write {}", advice(&corrected))
-    })
+    if !is_key(key.trim()) {
+        return None;
+    }
+
+    let corrected = format!("{}: {}", key.trim(), value.trim());
+    Some(format!("a colon is missing between the key and its value; write {}", advice(&corrected)))
 }
 
 fn is_key(text: &str) -> bool {
@@ -199,8 +214,9 @@ fn is_key(text: &str) -> bool {
 }
 
 /// A line whose column matches none of the keys above it.
-fn indentation(lines: &[Line<'_>]) -> Option<Mistake> {
+fn wrong_indentation(lines: &[Line<'_>]) -> Option<Mistake> {
     let (current, above) = lines.split_last()?;
+
     let mut columns: Vec<u32> = Vec::new();
     for line in above.iter().rev() {
         for column in [line.entry().0, line.column] {
@@ -209,16 +225,18 @@ fn indentation(lines: &[Line<'_>]) -> Option<Mistake> {
             }
         }
     }
+
     if columns.is_empty() || columns.contains(&current.column) {
         return None;
     }
+
     columns.reverse();
-    let list = columns.iter().map(u32::to_string).collect::<Vec<_>>();
-    let plural = if columns.len() == 1 { "column" } else { "columns" };
+    let numbers = columns.iter().map(u32::to_string).collect::<Vec<_>>();
+    let noun = if columns.len() == 1 { "column" } else { "columns" };
     Some(current.mistake(format!(
-        "this line begins in column {}, but the keys above that it could belong to begin in {plural} {}",
+        "this line begins in column {}, but the keys above that it could belong to begin in {noun} {}",
         current.column,
-        list.join(", ")
+        numbers.join(", ")
     )))
 }
 

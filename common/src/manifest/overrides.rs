@@ -16,6 +16,7 @@ pub type Overrides = BTreeMap<InstanceTypeName, BTreeMap<String, String>>;
 /// The value that removes a key of the manifest.
 const OFF: &str = "off";
 
+/// The only key that can be overridden for the application, not for an instance type.
 const COMPARE: &str = "compare_releases";
 
 /// The longest value: more than any command line that people type.
@@ -29,12 +30,13 @@ pub const KEYS: &str = "command, port, health, memory, cpu, disk, sleep, start_t
 /// The spelling under which a key is stored.
 ///
 /// # Errors
-/// If it cannot be overridden, or not with this value.
+/// If the key cannot be overridden, or the value is too long.
 pub fn canonical_key(key: &str, value: &str) -> Result<String, String> {
     let key = key.trim().to_ascii_lowercase().replace('-', "_");
     if value.len() > VALUE_MAX_BYTES {
         return Err(format!("a value can have at most {VALUE_MAX_BYTES} bytes"));
     }
+
     match key.split('.').collect::<Vec<_>>()[..] {
         ["health", "path"] => Ok("health".to_owned()),
         ["launch_command"] => Ok("command".to_owned()),
@@ -58,22 +60,25 @@ pub fn values_of(spec: &InstanceTypeSpec) -> BTreeMap<String, String> {
     fn text(value: Option<impl ToString>) -> Option<String> {
         value.map(|value| value.to_string())
     }
+
     let command = match &spec.runtime.program {
         Program::Command { launch_command } => Some(launch_command.clone()),
         Program::Image(image) => image.command.clone(),
         Program::Environment | Program::Static { .. } | Program::Unsupported => None,
     };
-    let (limits, scale) = (&spec.limits, spec.scale.as_ref());
+    let limits = &spec.limits;
+    let scale = spec.scale.as_ref();
     let cores = limits.cpu_milli.map(|milli| f64::from(milli) / 1000.0);
+
     [
         ("command", command),
         ("port", text(spec.sandbox.port)),
-        ("health", text(spec.health.as_ref().map(|one| &one.path))),
+        ("health", text(spec.health.as_ref().map(|health| &health.path))),
         ("limits.memory", text(limits.memory.map(ByteSize))),
         ("limits.cpu", text(cores)),
         ("limits.disk", text(limits.disk.map(ByteSize))),
-        ("scale.min", text(scale.map(|one| one.min))),
-        ("scale.max", text(scale.map(|one| one.max))),
+        ("scale.min", text(scale.map(|scale| scale.min))),
+        ("scale.max", text(scale.map(|scale| scale.max))),
         ("sleep", text(spec.sleep)),
         ("start_timeout", text(Some(spec.start_timeout))),
         ("exclusive", text(Some(spec.exclusive))),
@@ -83,24 +88,27 @@ pub fn values_of(spec: &InstanceTypeSpec) -> BTreeMap<String, String> {
     .collect()
 }
 
-/// The tree with the overrides of the types that it has.
+/// Applies the overrides to the application, and to the instance types that the tree has.
 pub(super) fn apply(root: Rc<Node>, overrides: &Overrides) -> Rc<Node> {
-    // This key belongs to the application, whichever type it was set for.
-    let shared = overrides.values().filter_map(|values| values.get(COMPARE));
-    let root = shared.fold(root, |root, value| {
+    // `compare_releases` belongs to the application, whichever type it was set for.
+    let root = overrides.values().filter_map(|values| values.get(COMPARE)).fold(root, |root, value| {
         with_override(&root, &format!("application.{COMPARE}"), &value.replace(OFF, "false"))
     });
-    let Some(types) = root.get("instances").filter(|types| !overrides.is_empty() && !types.items().is_empty()) else {
+    if overrides.is_empty() {
+        return root;
+    }
+    let Some(types) = root.get("instances").filter(|types| !types.items().is_empty()) else {
         return root;
     };
-    let changed = types.items().iter().map(|node| {
+
+    let changed_types = types.items().iter().map(|node| {
         let name = node.get("name").and_then(|name| InstanceTypeName::parse(name.text()?).ok());
         let values = name.and_then(|name| overrides.get(&name)).into_iter().flatten();
         values
             .filter(|(key, _)| *key != COMPARE)
             .fold(Rc::clone(node), |node, (key, value)| with_override(&node, key, value))
     });
-    with_value(&root, &["instances"], Some(types.with(Content::List(changed.collect()))))
+    with_value(&root, &["instances"], Some(types.with(Content::List(changed_types.collect()))))
 }
 
 fn with_override(node: &Node, key: &str, value: &str) -> Rc<Node> {
@@ -111,6 +119,7 @@ fn with_override(node: &Node, key: &str, value: &str) -> Rc<Node> {
         "health" if !is_off => vec![key, "path"],
         _ => key.split('.').collect(),
     };
+
     let scalar = Scalar { text: value.to_owned(), plain: true };
     with_value(node, &path, (!is_off).then(|| node.with(Content::Scalar(scalar))))
 }

@@ -30,9 +30,12 @@ pub fn span(text: &str) -> Option<Span> {
         "y" => 365 * 86_400_000,
         _ => return None,
     };
+
     let thousandths = thousandths(number)?.checked_mul(unit_ms)?;
     // Fractions of a millisecond are too short to wait for.
-    (thousandths.checked_rem(1000) == Some(0)).then_some(())?;
+    if thousandths.checked_rem(1000) != Some(0) {
+        return None;
+    }
     thousandths.checked_div(1000).map(Span)
 }
 
@@ -97,6 +100,7 @@ fn thousandths(text: &str) -> Option<u64> {
     if !is_digits(integer) || !is_digits(fraction) || fraction.len() > 3 {
         return None;
     }
+
     let fraction = format!("{fraction:0<3}").parse::<u64>().ok()?;
     integer.parse::<u64>().ok()?.checked_mul(1000)?.checked_add(fraction)
 }

@@ -53,10 +53,9 @@ const RELEASE_TIMEOUT: Span = Span::seconds(30 * 60);
 pub(super) fn read(root: &Node) -> Read<VersionSpec> {
     let application = require(root, "application")?;
     let env = variables(application)?;
-    let services = items(root, "services").map(service);
-    let services = services.collect::<Read<Vec<_>>>()?;
-    let directory = services.iter().find(|service| service.is_directory());
-    let directory = directory.map(|service| service.name.as_str());
+    let services = items(root, "services").map(service).collect::<Read<Vec<_>>>()?;
+    let directory = services.iter().find(|service| service.is_directory()).map(|service| service.name.as_str());
+
     let mut spec = VersionSpec {
         application: name(require(application, "name")?, ApplicationName::parse)?,
         home: application.get("home").map(home).transpose()?,
@@ -67,62 +66,82 @@ pub(super) fn read(root: &Node) -> Read<VersionSpec> {
         recipe: recipe::recipe(root)?.map(|recipe| recipe.id),
         logs: application.get("logs").map(logs).transpose()?,
         prepare: prepare(application, &env)?,
-        release: application.get("release").map(|node| release(node, &env)).transpose()?,
+        release: application.get("release").map(|node| release_command(node, &env)).transpose()?,
         instance_types: items(root, "instances")
             .map(|instance| instance_type(instance, &env, directory))
             .collect::<Read<_>>()?,
         services,
     };
+
     if let Some(paths) = application.get("keep") {
         add_kept_paths(paths, &mut spec)?;
     }
-    add_build_of_system(application, &env, &mut spec)?;
+    add_images_and_apt(application, &env, &mut spec)?;
     files::add_templates(application, &mut spec)?;
+
     let mut file_servers = Vec::new();
     for (instance_type, node) in spec.instance_types.iter_mut().zip(items(root, "instances")) {
         if node.get("exclusive").is_some() {
             instance_type.exclusive = boolean(node, "exclusive")?;
             instance_type.overlap = (!instance_type.exclusive).then_some(Overlap::Allowed);
         }
-        file_servers.extend(node.get("static").map(|files| serving::file_server(files, instance_type)).transpose()?);
+        if let Some(files) = node.get("static") {
+            file_servers.push(serving::file_server(files, instance_type)?);
+        }
     }
     spec.instance_types.extend(file_servers);
+
     if let Some(tools) = application.get("tools").filter(|tools| !tools.entries().is_empty()) {
         spec.set_tools(&runtime::tools(tools)?);
     }
+
     Ok(spec)
 }
 
 /// Adds what images and Debian packages need: a build, even without commands, and the service for volumes.
-fn add_build_of_system(application: &Node, env: &BTreeMap<String, String>, spec: &mut VersionSpec) -> Read<()> {
+fn add_images_and_apt(application: &Node, env: &BTreeMap<String, String>, spec: &mut VersionSpec) -> Read<()> {
     let apt = items(application, "apt").map(text).collect::<Read<Vec<_>>>()?;
     for instance_type in &mut spec.instance_types {
         instance_type.sandbox.has_apt = !apt.is_empty() && instance_type.runtime.image().is_none();
     }
+
     if !apt.is_empty() || spec.images().next().is_some() {
         let prepare = spec.prepare.get_or_insert_default();
-        (prepare.apt, prepare.env) = (apt, env.clone());
+        prepare.apt = apt;
+        prepare.env = env.clone();
     }
-    spec.store_volumes().then_some(()).ok_or_else(|| {
-        unreadable(application, "no service `image-volumes` next to volumes, which are stored under this name")
-    })
+
+    if !spec.store_volumes() {
+        return Err(unreadable(
+            application,
+            "no service `image-volumes` next to volumes, which are stored under this name",
+        ));
+    }
+    Ok(())
 }
 
 /// Adds the kept paths, and the service that stores them.
 fn add_kept_paths(list: &Node, spec: &mut VersionSpec) -> Read<()> {
     let home = spec.home.as_deref().unwrap_or(HOME);
-    let paths = list.items().iter();
-    let paths = paths.map(|node| KeptPath::parse(node.text().unwrap_or_default(), home));
-    let paths: Result<Vec<KeptPath>, _> = paths.collect();
-    let added = paths.and_then(|paths| spec.add_kept_paths(&paths));
-    added.map_err(|_| unreadable(list, "no `keep` together with a service `kept` that is not a directory, or with a `filesystemlinker` for a directory above or below a kept path"))
+    let paths: Result<Vec<KeptPath>, _> =
+        list.items().iter().map(|node| KeptPath::parse(node.text().unwrap_or_default(), home)).collect();
+
+    paths.and_then(|paths| spec.add_kept_paths(&paths)).map_err(|_| {
+        unreadable(
+            list,
+            "no `keep` together with a service `kept` that is not a directory, or with a `filesystemlinker` for a \
+             directory above or below a kept path",
+        )
+    })
 }
 
 /// The instance types whose quantity `pm scale` sets.
 pub(super) fn scaled(root: &Node) -> BTreeSet<InstanceTypeName> {
     let has_no_quantity = |node: &&Node| integer(node, "quantity", 0).is_ok_and(|quantity| quantity == 0);
-    let scalable = items(root, "instances").filter(has_no_quantity);
-    scalable.filter_map(|node| InstanceTypeName::parse(&text(node.get("name")?).ok()?).ok()).collect()
+    items(root, "instances")
+        .filter(has_no_quantity)
+        .filter_map(|node| InstanceTypeName::parse(&text(node.get("name")?).ok()?).ok())
+        .collect()
 }
 
 /// Removes the slash that some people write at the end of a directory.
@@ -140,11 +159,12 @@ fn logs(node: &Node) -> Read<LogRetention> {
 
 fn prepare(application: &Node, env: &BTreeMap<String, String>) -> Read<Option<PrepareSpec>> {
     let prepare = application.get("prepare");
-    let own = prepare.map(|prepare| scripts(prepare, "commands", None)).transpose()?;
-    let scripts = Vec::from_iter(files::script(application)?.into_iter().chain(own.into_iter().flatten()));
+    let user_scripts = prepare.map(|prepare| scripts(prepare, "commands", None)).transpose()?;
+    let scripts = Vec::from_iter(files::script(application)?.into_iter().chain(user_scripts.into_iter().flatten()));
     if scripts.is_empty() {
         return Ok(None);
     }
+
     Ok(Some(PrepareSpec {
         runtime: prepare.and_then(|prepare| prepare.get("runtime")).map(runtime::environment).transpose()?.flatten(),
         scripts,
@@ -154,10 +174,9 @@ fn prepare(application: &Node, env: &BTreeMap<String, String>) -> Read<Option<Pr
     }))
 }
 
-fn release(node: &Node, env: &BTreeMap<String, String>) -> Read<ReleaseSpec> {
-    let commands = items(node, "commands").map(text);
+fn release_command(node: &Node, env: &BTreeMap<String, String>) -> Read<ReleaseSpec> {
     Ok(ReleaseSpec {
-        script: ShellScript { commands: commands.collect::<Read<_>>()? },
+        script: ShellScript { commands: items(node, "commands").map(text).collect::<Read<_>>()? },
         instance_type: node.get("instance").map(|node| name(node, InstanceTypeName::parse)).transpose()?,
         timeout: span(node, "timeout", RELEASE_TIMEOUT)?,
         env: env.clone(),
@@ -165,19 +184,21 @@ fn release(node: &Node, env: &BTreeMap<String, String>) -> Read<ReleaseSpec> {
 }
 
 fn instance_type(node: &Node, env: &BTreeMap<String, String>, directory: Option<&str>) -> Read<InstanceTypeSpec> {
-    let launch = require(node, "runtime")?;
-    let parameters = launch.get("parameters");
-    let mut merged = env.clone();
-    merged.extend(variables(node)?);
+    let runtime_node = require(node, "runtime")?;
+    let parameters = runtime_node.get("parameters");
+    let mut merged_env = env.clone();
+    merged_env.extend(variables(node)?);
     let standalone = boolean(node, "standalone")?;
     let name = name(require(node, "name")?, InstanceTypeName::parse)?;
-    let runtime = runtime::program(launch, &name)?;
+    let runtime = runtime::program(runtime_node, &name)?;
+
     let (start_timeout, grace) = match runtime.image() {
         Some(_) => (crate::application::image::START_TIMEOUT, crate::application::image::STOP_GRACE),
         None => (default::START_TIMEOUT, StopSpec::default().grace),
     };
     let scale = node.get("scale").map(serving::scale).transpose()?;
     let quantity = integer(node, "quantity", scale.as_ref().map_or(default::QUANTITY, |scale| scale.min))?;
+
     Ok(InstanceTypeSpec {
         name,
         quantity: scale.as_ref().map_or(quantity, |scale| scale.clamp_quantity(quantity)),
@@ -199,7 +220,7 @@ fn instance_type(node: &Node, env: &BTreeMap<String, String>, directory: Option<
         exclusive: directory.is_some(),
         leased: boolean(node, "exclusive")?,
         overlap: None,
-        env: merged,
+        env: merged_env,
         health: node.get("health").map(health).transpose()?,
         stop: stop(node.get("stop"), grace)?,
         limits: node.get("limits").map_or_else(|| Ok(Limits::default()), limits)?,
@@ -261,7 +282,7 @@ fn limits(node: &Node) -> Read<Limits> {
     Ok(Limits {
         memory: amount(node, "memory", quantity::memory_bytes)?,
         cpu_milli: amount(node, "cpu", quantity::cpu_milli)?,
-        pids: node.get("pids").map(|_| integer(node, "pids", 0)).transpose()?,
+        pids: optional_integer(node, "pids")?,
         disk: amount(node, "disk", quantity::memory_bytes)?,
     })
 }
@@ -280,24 +301,26 @@ fn service(node: &Node) -> Read<ServiceSpec> {
         parameters: Hidden::new(node.get("parameters").map_or_else(|| Ok(BTreeMap::new()), json_map)?),
         env: variables(node)?,
         extensions: items(node, "extensions").map(text).collect::<Read<_>>()?,
-        version: node.get("version").map(|_| integer(node, "version", 0)).transpose()?,
+        version: optional_integer(node, "version")?,
         standby: boolean(node, "standby")?,
     })
 }
 
 /// The scripts of a list of shell plugins. `directory` is the service that stores files.
 fn scripts(node: &Node, key: &str, directory: Option<&str>) -> Read<Vec<ShellScript>> {
-    let plugins = items(node, key);
-    let scripts = plugins.map(|plugin| {
-        let parameters = require(plugin, "parameters")?;
-        let commands = match plugin.get("plugin").and_then(Node::text) {
-            Some(PYTHON_PACKAGES) => scripts::python_packages(parameters)?,
-            Some(PERSISTENT_DIRECTORIES) => scripts::persistent_directories(parameters, directory.unwrap_or_default())?,
-            _ => items(parameters, "commands").map(text).collect::<Read<_>>()?,
-        };
-        Ok(ShellScript { commands })
-    });
-    scripts.collect()
+    items(node, key)
+        .map(|plugin| {
+            let parameters = require(plugin, "parameters")?;
+            let commands = match plugin.get("plugin").and_then(Node::text) {
+                Some(PYTHON_PACKAGES) => scripts::python_packages(parameters)?,
+                Some(PERSISTENT_DIRECTORIES) => {
+                    scripts::persistent_directories(parameters, directory.unwrap_or_default())?
+                }
+                _ => items(parameters, "commands").map(text).collect::<Read<_>>()?,
+            };
+            Ok(ShellScript { commands })
+        })
+        .collect()
 }
 
 fn variables(node: &Node) -> Read<BTreeMap<String, String>> {
@@ -326,8 +349,7 @@ fn require<'a>(node: &'a Node, key: &str) -> Read<&'a Node> {
 }
 
 fn items<'a>(node: &'a Node, key: &str) -> impl Iterator<Item = &'a Node> + use<'a> {
-    let items = node.get(key).map(Node::items).unwrap_or_default();
-    items.iter().map(|item| &**item)
+    node.get(key).map(Node::items).unwrap_or_default().iter().map(|item| &**item)
 }
 
 /// Parses each entry of a list of texts.
@@ -348,11 +370,15 @@ fn name<T>(node: &Node, parse: impl Fn(&str) -> Result<T, NameError>) -> Read<T>
     parse(&text(node)?).map_err(|error| unreadable(node, error.rule))
 }
 
-fn integer(node: &Node, key: &str, default: u32) -> Read<u32> {
+fn optional_integer(node: &Node, key: &str) -> Read<Option<u32>> {
     let Some(value) = node.get(key) else {
-        return Ok(default);
+        return Ok(None);
     };
-    parsed(value, "a whole number", |text| u32::try_from(parse_integer(text)?).ok())
+    parsed(value, "a whole number", |text| u32::try_from(parse_integer(text)?).ok()).map(Some)
+}
+
+fn integer(node: &Node, key: &str, default: u32) -> Read<u32> {
+    Ok(optional_integer(node, key)?.unwrap_or(default))
 }
 
 fn boolean(node: &Node, key: &str) -> Read<bool> {
@@ -363,12 +389,12 @@ fn boolean(node: &Node, key: &str) -> Read<bool> {
 }
 
 fn optional_span(node: Option<&Node>, key: &str) -> Read<Option<Span>> {
-    node.filter(|node| node.get(key).is_some()).map(|node| span(node, key, Span::default())).transpose()
+    let Some(value) = node.and_then(|node| node.get(key)) else {
+        return Ok(None);
+    };
+    parsed(value, "a duration", quantity::span).map(Some)
 }
 
 fn span(node: &Node, key: &str, default: Span) -> Read<Span> {
-    let Some(value) = node.get(key) else {
-        return Ok(default);
-    };
-    parsed(value, "a duration", quantity::span)
+    Ok(optional_span(Some(node), key)?.unwrap_or(default))
 }

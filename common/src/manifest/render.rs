@@ -16,16 +16,18 @@ const SHOWN_CHARACTERS: usize = 120;
 /// ```
 pub fn render_faults(file: &str, text: &str, faults: &[Fault]) -> String {
     let lines: Vec<&str> = text.lines().collect();
-    let mut result = String::new();
+    let mut output = String::new();
+
     for fault in faults {
-        result.push_str(&headline(file, fault));
+        output.push_str(&headline(file, fault));
         let line =
             usize::try_from(fault.line).ok().and_then(|line| line.checked_sub(1)).and_then(|index| lines.get(index));
         if let Some(line) = line {
-            result.push_str(&frame(line, fault));
+            output.push_str(&frame(line, fault));
         }
     }
-    result
+
+    output
 }
 
 fn headline(file: &str, fault: &Fault) -> String {
@@ -38,13 +40,15 @@ fn frame(line: &str, fault: &Fault) -> String {
     let number = fault.line.to_string();
     let margin = " ".repeat(number.len());
     let column = usize::try_from(fault.column).unwrap_or(usize::MAX).saturating_sub(1);
-    let first = if column < SHOWN_CHARACTERS { 0 } else { column.saturating_sub(SHOWN_CHARACTERS / 2) };
+    let first_column = if column < SHOWN_CHARACTERS { 0 } else { column.saturating_sub(SHOWN_CHARACTERS / 2) };
+
     let visible: String = line
         .chars()
-        .skip(first)
+        .skip(first_column)
         .take(SHOWN_CHARACTERS)
         .map(|character| if character.is_control() { ' ' } else { character })
         .collect();
-    let indent = " ".repeat(column.saturating_sub(first));
+
+    let indent = " ".repeat(column.saturating_sub(first_column));
     format!("  {number} | {}\n  {margin} | {indent}^\n", visible.trim_end())
 }

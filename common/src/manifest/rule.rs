@@ -29,14 +29,16 @@ impl Rule {
 
 /// The application's name.
 pub(super) static APPLICATION_NAME: Rule = Rule {
-    expected: "letters, digits, dots, and hyphens (no underscore: it becomes part of hostnames), each part between dots at most 63 characters that begin and end with a letter or digit, 128 characters in all",
+    expected: "letters, digits, dots, and hyphens (no underscore: it becomes part of hostnames), each part between \
+         dots at most 63 characters that begin and end with a letter or digit, 128 characters in all",
     check: |text| require(ApplicationName::parse(text).is_ok()),
     pattern: Some("^[A-Za-z0-9]([-A-Za-z0-9.]*[A-Za-z0-9])?$"),
 };
 
 /// The name of an instance type.
 pub(super) static INSTANCE_TYPE_NAME: Rule = Rule {
-    expected: "one DNS label: at most 63 letters, digits, and inner hyphens (no underscore: it becomes part of hostnames)",
+    expected: "one DNS label: at most 63 letters, digits, and inner hyphens (no underscore: it becomes part of \
+         hostnames)",
     check: |text| require(InstanceTypeName::parse(text).is_ok()),
     pattern: Some("^[A-Za-z0-9]([-A-Za-z0-9]{0,61}[A-Za-z0-9])?$"),
 };
@@ -123,10 +125,11 @@ pub(super) static ZONE: Rule = Rule {
 
 /// A path to request.
 pub(super) static URI: Rule = Rule {
-    expected: "a path that begins with `/`, such as /tasks/clean?all=1; `#`, `<`, `>`, quotes as in \"`, and everything but visible ASCII characters must be percent-encoded",
+    expected: "a path that begins with `/`, such as /tasks/clean?all=1; \
+         `#`, `<`, `>`, quotes as in \"`, and everything but visible ASCII characters must be percent-encoded",
     check: |text| {
         check_length(text, URI_MAX_BYTES)?;
-        // The last four are not allowed anywhere in a request line.
+        // `<`, `>`, `"` and the backquote are not allowed anywhere in a request line.
         let is_url_safe = |byte: u8| byte.is_ascii_graphic() && !b"#<>\"`".contains(&byte);
         require(text.starts_with('/') && text.bytes().all(is_url_safe))
     },
@@ -135,7 +138,8 @@ pub(super) static URI: Rule = Rule {
 
 /// The schedule of a cron.
 pub(super) static RUNSPEC: Rule = Rule::new(
-    "five fields (minute, hour, day of month, month, day of week) such as \"*/5 * * * *\", or one of @hourly, @daily, @weekly, @monthly, @yearly",
+    "five fields (minute, hour, day of month, month, day of week) such as \"*/5 * * * *\", or one of @hourly, @daily, \
+     @weekly, @monthly, @yearly",
     runspec,
 );
 
@@ -202,10 +206,7 @@ pub(super) static MEMORY: Rule = Rule {
 /// The size of an application's logs: at least two segments, and at most what a search reads in a minute.
 pub(super) static LOG_SIZE: Rule = Rule {
     expected: "a size from 8M to 10G, such as 100M or 1G",
-    check: |text| {
-        let bytes = quantity::memory_bytes(text);
-        require(bytes.is_some_and(|bytes| (8 << 20..=10 << 30).contains(&bytes)))
-    },
+    check: |text| require(quantity::memory_bytes(text).is_some_and(|bytes| (8 << 20..=10 << 30).contains(&bytes))),
     pattern: MEMORY.pattern,
 };
 
@@ -226,7 +227,7 @@ pub(super) static CPU: Rule = Rule {
 /// The value of a variable.
 pub(super) static VARIABLE: Rule = Rule::new("the value of a variable", |text| check_length(text, TEXT_MAX_BYTES));
 
-/// Nothing to add to `expected`.
+/// The result of a check that has nothing to add to `expected`: its error is empty.
 pub(super) fn require(is_valid: bool) -> Result<(), String> {
     if is_valid { Ok(()) } else { Err(String::new()) }
 }
@@ -246,6 +247,7 @@ fn runspec(text: &str) -> Result<(), String> {
     let Err(error) = Schedule::parse(text) else {
         return Ok(());
     };
+
     let suggestion = match error {
         ScheduleError::UnknownNickname => nearest(text.trim(), Schedule::nicknames()),
         ScheduleError::TooLong
@@ -277,6 +279,7 @@ fn document_root(text: &str) -> Result<(), String> {
     if text.split('/').any(|part| part == "..") {
         return Err("it must not leave the application with `..`".to_owned());
     }
+
     require(!text.contains(['\n', '\t', '\\']))
 }
 
@@ -291,9 +294,11 @@ fn home(text: &str) -> Result<(), String> {
     let Some(path) = text.strip_prefix('/') else {
         return Err(String::new());
     };
+
     let mut parts = path.trim_end_matches('/').split('/');
     let is_plain = |part: &str| !matches!(part, "" | "." | "..") && !part.contains(['\n', '\t', ':']);
     require(parts.clone().all(is_plain))?;
+
     match parts.next() {
         Some(first) if RESERVED_PATHS.contains(&first) => Err(format!(
             "/{first} belongs to the node: choose a directory such as /app, /home/NAME, /opt/NAME, or /srv/NAME"
@@ -311,6 +316,7 @@ fn hostname(text: &str) -> Result<(), String> {
     if HostPattern::parse(&routed_hostname(text)).is_ok() {
         return Ok(());
     }
+
     if text == "*" {
         return Err("a bare wildcard would receive the requests of all other applications".to_owned());
     }
@@ -326,5 +332,6 @@ fn hostname(text: &str) -> Result<(), String> {
     if !text.is_ascii() {
         return Err("write an international name in its ASCII form, which begins with xn--".to_owned());
     }
+
     Err(String::new())
 }

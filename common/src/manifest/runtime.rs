@@ -58,7 +58,8 @@ pub(super) const DOCUMENT_ROOT: &str = "document_root";
 
 const COMMAND: Key = Key::required(
     LAUNCH_COMMAND,
-    "The command to run. It is split into words as in a shell, but runs without one; %(port)d is the port, %% a percent sign.",
+    "The command to run. It is split into words as in a shell, but runs without one; \
+     %(port)d is the port, %% a percent sign.",
     Shape::Text(&rule::LAUNCH_COMMAND),
 );
 const ROOT: Key = Key::required(
@@ -90,42 +91,37 @@ static FILES_OR_PROGRAM: Table = Table(&[
 
 /// The names of all runtimes, without those of 2013.
 pub fn names() -> impl Iterator<Item = &'static str> {
-    let names = RUNTIMES.iter().map(|runtime| runtime.name);
-    names.filter(|name| current_name(name) == *name)
+    RUNTIMES.iter().map(|runtime| runtime.name).filter(|name| current_name(name) == *name)
 }
 
-/// The runtime for a name, including those of 2013.
+/// The current name of a runtime: the replacement for a name of 2013, or else the name itself.
 pub(super) fn current_name(name: &str) -> &str {
-    let mut legacy = LEGACY_NAMES.iter().filter(|(legacy, _)| *legacy == name);
-    legacy.next().map_or(name, |(_, current_name)| current_name)
+    LEGACY_NAMES.iter().find(|(legacy, _)| *legacy == name).map_or(name, |(_, current_name)| current_name)
 }
 
-/// The version that a manifest means: `v0.8` of `nvm` is `0.8`. The newest version replaces those that are no longer
+/// The version that a manifest means: `v0.8` of `nvm` is `0.8`. The newest version replaces versions that are no longer
 /// maintained.
 pub(super) fn version<'a>(name: &str, text: &'a str) -> &'a str {
-    match text.strip_prefix('v') {
-        _ if is_end_of_life(name, text) => LATEST,
-        Some(number) if current_name(name) == NODE => number,
-        Some(_) | None => text,
+    if is_end_of_life(name, text) {
+        return LATEST;
     }
+
+    if current_name(name) == NODE { text.strip_prefix('v').unwrap_or(text) } else { text }
 }
 
 /// True for a version that is no longer maintained, so that the newest one replaces it.
 pub(super) fn is_end_of_life(name: &str, version: &str) -> bool {
     let number = version.trim_start_matches('v');
-    let mut ended = END_OF_LIFE.iter().filter(|(runtime, _)| *runtime == current_name(name));
-    ended.any(|(_, versions)| {
-        versions.iter().any(|ended| {
-            let rest = number.strip_prefix(ended);
-            rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
-        })
+    END_OF_LIFE.iter().filter(|(runtime, _)| *runtime == current_name(name)).any(|(_, prefixes)| {
+        prefixes
+            .iter()
+            .any(|prefix| number.strip_prefix(prefix).is_some_and(|rest| rest.is_empty() || rest.starts_with('.')))
     })
 }
 
 /// True if the runtime exists and has this parameter.
 pub(super) fn has_parameter(name: &str, parameter: &str) -> bool {
-    let mut runtimes = RUNTIMES.iter().filter(|runtime| runtime.name == name);
-    runtimes.any(|runtime| match &runtime.parameters {
+    RUNTIMES.iter().filter(|runtime| runtime.name == name).any(|runtime| match &runtime.parameters {
         Parameters::Table(table) => table.key(parameter).is_some(),
         Parameters::Free => false,
     })

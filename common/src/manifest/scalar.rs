@@ -12,7 +12,7 @@ impl Scalar {
         self.plain && matches!(self.text.as_str(), "" | "~" | "null" | "Null" | "NULL")
     }
 
-    /// The boolean that this means where only a boolean is allowed.
+    /// The boolean that the scalar means where only a boolean is allowed.
     ///
     /// `yes`, `no`, `on`, and `off` are booleans in YAML 1.1. The schema of 2013 also accepted `"true"` in quotation
     /// marks.
@@ -37,6 +37,7 @@ impl Scalar {
         if !self.plain {
             return Ok(Value::String(self.text.clone()));
         }
+
         match self.text.as_str() {
             "true" | "True" | "TRUE" => Ok(Value::Bool(true)),
             "false" | "False" | "FALSE" => Ok(Value::Bool(false)),
@@ -56,6 +57,7 @@ fn number(text: &str) -> Option<Result<Number, &'static str>> {
     if let Some(digits) = text.strip_prefix("0o") {
         return radix(digits, 8);
     }
+
     let unsigned = text.strip_prefix(['-', '+']).unwrap_or(text);
     if is_inf_or_nan(unsigned, unsigned.len() == text.len()) {
         return Some(Err("a number must be finite"));
@@ -83,19 +85,22 @@ fn float(text: &str) -> Result<Number, &'static str> {
 }
 
 fn is_inf_or_nan(unsigned: &str, has_no_sign: bool) -> bool {
-    matches!(unsigned, ".inf" | ".Inf" | ".INF") || has_no_sign && matches!(unsigned, ".nan" | ".NaN" | ".NAN")
+    let is_infinity = matches!(unsigned, ".inf" | ".Inf" | ".INF");
+    let is_nan = has_no_sign && matches!(unsigned, ".nan" | ".NaN" | ".NAN");
+    is_infinity || is_nan
 }
 
 fn is_digits(text: &str) -> bool {
     !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit())
 }
 
-/// `(\.[0-9]+|[0-9]+(\.[0-9]*)?)([eE][-+]?[0-9]+)?`
+/// True if the text matches `(\.[0-9]+|[0-9]+(\.[0-9]*)?)([eE][-+]?[0-9]+)?`
 fn is_float(unsigned: &str) -> bool {
     let (mantissa, exponent) = match unsigned.split_once(['e', 'E']) {
         Some((mantissa, exponent)) => (mantissa, Some(exponent)),
         None => (unsigned, None),
     };
+
     let mantissa_is_number = match mantissa.split_once('.') {
         Some(("", fraction)) => is_digits(fraction),
         Some((whole, fraction)) => is_digits(whole) && (fraction.is_empty() || is_digits(fraction)),
@@ -103,6 +108,7 @@ fn is_float(unsigned: &str) -> bool {
     };
     let exponent_is_number =
         exponent.is_none_or(|exponent| is_digits(exponent.strip_prefix(['-', '+']).unwrap_or(exponent)));
+
     mantissa_is_number && exponent_is_number
 }
 

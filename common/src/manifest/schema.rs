@@ -20,16 +20,18 @@ pub fn schema() -> Value {
 
 fn table(table: &Table) -> Map<String, Value> {
     let properties: Map<String, Value> = table.keys().map(|key| (key.name.to_owned(), property(key))).collect();
+
     let mut schema = Map::new();
     schema.insert("type".to_owned(), json!("object"));
     schema.insert("additionalProperties".to_owned(), json!(false));
     schema.insert("required".to_owned(), required(table));
     schema.insert("properties".to_owned(), Value::Object(properties));
-    let mut keys = table.keys();
-    if let Some((key, other)) = keys.find_map(|key| Some((key.name, key.unless?))) {
-        let either = json!([{"required": [key]}, {"required": [other]}]);
+
+    if let Some((key, alternative)) = table.keys().find_map(|key| Some((key.name, key.unless?))) {
+        let either = json!([{"required": [key]}, {"required": [alternative]}]);
         schema.insert("anyOf".to_owned(), either);
     }
+
     schema
 }
 
@@ -75,8 +77,8 @@ fn shape(shape: &Shape) -> Map<String, Value> {
     }
 }
 
-/// Numbers and booleans are accepted as text if the text may look like one.
-fn text(rule: &Rule, others: &[&str]) -> Map<String, Value> {
+/// The schema of a text. It also accepts numbers and booleans if the rule allows a text that looks like them.
+fn text(rule: &Rule, other_types: &[&str]) -> Map<String, Value> {
     let mut types = vec!["string"];
     if (rule.check)("1").is_ok() || (rule.check)("5.4").is_ok() {
         types.push("number");
@@ -84,7 +86,8 @@ fn text(rule: &Rule, others: &[&str]) -> Map<String, Value> {
     if (rule.check)("true").is_ok() {
         types.push("boolean");
     }
-    types.extend(others);
+    types.extend(other_types);
+
     let mut schema = object(json!({"type": types}));
     if let Some(pattern) = rule.pattern {
         schema.insert("pattern".to_owned(), json!(pattern));
@@ -104,36 +107,40 @@ fn list(list: &List) -> Map<String, Value> {
 /// The keys of a plugin entry. The parameters depend on the plugin.
 fn plugin(plugin: &Plugin) -> Map<String, Value> {
     let mut schema = table(plugin.table);
-    let names: Vec<&str> = plugin.known.iter().map(|known| known.name).collect();
-    let name = match plugin.others {
+
+    let names: Vec<&str> = plugin.known.iter().map(|known_plugin| known_plugin.name).collect();
+    let name_schema = match plugin.others {
         UnknownPlugins::Refused => Some(json!({"enum": names})),
         UnknownPlugins::Kept if names.is_empty() => None,
         // The names come first, so that editors offer them.
         UnknownPlugins::Kept => Some(json!({"anyOf": [{"enum": names}, {"type": "string"}]})),
         UnknownPlugins::KeptOrNone => Some(json!({"type": ["string", "null"]})),
     };
-    if let Some(name) = name
+    if let Some(name_schema) = name_schema
         && let Some(Value::Object(property)) =
             schema.get_mut("properties").and_then(|properties| properties.get_mut("plugin"))
     {
         property.remove("type");
         property.remove("pattern");
-        property.extend(object(name));
+        property.extend(object(name_schema));
     }
+
     if plugin.others == UnknownPlugins::KeptOrNone {
         schema.insert("required".to_owned(), json!(["plugin"]));
     }
+
     let cases: Vec<Value> = plugin
         .known
         .iter()
-        .filter_map(|known| match &known.parameters {
-            Parameters::Table(parameters) => Some(case(known.name, parameters)),
+        .filter_map(|known_plugin| match &known_plugin.parameters {
+            Parameters::Table(parameters) => Some(case(known_plugin.name, parameters)),
             Parameters::Free => None,
         })
         .collect();
     if !cases.is_empty() {
         schema.insert("allOf".to_owned(), Value::Array(cases));
     }
+
     schema
 }
 

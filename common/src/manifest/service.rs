@@ -1,6 +1,7 @@
 //! The kinds of services of this release: their names, and what server, client and console need to know about them.
 //!
-//! Each kind of database has a file here, a provider in `pacemaker/src/services` and a row in `docs/reference/manifest.md`.
+//! Each kind of database has a file here, a provider in `pacemaker/src/services` and a row in
+//! `docs/reference/manifest.md`.
 
 mod mongodb;
 mod mysql;
@@ -18,7 +19,7 @@ pub use self::postgres::{POSTGRES, POSTGRES_BACKUP_START, POSTGRES_SETTINGS, POS
 pub use self::redis::REDIS;
 pub use crate::application::{ATTACHED, FILESYSTEM, PARAMETERS};
 
-/// Where processes see such directories.
+/// Where processes see the directories of directory services.
 pub const DIRECTORIES: &str = "/data";
 
 /// Where the client of a service sees all directories of its application on one mount, so that it can rename files
@@ -41,11 +42,11 @@ pub struct ServiceKind {
     pub plugin: &'static str,
     /// The usual port of its server; 0 if it has none.
     pub port: u16,
-    /// The `protocol` in its credentials; empty if that differs.
+    /// The `protocol` in its credentials; empty if services of this kind differ in it.
     pub protocol: &'static str,
     /// The variables that programs expect, and the credential for each.
     pub variables: &'static [(&'static str, &'static str)],
-    /// More about it, if it is a database.
+    /// The properties of the database, if the service is one.
     pub database: Option<DatabaseKind>,
 }
 
@@ -54,13 +55,13 @@ pub struct ServiceKind {
 pub struct DatabaseKind {
     /// Its name for users.
     pub title: &'static str,
-    /// The extension of files with an export.
+    /// The file extension of its exports.
     pub extension: &'static str,
     /// What its provider copies.
     pub exported_data: ExportedData,
     /// True if a dump is loaded next to the live database, and only replaces what it names.
     pub stages_imports: bool,
-    /// Its own programs.
+    /// Its client programs.
     pub client: ClientPrograms,
     /// Its server, if the platform can run one.
     pub server: Option<Server>,
@@ -72,9 +73,9 @@ pub struct DatabaseKind {
 pub enum ExportedData {
     /// The client copies everything.
     Nothing,
-    /// What no account of an application may read. It comes before the rest.
+    /// The provider exports what no account of an application may read. That part comes before the client's.
     Beginning,
-    /// The provider also imports it.
+    /// The provider exports everything, and also imports it.
     All,
 }
 
@@ -88,9 +89,9 @@ pub struct ClientPrograms {
     pub package: &'static str,
     /// The variables that they read, and the credential for each.
     pub variables: &'static [(&'static str, &'static str)],
-    /// Makes arguments for what some of them do not read from variables.
+    /// Returns the arguments with the credentials that some of the programs do not read from variables.
     pub arguments: fn(CredentialText<'_>) -> Vec<String>,
-    /// Opens a shell. Empty if that runs in the image of the server.
+    /// Opens a shell. Empty if the shell runs in the image of the server.
     pub shell: &'static [&'static str],
     /// Executes a query and prints one row per line; the last word is the option for the query.
     pub query: &'static [&'static str],
@@ -102,7 +103,7 @@ pub struct ClientPrograms {
     pub import: &'static [&'static str],
 }
 
-/// The name of the database next to `live` into which the order with this number loads data.
+/// The name of the database next to `live` into which the task with this number loads data.
 pub fn staging_database(live: &str, task_number: u64) -> String {
     format!("{live}_new_{task_number}")
 }
@@ -124,25 +125,30 @@ pub struct Server {
     pub administrator: &'static str,
     /// The signal that stops it quickly and cleanly.
     pub stop: StopSignal,
-    /// True if its programs read the data of older versions. Otherwise, they only read that of their own major version.
+    /// True if its programs read the data of older versions, and not only data of their own major version.
     pub reads_older: bool,
 }
 
 impl Server {
     /// True if programs of one version read the data of another. Versions are numbers with dots, such as `15.5`.
     pub fn reads(&self, programs: &str, data: &str) -> bool {
-        let numbers = |version: &str| {
+        let major_and_minor = |version: &str| {
             let mut numbers = version.split('.').map(|number| number.parse::<u32>().ok());
             Some((numbers.next()??, numbers.next().flatten()))
         };
-        let Some((programs, data)) = numbers(programs).zip(numbers(data)) else {
-            return false;
-        };
-        if self.reads_older { programs >= data } else { programs.0 == data.0 }
+        let Some((programs_major, programs_minor)) = major_and_minor(programs) else { return false };
+        let Some((data_major, data_minor)) = major_and_minor(data) else { return false };
+
+        if self.reads_older {
+            (programs_major, programs_minor) >= (data_major, data_minor)
+        } else {
+            programs_major == data_major
+        }
     }
 }
 
-/// The kinds of services that need a server. Administrators can offer all but those that [run in an image](runs_in_image).
+/// The kinds of services that need a server. Administrators can offer every kind that does not
+/// [run in an image](runs_in_image).
 pub static KINDS: [ServiceKind; 6] = [
     postgres::KIND,
     mysql::KIND,
@@ -157,7 +163,7 @@ pub static KINDS: [ServiceKind; 6] = [
             ("AWS_SECRET_ACCESS_KEY", "secret_key"),
             ("AWS_ENDPOINT_URL_S3", "endpoint"),
             ("AWS_REGION", "region"),
-            // Only programs in Python recognize this one.
+            // Only programs in Python recognize this variable.
             ("AWS_DEFAULT_REGION", "region"),
             ("BUCKET_NAME", "bucket"),
         ],
@@ -208,8 +214,7 @@ pub fn exported_data(plugin: &str) -> ExportedData {
 
 /// All managed servers.
 pub fn servers() -> impl Iterator<Item = &'static Server> {
-    let databases = KINDS.iter().filter_map(|kind| kind.database.as_ref());
-    databases.filter_map(|database| database.server.as_ref())
+    KINDS.iter().filter_map(|kind| kind.database.as_ref()).filter_map(|database| database.server.as_ref())
 }
 
 /// The managed server for a service, if there is one.

@@ -57,6 +57,7 @@ pub fn settings(text: &str, keys: &[&str]) -> Result<Vec<Setting>, Vec<Fault>> {
     let Some(root) = tree::build(text, &mut faults) else {
         return faults.into_result().map(|_| Vec::new());
     };
+
     let mut settings = Vec::new();
     match &root.content {
         Content::Map(entries) => {
@@ -66,12 +67,12 @@ pub fn settings(text: &str, keys: &[&str]) -> Result<Vec<Setting>, Vec<Fault>> {
         }
         Content::Scalar(scalar) if scalar.is_null() => {}
         Content::Scalar(_) | Content::List(_) => {
-            let hint = root.text().and_then(mistake::mapping_hint);
-            let hint = hint.map(|hint| format!(": {hint}")).unwrap_or_default();
+            let hint = root.text().and_then(mistake::mapping_hint).map(|hint| format!(": {hint}")).unwrap_or_default();
             let message = format!("found {}{hint}; expected lines such as `name: one`", describe_node(&root));
             faults.push(root.position, &Path::root(), message);
         }
     }
+
     faults.into_result().map(|_| settings)
 }
 
@@ -83,11 +84,12 @@ fn setting(entry: &Entry, keys: &[&str], faults: &mut Faults) -> Option<Setting>
         faults.push(entry.position, &path, message);
         return None;
     }
+
     let Position { line, column } = entry.value.position;
     match read_value(&entry.value) {
         Ok(value) => Some(Setting { key: entry.key.clone(), line, column, value }),
-        Err((location, message)) => {
-            faults.push(location, &path, message);
+        Err((position, message)) => {
+            faults.push(position, &path, message);
             None
         }
     }
@@ -99,8 +101,9 @@ fn read_value(node: &Node) -> Result<SettingValue, (Position, String)> {
         Content::Scalar(scalar) => Ok(SettingValue::Text(scalar.text.clone())),
         Content::List(items) => {
             let text = |item: &Node| {
-                let text = item.text().map(str::to_owned);
-                text.ok_or_else(|| (item.position, format!("found {}; expected text", describe_node(item))))
+                item.text()
+                    .map(str::to_owned)
+                    .ok_or_else(|| (item.position, format!("found {}; expected text", describe_node(item))))
             };
             let texts: Result<Vec<String>, _> = items.iter().map(|item| text(item)).collect();
             texts.map(SettingValue::List)

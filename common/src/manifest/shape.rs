@@ -1,7 +1,7 @@
 //! The types that describe the format of a manifest.
 //!
-//! The tables in [`format`](super::format) consist of them. The checks and the JSON Schema both use these tables, so
-//! they always agree about keys.
+//! The tables in [`format`](super::format) consist of these types. The checks and the JSON Schema both use the
+//! tables, so they always agree about keys.
 
 use std::ops::RangeInclusive;
 
@@ -38,7 +38,7 @@ pub(super) struct Key {
     pub(super) required: bool,
     /// The key that may replace a required one.
     pub(super) unless: Option<&'static str>,
-    /// Why the key has no effect in this release, if that is so.
+    /// The reason why the key has no effect in this release; none if it has an effect.
     pub(super) without_effect: Option<&'static str>,
 }
 
@@ -105,7 +105,7 @@ pub(super) struct Pairs {
     pub(super) value: &'static Rule,
 }
 
-/// A list and its largest length.
+/// A list: the shape of its entries, and the bounds of its length.
 #[derive(Debug)]
 pub(super) struct List {
     pub(super) of: Shape,
@@ -115,7 +115,8 @@ pub(super) struct List {
 
 impl List {
     pub(super) const fn new(of: Shape, lengths: RangeInclusive<usize>) -> Self {
-        let (min, max) = (*lengths.start(), *lengths.end());
+        let min = *lengths.start();
+        let max = *lengths.end();
         Self { of, min, max }
     }
 }
@@ -134,7 +135,7 @@ pub(super) struct Plugin {
 impl Plugin {
     /// The plugin with this name.
     pub(super) fn find(&self, name: &str) -> Option<&'static KnownPlugin> {
-        self.known.iter().find(|known| known.name == name)
+        self.known.iter().find(|plugin| plugin.name == name)
     }
 }
 

@@ -8,43 +8,50 @@ const COMPARED_MAX_BYTES: usize = 64;
 /// How many letters may be wrong in the longest words.
 const DISTANCE_MAX: usize = 3;
 
-/// Shorter words are the beginning of too many others.
+/// The shortest word that counts as the stem of a longer word. Shorter words are the beginning of too many others.
 const STEM_MIN_BYTES: usize = 4;
 
-/// The candidate of which `found` is probably a misspelling.
-pub fn nearest<'a>(found: &str, candidates: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
-    if found.len() > COMPARED_MAX_BYTES {
+/// The candidate of which `word` is probably a misspelling.
+pub fn nearest<'a>(word: &str, candidates: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
+    if word.len() > COMPARED_MAX_BYTES {
         return None;
     }
-    let wanted = normalize(found);
+
+    let normalized = normalize(word);
     candidates
         .into_iter()
-        .map(|candidate| (distance(&wanted, candidate), candidate))
+        .map(|candidate| (distance(&normalized, candidate), candidate))
         .filter(|(distance, candidate)| *distance <= max_distance(candidate))
         .min_by_key(|(distance, _)| *distance)
         .map(|(_, candidate)| candidate)
 }
 
-/// The time zone of which `found` is probably a misspelling, or that is named after this city.
-pub(super) fn nearest_zone(found: &str) -> Option<String> {
-    let wanted = found.trim().replace(' ', "_");
+/// The time zone of which `text` is probably a misspelling, or that is named after this city.
+pub(super) fn nearest_zone(text: &str) -> Option<String> {
+    let wanted = text.trim().replace(' ', "_");
     let names: Vec<String> = Zone::names().collect();
     let is_near = |name: &&str| name.len().abs_diff(wanted.len()) <= DISTANCE_MAX;
+
     if wanted.contains('/') {
-        let near = names.iter().map(String::as_str).filter(is_near);
-        return nearest(&wanted, near).map(str::to_owned);
+        let candidates = names.iter().map(String::as_str).filter(is_near);
+        return nearest(&wanted, candidates).map(str::to_owned);
     }
-    let zone_for_city = |wanted: &str| {
-        let mut names = names.iter();
-        names.find(|name| city(name).is_some_and(|city| city.eq_ignore_ascii_case(wanted)))
-    };
+
+    let zone_for_city = |wanted: &str| names.iter().find(|name| is_named_after(name, wanted));
+    if let Some(zone) = zone_for_city(&wanted) {
+        return Some(zone.clone());
+    }
+
     // Abbreviations such as PST or CEST resemble words with another meaning.
-    let misspelt = || {
-        let cities = names.iter().filter_map(|name| city(name)).filter(is_near);
-        let is_word = wanted.len() > STEM_MIN_BYTES;
-        is_word.then(|| nearest(&wanted, cities)).flatten().and_then(zone_for_city)
-    };
-    zone_for_city(&wanted).or_else(misspelt).cloned()
+    if wanted.len() <= STEM_MIN_BYTES {
+        return None;
+    }
+    let cities = names.iter().filter_map(|name| city(name)).filter(is_near);
+    nearest(&wanted, cities).and_then(zone_for_city).cloned()
+}
+
+fn is_named_after(zone: &str, wanted_city: &str) -> bool {
+    city(zone).is_some_and(|city| city.eq_ignore_ascii_case(wanted_city))
 }
 
 /// The last part of a time zone's name, if it has several.
@@ -52,7 +59,7 @@ fn city(zone: &str) -> Option<&str> {
     zone.rsplit_once('/').map(|(_, city)| city)
 }
 
-/// A wrong ending counts as one wrong letter.
+/// The number of wrong letters. Any ending after the whole candidate counts as one wrong letter.
 fn distance(wanted: &str, candidate: &str) -> usize {
     let candidate = normalize(candidate);
     if candidate.len() >= STEM_MIN_BYTES && wanted.starts_with(&candidate) {
@@ -91,7 +98,7 @@ mod tests {
 
     #[test]
     fn misspelt_zones_and_cities_are_recognised() {
-        for (found, expected) in [
+        for (text, expected) in [
             ("Europe/Belin", Some("Europe/Berlin")),
             ("Berlin", Some("Europe/Berlin")),
             ("new york", Some("America/New_York")),
@@ -101,7 +108,7 @@ mod tests {
             ("Mars/Olympus", None),
             ("", None),
         ] {
-            assert_eq!(nearest_zone(found).as_deref(), expected, "{found}");
+            assert_eq!(nearest_zone(text).as_deref(), expected, "{text}");
         }
         assert_eq!(nearest_zone(&"a/".repeat(100)), None);
     }

@@ -35,7 +35,7 @@ impl Position {
 pub struct Node {
     /// The position of the value.
     pub position: Position,
-    /// The tag with which a compose file discards what earlier files have in its place.
+    /// The tag with which a compose file discards the value that earlier files have at the same path.
     pub merge_tag: Option<MergeTag>,
     pub(crate) content: Content,
     cost: Cost,
@@ -71,12 +71,12 @@ pub struct Entry {
 }
 
 impl Node {
-    /// Another value at the same position.
+    /// A new value with this content, at the same position.
     pub(super) fn with(&self, content: Content) -> Rc<Self> {
         Rc::new(Self { position: self.position, merge_tag: self.merge_tag, content, cost: self.cost })
     }
 
-    /// The entries of the list under a key, or the single value that stands for one.
+    /// The entries of the list under a key, or the single text that was written instead of a list.
     pub fn one_or_more(&self, key: &str) -> impl Iterator<Item = &Self> + use<'_> {
         let value = self.get(key);
         let items = value.map(Self::items).unwrap_or_default().iter().map(|item| &**item);

@@ -1,4 +1,4 @@
-//! Every feature that a program may lack, and the protocol version that has it first.
+//! Every feature that a program may lack, and the first protocol version that has it.
 //!
 //! Released versions are closed: their lists never change. A new command, a new field in the log, or a new rule of
 //! `apply` gets a line under [`ProtocolVersion::CURRENT`].
@@ -172,7 +172,8 @@ features! {
         JobFindings: "adding findings to a job",
         InheritedVolumes: "volumes that inherit kept directories",
         SetAsideCopies: "the places and times of data that was set aside",
-        CompleteClusterBackups: "scheduled backups of the cluster with its services, and accepting the risk without them",
+        CompleteClusterBackups:
+            "scheduled backups of the cluster with its services, and accepting the risk without them",
         Protection: "protected applications",
         RepositoryWatches: "polling a repository, and waiting for its checks",
     ],
@@ -195,10 +196,9 @@ features! {
 }
 
 impl Feature {
-    /// The feature that came last.
+    /// The feature that needs the highest protocol version.
     pub fn newest(features: impl IntoIterator<Item = Option<Self>>) -> Option<Self> {
-        let features = features.into_iter().flatten();
-        features.max_by_key(|feature| feature.since())
+        features.into_iter().flatten().max_by_key(|feature| feature.since())
     }
 }
 

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 
 use crate::url_path::{PathPattern, encode, names};
 
-/// Few servers accept a longer URL.
+/// The longest target. Few servers accept a longer URL.
 const TARGET_MAX_BYTES: usize = 16 * 1024;
 
 /// A line that still matches its own target after this many redirects is taken to be endless.
@@ -27,7 +27,7 @@ impl Redirect {
     /// # Errors
     /// The reason, which completes "the line …".
     pub fn parse(line: &str) -> Result<Option<Self>, &'static str> {
-        // A target may contain `#`, but only a comment begins with it.
+        // A target may contain `#`, so only a word that begins with `#` starts a comment.
         let mut fields = line.split_whitespace().take_while(|word| !word.starts_with('#')).fuse();
         let Some(from) = fields.next() else {
             return Ok(None);
@@ -37,23 +37,18 @@ impl Redirect {
         let Ok(status @ (200 | 301..=303 | 307 | 308 | 404)) = code.trim_end_matches('!').parse() else {
             return Err("has conditions or a status that this server does not support");
         };
+
         if !from.starts_with('/') || fields.next().is_some() {
             return Err("has conditions that this server does not support");
         }
-        let is_partial = |part: &str| {
-            part.strip_prefix(':')
-                .is_some_and(|name| name.contains(|one: char| !one.is_alphanumeric() && !"_-".contains(one)))
-        };
-        if from.split('/').any(is_partial)
-            || from.split_once('*').is_some_and(|(_, rest)| rest.trim_end_matches('/').contains(['/', '*']))
-        {
-            return Err(
-                "has a `*` before another name, or a `:name` that is only part of one, which this server does not support",
-            );
+        if has_unsupported_placeholder(from) {
+            return Err("has a `*` before another name, or a `:name` that is only part of one, which this server \
+                 does not support");
         }
-        if to.contains(|one: char| one.is_ascii_control()) {
+        if to.contains(|character: char| character.is_ascii_control()) {
             return Err("has a character that is invalid in URLs");
         }
+
         let redirect = Self { from: PathPattern::of(from), to: to.to_owned(), status, is_forced: code.ends_with('!') };
         if !redirect.is_redirect() && !to.starts_with('/') {
             return Err("requests pages from another server");
@@ -80,15 +75,20 @@ impl Redirect {
     /// The target for the decoded names of a path; none if they do not match, or would be redirected forever.
     pub fn target(&self, names: &[String]) -> Option<String> {
         let target = self.substitute(names)?;
-        let has_arrived = |to: &str| PathPattern::of(&to.replace(":splat", "*")).find(names).is_some();
-        (!self.is_endless() || !local_path(&self.to).is_some_and(has_arrived)).then_some(target)
+
+        let has_arrived = |path: &str| PathPattern::of(&path.replace(":splat", "*")).find(names).is_some();
+        if self.is_endless() && local_path(&self.to).is_some_and(has_arrived) {
+            return None;
+        }
+        Some(target)
     }
 
     fn substitute(&self, names: &[String]) -> Option<String> {
         let mut values = self.from.find(names)?;
         // Replace the longest names first, because `:id` is also the beginning of `:idea`.
         values.sort_by_key(|(name, _)| Reverse(name.len()));
-        // In one pass, because a value may look like a placeholder.
+
+        // Substitute in one pass, because a value may look like a placeholder.
         let mut pieces = self.to.split(':');
         let mut to = pieces.next()?.to_owned();
         for piece in pieces {
@@ -98,15 +98,28 @@ impl Redirect {
                 return None;
             }
         }
+
         // A visitor must not be able to choose another server.
         if to.starts_with("//") && !self.to.starts_with("//") {
             to = format!("/{}", to.trim_start_matches('/'));
         }
+
         let path = to.split(['?', '#']).next().unwrap_or_default();
         let parts = path.split('/').filter(|part| !part.is_empty());
         let is_loop = self.is_redirect() && to.starts_with('/') && parts.eq(names.iter().map(|name| encode(name)));
         (!is_loop).then_some(to)
     }
+}
+
+/// True if a pattern has a `*` before another name, or a `:name` that is only part of a name.
+fn has_unsupported_placeholder(pattern: &str) -> bool {
+    let is_name_character = |character: char| character.is_alphanumeric() || "_-".contains(character);
+    let has_partial_name =
+        pattern.split('/').filter_map(|part| part.strip_prefix(':')).any(|name| !name.chars().all(is_name_character));
+    let has_inner_star =
+        pattern.split_once('*').is_some_and(|(_, rest)| rest.trim_end_matches('/').contains(['/', '*']));
+
+    has_partial_name || has_inner_star
 }
 
 /// The path of a target on the same hostname.
@@ -117,16 +130,22 @@ fn local_path(target: &str) -> Option<&str> {
 
 /// Puts the path at which a site is mounted before a target on that site.
 pub fn with_prefix(prefix: &str, target: &str) -> String {
-    let prefix = local_path(target).and_then(|_| local_path(prefix)).unwrap_or_default();
+    let prefix = if local_path(target).is_some() { local_path(prefix).unwrap_or_default() } else { "" };
     format!("{}{target}", prefix.trim_end_matches('/'))
 }
 
 /// Adds the query of a request to a target that has none.
 pub fn with_query(target: &str, query: Option<&str>) -> String {
-    match (query.filter(|_| !target.contains('?')), target.split_once('#')) {
-        (None, _) => target.to_owned(),
-        (Some(query), None) => format!("{target}?{query}"),
-        (Some(query), Some((address, fragment))) => format!("{address}?{query}#{fragment}"),
+    let Some(query) = query else {
+        return target.to_owned();
+    };
+    if target.contains('?') {
+        return target.to_owned();
+    }
+
+    match target.split_once('#') {
+        None => format!("{target}?{query}"),
+        Some((address, fragment)) => format!("{address}?{query}#{fragment}"),
     }
 }
 

@@ -10,10 +10,10 @@ const RESERVED: [RangeInclusive<u16>; 7] =
     [22..=22, 80..=80, 443..=443, 2222..=2222, 4250..=4259, 20_000..=23_999, 32_768..=u16::MAX];
 
 /// The first bytes of a connection for another port in an instance's own network. The port follows in two bytes. No
-/// HTTP request can begin with them.
+/// HTTP request can begin with this preamble.
 pub const PORT_PREAMBLE: [u8; 6] = *b"\0\xffport";
 
-/// The beginning of the keys under which the routing table has ports. No hostname has a colon.
+/// The beginning of the keys of ports in the routing table. No hostname has a colon, so they cannot collide.
 pub const ROUTE_PREFIX: &str = "tcp:";
 
 /// A public port of an instance type.
@@ -38,6 +38,7 @@ impl TcpService {
         let text = text.to_ascii_lowercase();
         let mut parts = text.split('/').map(str::trim);
         let ports = parts.next().unwrap_or_default();
+
         let number =
             |text: &str| text.trim().parse().ok().filter(|port| *port > 0).ok_or("a port is a number from 1 to 65535");
         let (port, to) = match ports.split_once(':') {
@@ -47,10 +48,12 @@ impl TcpService {
         if RESERVED.iter().any(|range| range.contains(&port)) {
             return Err(format!("the machines need port {port} themselves"));
         }
+
         let options: Vec<&str> = parts.collect();
         if !options.iter().all(|option| ["tcp", "tls", "proxy"].contains(option)) {
             return Err("only `/tls` and `/proxy` can follow the port".to_owned());
         }
+
         Ok(Self { port, to, tls: options.contains(&"tls"), proxy: options.contains(&"proxy") })
     }
 }

@@ -37,9 +37,11 @@ impl SecretFormat {
     /// A secret in this format. `random` returns a number below its argument, or none if it fails.
     pub fn generate(self, mut random: impl FnMut(usize) -> Option<usize>) -> Option<String> {
         let mut text = |alphabet: &[u8], length: usize| {
-            let characters = (0..length).map(|_| alphabet.get(random(alphabet.len())?));
-            characters.map(|byte| byte.copied().map(char::from)).collect::<Option<String>>()
+            (0..length)
+                .map(|_| alphabet.get(random(alphabet.len())?).copied().map(char::from))
+                .collect::<Option<String>>()
         };
+
         match self {
             Self::Alphanumeric(length) => text(BASE64.get(..62)?, length),
             Self::Letters(length) => text(BASE64.get(26..52)?, length),
@@ -72,8 +74,8 @@ impl FromStr for SecretFormat {
     fn from_str(text: &str) -> Result<Self, ()> {
         let text = text.to_ascii_lowercase();
         let (kind, length) = text.split_once(':').unwrap_or((&text, "32"));
-        let length = length.trim().parse().ok();
-        let length = length.filter(|length| LENGTHS.contains(length)).ok_or(())?;
+        let length = length.trim().parse::<usize>().ok().filter(|length| LENGTHS.contains(length)).ok_or(())?;
+
         match kind {
             "alphanumeric" => Ok(Self::Alphanumeric(length)),
             "letters" => Ok(Self::Letters(length)),
@@ -107,6 +109,7 @@ mod tests {
             assert_eq!(secret.as_deref(), Some(expected));
             assert_eq!(parsed.to_string(), format);
         }
+
         assert!("hex:0".parse::<SecretFormat>().is_err());
     }
 }

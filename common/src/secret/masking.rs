@@ -5,7 +5,7 @@
 //!
 //! | variable | masked |
 //! | --- | --- |
-//! | `DB_PASSWORD`, `API_KEY`, `apiToken` | values of 4 bytes and more, but for words like `true` and `password` |
+//! | `DB_PASSWORD`, `API_KEY`, `apiToken` | values of 4 bytes and more, except words like `true` and `password` |
 //! | any other | values of 6 bytes and more that do not consist of words, numbers, hostnames, paths and the like |
 //! | with a URL or a connection string | the password in it |
 //! | with JSON, such as `PM_SERVICES` | the members whose names say that they are secrets, and passwords in URLs |
@@ -16,7 +16,7 @@ use serde_json::Value;
 
 /// The shortest text that is masked because of the variable's name.
 const NAMED_MIN_BYTES: usize = 4;
-/// The shortest text that is masked because of its appearance. Shorter ones occur in many ordinary words.
+/// The shortest text that is masked because of its appearance. Shorter texts occur in many ordinary words.
 const UNNAMED_MIN_BYTES: usize = 6;
 /// Parts of names that indicate a secret.
 const SECRET_MARKERS: [&str; 7] = ["PASSWORD", "PASSWD", "PASSPHRASE", "SECRET", "TOKEN", "CREDENTIAL", "APIKEY"];
@@ -58,9 +58,10 @@ pub fn is_secret_name(name: &str) -> bool {
     let words = split_words(name);
     let is_metadata = words.last().is_some_and(|last| METADATA_SUFFIXES.contains(&last.as_str()));
     let joined = words.concat();
-    !is_metadata
-        && (SECRET_MARKERS.iter().any(|part| joined.contains(part))
-            || words.iter().any(|word| SECRET_WORDS.contains(&word.as_str())))
+    let has_marker = SECRET_MARKERS.iter().any(|marker| joined.contains(marker));
+    let has_secret_word = words.iter().any(|word| SECRET_WORDS.contains(&word.as_str()));
+
+    !is_metadata && (has_marker || has_secret_word)
 }
 
 /// The texts of a secret variable that must not appear in logs: its lines, and any passwords in them.
@@ -75,63 +76,72 @@ pub fn texts_to_mask(name: &str, value: &str) -> BTreeSet<String> {
     texts
 }
 
-/// The words of a name in upper case. `apiKey` and `API_KEY` have the same ones.
+/// The words of a name in upper case. `apiKey` and `API_KEY` have the same words.
 fn split_words(name: &str) -> Vec<String> {
     let mut words = vec![String::new()];
     let mut was_lowercase = false;
+
     for letter in name.chars() {
-        if !letter.is_alphanumeric() || was_lowercase && letter.is_uppercase() {
+        let starts_camel_case_word = was_lowercase && letter.is_uppercase();
+        if !letter.is_alphanumeric() || starts_camel_case_word {
             words.push(String::new());
         }
-        if let Some(word) = words.last_mut().filter(|_| letter.is_alphanumeric()) {
+        if letter.is_alphanumeric()
+            && let Some(word) = words.last_mut()
+        {
             word.extend(letter.to_uppercase());
         }
         was_lowercase = letter.is_lowercase();
     }
+
     words.retain(|word| !word.is_empty());
     words
 }
 
-/// If the variable's name indicates a secret, members with other names are judged by their appearance.
-fn add_members(name: &str, json: &Value, is_named: bool, texts: &mut BTreeSet<String>) {
+/// Adds the secrets in a JSON value. If the variable's name indicates a secret, members with other names are judged by
+/// their appearance.
+fn add_members(name: &str, json: &Value, has_secret_name: bool, texts: &mut BTreeSet<String>) {
     match json {
         Value::Object(members) => {
             for (name, member) in members {
-                add_members(name, member, is_named, texts);
+                add_members(name, member, has_secret_name, texts);
             }
         }
         Value::Array(members) => {
             for member in members {
-                add_members(name, member, is_named, texts);
+                add_members(name, member, has_secret_name, texts);
             }
         }
-        Value::String(text) if is_named || is_secret_name(name) => add_value(name, text, texts),
+        Value::String(text) if has_secret_name || is_secret_name(name) => add_value(name, text, texts),
         Value::String(text) => {
-            texts.extend(password_in_url(text).filter(|one| is_worth_masking(one)));
+            texts.extend(password_in_url(text).filter(|password| is_worth_masking(password)));
         }
         Value::Null | Value::Bool(_) | Value::Number(_) => {}
     }
 }
 
 fn add_value(name: &str, value: &str, texts: &mut BTreeSet<String>) {
-    let is_named = is_secret_name(name);
+    let has_secret_name = is_secret_name(name);
     // Keys are often printed line by line, and many `.env` files have `\n` instead of line breaks.
     let parts = value.lines().flat_map(|line| {
         let parts = line.split("\\n").map(str::trim);
         std::iter::once(line.trim()).chain(parts)
     });
+
     for text in parts {
         let in_url = password_in_url(text);
         let in_pairs = text.split([';', '&', '?', ' ']).filter_map(|pair| {
             let (name, value) = pair.split_once('=')?;
             is_secret_name(name).then(|| value.to_owned())
         });
-        let passwords = in_url.into_iter().chain(in_pairs);
-        texts.extend(passwords.filter(|one| is_worth_masking(one)));
-        let is_location = text.contains("://") || text.starts_with('/') && text.rfind('/') > Some(0);
-        let is_masked = match is_named && !is_location {
-            true => is_worth_masking(text),
-            false => text.len() >= UNNAMED_MIN_BYTES && !is_ordinary(text),
+        texts.extend(in_url.into_iter().chain(in_pairs).filter(|password| is_worth_masking(password)));
+
+        let is_path = text.starts_with('/') && text.rfind('/') > Some(0);
+        let is_location = text.contains("://") || is_path;
+        let is_masked = if has_secret_name && !is_location {
+            is_worth_masking(text)
+        } else {
+            text.len() >= UNNAMED_MIN_BYTES && !is_ordinary(text)
         };
         if is_masked {
             texts.insert(text.to_owned());
@@ -145,25 +155,34 @@ fn is_worth_masking(password: &str) -> bool {
     password.len() >= NAMED_MIN_BYTES && !PLACEHOLDERS.contains(&lowercase.as_str())
 }
 
-/// Splits a URL without its scheme into the login and the part after the host.
-fn parts_of_url(text: &str) -> Option<(&str, &str)> {
+/// The parts of a URL that may contain a secret.
+struct UrlParts<'a> {
+    /// The text before the `@`; empty if there is none.
+    login: &'a str,
+    /// Everything after the host, including the query and the fragment.
+    path: &'a str,
+}
+
+fn parts_of_url(text: &str) -> Option<UrlParts<'_>> {
     let (_, rest) = text.split_once("://")?;
     let end = rest.find(['/', '?', '#']).unwrap_or(rest.len());
     let (authority, path) = rest.split_at(end);
     let login = authority.rsplit_once('@').map_or("", |(login, _)| login);
-    Some((login, path))
+    Some(UrlParts { login, path })
 }
 
 fn password_in_url(text: &str) -> Option<String> {
-    let (login, _) = parts_of_url(text)?;
-    Some(login.split_once(':')?.1.to_owned())
+    let login = parts_of_url(text)?.login;
+    let (_, password) = login.split_once(':')?;
+    Some(password.to_owned())
 }
 
 /// True for text that consists of ordinary words and numbers.
 fn is_ordinary(text: &str) -> bool {
-    if let Some((login, path)) = parts_of_url(text) {
+    if let Some(UrlParts { login, path }) = parts_of_url(text) {
         // A URL with a password has no other secret.
-        return login.contains(':') || has_ordinary_words(login) && has_ordinary_words(path);
+        let has_password = login.contains(':');
+        return has_password || (has_ordinary_words(login) && has_ordinary_words(path));
     }
     is_host(text) || has_ordinary_words(text)
 }
@@ -176,12 +195,15 @@ fn has_ordinary_words(text: &str) -> bool {
 fn is_host(text: &str) -> bool {
     let (host, port) = text.split_once(':').unwrap_or((text, ""));
     let is_label = |label: &str| {
-        let mut letters = label.chars();
-        !label.is_empty() && letters.all(|one| one.is_ascii_lowercase() || one.is_ascii_digit() || one == '-')
+        !label.is_empty()
+            && label
+                .chars()
+                .all(|character| character.is_ascii_lowercase() || character.is_ascii_digit() || character == '-')
     };
-    let top = host.rsplit_once('.').map_or("", |(_, top)| top);
-    top.len() > 1
-        && top.chars().all(|letter| letter.is_ascii_lowercase())
+    let top_level_domain = host.rsplit_once('.').map_or("", |(_, top_level_domain)| top_level_domain);
+
+    top_level_domain.len() > 1
+        && top_level_domain.chars().all(|letter| letter.is_ascii_lowercase())
         && host.split('.').all(is_label)
         && port.chars().all(|digit| digit.is_ascii_digit())
 }
@@ -191,16 +213,23 @@ fn is_word(word: &str) -> bool {
     let is_digit = |letter: char| letter.is_ascii_digit();
     let without_number = word.trim_start_matches(is_digit);
     let letters = without_number.trim_end_matches(is_digit);
-    let before = word.strip_suffix(without_number).map_or(0, str::len);
-    let suffix_length = without_number.strip_prefix(letters).map_or(0, str::len);
-    let count = letters.chars().count();
-    let pairs = letters.chars().zip(letters.chars().skip(1));
-    let case_changes = pairs.filter(|(one, next)| one.is_lowercase() && next.is_uppercase());
-    let is_name = letters.chars().all(char::is_alphabetic) && count <= WORD_MAX_LETTERS && case_changes.count() <= 2;
-    match (before, suffix_length) {
-        (digits, _) if count == 0 => digits <= NUMBER_MAX_DIGITS,
+    let leading_digits = word.strip_suffix(without_number).map_or(0, str::len);
+    let trailing_digits = without_number.strip_prefix(letters).map_or(0, str::len);
+    let letter_count = letters.chars().count();
+    if letter_count == 0 {
+        return leading_digits <= NUMBER_MAX_DIGITS;
+    }
+
+    let case_changes = letters
+        .chars()
+        .zip(letters.chars().skip(1))
+        .filter(|(letter, next)| letter.is_lowercase() && next.is_uppercase())
+        .count();
+    let is_name = letters.chars().all(char::is_alphabetic) && letter_count <= WORD_MAX_LETTERS && case_changes <= 2;
+
+    match (leading_digits, trailing_digits) {
         (0, 0..=2) => is_name,
-        (0..=4, 0) => is_name && count <= 2,
+        (0..=4, 0) => is_name && letter_count <= 2,
         _ => false,
     }
 }
@@ -228,6 +257,7 @@ mod tests {
         ] {
             assert!(is_secret_name(name), "{name}");
         }
+
         for name in [
             "MONKEY",
             "PASSENGER_APP_ENV",

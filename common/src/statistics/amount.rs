@@ -8,7 +8,7 @@ use crate::time::Span;
 pub struct PeriodMetrics {
     /// The number of completed requests, by latency.
     pub latency: Latency,
-    /// How many of them got a 5xx response, or were broken off by the application.
+    /// How many of these requests got a 5xx response, or were broken off by the application.
     pub errors: u64,
     /// The size of all request bodies in bytes.
     pub bytes_in: u64,
@@ -46,7 +46,7 @@ impl PeriodMetrics {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Machine {
     /// How much of the period has data.
-    pub known: Span,
+    pub measured_time: Span,
     /// The processor time in milliseconds.
     pub cpu_ms: u64,
     /// The peak memory use in bytes.
@@ -58,7 +58,7 @@ pub struct Machine {
 impl Machine {
     /// Adds the metrics of another period.
     pub fn add_period(&mut self, later: &Self) {
-        self.known = Span(self.known.0.saturating_add(later.known.0));
+        self.measured_time = Span(self.measured_time.0.saturating_add(later.measured_time.0));
         self.cpu_ms = self.cpu_ms.saturating_add(later.cpu_ms);
         self.memory = self.memory.max(later.memory);
         self.disk_free = self.disk_free.min(later.disk_free);
@@ -66,7 +66,6 @@ impl Machine {
 
     /// The average processor use, in thousandths of a core.
     pub fn cpu_milli(&self) -> u64 {
-        let used = self.cpu_ms.saturating_mul(1000);
-        used.checked_div(self.known.0).unwrap_or(0)
+        self.cpu_ms.saturating_mul(1000).checked_div(self.measured_time.0).unwrap_or(0)
     }
 }

@@ -4,7 +4,7 @@
 //! moment   names of types, machine?, amounts in the order of their subjects
 //! amount   flags, application (its distance from the one before), type?, version?, instance?, requests?, use?
 //! ```
-//! Numbers are written in groups of seven bits, so that small ones take one byte. Memory is counted in pages.
+//! Numbers are written in groups of seven bits, so that small numbers take one byte. Memory is counted in pages.
 
 use std::collections::BTreeMap;
 
@@ -33,34 +33,35 @@ pub struct DecodeError;
 impl Moment {
     /// Appends the moment to `bytes`.
     pub fn write(&self, bytes: &mut Vec<u8>) {
-        let subjects = self.amounts.keys();
-        let types = subjects.filter_map(|subject| subject.instance_type.as_ref());
-        let mut names: BTreeMap<&InstanceTypeName, u64> = types.map(|name| (name, 0)).collect();
+        let mut names: BTreeMap<&InstanceTypeName, u64> =
+            self.amounts.keys().filter_map(|subject| subject.instance_type.as_ref()).map(|name| (name, 0)).collect();
         write(bytes, length(names.len()));
         for (index, (name, slot)) in (0..).zip(&mut names) {
             *slot = index;
             write(bytes, length(name.as_str().len()));
             bytes.extend_from_slice(name.as_str().as_bytes());
         }
+
         write(bytes, u64::from(self.machine.is_some()));
         if let Some(machine) = &self.machine {
-            write(bytes, machine.known.0);
+            write(bytes, machine.measured_time.0);
             write(bytes, machine.cpu_ms);
             write(bytes, pages(machine.memory));
             write(bytes, pages(machine.disk_free));
         }
+
         write(bytes, length(self.amounts.len()));
-        let mut before = 0;
+        let mut previous_application = 0;
         for (subject, amount) in &self.amounts {
             let application = subject.application.0;
             let name = subject.instance_type.as_ref();
-            let names = [
+            let ids = [
                 (HAS_TYPE, name.and_then(|name| names.get(name)).copied()),
                 (HAS_VERSION, subject.version.map(|version| version.0)),
                 (HAS_INSTANCE, subject.instance.map(|instance| instance.0)),
             ];
-            write_metrics(bytes, application.saturating_sub(before), names, amount);
-            before = application;
+            write_metrics(bytes, application.saturating_sub(previous_application), ids, amount);
+            previous_application = application;
         }
     }
 
@@ -84,32 +85,31 @@ impl Moment {
     ) -> Result<Self, DecodeError> {
         let (names, machine) = read_header(bytes)?;
         let mut moment = Self { machine, amounts: BTreeMap::new() };
+
         let mut application = 0_u64;
         for _ in 0..read(bytes)? {
             let flags = read(bytes)?;
             application = application.saturating_add(read(bytes)?);
-            let mut optional = |flag| match flags & flag {
-                0 => Ok(None),
-                _ => read(bytes).map(Some),
-            };
-            let name = optional(HAS_TYPE)?.map(|index| {
-                let index = usize::try_from(index).ok();
-                index.and_then(|index| names.get(index)).ok_or(DecodeError)
-            });
-            let name = name.transpose()?;
+
+            let mut optional = |flag: u64| if flags & flag == 0 { Ok(None) } else { read(bytes).map(Some) };
+            let name_at =
+                |index: u64| usize::try_from(index).ok().and_then(|index| names.get(index)).ok_or(DecodeError);
+            let name = optional(HAS_TYPE)?.map(name_at).transpose()?;
             let version = optional(HAS_VERSION)?.map(VersionNumber);
             let instance = optional(HAS_INSTANCE)?.map(InstanceId);
             let amount = read_metrics(bytes, flags)?;
+
             let application = ApplicationId(application);
             if only.is_none_or(|only| only == application) {
                 let subject = Subject { application, instance_type: name.cloned(), version, instance };
-                moment.add(subject.within(series), amount);
+                moment.add(subject.grouped_by(series), amount);
             }
         }
+
         Ok(moment)
     }
 
-    /// Decodes only the machine's metrics, and removes the moment from the beginning of `bytes`.
+    /// Decodes only the machine's metrics of the moment at the beginning of `bytes`.
     ///
     /// # Errors
     /// If there is no moment.
@@ -128,49 +128,61 @@ fn read_header(bytes: &mut &[u8]) -> Result<(Vec<InstanceTypeName>, Option<Machi
         let name = std::str::from_utf8(name).map_err(|_| DecodeError)?;
         names.push(InstanceTypeName::parse(name).map_err(|_| DecodeError)?);
     }
+
     let machine = match read(bytes)? {
         0 => None,
         _ => Some(Machine {
-            known: Span(read(bytes)?),
+            measured_time: Span(read(bytes)?),
             cpu_ms: read(bytes)?,
             memory: bytes_of(read(bytes)?),
             disk_free: bytes_of(read(bytes)?),
         }),
     };
+
     Ok((names, machine))
 }
 
-fn write_metrics(bytes: &mut Vec<u8>, distance: u64, names: [(u64, Option<u64>); 3], of: &PeriodMetrics) {
-    let counts = of.latency.counts();
+/// `ids` has the subject's type, version and instance, each with the flag that marks its presence.
+fn write_metrics(bytes: &mut Vec<u8>, distance: u64, ids: [(u64, Option<u64>); 3], metrics: &PeriodMetrics) {
+    let counts = metrics.latency.counts();
+    let has_requests = !counts.is_empty();
+    let has_usage = metrics.memory > 0 || metrics.cpu_ms > 0;
+
     let mut flags = 0;
-    for (flag, name) in names {
-        flags |= name.map_or(0, |_| flag);
+    for (flag, id) in ids {
+        if id.is_some() {
+            flags |= flag;
+        }
     }
-    if !counts.is_empty() {
+    if has_requests {
         flags |= HAS_REQUESTS;
     }
-    if of.memory > 0 || of.cpu_ms > 0 {
+    if has_usage {
         flags |= HAS_USAGE;
     }
+
     write(bytes, flags);
     write(bytes, distance);
-    for name in names.into_iter().filter_map(|(_, name)| name) {
-        write(bytes, name);
+    for id in ids.into_iter().filter_map(|(_, id)| id) {
+        write(bytes, id);
     }
-    if !counts.is_empty() {
-        write(bytes, of.errors);
-        write(bytes, of.bytes_in);
-        write(bytes, of.bytes_out);
-        let first = counts.iter().take_while(|count| **count == 0).count();
-        write(bytes, length(first));
-        write(bytes, length(counts.len().saturating_sub(first)));
-        for count in counts.iter().skip(first) {
+
+    if has_requests {
+        write(bytes, metrics.errors);
+        write(bytes, metrics.bytes_in);
+        write(bytes, metrics.bytes_out);
+
+        let first_bucket = counts.iter().take_while(|count| **count == 0).count();
+        write(bytes, length(first_bucket));
+        write(bytes, length(counts.len().saturating_sub(first_bucket)));
+        for count in counts.iter().skip(first_bucket) {
             write(bytes, *count);
         }
     }
-    if of.memory > 0 || of.cpu_ms > 0 {
-        write(bytes, pages(of.memory));
-        write(bytes, of.cpu_ms);
+
+    if has_usage {
+        write(bytes, pages(metrics.memory));
+        write(bytes, metrics.cpu_ms);
     }
 }
 
@@ -180,22 +192,27 @@ fn read_metrics(bytes: &mut &[u8], flags: u64) -> Result<PeriodMetrics, DecodeEr
         amount.errors = read(bytes)?;
         amount.bytes_in = read(bytes)?;
         amount.bytes_out = read(bytes)?;
-        let (first, buckets) = (read(bytes)?, read(bytes)?);
-        if first.saturating_add(buckets) > length(BUCKETS) {
+
+        let first_bucket = read(bytes)?;
+        let buckets = read(bytes)?;
+        if first_bucket.saturating_add(buckets) > length(BUCKETS) {
             return Err(DecodeError);
         }
-        let length = |count: u64| usize::try_from(count).unwrap_or(0);
-        let mut counts = Vec::with_capacity(length(first.saturating_add(buckets)));
-        counts.resize(length(first), 0);
+
+        let to_usize = |count: u64| usize::try_from(count).unwrap_or(0);
+        let mut counts = Vec::with_capacity(to_usize(first_bucket.saturating_add(buckets)));
+        counts.resize(to_usize(first_bucket), 0);
         for _ in 0..buckets {
             counts.push(read(bytes)?);
         }
         amount.latency = Latency::new(counts);
     }
+
     if flags & HAS_USAGE != 0 {
         amount.memory = bytes_of(read(bytes)?);
         amount.cpu_ms = read(bytes)?;
     }
+
     Ok(amount)
 }
 
@@ -206,11 +223,13 @@ impl Record {
         for size in [self.cores_milli, self.memory_size, self.disk_size] {
             write(&mut bytes, size);
         }
+
         write(&mut bytes, length(self.steps.len()));
         for (step, moment) in &self.steps {
             write(&mut bytes, *step);
             moment.write(&mut bytes);
         }
+
         bytes
     }
 
@@ -223,6 +242,7 @@ impl Record {
         if format != FORMAT {
             return Err(DecodeError);
         }
+
         let bytes = &mut bytes;
         let mut record = Self {
             cores_milli: read(bytes)?,
@@ -230,6 +250,7 @@ impl Record {
             disk_size: read(bytes)?,
             steps: BTreeMap::new(),
         };
+
         for _ in 0..read(bytes)? {
             let step = read(bytes)?;
             record.steps.insert(step, Moment::read(bytes)?);
@@ -259,7 +280,8 @@ fn write(bytes: &mut Vec<u8>, mut number: u64) {
 }
 
 fn read(bytes: &mut &[u8]) -> Result<u64, DecodeError> {
-    let (mut number, mut shift) = (0, 0_u32);
+    let mut number = 0;
+    let mut shift = 0_u32;
     while let Some((&byte, rest)) = bytes.split_first() {
         *bytes = rest;
         number |= u64::from(byte & 0x7f) << shift;
@@ -285,9 +307,10 @@ mod tests {
         let subject = |application, instance: Option<u64>| Subject {
             application: ApplicationId(application),
             instance_type: Some(InstanceTypeName::parse("web").unwrap()),
-            version: instance.map(|_| VersionNumber(3)),
+            version: instance.is_some().then_some(VersionNumber(3)),
             instance: instance.map(InstanceId),
         };
+
         let counts = [vec![0; bucket(2_000)], vec![300, 0, 0, 1]].concat();
         let busy = PeriodMetrics {
             latency: Latency::new(counts),
@@ -298,7 +321,8 @@ mod tests {
             cpu_ms: 450,
         };
         let idle = PeriodMetrics { memory: 20 << 20, ..PeriodMetrics::default() };
-        let machine = Machine { known: Span(1000), cpu_ms: 1500, memory: 3 << 30, disk_free: 1 << 40 };
+        let machine = Machine { measured_time: Span(1000), cpu_ms: 1500, memory: 3 << 30, disk_free: 1 << 40 };
+
         let amounts =
             [(subject(7, Some(70)), busy.clone()), (subject(7, None), busy), (subject(90_000, Some(71)), idle)];
         Moment { machine: Some(machine), amounts: amounts.into() }
@@ -323,11 +347,11 @@ mod tests {
             moment.write(&mut bytes);
             bytes.len()
         };
-        let with = moment();
-        let mut without = with.clone();
-        without.amounts.pop_last();
+        let with_idle = moment();
+        let mut without_idle = with_idle.clone();
+        without_idle.amounts.pop_last();
 
-        assert!(size(&with) - size(&without) < 12);
+        assert!(size(&with_idle) - size(&without_idle) < 12);
     }
 
     #[test]
@@ -343,8 +367,8 @@ mod tests {
     proptest! {
         #[test]
         fn decoding_arbitrary_bytes_never_panics(bytes: Vec<u8>) {
-            let read = Record::from_bytes(&bytes);
-            prop_assert!(read.is_ok() || read == Err(DecodeError));
+            let result = Record::from_bytes(&bytes);
+            prop_assert!(result.is_ok() || result == Err(DecodeError));
         }
 
         #[test]

@@ -1,8 +1,8 @@
-//! The latency of requests, as a histogram. Each bucket is at most a fifth of its upper bound wide.
+//! The latency of requests, as a histogram. The width of each bucket is at most a fifth of its upper bound.
 
-/// All faster requests share one bucket: `1 << 6` microseconds.
+/// All requests faster than `1 << 6` microseconds share the first bucket.
 const FIRST_POWER: u32 = 6;
-/// All slower requests share one bucket: `1 << 26` microseconds, or 67 seconds.
+/// All requests slower than `1 << 26` microseconds, or 67 seconds, share the last bucket.
 const LAST_POWER: u32 = 26;
 /// The number of buckets between two powers of two: `1 << 2`.
 const PARTS_POWER: u32 = 2;
@@ -18,6 +18,7 @@ pub fn bucket(us: u64) -> usize {
     if power >= LAST_POWER {
         return BUCKETS.saturating_sub(1);
     }
+
     let parts = 1_u64 << PARTS_POWER;
     let part = (us >> power.saturating_sub(PARTS_POWER)).saturating_sub(parts);
     let base = u64::from(power.saturating_sub(FIRST_POWER)) << PARTS_POWER;
@@ -30,6 +31,7 @@ fn lower_bound(bucket: usize) -> u64 {
     let Some(index) = bucket.checked_sub(1) else {
         return 0;
     };
+
     let parts = 1_usize << PARTS_POWER;
     let power = u32::try_from(index >> PARTS_POWER).unwrap_or(u32::MAX).saturating_add(FIRST_POWER);
     let part = u64::try_from((index & parts.saturating_sub(1)).saturating_add(parts)).unwrap_or(0);
@@ -47,8 +49,8 @@ impl Latency {
     /// Creates a histogram from counts by bucket.
     pub fn new(mut counts: Vec<u64>) -> Self {
         counts.truncate(BUCKETS);
-        let length = counts.iter().rposition(|count| *count > 0);
-        counts.truncate(length.map_or(0, |last| last.saturating_add(1)));
+        let last_used = counts.iter().rposition(|count| *count > 0);
+        counts.truncate(last_used.map_or(0, |last| last.saturating_add(1)));
         Self { counts }
     }
 
@@ -59,8 +61,7 @@ impl Latency {
 
     /// The total number of requests.
     pub fn requests(&self) -> u64 {
-        let counts = self.counts.iter();
-        counts.fold(0, |sum, count| sum.saturating_add(*count))
+        self.counts.iter().fold(0, |sum, count| sum.saturating_add(*count))
     }
 
     /// Adds the counts of another histogram.
@@ -77,23 +78,25 @@ impl Latency {
     pub fn percentile(&self, percent: u64) -> Option<u64> {
         let requests = self.requests();
         let rank = requests.saturating_mul(percent).div_ceil(100).max(1);
-        let mut before = 0_u64;
+
+        let mut faster_requests = 0_u64;
         for (bucket, count) in self.counts.iter().enumerate() {
-            let within = rank.saturating_sub(before);
-            if *count > 0 && within <= *count {
+            let rank_in_bucket = rank.saturating_sub(faster_requests);
+            if *count > 0 && rank_in_bucket <= *count {
                 let from = lower_bound(bucket);
                 let next = bucket.saturating_add(1);
-                let width = match next {
-                    BUCKETS => 0,
-                    _ => lower_bound(next).saturating_sub(from),
-                };
+                let width = if next == BUCKETS { 0 } else { lower_bound(next).saturating_sub(from) };
+
                 // Assumes that the requests are spread evenly over the bucket.
-                let part = u128::from(width).saturating_mul(u128::from(within));
-                let part = part.checked_div(u128::from(*count)).unwrap_or(0);
-                return Some(from.saturating_add(u64::try_from(part).unwrap_or(0)));
+                let offset = u128::from(width)
+                    .saturating_mul(u128::from(rank_in_bucket))
+                    .checked_div(u128::from(*count))
+                    .unwrap_or(0);
+                return Some(from.saturating_add(u64::try_from(offset).unwrap_or(0)));
             }
-            before = before.saturating_add(*count);
+            faster_requests = faster_requests.saturating_add(*count);
         }
+
         None
     }
 }
@@ -102,13 +105,13 @@ impl Latency {
 mod tests {
     use super::*;
 
-    fn of(durations: impl IntoIterator<Item = u64>) -> Latency {
-        let mut all = Latency::default();
+    fn histogram(durations: impl IntoIterator<Item = u64>) -> Latency {
+        let mut latency = Latency::default();
         for us in durations {
-            let before = vec![0; bucket(us)];
-            all.add(&Latency::new([before, vec![1]].concat()));
+            let empty_buckets = vec![0; bucket(us)];
+            latency.add(&Latency::new([empty_buckets, vec![1]].concat()));
         }
-        all
+        latency
     }
 
     #[test]
@@ -123,19 +126,20 @@ mod tests {
 
     #[test]
     fn percentiles_are_about_right() {
-        let latency = of((1..=10_000).map(|number| number * 100));
+        let latency = histogram((1..=10_000).map(|number| number * 100));
 
         for (percent, exact) in [(50, 500_000_u64), (95, 950_000), (99, 990_000)] {
-            let found = latency.percentile(percent).unwrap();
-            assert!(found.abs_diff(exact) < exact / 10, "{percent}: {found} is not {exact}");
+            let estimate = latency.percentile(percent).unwrap();
+            assert!(estimate.abs_diff(exact) < exact / 10, "{percent}: {estimate} is not {exact}");
         }
         assert_eq!(Latency::default().percentile(50), None);
-        assert_eq!(of([u64::MAX]).percentile(99), Some(1 << LAST_POWER));
+        assert_eq!(histogram([u64::MAX]).percentile(99), Some(1 << LAST_POWER));
     }
 
     #[test]
     fn histograms_of_two_nodes_give_the_percentiles_of_all_their_requests() {
-        let (fast, slow) = (of([1_000; 90]), of([1_000_000; 10]));
+        let fast = histogram([1_000; 90]);
+        let slow = histogram([1_000_000; 10]);
         let mut both = fast;
         both.add(&slow);
 

@@ -16,7 +16,7 @@ pub struct Subject {
     pub instance_type: Option<InstanceTypeName>,
     /// The version; none for all versions together, and for requests that reached no instance.
     pub version: Option<VersionNumber>,
-    /// The instance; none in the same cases.
+    /// The instance; none for all instances together, and for requests that reached no instance.
     pub instance: Option<InstanceId>,
 }
 
@@ -28,7 +28,7 @@ impl Subject {
 
     /// The key for metrics with reduced detail.
     #[must_use]
-    pub fn within(self, series: SeriesGrouping) -> Self {
+    pub fn grouped_by(self, series: SeriesGrouping) -> Self {
         let total = Self::of(self.application);
         match series {
             SeriesGrouping::Application => total,
@@ -52,7 +52,7 @@ impl Moment {
     /// Adds metrics of an application in the same period.
     pub fn add(&mut self, subject: Subject, amount: PeriodMetrics) {
         match self.amounts.entry(subject) {
-            Entry::Vacant(location) => _ = location.insert(amount),
+            Entry::Vacant(slot) => _ = slot.insert(amount),
             Entry::Occupied(mut sum) => sum.get_mut().add_part(&amount),
         }
     }
@@ -64,9 +64,10 @@ impl Moment {
             (machine @ None, later) => *machine = later,
             (Some(_), None) => {}
         }
+
         for (subject, amount) in later.amounts {
             match self.amounts.entry(subject) {
-                Entry::Vacant(location) => _ = location.insert(amount),
+                Entry::Vacant(slot) => _ = slot.insert(amount),
                 Entry::Occupied(mut sum) => sum.get_mut().add_period(&amount),
             }
         }

@@ -9,10 +9,10 @@ use crate::time::{Span, Timestamp};
 const MINUTE: u64 = 60;
 const HOUR: u64 = 3600;
 /// The default length of the period in seconds.
-const LAST: u64 = 60;
+const DEFAULT_PERIOD: u64 = 60;
 /// The minimum number of points in a series, if the query does not choose the length of a step.
 const POINTS: u64 = 60;
-/// Lengths of steps that are easy to read, in seconds. Longer ones are whole minutes.
+/// Lengths of steps that are easy to read, in seconds. Longer steps are whole minutes.
 const STEPS: [u64; 7] = [1, 2, 5, 10, 15, 20, 30];
 
 /// Consecutive steps of equal length.
@@ -27,36 +27,28 @@ pub struct Window {
 }
 
 impl Window {
-    /// The steps for a query. If metrics are not kept in the requested form, the nearest available one is used, and
-    /// the response states which one that is.
+    /// The steps for a query. If metrics are not kept at the requested resolution, the nearest available resolution is
+    /// used, and the response states it.
     pub fn of(query: &StatisticsQuery, now: Timestamp) -> Self {
-        let last = query.last.unwrap_or(LAST).clamp(1, STATISTICS_MAX_SECONDS);
-        let finest = last.div_ceil(POINTS_MAX);
-        let wanted = match query.step {
+        let last = query.last.unwrap_or(DEFAULT_PERIOD).clamp(1, STATISTICS_MAX_SECONDS);
+        let finest_step = last.div_ceil(POINTS_MAX);
+        let wanted_step = match query.step {
             Some(step) => step.clamp(1, last),
-            None => {
-                let longest = last.checked_div(POINTS).unwrap_or(1);
-                let readable = STEPS.into_iter().rfind(|step| *step <= longest);
-                match longest {
-                    MINUTE.. => longest.saturating_sub(longest.checked_rem(MINUTE).unwrap_or(0)),
-                    _ => readable.unwrap_or(1),
-                }
-            }
+            None => default_step(last),
         };
-        let step = wanted.max(finest);
-        let step = match last > HOUR || step > MINUTE {
-            true => step.next_multiple_of(MINUTE),
-            false => step,
-        };
+        let step = wanted_step.max(finest_step);
+        let step = if last > HOUR || step > MINUTE { step.next_multiple_of(MINUTE) } else { step };
         let count = last.div_ceil(step).min(POINTS_MAX);
+
         // The previous second has ended on every machine. Long steps change rarely, so that responses can be cached.
         let interval = step.checked_div(MINUTE).unwrap_or(1).clamp(1, MINUTE);
         let until = now.0.checked_div(1000).unwrap_or(0).saturating_sub(1);
         let until = until.saturating_sub(until.checked_rem(interval).unwrap_or(0));
+
         Self { from: until.saturating_sub(step.saturating_mul(count)), step, count }
     }
 
-    /// The same steps by a clock that is ahead by this many seconds.
+    /// The same steps by a clock that is ahead by `ahead` seconds.
     #[must_use]
     pub fn shifted(self, ahead: i64) -> Self {
         Self { from: self.from.saturating_add_signed(ahead), ..self }
@@ -89,6 +81,16 @@ impl Window {
         let query = StatisticsQuery { last: Some(last), step: Some(step), ..StatisticsQuery::default() };
         Self::of(&query, now)
     }
+}
+
+/// The longest step that is easy to read, and that divides the `last` seconds into at least [`POINTS`] points.
+fn default_step(last: u64) -> u64 {
+    let longest = last.checked_div(POINTS).unwrap_or(1);
+    if longest >= MINUTE {
+        return longest.saturating_sub(longest.checked_rem(MINUTE).unwrap_or(0));
+    }
+
+    STEPS.into_iter().rfind(|step| *step <= longest).unwrap_or(1)
 }
 
 impl Question {

@@ -1,54 +1,77 @@
-//! The choice of an exact version among those that can be had.
+//! The choice of an exact version among the available versions.
 
 use super::range::{dotted, numbers};
 use super::{Tool, ToolSpec};
 use crate::time::Timestamp;
 
+/// How well a version suits a request. The highest rank wins, and each field outweighs all fields below it.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct VersionRank {
+    /// True if the request prefers the version's series.
+    is_preferred: bool,
+    /// False for a series after the default series, which is too new to be a safe guess.
+    is_mature: bool,
+    /// True for a series with long-term support. This counts only for tools with a default series.
+    is_long_term: bool,
+    version: Vec<u32>,
+}
+
 impl Tool {
-    /// The best of the `available` versions for a request. If the request names a patch release that is not among them,
-    /// that is the nearest newer one of its series, or else the nearest older one.
+    /// The best of the `available` versions for a request. If the request names a patch release that is not available,
+    /// the result is the nearest newer release of its series, or else the nearest older release.
     pub fn choose<'a>(&self, request: &ToolSpec, available: &'a [Vec<u32>]) -> Option<&'a [u32]> {
         let default = self.default_series.map(numbers);
         let preferred = request.series.as_deref().map(numbers);
         let rank = |version: &&Vec<u32>| {
             let series = self.series(version);
-            let is_long_term = self.support.iter().any(|(known, ..)| numbers(known) == series);
-            // Series after the default are too new to be a safe guess.
-            let is_mature = default.as_deref().is_none_or(|default| series <= default);
-            let is_preferred = preferred.as_deref() == Some(series);
-            (is_preferred, is_mature, is_long_term && default.is_some(), (*version).clone())
+            let has_support = self.support.iter().any(|long_term| numbers(long_term.series) == series);
+            VersionRank {
+                is_preferred: preferred.as_deref() == Some(series),
+                is_mature: default.as_deref().is_none_or(|default| series <= default),
+                is_long_term: has_support && default.is_some(),
+                version: (*version).clone(),
+            }
         };
-        let allowed = available.iter().filter(|version| self.allows(&request.wanted, version));
-        let best = allowed.max_by_key(rank).or_else(|| self.nearest(&request.wanted, available));
-        best.map(Vec::as_slice)
+
+        let best_allowed = available.iter().filter(|version| self.allows(&request.wanted, version)).max_by_key(rank);
+        best_allowed.or_else(|| self.nearest(&request.wanted, available)).map(Vec::as_slice)
     }
 
     fn nearest<'a>(&self, wanted: &str, available: &'a [Vec<u32>]) -> Option<&'a Vec<u32>> {
-        let named = first_version(wanted);
-        let series = named.get(..self.series_length)?;
+        let requested = first_version(wanted);
+        let series = requested.get(..self.series_length)?;
         let same_series = || available.iter().filter(|version| version.starts_with(series));
-        same_series().filter(|version| **version > named).min().or_else(|| same_series().max())
+        let next_newer = same_series().filter(|version| **version > requested).min();
+        next_newer.or_else(|| same_series().max())
     }
 
     /// The newest patch release after a version that its request allows.
-    pub fn newer(&self, wanted: &str, version: &[u32], available: &[Vec<u32>]) -> Option<String> {
-        let patches = available.iter().filter(|other| other.starts_with(self.series(version)));
-        let newest = patches.filter(|other| self.allows(wanted, other)).max()?;
+    pub fn newer_patch_release(&self, wanted: &str, version: &[u32], available: &[Vec<u32>]) -> Option<String> {
+        let newest = available
+            .iter()
+            .filter(|candidate| candidate.starts_with(self.series(version)))
+            .filter(|candidate| self.allows(wanted, candidate))
+            .max()?;
         (newest.as_slice() > version).then(|| dotted(newest))
     }
 
     /// The lines that tell a user about a chosen version: first the choice, then any warnings.
     pub fn explain(&self, wanted: &str, version: &[u32], now: Timestamp) -> Vec<String> {
-        let (chosen, series) = (format!("{} {}", self.title, dotted(version)), dotted(self.series(version)));
-        let mut lines = vec![if self.allows(wanted, version) {
+        let chosen = format!("{} {}", self.title, dotted(version));
+        let series = dotted(self.series(version));
+
+        let choice = if self.allows(wanted, version) {
             format!("using {chosen} for `{wanted}`")
         } else if version > first_version(wanted).as_slice() {
             format!("using {chosen}, the nearest newer release, because `{wanted}` is not available")
         } else {
             format!(
-                "warning: using {chosen}, which is older than `{wanted}`, because no newer release of {series} is available"
+                "warning: using {chosen}, which is older than `{wanted}`, because no newer release of {series} \
+                 is available"
             )
-        }];
+        };
+
+        let mut lines = vec![choice];
         if self.has_ended(version, now) {
             lines.push(format!("warning: {} {series} is past its end of life", self.title));
         }
@@ -59,6 +82,7 @@ impl Tool {
                 self.default_series.unwrap_or("a newer series")
             ));
         }
+
         lines
     }
 }
@@ -78,8 +102,7 @@ mod tests {
 
     fn choose(name: &str, wanted: &str, available: &str) -> Option<String> {
         let available: Vec<Vec<u32>> = available.split(' ').filter_map(range::release).collect();
-        let chosen = Tool::find(name)?.choose(&ToolSpec::new(name, wanted), &available);
-        chosen.map(dotted)
+        Tool::find(name)?.choose(&ToolSpec::new(name, wanted), &available).map(dotted)
     }
 
     fn today() -> Timestamp {
@@ -100,6 +123,7 @@ mod tests {
         ] {
             assert_eq!(choose("node", wanted, NODE).as_deref(), expected, "{wanted}");
         }
+
         let python = choose("python", ">=3.9", "3.13.16 3.14.8 3.15.0rc2 3.15.1");
         assert_eq!(python.unwrap(), "3.14.8");
         assert_eq!(choose("go", ">=1.21", "1.26.3 1.27.1").unwrap(), "1.27.1");
@@ -122,15 +146,15 @@ mod tests {
 
     #[test]
     fn update_stays_in_its_series_and_within_the_request() {
-        let (node, available) = (Tool::find("node").unwrap(), NODE.split(' ').map(numbers));
-        let available: Vec<Vec<u32>> = available.collect();
+        let node = Tool::find("node").unwrap();
+        let available: Vec<Vec<u32>> = NODE.split(' ').map(numbers).collect();
         let request = ToolSpec { series: Some("22".to_owned()), ..ToolSpec::new("node", "latest") };
 
         assert_eq!(node.choose(&request, &available).unwrap(), [22, 22, 3]);
         let after_default = ToolSpec { series: Some("26".to_owned()), ..request };
         assert_eq!(node.choose(&after_default, &available).unwrap(), [26, 10, 0]);
-        assert_eq!(node.newer("latest", &[22, 11, 0], &available).unwrap(), "22.22.3");
-        assert_eq!(node.newer("22.11.0", &[22, 11, 0], &available), None);
+        assert_eq!(node.newer_patch_release("latest", &[22, 11, 0], &available).unwrap(), "22.22.3");
+        assert_eq!(node.newer_patch_release("22.11.0", &[22, 11, 0], &available), None);
     }
 
     #[test]

@@ -1,12 +1,11 @@
 //! Ranges of versions, as npm, Composer, pip, Poetry and Bundler write them.
 
-/// The operators, each before those that it begins with.
+/// The operators. Each comes before the shorter operators that it begins with, so that the first match is the longest.
 const OPERATORS: [&str; 12] = ["===", "==", "!=", ">=", "<=", "~>", "~=", ">", "<", "=", "^", "~"];
 
 /// The numbers of a version, up to the first wildcard: `20.x` is `[20]`.
 pub fn numbers(text: &str) -> Vec<u32> {
-    let parts = text.trim_start_matches('v').split(['.', '-', '+', '@']);
-    parts.map_while(|part| part.parse().ok()).collect()
+    text.trim_start_matches('v').split(['.', '-', '+', '@']).map_while(|part| part.parse().ok()).collect()
 }
 
 /// The numbers of a release; none for a preview such as `3.15.0rc2`.
@@ -24,9 +23,14 @@ pub fn dotted(numbers: &[u32]) -> String {
 pub fn is_valid(range: &str) -> bool {
     /// Room for a dozen alternatives.
     const LENGTH_MAX: usize = 200;
+
+    if range == super::ANY {
+        return true;
+    }
+
     let is_allowed = |byte: u8| byte.is_ascii_digit() || b" .,|<>=!^~*xXv-".contains(&byte);
     let has_number = range.bytes().any(|byte| byte.is_ascii_digit());
-    range == super::ANY || has_number && range.len() <= LENGTH_MAX && range.bytes().all(is_allowed)
+    has_number && range.len() <= LENGTH_MAX && range.bytes().all(is_allowed)
 }
 
 /// The meaning of `~1.2`.
@@ -40,15 +44,14 @@ pub enum Tilde {
 
 /// True if a version is within a range.
 pub fn allows(range: &str, tilde: Tilde, version: &[u32]) -> bool {
-    let mut alternatives = range.split('|').filter(|one| !one.trim().is_empty());
-    alternatives.any(|alternative| {
+    range.split('|').filter(|alternative| !alternative.trim().is_empty()).any(|alternative| {
         let text = match alternative.split_once(" - ") {
             Some((lowest, highest)) => format!(">={lowest} <={highest}"),
             None => alternative.to_owned(),
         };
+
         let mut operator = "";
-        let mut terms = text.split([' ', ',', '"', '\'']).filter(|word| !word.is_empty());
-        terms.all(|word| {
+        text.split([' ', ',', '"', '\'']).filter(|word| !word.is_empty()).all(|word| {
             let explicit = OPERATORS.iter().find(|operator| word.starts_with(**operator));
             operator = explicit.copied().unwrap_or(operator);
             let bound = word.strip_prefix(operator).unwrap_or(word);
@@ -60,7 +63,9 @@ pub fn allows(range: &str, tilde: Tilde, version: &[u32]) -> bool {
 
 fn satisfies(operator: &str, bound: &[u32], version: &[u32], tilde: Tilde) -> bool {
     let order = version.iter().take(bound.len()).cmp(bound);
-    let shares_prefix = |count: usize| version.iter().zip(bound).take(count).all(|(one, other)| one == other);
+    let shares_prefix =
+        |count: usize| version.iter().zip(bound).take(count).all(|(actual, required)| actual == required);
+
     match (operator, tilde) {
         (">=", _) => order.is_ge(),
         // For pip, 3.8.1 is greater than 3.8. Refusing too little does less harm than refusing too much.
@@ -96,6 +101,7 @@ mod tests {
             let is_allowed = |version| allows(range, Tilde::SameMinor, &numbers(version));
             assert!(is_allowed(inside) && !is_allowed(outside), "{range}");
         }
+
         assert!(allows("~8.1", Tilde::LastMayGrow, &[8, 3, 0]));
         assert!(allows("*", Tilde::SameMinor, &[1]));
     }

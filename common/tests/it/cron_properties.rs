@@ -1,4 +1,4 @@
-//! What holds for every expression, time, and zone.
+//! Properties of schedules that hold for every expression, time, and zone.
 
 use common::cron::{Schedule, Zone};
 use common::time::Timestamp;
@@ -18,16 +18,16 @@ fn time() -> impl Strategy<Value = Timestamp> {
     (0..4_102_444_800_000_u64).prop_map(Timestamp)
 }
 
-/// Around a clock change of a zone, where there is one within the years.
+/// A zone and a time. Half of the times are within two hours of a clock change, if the zone has a later change.
 fn zone_and_time() -> impl Strategy<Value = (Zone, Timestamp)> {
-    (zone(), time(), -7_200_000..7_200_000_i64, any::<bool>()).prop_map(|(zone, time, away, near)| {
+    (zone(), time(), -7_200_000..7_200_000_i64, any::<bool>()).prop_map(|(zone, time, offset_ms, is_near_change)| {
         let change = time_zone(&zone)
             .following(instant(time))
             .next()
-            .map(|change| change.timestamp().as_millisecond().saturating_add(away))
+            .map(|change| change.timestamp().as_millisecond().saturating_add(offset_ms))
             .and_then(|near_change| u64::try_from(near_change).ok());
         match change {
-            Some(change) if near => (zone, Timestamp(change)),
+            Some(change) if is_near_change => (zone, Timestamp(change)),
             Some(_) | None => (zone, time),
         }
     })
@@ -41,20 +41,21 @@ fn instant(time: Timestamp) -> jiff::Timestamp {
     jiff::Timestamp::from_millisecond(i64::try_from(time.0).unwrap()).unwrap()
 }
 
-/// What the clock shows, in whole minutes, and one millisecond before.
-fn shown(zone: &TimeZone, time: Timestamp) -> (jiff::civil::DateTime, jiff::civil::DateTime) {
+/// The local time at `time`, and one millisecond earlier.
+fn local_times(zone: &TimeZone, time: Timestamp) -> (jiff::civil::DateTime, jiff::civil::DateTime) {
     let now = instant(time);
     let before = now.checked_sub(jiff::SignedDuration::from_millis(1)).unwrap();
     (zone.to_datetime(now), zone.to_datetime(before))
 }
 
-/// True when the slot is the first showing of a minute that matches, or the end of a gap in which
-/// one matches.
+/// True when the slot is the first occurrence of a matching minute, or the end of a gap that contains a matching
+/// minute.
 fn is_due(times: &Times, zone: &TimeZone, slot: Timestamp) -> bool {
-    let (now, before) = shown(zone, slot);
+    let (now, before) = local_times(zone, slot);
     if now.second() == 0 && now.subsec_nanosecond() == 0 && times.matches(now) {
         return true;
     }
+
     let mut skipped = before;
     loop {
         skipped = skipped.checked_add(jiff::SignedDuration::from_millis(1)).unwrap().round(jiff::Unit::Minute).unwrap();
@@ -89,13 +90,14 @@ proptest! {
         let Ok(schedule) = Schedule::parse(&text) else {
             return Ok(());
         };
+
         let mut after = start;
         for _ in 0..100 {
             let Some(slot) = schedule.next_after(after, &zone) else {
                 break;
             };
             prop_assert!(slot > after, "{text} in {zone}: {slot} after {after}");
-            // Nothing lies between: any time before leads to the same slot.
+            // There is no slot in between: a search from any time in between finds the same slot.
             let midpoint = Timestamp(after.0.midpoint(slot.0));
             prop_assert_eq!(schedule.next_after(midpoint, &zone), Some(slot));
             prop_assert_eq!(schedule.next_after(Timestamp(slot.0 - 1), &zone), Some(slot));

@@ -19,18 +19,18 @@ use testing::need;
 
 use crate::generators::expression;
 
-/// An hour of daylight saving, at night and with rules of two continents; half an hour of it; none,
-/// 5:45 ahead; and winter time as the exception, in the weeks of Ramadan.
+/// Two zones with an hour of daylight saving, under the rules of different continents; a zone with half an hour; a zone
+/// without daylight saving that is 5:45 ahead; and a zone that has winter time only in the weeks of Ramadan.
 const ZONES: [&str; 5] =
     ["Europe/Berlin", "America/New_York", "Australia/Lord_Howe", "Asia/Kathmandu", "Africa/Casablanca"];
 
 /// How many expressions are compared in each zone.
 const EXPRESSIONS: usize = 200;
 
-/// Times in each window that a search begins at, beside the slots themselves.
+/// How many searches begin in each window, in addition to the searches that begin at its slots.
 const PROBES: u64 = 50;
 
-/// How the reference ends when it has no time zones.
+/// The exit code of the reference when it has no time zones.
 const NO_ZONES: i32 = 77;
 
 const MINUTE_MS: u64 = 60_000;
@@ -54,14 +54,15 @@ fn run_reference(queries: &str) -> Output {
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/cron_reference.py");
     let mut reference =
         Command::new("python3").arg(script).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
-    // It reads all before it answers; one that ends at once says why by its status.
+
+    // The reference reads all queries before it answers. If it exits early, the write may fail; its status says why.
     let written = reference.stdin.take().unwrap().write_all(queries.as_bytes());
     let output = reference.wait_with_output().unwrap();
     assert!(written.is_ok() || !output.status.success(), "{written:?}");
     output
 }
 
-/// Compares the slots of `FROM:TO:SLOT SLOT …`, in minutes, and returns how many they are.
+/// Compares the slots of `FROM:TO:SLOT SLOT …`, in minutes, and returns their number.
 fn compare(query: &str, schedule: &Schedule, zone: &Zone, window: &str) -> usize {
     let mut parts = window.splitn(3, ':');
     let mut part = || parts.next().unwrap();
@@ -72,15 +73,16 @@ fn compare(query: &str, schedule: &Schedule, zone: &Zone, window: &str) -> usize
     let end = Timestamp(to * MINUTE_MS);
 
     let mut after = Timestamp(from * MINUTE_MS);
-    let mut rest = expected.iter();
+    let mut remaining = expected.iter();
     loop {
-        let found = schedule.next_after(after, zone).filter(|slot| *slot <= end);
-        assert_eq!(found, rest.next().copied(), "{query} after {after}");
-        let Some(slot) = found else {
+        let next = schedule.next_after(after, zone).filter(|slot| *slot <= end);
+        assert_eq!(next, remaining.next().copied(), "{query} after {after}");
+        let Some(slot) = next else {
             break;
         };
         after = slot;
     }
+
     let step = (to - from) * MINUTE_MS / PROBES;
     for probe in 0..PROBES {
         let after = Timestamp(from * MINUTE_MS + probe * step + probe);
@@ -91,6 +93,7 @@ fn compare(query: &str, schedule: &Schedule, zone: &Zone, window: &str) -> usize
             "{query} after {after}"
         );
     }
+
     expected.len()
 }
 

@@ -63,7 +63,7 @@ fn time_that_is_skipped_is_due_once_at_the_end_of_the_gap() {
         "2026-03-09T00:00",
         &["2026-03-08T03:00:00-04:00"],
     );
-    // What is due at the end of the gap anyway is the same slot.
+    // A time that is due at the end of the gap anyway shares one slot with the skipped times.
     check(
         "*/20 2-3 * * *",
         "Europe/Berlin",
@@ -82,7 +82,7 @@ fn time_that_is_repeated_is_due_at_its_first_occurrence() {
         "2026-10-27T00:00",
         &["2026-10-24T02:30:00+02:00", "2026-10-25T02:30:00+02:00", "2026-10-26T02:30:00+01:00"],
     );
-    // The hour that is repeated is over once it was.
+    // The repeated hour has no slots the second time.
     check(
         "*/30 * * * *",
         "America/New_York",
@@ -166,13 +166,13 @@ fn days_with_clock_changes_have_the_expected_number_of_slots() {
             for (day, expected) in [(usual_day, usual), (forward_day, forward), (back_day, backward)] {
                 let date: jiff::civil::Date = day.parse().unwrap();
                 let tomorrow = date.tomorrow().unwrap().to_string();
-                let found = slots(expression, zone, &format!("{day}T00:00"), &format!("{tomorrow}T00:00"));
+                let day_slots = slots(expression, zone, &format!("{day}T00:00"), &format!("{tomorrow}T00:00"));
                 // A period may begin a minute earlier or later in a day.
-                let tolerated = usize::from(expression.starts_with('%'));
+                let tolerance = usize::from(expression.starts_with('%'));
                 assert!(
-                    found.len().abs_diff(expected) <= tolerated,
+                    day_slots.len().abs_diff(expected) <= tolerance,
                     "{expression} in {zone} on {day}: {} and not {expected}",
-                    found.len()
+                    day_slots.len()
                 );
             }
         }
@@ -208,7 +208,7 @@ fn leap_days_follow_the_calendar() {
         ["2024-02-29T00:00:00Z", "2028-02-29T00:00:00Z", "2032-02-29T00:00:00Z"]
     );
     assert_eq!(next_slots("0 0 29 2 *", "2096-03-01T00:00:00Z", 1), ["2104-02-29T00:00:00Z"]);
-    // A fifth Monday needs a leap year that begins its February with one.
+    // A fifth Monday needs a leap year whose February begins on a Monday.
     assert_eq!(
         next_slots("0 0 * 2 MON#5", "2077-01-01T00:00:00Z", 2),
         ["2112-02-29T00:00:00Z", "2140-02-29T00:00:00Z"]
@@ -227,7 +227,7 @@ fn schedules_handle_month_boundaries() {
     );
     // 2026-01-31 is a Saturday.
     assert_eq!(next_slots("0 12 LW 1 *", "2026-01-01T00:00:00Z", 1), ["2026-01-30T12:00:00Z"]);
-    // 2026-02-15 is a Sunday; 2026-08-01 is a Saturday, and a month is not left.
+    // 2026-02-15 is a Sunday; 2026-08-01 is a Saturday, and the nearest weekday must be in the same month.
     assert_eq!(next_slots("0 12 15W 2 *", "2026-01-01T00:00:00Z", 1), ["2026-02-16T12:00:00Z"]);
     assert_eq!(next_slots("0 12 1W 8 *", "2026-01-01T00:00:00Z", 1), ["2026-08-03T12:00:00Z"]);
     assert_eq!(next_slots("0 12 * * 7L", "2026-01-01T00:00:00Z", 2), ["2026-01-25T12:00:00Z", "2026-02-22T12:00:00Z"]);
@@ -281,7 +281,7 @@ fn distant_slot_is_found_without_iterating() {
         next_slots("%99999 * * * *", "2026-01-01T00:00:00Z", 2),
         ["2026-02-01T21:45:00Z", "2026-04-12T08:24:00Z"]
     );
-    // Every 1439 minutes is a minute earlier each day: it is in the hour for an hour of days.
+    // Every 1439 minutes is a minute earlier each day: the slot stays in one hour for 60 days in a row.
     assert_eq!(next_slots("%1439 3 29 2 *", "2026-01-01T00:00:00Z", 1).len(), 1);
 }
 
@@ -291,15 +291,17 @@ fn there_is_no_slot_beyond_the_calendar() {
     for zone in [Zone::utc(), zone("Europe/Berlin"), zone("Pacific/Apia")] {
         assert_eq!(schedule.next_after(Timestamp(u64::MAX), &zone), None);
         assert_eq!(schedule.next_after(Timestamp(1 << 62), &zone), None);
+
         let mut after = at("9999-12-30T21:57:00Z");
-        let mut found = 0;
+        let mut count = 0;
         while let Some(slot) = schedule.next_after(after, &zone) {
             assert!(slot > after);
             after = slot;
-            found += 1;
+            count += 1;
         }
-        assert_eq!(found, 3, "{zone}");
+        assert_eq!(count, 3, "{zone}");
     }
+
     let centuries = Schedule::parse("%99999999 * * * *").unwrap();
     assert_eq!(centuries.next_after(at("9960-01-01T00:00:00Z"), &Zone::utc()), None);
 }
@@ -320,15 +322,17 @@ fn schedules_and_zones_are_serialized_as_text() {
     assert_eq!(json, r#"["@daily","Asia/Kathmandu"]"#);
     assert_eq!(serde_json::from_str::<(Schedule, Zone)>(&json).unwrap(), (schedule.clone(), zone("Asia/Kathmandu")));
     assert!(schedule.is_known());
-    // So is an expression that only another release accepts.
+
+    // An expression that only another release accepts is kept as text too.
     for text in ["0 0 30 2 *", "@reboot", "0 0 * * * 2030", ""] {
         assert!(Schedule::parse(text).is_err(), "{text}");
         let json = serde_json::to_string(text).unwrap();
-        let other: Schedule = serde_json::from_str(&json).unwrap();
-        assert_eq!(serde_json::to_string(&other).unwrap(), json);
-        assert!(!other.is_known(), "{text}");
-        assert_eq!(other.next_after(Timestamp(0), &Zone::utc()), None, "{text}");
+        let unknown: Schedule = serde_json::from_str(&json).unwrap();
+        assert_eq!(serde_json::to_string(&unknown).unwrap(), json);
+        assert!(!unknown.is_known(), "{text}");
+        assert_eq!(unknown.next_after(Timestamp(0), &Zone::utc()), None, "{text}");
     }
+
     // A zone that only a newer release knows is kept, and nothing is due in it here.
     let newer: Zone = serde_json::from_str("\"Mars/Olympus\"").unwrap();
     assert_eq!(newer.as_str(), "Mars/Olympus");

@@ -3,7 +3,7 @@
 use common::diagnosis::{Failed, diagnose, fixed_port, page_links, variables_to_set};
 
 fn advice(output: &str, services: &[&str]) -> Option<String> {
-    let services: Vec<String> = services.iter().map(|one| format!("paasmaker.service.{one}")).collect();
+    let services: Vec<String> = services.iter().map(|service| format!("paasmaker.service.{service}")).collect();
     diagnose(&Failed { application: "shop", services: &services, output })
 }
 
@@ -45,16 +45,17 @@ fn each_usual_failure_has_one_step() {
         ("/app/src/a.ts:19:11: ERROR: Expected", "fix src/a.ts:19"),
         ("./app/a.ts:4:10\nType error: Module", "fix app/a.ts:4"),
     ];
+
     for (output, expected) in cases {
-        let found = advice(output, &[]).unwrap_or_default();
-        assert!(found.contains(expected), "{output}: {found}");
+        let hint = advice(output, &[]).unwrap_or_default();
+        assert!(hint.contains(expected), "{output}: {hint}");
     }
 }
 
 #[test]
 fn a_database_that_exists_is_not_created_again() {
-    let found = advice("connect ECONNREFUSED ::1:5432", &["postgres"]).unwrap();
-    assert!(found.contains("DATABASE_URL") && !found.contains("create"), "{found}");
+    let hint = advice("connect ECONNREFUSED ::1:5432", &["postgres"]).unwrap();
+    assert!(hint.contains("DATABASE_URL") && !hint.contains("create"), "{hint}");
 }
 
 #[test]

@@ -41,7 +41,7 @@ pub(crate) fn mutated() -> impl Strategy<Value = String> {
                 let end = (start + cut).min(characters.len());
                 let (before, rest) = characters.split_at(start);
                 let after = &rest[end - start..];
-                before.iter().chain(piece.chars().collect::<Vec<_>>().iter()).chain(after).collect()
+                before.iter().copied().chain(piece.chars()).chain(after.iter().copied()).collect()
             })
         },
     )
@@ -63,7 +63,7 @@ fn name() -> impl Strategy<Value = String> {
     "[A-Za-z0-9]([-A-Za-z0-9]{0,10}[A-Za-z0-9])?(\\.[a-z0-9]{1,5}){0,2}"
 }
 
-/// What YAML allows in a text without an escape.
+/// Characters that YAML allows in a string without an escape.
 fn text() -> impl Strategy<Value = String> {
     "[^\\p{Cc}\u{fffe}\u{ffff}]{0,20}"
 }
@@ -89,7 +89,9 @@ fn services() -> impl Strategy<Value = Vec<Value>> {
     prop::collection::btree_map("[-A-Za-z0-9._]{1,10}", parameters, 0..3).prop_map(|services| {
         services
             .into_iter()
-            .map(|(name, parameters)| json!({"name": name, "plugin": "paasmaker.service.parameters", "parameters": parameters}))
+            .map(|(name, parameters)| {
+                json!({"name": name, "plugin": "paasmaker.service.parameters", "parameters": parameters})
+            })
             .collect()
     })
 }
@@ -117,6 +119,7 @@ fn instance() -> impl Strategy<Value = Value> {
             .prop_map(|(minute, hour, uri)| json!({"runspec": format!("{minute} {hour} * * *"), "uri": uri})),
         0..3,
     );
+
     (runtime, 0..=1000_u32, any::<bool>(), variables(), scripts(), health, stop, crons).prop_map(
         |(runtime, quantity, exclusive, env, startup, health, stop, crons)| {
             let mut instance = json!({
@@ -207,19 +210,20 @@ pub(crate) fn expression() -> impl Strategy<Value = String> {
         1 => (0..8_u32).prop_map(|day| format!("{day}L")),
         1 => (1..20_u32).prop_map(|period| format!("%{period}")),
     ];
+
     (minutes, hours, days, months, weekdays)
         .prop_map(|(minute, hour, day, month, weekday)| format!("{minute} {hour} {day} {month} {weekday}"))
 }
 
-fn number(of: std::ops::Range<u32>) -> impl Strategy<Value = String> {
-    of.prop_map(|number| number.to_string())
+fn number(values: std::ops::Range<u32>) -> impl Strategy<Value = String> {
+    values.prop_map(|number| number.to_string())
 }
 
-fn list(of: std::ops::Range<u32>) -> impl Strategy<Value = String> {
-    prop::collection::vec(number(of), 1..5).prop_map(|entries| entries.join(","))
+fn list(values: std::ops::Range<u32>) -> impl Strategy<Value = String> {
+    prop::collection::vec(number(values), 1..5).prop_map(|entries| entries.join(","))
 }
 
-/// Some go past the end of their field and begin again.
-fn range(of: std::ops::Range<u32>) -> impl Strategy<Value = String> {
-    (of.clone(), of, 1..10_u32).prop_map(|(first, last, step)| format!("{first}-{last}/{step}"))
+/// A range with a step. Some ranges wrap around at the end of their field.
+fn range(values: std::ops::Range<u32>) -> impl Strategy<Value = String> {
+    (values.clone(), values, 1..10_u32).prop_map(|(first, last, step)| format!("{first}-{last}/{step}"))
 }

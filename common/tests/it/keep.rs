@@ -30,7 +30,7 @@ fn every_spelling_of_a_path_is_kept_once() {
     let spec = read(paths, "").unwrap();
 
     assert_eq!(kept_paths(&spec), ["data", "conf.d/", "db.sqlite3"]);
-    let directories: Vec<bool> = spec.keep.iter().map(|one| one.is_directory()).collect();
+    let directories: Vec<bool> = spec.keep.iter().map(|path| path.is_directory()).collect();
     assert_eq!(directories, [true, true, false]);
     assert!(spec.services[0].is_directory() && spec.instance_types[0].exclusive);
     assert!(!read(paths, "exclusive: false").unwrap().instance_types[0].exclusive);

@@ -1,4 +1,4 @@
-//! The vocabulary from the outside: the manifest's parser against samples, faults, and strangers;
+//! Tests of the shared types from the outside: the manifest's parser against samples, faults, and hostile input;
 //! schedules against the calendar and another program.
 
 #[cfg(test)]

@@ -96,8 +96,9 @@ fn full_manifest_of_2013_is_read() {
     let spec = spec(FULL);
 
     assert_eq!(spec.application.as_str(), "foo.Example-1");
-    // PHP 5.4, which nobody has any more.
+    // PHP 5.4 is no longer maintained, so the latest version is used.
     assert_eq!(spec.prepare.unwrap().runtime.unwrap().version, "latest");
+
     let [web, worker, legacy] = spec.instance_types.as_slice() else { panic!("{:?}", spec.instance_types) };
     assert_eq!(
         web.runtime.program,
@@ -131,6 +132,7 @@ instances:
         parameters: {directories: [web/files]}
 services: [{name: files, plugin: paasmaker.service.filesystem}]
 "#;
+
     let checked = parse(text).unwrap();
 
     let prepare = checked.spec.prepare.unwrap();
@@ -138,11 +140,13 @@ services: [{name: files, plugin: paasmaker.service.filesystem}]
     assert_eq!((runtime.plugin.as_str(), &*runtime.version), ("paasmaker.runtime.node", "18.2"));
     let install = "venv/bin/pip install -r 'my packages.txt'";
     assert_eq!(prepare.scripts[0].commands, ["python3 -m venv venv", install]);
+
     let web = &checked.spec.instance_types[0];
     assert_eq!(web.runtime.version, "latest");
     assert!(web.startup[0].commands[0].contains("ln -s /data/files/web/files web/files"));
     let [notice] = checked.notices.as_slice() else { panic!("{:?}", checked.notices) };
     assert!(notice.message.contains("version 5.3 is no longer maintained"));
+
     let stripped = text.replace("{name: files, plugin: paasmaker.service.filesystem}", "");
     let fault = &parse(&stripped).unwrap_err()[0];
     assert!(fault.message.contains("stores files in a service"), "{fault:?}");
@@ -157,12 +161,12 @@ fn smallest_manifest_is_read() {
 
 #[test]
 fn keys_already_obsolete_in_2013_are_refused() {
-    for (written, path) in [
+    for (keys, path) in [
         ("provider: paasmaker.service.parameters", "services[0].provider"),
         ("plugin: paasmaker.service.parameters, provider: x", "services[0].provider"),
     ] {
         let text = format!(
-            "manifest: {{format: 1}}\napplication: {{name: a}}\ninstances: []\nservices: [{{name: s, {written}}}]\n"
+            "manifest: {{format: 1}}\napplication: {{name: a}}\ninstances: []\nservices: [{{name: s, {keys}}}]\n"
         );
         let faults = parse(&text).unwrap_err();
         assert!(faults.iter().any(|fault| fault.path == path), "{faults:?}");

@@ -1,10 +1,10 @@
-//! What is refused, where the fault is seen, and what it says.
+//! Manifests that are refused, with the position and the message of each fault.
 
 use common::manifest::{Fault, parse, render_faults};
 
 use crate::samples::{INVALID, application, document, instance, shell};
 
-/// The one fault of `text`.
+/// The only fault of `text`.
 fn fault(text: &str) -> Fault {
     let mut faults = parse(text).expect_err(text);
     assert_eq!(faults.len(), 1, "{}", render_faults("manifest.yml", text, &faults));
@@ -20,7 +20,7 @@ pub(crate) fn check(text: &str, path: &str, message: &str) {
 
 #[test]
 fn every_error_in_the_invalid_sample_is_reported_with_its_position() {
-    let found: Vec<(u32, u32, String)> =
+    let positions: Vec<(u32, u32, String)> =
         parse(INVALID).unwrap_err().into_iter().map(|fault| (fault.line, fault.column, fault.path)).collect();
 
     let expected = [
@@ -49,7 +49,7 @@ fn every_error_in_the_invalid_sample_is_reported_with_its_position() {
         (45, 17, "instances[2].hostnames[0]"),
         (49, 13, "services[0].plugin"),
     ];
-    assert_eq!(found, expected.map(|(line, column, path)| (line, column, path.to_owned())));
+    assert_eq!(positions, expected.map(|(line, column, path)| (line, column, path.to_owned())));
 }
 
 #[test]
@@ -60,9 +60,10 @@ fn error_is_rendered_with_its_line_and_a_caret() {
 
     assert_eq!(
         rendered,
-        "manifest.yml:6:5: instances[0].qantity: unknown key `qantity`; did you mean `quantity`? \
-         (allowed here: name, quantity, scale, sleep, directory, static, runtime, startup, placement, hostnames, standalone, port, public, aliases, after, own_network, allow_from, \
-         exclusive, env, health, stop, timeouts, https, routes, routes_from, redirects, access, sticky, compress, protocol, tcp, limits, crons)\n  6 |     qantity: 2\n    |     ^\n"
+        "manifest.yml:6:5: instances[0].qantity: unknown key `qantity`; did you mean `quantity`? (allowed here: name, \
+         quantity, scale, sleep, directory, static, runtime, startup, placement, hostnames, standalone, port, public, \
+         aliases, after, own_network, allow_from, exclusive, env, health, stop, timeouts, https, routes, routes_from, \
+         redirects, access, sticky, compress, protocol, tcp, limits, crons)\n  6 |     qantity: 2\n    |     ^\n"
     );
 }
 
@@ -136,12 +137,12 @@ fn missing_keys_are_reported_where_they_belong() {
         parse("services: []\n").unwrap_err().into_iter().map(|fault| (fault.line, fault.path)).collect();
     assert_eq!(missing, [(1, "manifest".to_owned()), (1, "application".to_owned()), (1, "instances".to_owned())]);
 
-    let needs = "it is required";
-    check(&application("").replace("  name: a\n", "  env: {}\n"), "application.name", needs);
-    check(&instance("").replace("version: 1, ", ""), "instances[0].runtime.version", needs);
-    check(&shell("{}"), "instances[0].runtime.parameters.launch_command", needs);
-    check(&instance("health: {}"), "instances[0].health.path", needs);
-    check(&document("services: [{plugin: paasmaker.service.parameters}]"), "services[0].name", needs);
+    let required = "it is required";
+    check(&application("").replace("  name: a\n", "  env: {}\n"), "application.name", required);
+    check(&instance("").replace("version: 1, ", ""), "instances[0].runtime.version", required);
+    check(&shell("{}"), "instances[0].runtime.parameters.launch_command", required);
+    check(&instance("health: {}"), "instances[0].health.path", required);
+    check(&document("services: [{plugin: paasmaker.service.parameters}]"), "services[0].name", required);
     check(
         &instance("").replace(", parameters: {launch_command: run}", ""),
         "instances[0].runtime.parameters.launch_command",
@@ -169,6 +170,7 @@ fn unknown_keys_are_refused_except_in_free_form_sections() {
     ] {
         check(&text, path, "unknown key `other`");
     }
+
     for text in [
         application("tags: {other: {deep: [1]}}\nenv: {OTHER: 1}"),
         document("services: [{name: s, plugin: paasmaker.service.parameters, parameters: {other: 1}}]"),
@@ -192,19 +194,22 @@ fn misspelled_key_gets_a_suggestion_and_is_not_also_reported_missing() {
 
 #[test]
 fn names_are_unique() {
-    let one = "- {name: A, runtime: {plugin: x, version: 1}}";
+    let entry = "- {name: A, runtime: {plugin: x, version: 1}}";
     let types = |lines: &str| document("").replace("instances: []", &format!("instances:\n{lines}"));
 
     check(
-        &types(&format!("{one}\n{}", one.replace('A', "a"))),
+        &types(&format!("{entry}\n{}", entry.replace('A', "a"))),
         "instances[1].name",
         "the instance type `a` appears twice, first in instances[0].name on line 4",
     );
+
     let service = "{name: s, plugin: paasmaker.service.parameters}";
     check(&document(&format!("services: [{service}, {service}]")), "services[1].name", "the service `s`");
-    let first = one.replace("}}", "}, hostnames: [Www.example.com, www.example.com.]}");
+
+    let first = entry.replace("}}", "}, hostnames: [Www.example.com, www.example.com.]}");
     let second = first.replace("name: A", "name: b");
     check(&types(&format!("{first}\n{second}")), "instances[1].hostnames[0]", "first in instances[0].hostnames[0]");
+
     let cron = "{runspec: '@daily', uri: /, name: c}";
     check(&instance(&format!("crons: [{cron}, {cron}]")), "instances[0].crons[1].name", "the cron `c`");
 }
@@ -225,6 +230,7 @@ fn cron_that_is_never_due_is_refused_with_the_reason() {
             message,
         );
     }
+
     for (zone, message) in [
         ("Europe/Belin", "found `Europe/Belin`; did you mean `Europe/Berlin`? (expected the IANA name"),
         ("Paris", "did you mean `Europe/Paris`?"),
@@ -281,7 +287,8 @@ fn unsupported_plugin_error_lists_the_supported_ones() {
         "instances[0].placement.plugin",
         "(allowed here: paasmaker.placement.default)",
     );
-    // What administrators offer has any name; only the cluster knows it.
+
+    // A service that administrators offer can have any name, so only the cluster can check it.
     parse(&document("services: [{name: s, plugin: small}]")).unwrap();
     check(
         &instance("").replace("paasmaker.runtime.shell", "Shell!"),
@@ -292,13 +299,14 @@ fn unsupported_plugin_error_lists_the_supported_ones() {
 
 #[test]
 fn uri_that_is_invalid_in_a_request_is_refused() {
-    for bad in ["/a<b", "/a>b", "/a?b=\"c\"", "/a`b", "/a#b", "/a b", "/ä", "a"] {
-        let text = serde_json::Value::from(bad);
+    for uri in ["/a<b", "/a>b", "/a?b=\"c\"", "/a`b", "/a#b", "/a b", "/ä", "a"] {
+        let text = serde_json::Value::from(uri);
         let fault = fault(&instance(&format!("crons: [{{runspec: '@daily', uri: {text}}}]")));
-        assert_eq!(fault.path, "instances[0].crons[0].uri", "{bad}");
+        assert_eq!(fault.path, "instances[0].crons[0].uri", "{uri}");
     }
-    let plain = "/~a!$&'()*+,;=:@/%3C?b={}|^[]\\_";
-    let text = serde_json::Value::from(plain);
+
+    let valid_uri = "/~a!$&'()*+,;=:@/%3C?b={}|^[]\\_";
+    let text = serde_json::Value::from(valid_uri);
     let text = instance(&format!("crons: [{{runspec: '@daily', uri: {text}}}]"));
     assert!(parse(&text).is_ok(), "{:?}", parse(&text));
 }

@@ -1,4 +1,4 @@
-//! Strangers' texts: metacharacters and bombs of the fault list.
+//! Hostile manifests: metacharacters, and bombs that would exhaust the memory or the stack.
 
 use common::launch;
 use common::manifest::{MANIFEST_MAX_BYTES, parse};
@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use crate::samples::{application, document, instance, shell, spec};
 
-/// What breaks programs that paste values into shells, paths, and logs.
+/// Values that break programs that paste values into shells, paths, and logs.
 const METACHARACTERS: [&str; 18] = [
     "; id",
     "$(id)",
@@ -41,17 +41,19 @@ fn refusal(text: &str) -> String {
 #[test]
 fn metacharacters_in_values_arrive_byte_exact() {
     for value in METACHARACTERS {
-        let written = quoted(value);
+        let quoted_value = quoted(value);
 
         let text = instance(&format!(
-            "env: {{A: {written}}}\nstartup: [{{plugin: paasmaker.startup.shell, parameters: {{commands: [{written}]}}}}]"
+            "env: {{A: {quoted_value}}}\nstartup: [{{plugin: paasmaker.startup.shell, parameters: {{commands: \
+             [{quoted_value}]}}}}]"
         ));
         let web = spec(&text).instance_types.first().unwrap().clone();
         assert_eq!(web.env.get("A").map(String::as_str), Some(value));
         assert_eq!(web.startup.first().unwrap().commands, [value]);
 
         let text = document(&format!(
-            "services: [{{name: s, plugin: paasmaker.service.parameters, parameters: {{{written}: [{written}]}}}}]"
+            "services: [{{name: s, plugin: paasmaker.service.parameters, parameters: {{{quoted_value}: \
+             [{quoted_value}]}}}}]"
         ));
         let service = spec(&text).services.first().unwrap().clone();
         assert_eq!(service.parameters.reveal().get(value), Some(&Value::from(vec![value])));
@@ -96,8 +98,8 @@ fn metacharacters_in_names_are_refused() {
         ] {
             // `-x`, `--help`, `*`, `~` and `../..` are made of characters that a plugin, a
             // service, or a version may have; nothing is executed or opened by those names.
-            let harmless = value.bytes().all(|byte| byte.is_ascii_lowercase() || b"-.".contains(&byte));
-            if harmless && (path.ends_with("plugin") || path == "services[0].name") {
+            let is_harmless = value.bytes().all(|byte| byte.is_ascii_lowercase() || b"-.".contains(&byte));
+            if is_harmless && (path.ends_with("plugin") || path == "services[0].name") {
                 continue;
             }
             assert!(refusal(&text).contains(path), "{path} {value}");

@@ -1,4 +1,4 @@
-//! What people do to YAML: each mistake is named where it is, with what to write instead.
+//! Common mistakes in YAML. Each is reported at its position, with what to write instead.
 
 use common::manifest::{Fault, parse, render_faults};
 
@@ -16,23 +16,25 @@ instances:
     hostnames: [shop.example.com]
 "#;
 
-/// What no message may have: words of the parser.
+/// The YAML parser's own terms, which no message may contain.
 const LIBRARY_JARGON: [&str; 6] = ["expected key", "block mapping", "flow", "scalar", "indicator", "context"];
 
-/// The last fault after `from` became `to`.
+/// The last fault in `TEXT` after `from` is replaced with `to`. Also asserts that no fault contains jargon.
 fn fault_with(from: &str, to: &str) -> Fault {
     assert!(TEXT.contains(from), "{from}");
     let text = TEXT.replacen(from, to, 1);
     let mut faults = parse(&text).expect_err(&text);
+
     for fault in &faults {
         let message = &fault.message;
         let has_jargon = LIBRARY_JARGON.iter().any(|word| message.contains(word));
         assert!(!has_jargon, "{}", render_faults("manifest.yml", &text, &faults));
     }
+
     faults.pop().unwrap()
 }
 
-/// Checks a value that is not in quotation marks, or in wrong ones.
+/// Checks the advice for a launch command whose quotation marks are missing or wrong.
 fn check_command(written: &str, intended: &str) {
     let fault = fault_with(r#""python3 app.py --port=%(port)d""#, written);
     assert_eq!((fault.line, fault.column), (11, 25), "{written}: {fault:?}");
@@ -68,6 +70,7 @@ fn error_for_text_that_needs_quotes_shows_the_quoted_form() {
     ] {
         check_command(text, &format!("\"{text}\""));
     }
+
     let braces = "text that begins with `{` or `[` must be in quotation marks";
     check(r#""python3 app.py --port=%(port)d""#, "{{port}} x", (11, 26), braces);
     check_command(r#""python3" app.py"#, r#"'"python3" app.py'"#);
@@ -93,20 +96,20 @@ fn error_for_an_unquoted_runspec_shows_the_quoted_form() {
 
 #[test]
 fn missing_spaces_and_colons_are_reported() {
-    let blank = "a space is missing after the colon; write `";
-    check("name: shop", "name:shop", (4, 3), &format!("{blank}name: shop`"));
-    check("name: shop", "name:shop\n  env: {A: b}", (4, 3), blank);
-    check("format: 1", "format:1", (2, 3), blank);
-    check("version: 1", "version:1", (9, 7), blank);
-    check("plugin: paas", "plugin:paas", (8, 7), blank);
+    let missing_space = "a space is missing after the colon; write `";
+    check("name: shop", "name:shop", (4, 3), &format!("{missing_space}name: shop`"));
+    check("name: shop", "name:shop\n  env: {A: b}", (4, 3), missing_space);
+    check("format: 1", "format:1", (2, 3), missing_space);
+    check("version: 1", "version:1", (9, 7), missing_space);
+    check("plugin: paas", "plugin:paas", (8, 7), missing_space);
     check("- name: web", "-name: web", (6, 3), "write `- name: web`");
 
-    let colon = "this line has no colon";
-    check("name: shop", "name shop\n  env: {A: b}", (4, 3), colon);
-    check("application:", "application", (3, 1), colon);
+    let missing_colon = "this line has no colon";
+    check("name: shop", "name shop\n  env: {A: b}", (4, 3), missing_colon);
+    check("application:", "application", (3, 1), missing_colon);
     check("name: shop", "name = shop", (4, 3), "write `name: shop`");
     check("name: shop", "name: shop\n  env:\n    A=b", (6, 5), "write `A: b`");
-    check(r#""python3 app.py --port=%(port)d""#, "|\n  python3 app.py", (12, 3), colon);
+    check(r#""python3 app.py --port=%(port)d""#, "|\n  python3 app.py", (12, 3), missing_colon);
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Nothing is ignored in silence.
+//! Whatever has no effect in a manifest gets a notice.
 
 use common::manifest::parse;
 
@@ -22,6 +22,7 @@ limits: {memory: 512M, cpu: 1.5, pids: 256, disk: 1G}",
     );
 
     assert_eq!(notices(&text), []);
+
     let text = application("tags: {a: 1}\nprepare: {runtime: {plugin: x, version: 1, parameters: {a: 1}}}");
     assert_eq!(
         notices(&text),
@@ -37,32 +38,32 @@ crons:
   - {runspec: '@daily', command: run --port=$PORT, method: POST}",
     );
 
-    let found = parse(&text).unwrap().notices;
+    let notices = parse(&text).unwrap().notices;
 
-    let paths: Vec<&str> = found.iter().map(|notice| notice.path.as_str()).collect();
+    let paths: Vec<&str> = notices.iter().map(|notice| notice.path.as_str()).collect();
     let cron = "instances[0].crons[0]";
     assert_eq!(paths, [format!("{cron}.command"), format!("{cron}.method")]);
-    assert!(found[0].message.contains("no port here"), "{found:?}");
+    assert!(notices[0].message.contains("no port here"), "{notices:?}");
 }
 
 #[test]
 fn shell_syntax_in_a_launch_command_gets_a_notice() {
     let text = instance("").replace("launch_command: ", "launch_command: cd src && ");
 
-    let found = parse(&text).unwrap().notices;
+    let notices = parse(&text).unwrap().notices;
 
-    assert_eq!(found.len(), 1, "{found:?}");
-    assert!(found[0].path.ends_with("launch_command"), "{found:?}");
-    assert!(found[0].message.contains("`cd`"), "{found:?}");
+    assert_eq!(notices.len(), 1, "{notices:?}");
+    assert!(notices[0].path.ends_with("launch_command"), "{notices:?}");
+    assert!(notices[0].message.contains("`cd`"), "{notices:?}");
 }
 
 #[test]
 fn each_shell_syntax_notice_suggests_an_alternative() {
-    let output = |command: &str| {
+    let messages_for = |command: &str| {
         let text = instance("").replace("launch_command: run", &format!("launch_command: {command}"));
-        let notices = parse(&text).unwrap().notices;
-        notices.into_iter().map(|notice| notice.message).collect::<Vec<_>>()
+        parse(&text).unwrap().notices.into_iter().map(|notice| notice.message).collect::<Vec<_>>()
     };
+
     for (command, advice) in [
         ("run --port=$PORT", "write `%(port)d` for the port"),
         ("run $HOME/x", "wrap the command in `sh -c 'exec …'`"),
@@ -76,18 +77,19 @@ fn each_shell_syntax_notice_suggests_an_alternative() {
         ("run\u{a0}-x", "use an ordinary space"),
         ("run –x", "use one or two hyphens"),
     ] {
-        let output = output(command);
-        assert!(output.len() == 1 && output[0].contains(advice), "{command}: {output:?}");
+        let messages = messages_for(command);
+        assert!(messages.len() == 1 && messages[0].contains(advice), "{command}: {messages:?}");
     }
-    assert_eq!(output("run “a $PORT").len(), 2);
+
+    assert_eq!(messages_for("run “a $PORT").len(), 2);
 }
 
 #[test]
 fn text_that_starts_with_an_ampersand_gets_a_notice() {
     let text = instance("").replace("launch_command: run", "launch_command: && run");
-    let found = notices(&text);
-    assert_eq!(found.len(), 1, "{found:?}");
-    assert!(found[0].1.ends_with("launch_command"), "{found:?}");
+    let locations = notices(&text);
+    assert_eq!(locations.len(), 1, "{locations:?}");
+    assert!(locations[0].1.ends_with("launch_command"), "{locations:?}");
 
     let shared = "tags: {a: &one x, b: *one}";
     assert_eq!(notices(&application(shared)).len(), 1, "that of the tags");

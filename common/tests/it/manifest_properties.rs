@@ -1,4 +1,4 @@
-//! What holds for every text and every manifest.
+//! Properties of the parser that hold for every text and every manifest.
 
 use common::manifest::{Fault, parse, render_faults};
 use proptest::prelude::*;
@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use crate::generators::{mutated, valid};
 
-/// Faults are what they are promised to be, and can be shown.
+/// Checks that the faults are sorted, have positions and messages, and can be rendered.
 fn check_faults(text: &str, faults: &[Fault]) {
     assert!(!faults.is_empty());
     let positions: Vec<_> = faults.iter().map(|fault| (fault.line, fault.column)).collect();
@@ -18,7 +18,7 @@ fn check_faults(text: &str, faults: &[Fault]) {
 fn parse_and_check(text: &str) {
     if let Err(faults) = parse(text) {
         check_faults(text, &faults);
-        // The gap between the checks and the reading; see `read`.
+        // Such a message means that the checks accepted something that cannot be read; see `read`.
         assert!(faults.iter().all(|fault| !fault.message.starts_with("expected ")), "{faults:?}");
     }
 }
@@ -43,7 +43,8 @@ proptest! {
     fn valid_manifest_parses(manifest in valid()) {
         let text = manifest.to_string();
 
-        let checked = parse(&text).map_err(|faults| TestCaseError::fail(render_faults("manifest.yml", &text, &faults)))?;
+        let checked = parse(&text)
+            .map_err(|faults| TestCaseError::fail(render_faults("manifest.yml", &text, &faults)))?;
 
         let types = manifest.get("instances").and_then(Value::as_array).map(Vec::len);
         prop_assert_eq!(Some(checked.spec.instance_types.len()), types);
@@ -70,9 +71,8 @@ proptest! {
     #[test]
     fn unknown_key_is_detected_anywhere(manifest in valid(), location in any::<prop::sample::Index>()) {
         let mut manifest = manifest;
-        let mut count = count_strict(&manifest);
-        count = location.index(count);
-        put_unknown_key(&mut manifest, &mut count);
+        let mut mappings_to_skip = location.index(count_strict(&manifest));
+        put_unknown_key(&mut manifest, &mut mappings_to_skip);
 
         let faults = parse(&manifest.to_string()).unwrap_err();
 
@@ -81,7 +81,7 @@ proptest! {
     }
 }
 
-/// Mappings whose keys are known, in the order of [`put_unknown_key`].
+/// Counts the mappings that allow only known keys, which are the mappings that [`put_unknown_key`] visits.
 fn count_strict(value: &Value) -> usize {
     match value {
         Value::Object(map) => 1 + strict_entries(map).map(|(_, inner)| count_strict(inner)).sum::<usize>(),
@@ -94,7 +94,7 @@ fn strict_entries(map: &serde_json::Map<String, Value>) -> impl Iterator<Item = 
     map.iter().filter(|(key, _)| !matches!(key.as_str(), "env" | "tags" | "parameters"))
 }
 
-/// Puts a key into the mapping that `count` mappings come before.
+/// Skips `count` mappings and puts an unknown key into the next mapping. Returns whether it found that mapping.
 fn put_unknown_key(value: &mut Value, count: &mut usize) -> bool {
     match value {
         Value::Object(map) => {

@@ -1,11 +1,11 @@
-//! What single values may be, and how many.
+//! The allowed ranges of single values, and the allowed lengths of lists.
 
 use common::manifest::parse;
 
 use crate::manifest_faults::check;
 use crate::samples::{application, document, instance, shell};
 
-/// Lines of an instance type with the path of the one fault in them.
+/// Checks each case: the lines of an instance type, and the path of the only fault in them.
 fn check_each(cases: &[(&str, &str)]) {
     for (lines, path) in cases {
         check(&instance(lines), &format!("instances[0].{path}"), "");
@@ -129,8 +129,10 @@ fn lists_are_bounded() {
     ] {
         check(&instance(&lines), &format!("instances[0].{path}"), "at most");
     }
+
     let variables: Vec<String> = (0..501).map(|index| format!("A{index}: 1")).collect();
     check(&application(&format!("env: {{{}}}", variables.join(", "))), "application.env", "at most 500");
+
     let types = many("{name: a, runtime: {plugin: x, version: 1}}", 101);
     let text = document("").replace("instances: []", &format!("instances: [{types}]"));
     let faults = parse(&text).unwrap_err();

@@ -34,12 +34,12 @@ fn invalid_rule_is_refused_with_the_reason() {
 
 #[test]
 fn other_spellings_give_the_same_rules() {
-    for (usual, other) in [
+    for (spelling, other_spelling) in [
         ("limits: {requests: 600/m}", "limits: {requests: 600r/min}"),
         ("tcp: [993/tls]", "tcp: 993/TLS"),
         ("access: {networks: [10.0.0.0/8]}", "access: {networks: 10.1.2.3/8}"),
         ("redirects: [/a /b, /c /d]", "redirects: \"/a /b\\n/c /d\\n\""),
     ] {
-        assert_eq!(parse(&manifest(usual)).unwrap(), parse(&manifest(other)).unwrap());
+        assert_eq!(parse(&manifest(spelling)).unwrap(), parse(&manifest(other_spelling)).unwrap());
     }
 }

@@ -11,14 +11,15 @@ fn from_yaml(text: &str) -> Value {
     serde_saphyr::from_str(text).unwrap()
 }
 
-/// What `value` breaks in `schema`: the keywords that the schema uses, but for `pattern`.
+/// The rules of `schema` that `value` breaks. Checks every keyword that our schema uses, except for `pattern`.
 fn violations(schema: &Value, value: &Value, path: &str) -> Vec<String> {
-    let mut found = Vec::new();
+    let mut broken_rules = Vec::new();
     let mut expect = |is_valid: bool, keyword: &str| {
         if !is_valid {
-            found.push(format!("{path}: {keyword}"));
+            broken_rules.push(format!("{path}: {keyword}"));
         }
     };
+
     for (keyword, rule) in schema.as_object().unwrap() {
         match keyword.as_str() {
             "type" => expect(is_of_type(value, rule), keyword),
@@ -36,47 +37,52 @@ fn violations(schema: &Value, value: &Value, path: &str) -> Vec<String> {
             _ => {}
         }
     }
-    found.extend(inner_violations(schema, value, path));
-    found
+
+    broken_rules.extend(inner_violations(schema, value, path));
+    broken_rules
 }
 
 fn inner_violations(schema: &Value, value: &Value, path: &str) -> Vec<String> {
-    let mut found = Vec::new();
+    let mut broken_rules = Vec::new();
     if let (Some(items), Some(values)) = (schema.get("items"), value.as_array()) {
         for (index, value) in values.iter().enumerate() {
-            found.extend(violations(items, value, &format!("{path}[{index}]")));
+            broken_rules.extend(violations(items, value, &format!("{path}[{index}]")));
         }
     }
+
     if let Some(map) = value.as_object() {
-        found.extend(property_violations(schema, map, path));
+        broken_rules.extend(property_violations(schema, map, path));
     }
+
     for case in schema.get("allOf").and_then(Value::as_array).into_iter().flatten() {
         if violations(&case["if"], value, path).is_empty() {
-            found.extend(violations(&case["then"], value, path));
+            broken_rules.extend(violations(&case["then"], value, path));
         }
     }
-    found
+
+    broken_rules
 }
 
 fn property_violations(schema: &Value, map: &Map<String, Value>, path: &str) -> Vec<String> {
-    let mut found = Vec::new();
+    let mut broken_rules = Vec::new();
     let properties = schema.get("properties").and_then(Value::as_object);
     for (key, value) in map {
         let path = format!("{path}.{key}");
         match (properties.and_then(|properties| properties.get(key)), schema.get("additionalProperties")) {
-            (Some(schema), _) => found.extend(violations(schema, value, &path)),
-            (None, Some(Value::Bool(false))) => found.push(format!("{path}: additionalProperties")),
+            (Some(schema), _) => broken_rules.extend(violations(schema, value, &path)),
+            (None, Some(Value::Bool(false))) => broken_rules.push(format!("{path}: additionalProperties")),
             (None, Some(schema @ Value::Object(_))) => {
-                found.extend(violations(schema, value, &path));
+                broken_rules.extend(violations(schema, value, &path));
             }
             (None, _) => {}
         }
     }
-    found
+
+    broken_rules
 }
 
 fn is_of_type(value: &Value, rule: &Value) -> bool {
-    let is = |name: &str| match name {
+    let has_type = |name: &str| match name {
         "object" => value.is_object(),
         "array" => value.is_array(),
         "string" => value.is_string(),
@@ -86,9 +92,10 @@ fn is_of_type(value: &Value, rule: &Value) -> bool {
         "null" => value.is_null(),
         other => panic!("{other}"),
     };
+
     match rule {
-        Value::Array(names) => names.iter().any(|name| is(name.as_str().unwrap())),
-        name => is(name.as_str().unwrap()),
+        Value::Array(names) => names.iter().any(|name| has_type(name.as_str().unwrap())),
+        name => has_type(name.as_str().unwrap()),
     }
 }
 
@@ -112,7 +119,7 @@ fn schema_accepts_every_sample() {
 
 #[test]
 fn schema_refuses_the_invalid_sample() {
-    let found = violations(&schema(), &from_yaml(INVALID), "");
+    let broken_rules = violations(&schema(), &from_yaml(INVALID), "");
 
     for expected in [
         ".manifest.format: maximum",
@@ -122,7 +129,7 @@ fn schema_refuses_the_invalid_sample() {
         ".instances[1].quantity: minimum",
         ".instances[2].runtime: required",
     ] {
-        assert!(found.iter().any(|found| found == expected), "{expected}: {found:#?}");
+        assert!(broken_rules.iter().any(|rule| rule == expected), "{expected}: {broken_rules:#?}");
     }
 }
 
@@ -147,8 +154,15 @@ fn every_key_is_described() {
 
 #[test]
 fn schema_is_as_strict_as_the_parser_about_keys() {
-    let document = |application: Value, instance: Value| json!({"manifest": {"format": 1}, "application": application, "instances": [instance]});
+    let document = |application: Value, instance: Value| {
+        json!({
+            "manifest": {"format": 1},
+            "application": application,
+            "instances": [instance],
+        })
+    };
     let runtime = json!({"plugin": "paasmaker.runtime.shell", "version": 1, "parameters": {"launch_command": "a"}});
+
     for (manifest, is_valid) in [
         (document(json!({"name": "a"}), json!({"name": "w", "runtime": runtime})), true),
         (document(json!({"name": "a"}), json!({"name": "w"})), false),
@@ -163,7 +177,12 @@ fn schema_is_as_strict_as_the_parser_about_keys() {
         (
             document(
                 json!({"name": "a"}),
-                json!({"name": "w", "runtime": {"plugin": "paasmaker.runtime.static", "version": 1, "parameters": {"launch_command": "a"}}}),
+                json!({
+                    "name": "w",
+                    "runtime": {
+                        "plugin": "paasmaker.runtime.static", "version": 1, "parameters": {"launch_command": "a"},
+                    },
+                }),
             ),
             false,
         ),

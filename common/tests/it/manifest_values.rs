@@ -231,8 +231,10 @@ fn prepare_without_commands_is_none() {
     ] {
         assert_eq!(spec(&application(lines)).prepare, None, "{lines}");
     }
-    let none = "prepare: {runtime: {plugin: null}, commands: [{plugin: paasmaker.prepare.shell, parameters: {commands: [a]}}]}";
-    let prepare = spec(&application(none)).prepare.unwrap();
+
+    let without_runtime = "prepare: {runtime: {plugin: null}, \
+         commands: [{plugin: paasmaker.prepare.shell, parameters: {commands: [a]}}]}";
+    let prepare = spec(&application(without_runtime)).prepare.unwrap();
     assert_eq!(prepare.runtime, None);
     assert_eq!(prepare.scripts, [ShellScript { commands: vec!["a".to_owned()] }]);
 }
@@ -247,7 +249,8 @@ fn static_site_is_read() {
 #[test]
 fn service_parameters_keep_their_types() {
     let text = document(
-        "services:\n  - name: s\n    plugin: paasmaker.service.parameters\n    parameters: {text: one, number: 2, part: 1.5, truth: true, nothing: ~, list: [a, {b: '1'}], quoted: '2', old: yes}\n",
+        "services:\n  - name: s\n    plugin: paasmaker.service.parameters\n    parameters: {text: one, number: \
+         2, part: 1.5, truth: true, nothing: ~, list: [a, {b: '1'}], quoted: '2', old: yes}\n",
     );
 
     let parameters = spec(&text).services.first().unwrap().parameters.clone();

@@ -1,4 +1,4 @@
-//! The sample applications, and manifests around one part that a test is about.
+//! The sample applications, and functions that build a manifest around the part that a test is about.
 
 use common::application::VersionSpec;
 use common::manifest::{parse, render_faults};
@@ -23,7 +23,7 @@ pub(crate) const VALID: [(&str, &str); 7] = [
     ("shop-php", PHP),
 ];
 
-/// A manifest of one shell type; `lines` are further keys of it, each line as it is.
+/// A manifest with one shell type; `lines` are further keys of that type, which this function indents.
 pub(crate) fn instance(lines: &str) -> String {
     let head = "\
 manifest: {format: 1}
@@ -35,22 +35,22 @@ instances:
     format!("{head}{}", indented(lines, 4))
 }
 
-/// A manifest of no types; `lines` are further keys of the application.
+/// A manifest without types; `lines` are further keys of the application.
 pub(crate) fn application(lines: &str) -> String {
     format!("manifest: {{format: 1}}\ninstances: []\napplication:\n  name: a\n{}", indented(lines, 2))
 }
 
-/// A manifest of no types; `lines` are further keys of the document.
+/// A manifest without types; `lines` are further keys of the document.
 pub(crate) fn document(lines: &str) -> String {
     format!("manifest: {{format: 1}}\napplication: {{name: a}}\ninstances: []\n{lines}")
 }
 
-/// A manifest of one shell type whose runtime's parameters are `parameters`, in braces.
+/// A manifest with one shell type whose runtime's parameters are `parameters`, in braces.
 pub(crate) fn shell(parameters: &str) -> String {
     instance("").replace("{launch_command: run}", parameters)
 }
 
-/// What a manifest without faults says.
+/// Parses a manifest that must have no faults.
 pub(crate) fn spec(text: &str) -> VersionSpec {
     match parse(text) {
         Ok(checked) => checked.spec,

@@ -90,24 +90,25 @@ impl Shared {
     ) -> Result<PackageReference, Failure> {
         match &assigned.run {
             Some(run) if run.command.is_none() => {
-                let followed = self.attended.follow(assigned.job, cancelled).await;
-                return followed.map(|()| assigned.source.clone());
+                self.attended.follow(assigned.job, cancelled).await?;
+                return Ok(assigned.source.clone());
             }
             // One-off and release commands need no permit, because they are not compilers.
-            Some(_) => return self.release(assigned, cancelled).await,
-            None if assigned.is_release => return self.release(assigned, cancelled).await,
+            Some(_) => return self.run_release_commands(assigned, cancelled).await,
+            None if assigned.is_release_command => return self.run_release_commands(assigned, cancelled).await,
             None => {}
         }
+
         let job = assigned.job;
-        let on_wait = |others: Vec<JobId>| self.write_to_log(job, 0, waiting_for_builds("its node", &others));
+        let on_wait = |other_jobs: Vec<JobId>| self.write_to_log(job, 0, waiting_for_builds("its node", &other_jobs));
         let _permit = tokio::select! {
             turn = self.builds.acquire(job, on_wait) => turn,
             () = cancelled.cancelled() => return Err(aborted()),
         };
+
         let directory = self.directories.build(assigned.job);
         let outcome = self.work(assigned, &directory, cancelled).await;
-        let root = directory.root().to_owned();
-        remove(assigned.job, root).await;
+        remove(assigned.job, directory.root().to_owned()).await;
         outcome
     }
 
@@ -122,25 +123,28 @@ impl Shared {
             let cache = self.cache(assigned.subject.application_id, None)?;
             blocking(move || cache.clear()).await?;
         }
+
         let (assigned, _toolchains) = &Box::pin(self.add_toolchains(assigned, directory, cancelled)).await?;
         self.install_packages(assigned, directory, cancelled).await?;
-        let mut logged = self.run_commands(assigned, directory, cancelled).await.map_err(|mut failure| {
+        let mut log_length = self.run_commands(assigned, directory, cancelled).await.map_err(|mut failure| {
             if let Some(reason) = diagnosis::reason(&failure.output_tail) {
                 failure.message = format!("{}: {reason}", failure.message);
             }
             failure
         })?;
         if !assigned.images.is_empty() {
-            logged = Box::pin(self.add_images(assigned, directory, cancelled)).await?;
+            log_length = Box::pin(self.add_images(assigned, directory, cancelled)).await?;
         }
+
         if self.planner.home(assigned.home.as_deref()).is_none() {
             let code = directory.code();
             blocking(move || virtual_environments::make_relocatable(&code)).await?;
         }
+
         let file = directory.root().join("package");
         let packed = pack(directory.code(), file.clone()).await?;
         if let Some(notice) = SkippedFile::notice(&packed.left_out) {
-            self.write_to_log(assigned.job, logged, notice).await;
+            self.write_to_log(assigned.job, log_length, notice).await;
         }
         tokio::select! {
             uploaded = self.upload(&packed.reference, file) => uploaded?,
@@ -156,7 +160,7 @@ impl Shared {
         let appended = match append(length).await {
             // The pacemaker has written to the log too, for example while a database started.
             Ok(actual) if actual != length + line.len() as u64 => append(actual).await,
-            other => other,
+            outcome => outcome,
         };
         if let Err(error) = appended {
             let error = host::error_chain(&error);
@@ -176,10 +180,12 @@ impl Shared {
         } else {
             Some(self.packages.ensure(&assigned.source, cancelled).await?)
         };
+
         let target = directory.code();
         let directory = directory.clone();
         let owner = self.owner(assigned.home.as_deref(), &assigned.subject)?;
-        let (planner, subject) = (Arc::clone(&self.planner), assigned.subject.clone());
+        let planner = Arc::clone(&self.planner);
+        let subject = assigned.subject.clone();
         let image = assigned.runtime.as_ref().and_then(RuntimeSpec::image).cloned();
         let work_dir = directory.clone();
         blocking(move || {
@@ -187,6 +193,7 @@ impl Shared {
             planner.make_writable(&work_dir, owner)
         })
         .await?;
+
         host::spawn_blocking(move || {
             let Some(lease) = lease else {
                 return std::fs::create_dir_all(&target).map_err(|error| failure_of(FailureCode::Disk, &error));
@@ -200,7 +207,7 @@ impl Shared {
 
     /// The cache for a build; none for commands that make no package.
     fn cache_of(&self, assigned: &AssignedBuild, user: Option<u32>) -> Result<Option<Cache>, Failure> {
-        if assigned.is_release || assigned.run.is_some() {
+        if assigned.is_release_command || assigned.run.is_some() {
             return Ok(None);
         }
         self.cache(assigned.subject.application_id, user).map(Some)
@@ -232,9 +239,13 @@ impl Shared {
         cancelled: &CancellationToken,
     ) -> Result<Option<KeptMounts>, Failure> {
         let image = assigned.runtime.as_ref().and_then(RuntimeSpec::image);
-        let Some(keep) = assigned.keep.as_ref().filter(|_| image.is_none()) else {
+        if image.is_some() {
+            return Ok(None);
+        }
+        let Some(keep) = &assigned.keep else {
             return Ok(None);
         };
+
         let keep_setup = KeepSetup {
             heart: self,
             keep,
@@ -249,7 +260,7 @@ impl Shared {
         keep_setup.prepare().await.map(Some)
     }
 
-    /// Returns the length of the job's log.
+    /// Runs the commands of a build or a one-off command. Returns the length of the job's log.
     async fn run_commands(
         &self,
         assigned: &AssignedBuild,
@@ -261,30 +272,38 @@ impl Shared {
             self.owner(assigned.home.as_deref(), &assigned.subject)?,
         )
         .await?;
+
         let (mut scripts, cache) = self.scripts_of(assigned, directory)?;
         let kept_mounts = self.kept_mounts(assigned, directory, cancelled).await?;
         if let Some(sandbox) = &mut scripts.sandbox {
             sandbox.kept = kept_mounts;
         }
-        let process = contained(assigned, directory);
+
+        let process = contained_process(assigned, directory);
         let image = self.containerize(&process, scripts.sandbox.as_mut(), &mut scripts.environment).await?;
         scripts.environment.retain(|name, _| name == "PATH" || !assigned.secrets.contains(name));
-        let program = image.map(|image| {
+        let mut image_command = None;
+        if let Some(image) = image {
             scripts.directory = image.directory;
-            image.arguments
-        });
-        let (commands, arguments) = with_run(assigned, program)?;
+            image_command = Some(image.arguments);
+        }
+        let (commands, arguments) = with_run(assigned, image_command)?;
         let scripts = Scripts { scripts: &commands, arguments, ..scripts };
-        let outcome = self.show(assigned, directory, &scripts, cancelled).await;
+
+        let outcome = self.run_with_job_log(assigned, directory, &scripts, cancelled).await;
         if let Some(cache) = cache
             && let Err(failure) = blocking(move || cache.prune()).await
         {
-            tracing::warn!(job = %assigned.job, reason = %failure.message, "could not check or clear the build cache: it may be too large");
+            tracing::warn!(
+                job = %assigned.job,
+                reason = %failure.message,
+                "could not check or clear the build cache: it may be too large"
+            );
         }
         outcome
     }
 
-    /// The environment and the sandbox of a build's commands, still without any, and its cache.
+    /// The environment and the sandbox for a build's commands, which the caller adds, and the build's cache.
     fn scripts_of(
         &self,
         assigned: &AssignedBuild,
@@ -299,6 +318,7 @@ impl Shared {
         } else {
             runtimes::add_python_alias(&mut environment, directory, home.is_some())?;
         }
+
         let user = self.owner(home, &assigned.subject)?;
         let shared = &assigned.shared_directories;
         let data = DataDirectories {
@@ -310,12 +330,15 @@ impl Shared {
             data.use_host_paths(&mut environment);
             shared_directories::use_host_paths(shared, &mut environment);
         }
+
         let cache = self.cache_of(assigned, user)?;
         if let Some(cache) = &cache {
-            cache.show(&mut environment, home.is_some());
+            cache.set_variables(&mut environment, home.is_some());
         }
-        let others = shared_directories::mounts(shared).chain(cache.iter().map(Cache::mounts));
-        let others = others.chain(self.toolchain_mounts(assigned.runtime.as_ref()));
+
+        let other_mounts = shared_directories::mounts(shared)
+            .chain(cache.iter().map(Cache::mounts))
+            .chain(self.toolchain_mounts(assigned.runtime.as_ref()));
         let sandbox = home.map(|home| {
             self.planner.plan(SandboxInputs {
                 application: assigned.subject.application_id,
@@ -326,10 +349,11 @@ impl Shared {
                 priority: Priority::Background,
                 rank: rank_of(assigned),
                 filters_calls: assigned.filters_calls,
-                mounts: data.mounts().chain(others).collect(),
+                mounts: data.mounts().chain(other_mounts).collect(),
             })
         });
-        let secrets = Secrets::part(&mut environment, &assigned.secrets);
+
+        let secrets = Secrets::extract_from(&mut environment, &assigned.secrets);
         let scripts = Scripts {
             scripts: &[],
             arguments: Vec::new(),
@@ -345,7 +369,7 @@ impl Shared {
             log_directory: directory.log(),
             log_limits: LOG_LIMITS,
             limit: assigned.timeout,
-            code: match (&assigned.run, assigned.is_release) {
+            code: match (&assigned.run, assigned.is_release_command) {
                 (Some(_), _) => FailureCode::Exited,
                 (None, true) => FailureCode::ReleaseFailed,
                 (None, false) => FailureCode::PrepareFailed,
@@ -357,7 +381,7 @@ impl Shared {
     }
 
     /// Runs scripts while forwarding their output to the job's log. Returns the length of the log.
-    async fn show(
+    async fn run_with_job_log(
         &self,
         assigned: &AssignedBuild,
         directory: &WorkDirectory,
@@ -366,15 +390,16 @@ impl Shared {
     ) -> Result<u64, Failure> {
         let finished = CancellationToken::new();
         let forwarder = Forwarder::new(self.client.clone(), assigned.job, directory.log()).skipping_earlier();
-        // The log may have the output of the build, or say that it waited.
+        // Append, because the log may already have output of the build, or say that the build waited.
         let forwarding = async { forwarder.appending().await.run(finished.clone()).await };
         let running = async {
             let outcome = scripts.run(&self.runs, cancelled).await;
             finished.cancel();
             outcome
         };
-        let (logged, outcome) = tokio::join!(forwarding, running);
-        outcome.map(|()| logged)
+
+        let (log_length, outcome) = tokio::join!(forwarding, running);
+        outcome.map(|()| log_length)
     }
 
     /// Retries until the upload succeeds or is refused, because an unreachable pacemaker comes back.
@@ -398,11 +423,11 @@ impl Shared {
 }
 
 const fn rank_of(assigned: &AssignedBuild) -> MemoryRank {
-    if assigned.is_release || assigned.run.is_some() { MemoryRank::Application } else { MemoryRank::Build }
+    if assigned.is_release_command || assigned.run.is_some() { MemoryRank::Application } else { MemoryRank::Build }
 }
 
 /// A build or a command, as far as its image and its network are concerned.
-fn contained<'a>(assigned: &'a AssignedBuild, directory: &'a WorkDirectory) -> ContainedProcess<'a> {
+fn contained_process<'a>(assigned: &'a AssignedBuild, directory: &'a WorkDirectory) -> ContainedProcess<'a> {
     ContainedProcess {
         runtime: assigned.runtime.as_ref(),
         network: assigned.network.as_ref(),
@@ -417,8 +442,9 @@ fn contained<'a>(assigned: &'a AssignedBuild, directory: &'a WorkDirectory) -> C
     }
 }
 
-/// The scripts of a build, then a user's one-off command. Its arguments are passed to the last script unchanged, so
-/// that no shell interprets them. Release commands without a line run the program of their type, or `image_command`.
+/// The scripts of a build, then a user's one-off command. The command's arguments are passed to the last script
+/// unchanged, so that no shell interprets them. Release commands without a line run the program of their type, or
+/// `image_command`.
 fn with_run(
     assigned: &AssignedBuild,
     image_command: Option<Vec<String>>,
@@ -429,40 +455,47 @@ fn with_run(
         for script in scripts.iter_mut().filter(|script| !script.commands.is_empty()) {
             let text = script.commands.join("\n");
             script.commands.clear();
-            if !assigned.is_release {
+            if !assigned.is_release_command {
                 script.commands.push(super::cache::COMMAND.to_owned());
-                script.commands.extend(text.starts_with(FETCH_COMMAND).then(runtimes::fetch_command));
+                if text.starts_with(FETCH_COMMAND) {
+                    script.commands.push(runtimes::fetch_command());
+                }
             }
             script.commands.push(check_and_lists(&text));
         }
     }
+
     let command = assigned.run.as_ref().and_then(|run| run.command.as_ref());
-    let words = match (command, assigned.runtime.as_ref().map(|runtime| &runtime.program)) {
-        (Some(command), _) => {
-            serde_json::from_str(command.reveal()).map_err(|error| failure_of(FailureCode::LaunchFailed, &error))?
-        }
-        _ if !assigned.is_release || scripts.pop_if(|script| script.commands.is_empty()).is_none() => {
+    let words = if let Some(command) = command {
+        serde_json::from_str(command.reveal()).map_err(|error| failure_of(FailureCode::LaunchFailed, &error))?
+    } else {
+        // A last release script without commands stands for the program.
+        let runs_program = assigned.is_release_command && scripts.pop_if(|script| script.commands.is_empty()).is_some();
+        if !runs_program {
             return Ok((scripts, Vec::new()));
         }
-        (None, Some(Program::Command { launch_command })) => common::launch::arguments(launch_command, None)
-            .map_err(|error| failure_of(FailureCode::LaunchFailed, &error))?,
-        (None, _) => image_command
-            .ok_or_else(|| failure(FailureCode::LaunchFailed, "the type under `release` has no program"))?,
+
+        match assigned.runtime.as_ref().map(|runtime| &runtime.program) {
+            Some(Program::Command { launch_command }) => common::launch::arguments(launch_command, None)
+                .map_err(|error| failure_of(FailureCode::LaunchFailed, &error))?,
+            _ => image_command
+                .ok_or_else(|| failure(FailureCode::LaunchFailed, "the type under `release` has no program"))?,
+        }
     };
+
     scripts.push(ShellScript::single(EXECUTE));
     Ok((scripts, words))
 }
 
 /// Packs the result of the commands, with modes and times, because compiled files contain the times of their sources.
 async fn pack(code: PathBuf, file: PathBuf) -> Result<Packed, Failure> {
-    let packed =
-        host::spawn_blocking(move || Contents::from_build(&code).and_then(|contents| contents.pack(&file, &|_| {})));
-    let packed = packed.await.map_err(|error| failure_of(FailureCode::Disk, &error))?;
+    let packing = host::spawn_blocking(move || {
+        let contents = Contents::from_build(&code)?;
+        contents.pack(&file, &|_| {})
+    });
+    let packed = packing.await.map_err(|error| failure_of(FailureCode::Disk, &error))?;
     packed.map_err(|error| {
-        let code = match PackError::exceeds_limit(&error) {
-            true => FailureCode::PackageRefused,
-            false => FailureCode::Disk,
-        };
+        let code = if PackError::exceeds_limit(&error) { FailureCode::PackageRefused } else { FailureCode::Disk };
         failure_of(code, &error)
     })
 }

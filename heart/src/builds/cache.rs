@@ -13,17 +13,17 @@ use crate::machine::removal::{discard, move_aside};
 use crate::packages::layers;
 use crate::sandbox::{Mount, chown_all};
 
-/// Where `prepare` commands see it.
+/// Where `prepare` commands see the cache.
 const SANDBOX_PATH: &str = "/cache";
 /// `cached DIRECTORY FILE… -- COMMAND…`, for `prepare` scripts: runs a command that creates a directory, unless the
-/// directory already exists and was made from the same files. `CACHE_HIT` then says which it was. It also puts the
-/// headers of Node.js into the cache.
+/// directory already exists and was made from the same files. `CACHE_HIT` then says whether the command was skipped.
+/// This script also puts the headers of Node.js into the cache.
 pub(super) const COMMAND: &str = concat!(include_str!("cached.sh"), include_str!("headers.sh"));
 /// The size above which the cache is cleared. A few gigabytes hold several versions of everything that an application
 /// installs.
 const MAX_BYTES: u64 = 5_000_000_000;
 /// The variables and directories of tools that ignore `XDG_CACHE_HOME`.
-const OTHERS: [(&str, &str); 3] =
+const TOOL_CACHES: [(&str, &str); 3] =
     [("npm_config_cache", "npm"), ("BUNDLE_USER_CACHE", "bundle"), ("GOMODCACHE", "go-modules")];
 /// Turns off progress bars and update notices, but not the log of what tools do.
 const QUIET_ENV: [(&str, &str); 4] = [
@@ -32,7 +32,8 @@ const QUIET_ENV: [(&str, &str); 4] = [
     ("npm_config_update_notifier", "false"),
     ("npm_config_fund", "false"),
 ];
-/// The headers for native modules, unless the runtime has chosen a Node.js with its own; otherwise npm downloads them.
+/// The headers for native modules, unless the runtime has chosen a Node.js with its own headers. If there are none, npm
+/// downloads them.
 const HEADERS: &str = "/usr/include/node/node.h";
 
 /// The cache of an application.
@@ -56,18 +57,16 @@ impl Cache {
     }
 
     /// Sets the variables that make common tools use the cache, unless the application sets them.
-    pub(crate) fn show(&self, environment: &mut BTreeMap<String, String>, has_sandbox: bool) {
+    pub(crate) fn set_variables(&self, environment: &mut BTreeMap<String, String>, has_sandbox: bool) {
         let cache_dir = if has_sandbox { Path::new(SANDBOX_PATH) } else { &self.0 };
-        let all = [("XDG_CACHE_HOME", "")].into_iter().chain(OTHERS);
-        for (name, directory) in all {
+        for (name, directory) in [("XDG_CACHE_HOME", "")].into_iter().chain(TOOL_CACHES) {
             let path = cache_dir.join(directory).to_string_lossy().into_owned();
             environment.entry(name.to_owned()).or_insert(path);
         }
-        let headers = Path::new(HEADERS).exists();
-        let headers = headers.then_some((NODE_HEADERS, "/usr"));
+
+        let headers = Path::new(HEADERS).exists().then_some((NODE_HEADERS, "/usr"));
         for (name, value) in QUIET_ENV.into_iter().chain(headers) {
-            let value = value.to_owned();
-            environment.entry(name.to_owned()).or_insert(value);
+            environment.entry(name.to_owned()).or_insert_with(|| value.to_owned());
         }
     }
 
@@ -75,11 +74,11 @@ impl Cache {
     /// layers of Dockerfiles get as much extra space as pulled layers.
     pub(super) fn prune(&self) -> io::Result<()> {
         let has_images = ["buildkit", "buildah"].iter().any(|builder| self.0.join(builder).exists());
-        let images = if has_images && disk_fill(&self.0).excess() == 0 { layers::max_bytes(&self.0) } else { 0 };
-        if host::directory_size(&self.0) > MAX_BYTES + images { discard(&self.0) } else { Ok(()) }
+        let extra_bytes = if has_images && disk_fill(&self.0).excess() == 0 { layers::max_bytes(&self.0) } else { 0 };
+        if host::directory_size(&self.0) > MAX_BYTES + extra_bytes { discard(&self.0) } else { Ok(()) }
     }
 
-    /// Removes what builds have cached. The objects of `git push` stay, because one may be waiting for this build.
+    /// Removes what builds have cached. The objects of `git push` stay, because a push may be waiting for this build.
     ///
     /// Everything is moved away first, so that a build that starts meanwhile finds no half-deleted directory.
     pub(crate) fn clear(&self) -> io::Result<()> {
@@ -99,7 +98,8 @@ mod tests {
 
     #[test]
     fn node_gyp_finds_the_headers_of_node_and_libuv_in_its_cache() {
-        let (prefix, cache) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let prefix = tempfile::tempdir().unwrap();
+        let cache = tempfile::tempdir().unwrap();
         let version = b"#define NODE_MAJOR_VERSION 24\n#define NODE_MINOR_VERSION 1\n#define NODE_PATCH_VERSION 0\n";
         for name in ["node/node_version.h", "uv.h", "sqlite3.h"] {
             host::write_private(&prefix.path().join("include").join(name), version).unwrap();
@@ -130,7 +130,7 @@ mod tests {
         assert!(cache.0.join("wheel").exists());
 
         let mut environment = BTreeMap::from([("GOMODCACHE".to_owned(), "/app/mod".to_owned())]);
-        cache.show(&mut environment, true);
+        cache.set_variables(&mut environment, true);
 
         assert_eq!(environment["XDG_CACHE_HOME"], "/cache/");
         assert_eq!(environment["npm_config_cache"], "/cache/npm");

@@ -1,4 +1,4 @@
-//! Limits the number of builds at once, and knows which jobs the others wait for.
+//! Limits the number of builds at once, and knows which jobs the waiting builds wait for.
 
 use std::collections::BTreeSet;
 
@@ -36,8 +36,8 @@ impl BuildQueue {
         let permit = if let Ok(permit) = self.permits.try_acquire() {
             permit
         } else {
-            let others = self.running.lock().iter().copied().collect();
-            let (permit, ()) = tokio::join!(self.permits.acquire(), on_wait(others));
+            let running_jobs = self.running.lock().iter().copied().collect();
+            let (permit, ()) = tokio::join!(self.permits.acquire(), on_wait(running_jobs));
             permit.expect("the semaphore is never closed")
         };
         self.running.lock().insert(job);

@@ -26,7 +26,7 @@ pub(crate) const REMOVED_DELAY: Duration = Duration::from_secs(60);
 #[derive(Clone, Debug)]
 pub(crate) struct PacemakerContext {
     pub(crate) node: NodeId,
-    /// The ID of the cluster; if empty, that of the current assignment.
+    /// The ID of the cluster; if it is empty, the ID in the current assignment applies.
     pub(crate) cluster: String,
     pub(crate) client: Client,
     pub(crate) directories: Directories,
@@ -42,15 +42,15 @@ pub(crate) struct Contact {
     state: Mutex<ContactState>,
     /// Wakes the main loop when a pacemaker responds while the fence is not open.
     pub(crate) reconnected: Notify,
-    /// Requests the current assignment, without waiting for a newer one.
+    /// Requests the current assignment, without waiting for a newer assignment.
     pub(crate) confirm: Notify,
 }
 
-/// Under one lock, so that a response right after a judgement is not missed.
+/// The state that is under one lock, so that a response right after an evaluation of the fence is not missed.
 #[derive(Debug, Default)]
 struct ContactState {
     last_contact: ContactTimes,
-    /// The result of the last judgement.
+    /// The result of the last evaluation.
     fence: Fence,
     /// True once the cluster has removed this node.
     is_removed: bool,
@@ -60,17 +60,17 @@ struct ContactState {
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct ContactTimes {
     /// One TTL after the last acknowledged report was sent, by this heart or an earlier one.
-    pub(crate) until: Moment,
-    /// When this heart sent its last acknowledged report; its start if there is none.
+    pub(crate) valid_until: Moment,
+    /// When this heart sent its last acknowledged report; the heart's start if there is no such report.
     pub(crate) acknowledged: Moment,
     /// When the last answered request for the assignment was sent.
     pub(crate) confirmed: Option<Moment>,
 }
 
 impl Contact {
-    /// The state of a heart that is starting; `until` is left from the heart before it.
-    pub(crate) fn new(until: Moment) -> Self {
-        let last_contact = ContactTimes { until, ..ContactTimes::default() };
+    /// The state of a heart that is starting; `valid_until` is left from the heart before it.
+    pub(crate) fn new(valid_until: Moment) -> Self {
+        let last_contact = ContactTimes { valid_until, ..ContactTimes::default() };
         Self {
             state: Mutex::new(ContactState { last_contact, ..ContactState::default() }),
             reconnected: Notify::new(),
@@ -82,7 +82,7 @@ impl Contact {
     pub(crate) fn record_acknowledged(&self, sent: Moment, ttl: Span) {
         self.change(|last_contact| {
             last_contact.acknowledged = last_contact.acknowledged.max(sent);
-            last_contact.until = last_contact.until.max(sent.after(ttl));
+            last_contact.valid_until = last_contact.valid_until.max(sent.after(ttl));
         });
     }
 
@@ -127,7 +127,7 @@ impl Contact {
     }
 }
 
-/// The node's TTL: that of the cluster (`cluster_ttl`), or else the configured one (`configured`).
+/// The node's TTL: the cluster's TTL, or the configured TTL if the cluster's is zero.
 pub(crate) fn node_ttl(cluster_ttl: Span, configured: Span) -> Span {
     if cluster_ttl == Span(0) { configured } else { cluster_ttl }
 }
@@ -135,7 +135,7 @@ pub(crate) fn node_ttl(cluster_ttl: Span, configured: Span) -> Span {
 /// Decides whether exclusive instances may run. Pure: the time is an argument.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct FenceRule {
-    /// False: they may always run.
+    /// False if exclusive instances may always run.
     is_needed: bool,
     fence: Fence,
     /// When the node was last known to be cut off; at first, the start of the heart.
@@ -154,7 +154,8 @@ impl FenceRule {
         if !self.is_needed {
             return Fence::Open;
         }
-        self.fence = if now > last_contact.until {
+
+        self.fence = if now > last_contact.valid_until {
             self.lost_at = now;
             Fence::Closed
         } else if self.fence == Fence::Open || last_contact.confirmed.is_some_and(|at| at >= self.lost_at) {
@@ -167,10 +168,13 @@ impl FenceRule {
 
     /// When the fence closes unless a pacemaker responds.
     pub(crate) fn deadline(&self, last_contact: ContactTimes) -> Option<Moment> {
+        if !self.is_needed {
+            return None;
+        }
+
         match self.fence {
-            _ if !self.is_needed => None,
             Fence::Closed => None,
-            Fence::Open | Fence::Unconfirmed => Some(last_contact.until.after(Span(1))),
+            Fence::Open | Fence::Unconfirmed => Some(last_contact.valid_until.after(Span(1))),
         }
     }
 }
@@ -182,7 +186,7 @@ mod tests {
     /// The contact of a node with a TTL of three seconds.
     fn last_contact(acknowledged: u64, confirmed: Option<u64>) -> ContactTimes {
         ContactTimes {
-            until: Moment(acknowledged + 3000),
+            valid_until: Moment(acknowledged + 3000),
             acknowledged: Moment(acknowledged),
             confirmed: confirmed.map(Moment),
         }
@@ -207,13 +211,13 @@ mod tests {
     #[test]
     fn fence_closes_exactly_at_the_deadline() {
         let mut rule = FenceRule::new(true);
-        let heard = last_contact(100, Some(100));
-        assert_eq!(rule.evaluate(heard, Moment(200)), Fence::Open);
+        let contact_times = last_contact(100, Some(100));
+        assert_eq!(rule.evaluate(contact_times, Moment(200)), Fence::Open);
 
-        let deadline = rule.deadline(heard).unwrap();
+        let deadline = rule.deadline(contact_times).unwrap();
 
-        assert_eq!(rule.evaluate(heard, Moment(deadline.0 - 1)), Fence::Open);
-        assert_eq!(rule.evaluate(heard, deadline), Fence::Closed);
+        assert_eq!(rule.evaluate(contact_times, Moment(deadline.0 - 1)), Fence::Open);
+        assert_eq!(rule.evaluate(contact_times, deadline), Fence::Closed);
     }
 
     #[test]

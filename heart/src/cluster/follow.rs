@@ -1,8 +1,8 @@
 //! Follows the node's assignment: requests newer ones, keeps the newest on disk, and passes it on.
 //!
 //! An assignment is stored before it is applied. So a heart that starts while no pacemaker responds continues with it,
-//! and the highest term and generation that were ever applied survive the heart. Older assignments, and those of other
-//! clusters, are refused, and a pacemaker that sends one does not count as confirming the current assignment.
+//! and the highest term and generation that were ever applied survive the heart. Assignments that are older, or of
+//! other clusters, are refused, and a pacemaker that sends one does not count as confirming the current assignment.
 //!
 //! If pacemakers keep saying for a while that this node was removed from its cluster, and none disagrees, the
 //! assignment is emptied, on disk too, and all instances are stopped.
@@ -45,6 +45,7 @@ impl Follower {
         let path = self.context.directories.assignment();
         let mut store = AssignmentStore::new(path, Arc::clone(&self.key), current);
         let mut removal = Removal::default();
+
         loop {
             let after = if is_confirmed { self.generation() } else { Generation(0) };
             let sent = self.context.clock.now();
@@ -56,6 +57,7 @@ impl Follower {
                 is_confirmed = false;
                 continue;
             };
+
             if removal.is_confirmed(&answer, Instant::now().into_std()) {
                 self.clear_assignment(&mut store).await;
             }
@@ -66,6 +68,7 @@ impl Follower {
                 }
                 Err(error) => Some(error_chain(&error)),
             };
+
             match problem {
                 None => {
                     // If asked for a newer assignment, a pacemaker that lags behind answers from its own state. Only a
@@ -92,8 +95,8 @@ impl Follower {
         }
     }
 
-    /// Requests a newer assignment, and stores the current one meanwhile. `None` if the current one must be confirmed
-    /// first.
+    /// Requests a newer assignment, and stores the current assignment meanwhile. `None` if the current assignment must
+    /// be confirmed first.
     async fn poll(
         &self,
         after: Generation,
@@ -118,11 +121,12 @@ impl Follower {
     /// Applies a newer assignment, or one of the same generation with a later term.
     async fn apply(&self, assignment: Assignment, store: &mut AssignmentStore) -> Result<(), Refusal> {
         let verdict = evaluate(&assignment, self.context.node, &self.context.cluster, self.newest.borrow().as_deref());
-        if verdict? == Verdict::Known {
+        if verdict? == Verdict::Same {
             return Ok(());
         }
+
         let assignment = Arc::new(assignment);
-        // If this fails, the assignment is applied anyway: a full disk must not prevent applications from being
+        // If writing fails, the assignment is applied anyway: a full disk must not prevent applications from being
         // stopped.
         store.write(&assignment).await;
         self.context.crash.at(CrashPoint::AfterAssignment);
@@ -137,6 +141,7 @@ impl Follower {
         let Some(current) = current.filter(|current| !is_empty(current)) else {
             return;
         };
+
         tracing::error!(
             instances = current.instances.len(),
             "this node was removed from its cluster: stopping all its instances"
@@ -149,7 +154,7 @@ impl Follower {
         });
         store.write(&empty).await;
         self.newest.send_replace(Some(empty));
-        // No pacemaker may ever send this again.
+        // Flush immediately, because it may be that no pacemaker ever reports the removal again.
         store.store().await;
     }
 }
@@ -162,9 +167,9 @@ fn is_empty(assignment: &Assignment) -> bool {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Verdict {
     /// Newer, or of the same generation with a later term: it is stored and applied.
-    News,
+    Newer,
     /// The same as the current one.
-    Known,
+    Same,
 }
 
 /// Why an assignment is refused.
@@ -175,7 +180,8 @@ enum Refusal {
     OtherNode(NodeId),
     /// The cluster was created again, or the node uses the addresses of another cluster.
     #[error(
-        "refused the assignment of cluster {found}: this node belongs to cluster {own_cluster}; give it the addresses of its own pacemakers, or let it join the other cluster with a new data directory"
+        "refused the assignment of cluster {found}: this node belongs to cluster {own_cluster}; \
+         give it the addresses of its own pacemakers, or let it join the other cluster with a new data directory"
     )]
     OtherCluster {
         /// This node's cluster.
@@ -185,7 +191,8 @@ enum Refusal {
     },
     /// The leader that created it was replaced, or the pacemaker that sent it lags behind.
     #[error(
-        "refused an assignment of term {term}, generation {generation}: older than the current one of term {current_term}, generation {current_generation}"
+        "refused an assignment of term {term}, generation {generation}: \
+         older than the current one of term {current_term}, generation {current_generation}"
     )]
     Older {
         /// Its term.
@@ -209,15 +216,17 @@ fn evaluate(
     if assignment.node != node {
         return Err(Refusal::OtherNode(assignment.node));
     }
+
     let own_cluster = match (cluster, current) {
         ("", Some(current)) => current.cluster.as_str(),
-        (event, _) => event,
+        (cluster, _) => cluster,
     };
     if is_other_cluster(own_cluster, &assignment.cluster) {
         return Err(Refusal::OtherCluster { own_cluster: own_cluster.to_owned(), found: assignment.cluster.clone() });
     }
+
     let Some(current) = current else {
-        return Ok(Verdict::News);
+        return Ok(Verdict::Newer);
     };
     if assignment.term < current.term || assignment.generation < current.generation {
         return Err(Refusal::Older {
@@ -227,11 +236,12 @@ fn evaluate(
             current_generation: current.generation,
         });
     }
-    let is_known = (assignment.term, assignment.generation) == (current.term, current.generation)
+
+    let is_same = (assignment.term, assignment.generation) == (current.term, current.generation)
         && assignment.cluster == current.cluster
-        // An older `pm` stored this generation without them.
+        // An older `pm` stored this generation without its log drains.
         && assignment.log_drains.len() == current.log_drains.len();
-    Ok(if is_known { Verdict::Known } else { Verdict::News })
+    Ok(if is_same { Verdict::Same } else { Verdict::Newer })
 }
 
 /// The newest assignment; none until one comes from a pacemaker or the disk.
@@ -244,18 +254,20 @@ mod tests {
 
     fn verdict_for(term: u64, generation: u64) -> Result<Verdict, Refusal> {
         let mut current = samples::assignment(Vec::new());
-        (current.term, current.generation) = (5, Generation(10));
+        current.term = 5;
+        current.generation = Generation(10);
         let mut next = current.clone();
-        (next.term, next.generation) = (term, Generation(generation));
+        next.term = term;
+        next.generation = Generation(generation);
         evaluate(&next, NodeId(1), "", Some(&current))
     }
 
     #[test]
     fn only_newer_assignments_from_a_current_term_are_accepted() {
-        assert_eq!(verdict_for(5, 11), Ok(Verdict::News));
-        assert_eq!(verdict_for(6, 11), Ok(Verdict::News));
-        assert_eq!(verdict_for(6, 10), Ok(Verdict::News));
-        assert_eq!(verdict_for(5, 10), Ok(Verdict::Known));
+        assert_eq!(verdict_for(5, 11), Ok(Verdict::Newer));
+        assert_eq!(verdict_for(6, 11), Ok(Verdict::Newer));
+        assert_eq!(verdict_for(6, 10), Ok(Verdict::Newer));
+        assert_eq!(verdict_for(5, 10), Ok(Verdict::Same));
         for (term, generation) in [(5, 9), (4, 11), (4, 10), (6, 9)] {
             assert!(matches!(verdict_for(term, generation), Err(Refusal::Older { .. })));
         }
@@ -268,19 +280,19 @@ mod tests {
 
     #[test]
     fn assignment_from_another_cluster_is_refused() {
-        let of = |cluster: &str| Assignment {
+        let assignment_of = |cluster: &str| Assignment {
             cluster: cluster.to_owned(),
             generation: Generation(99),
             ..samples::assignment(Vec::new())
         };
-        let other = |own_cluster: &str| {
+        let refusal = |own_cluster: &str| {
             Err(Refusal::OtherCluster { own_cluster: own_cluster.to_owned(), found: "b".to_owned() })
         };
 
-        assert_eq!(evaluate(&of("b"), NodeId(1), "a", None), other("a"));
-        assert_eq!(evaluate(&of("b"), NodeId(1), "", Some(&of("a"))), other("a"));
-        assert_eq!(evaluate(&of(""), NodeId(1), "a", None), Ok(Verdict::News));
+        assert_eq!(evaluate(&assignment_of("b"), NodeId(1), "a", None), refusal("a"));
+        assert_eq!(evaluate(&assignment_of("b"), NodeId(1), "", Some(&assignment_of("a"))), refusal("a"));
+        assert_eq!(evaluate(&assignment_of(""), NodeId(1), "a", None), Ok(Verdict::Newer));
         // The first cluster that an assignment names is accepted.
-        assert_eq!(evaluate(&of("b"), NodeId(1), "", Some(&of(""))), Ok(Verdict::News));
+        assert_eq!(evaluate(&assignment_of("b"), NodeId(1), "", Some(&assignment_of(""))), Ok(Verdict::Newer));
     }
 }

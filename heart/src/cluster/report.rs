@@ -28,8 +28,8 @@ use crate::output::log_drains::DrainStatuses;
 use crate::runtimes::server::watch_programs;
 
 /// How long to wait for the acknowledgment of a report before posting a newer one. This lets the client try each of
-/// five pacemakers for a second. With less time, it would always start with the same ones, and never reach the one
-/// that responds.
+/// five pacemakers for a second. With less time, it would always start with the same pacemakers, and never reach
+/// the pacemaker that responds.
 const ACK_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// Posts reports until the heart shuts down.
@@ -77,33 +77,37 @@ impl Reporter {
         let mut ticker = host::aligned_ticker(REPORT_INTERVAL.duration());
         let mut is_acked = true;
         let mut overloads = overload::Overloads::default();
-        let missing = watch_programs(self.assignments.clone(), self.context.directories.clone());
+        let missing_programs = watch_programs(self.assignments.clone(), self.context.directories.clone());
+
         loop {
             tokio::select! {
                 () = self.context.shutdown.cancelled() => return,
                 _ = ticker.tick() => {}
-                // Where an instance has written, which `pm deploy` shows at its end.
+                // The usages say where an instance has written, which `pm deploy` shows at its end.
                 Ok(()) = self.usages.changed(), if is_acked => {}
                 // If no pacemaker responds, changes wait for the next interval.
                 changed = self.snapshot.changed(), if is_acked => if changed.is_err() {
                     return;
                 },
             }
+
             sequence += 1;
             self.isolation.firewall_failure = self.firewall_failure.borrow().clone();
             let mut snapshot = self.snapshot.borrow_and_update().clone();
             let usages = Arc::clone(&self.usages.borrow_and_update());
-            let is_measured = |one: &&mut InstanceReport| one.pid.is_some() || one.state == InstanceState::Running;
+            let is_measured =
+                |instance: &&mut InstanceReport| instance.pid.is_some() || instance.state == InstanceState::Running;
             for instance in snapshot.instances.iter_mut().filter(is_measured) {
                 instance.usage = usages.get(&instance.id).cloned();
             }
-            if snapshot.instances.iter().any(|one| one.pid.is_some()) {
+            if snapshot.instances.iter().any(|instance| instance.pid.is_some()) {
                 self.context.crash.at(CrashPoint::BeforeReport);
             }
+
             let report = Report {
                 cluster: match self.context.cluster.as_str() {
                     "" => snapshot.cluster,
-                    reported => reported.to_owned(),
+                    cluster => cluster.to_owned(),
                 },
                 node: self.context.node,
                 heart: Some(HeartReport {
@@ -115,7 +119,7 @@ impl Reporter {
                     builds: snapshot.builds,
                     load: load::read(self.context.directories.root()),
                     isolation: Some(self.isolation.clone()),
-                    missing_programs: missing.borrow().clone(),
+                    missing_programs: missing_programs.borrow().clone(),
                     newer_tools: self.newer_tools.borrow().clone(),
                     system: self.system.borrow().clone(),
                     log_drains: self.log_drains.borrow().clone(),
@@ -123,6 +127,7 @@ impl Reporter {
                 }),
                 router: None,
             };
+
             let ttl = node_ttl(snapshot.node_ttl, self.node_ttl);
             let shutdown = self.context.shutdown.clone();
             let outcome = tokio::select! {
@@ -131,11 +136,11 @@ impl Reporter {
             };
             log_change(&outcome, is_acked);
             is_acked = outcome.is_ok();
-            if self.context.contact.is_removed() {
-                let delay = tokio::time::timeout(REMOVED_DELAY, shutdown.cancelled());
-                if delay.await.is_ok() {
-                    return;
-                }
+
+            if self.context.contact.is_removed()
+                && tokio::time::timeout(REMOVED_DELAY, shutdown.cancelled()).await.is_ok()
+            {
+                return;
             }
         }
     }
@@ -157,6 +162,7 @@ impl Reporter {
             Ok(Err(error)) => error_chain(&error),
             Err(_) => format!("not acknowledged within {}s", ACK_TIMEOUT.as_secs()),
         };
+
         self.metrics.record_report_failure();
         Err(reason)
     }

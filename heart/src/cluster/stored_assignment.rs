@@ -56,13 +56,14 @@ impl AssignmentStore {
         Self { path, key, unsynced }
     }
 
-    /// Writes an assignment where the next heart finds it. With an older one, that heart would remove instances that
-    /// only this one has. If the write fails, it is repeated later.
+    /// Writes an assignment where the next heart finds it. With an older assignment, that heart would remove instances
+    /// that only this assignment has. If the write fails, it is repeated later.
     pub(crate) async fn write(&mut self, assignment: &Arc<Assignment>) {
         let written = self.on_disk(assignment, write_unsynced).await;
         if let Err(error) = &written {
             tracing::error!(%error, "could not write the assignment to disk: retrying");
         }
+
         let planned = self.unsynced.take();
         self.unsynced = Some(UnsyncedAssignment {
             assignment: Arc::clone(assignment),
@@ -85,10 +86,12 @@ impl AssignmentStore {
         let Some(mut unsynced) = self.unsynced.take() else {
             return;
         };
+
         let store = if unsynced.is_written { promote } else { rewrite };
         let Err(error) = self.on_disk(&unsynced.assignment, store).await else {
             return;
         };
+
         tracing::error!(%error, "could not flush the assignment to disk: retrying");
         unsynced.is_written = false;
         unsynced.at = Instant::now() + unsynced.backoff.next_wait();
@@ -101,7 +104,8 @@ impl AssignmentStore {
         work: fn(&Path, &DiskKey, &Assignment) -> io::Result<()>,
     ) -> io::Result<()> {
         let path = self.path.clone();
-        let (key, assignment) = (Arc::clone(&self.key), Arc::clone(assignment));
+        let key = Arc::clone(&self.key);
+        let assignment = Arc::clone(assignment);
         host::blocking(move || work(&path, &key, &assignment)).await
     }
 }
@@ -109,14 +113,14 @@ impl AssignmentStore {
 /// Reads the newest stored assignment that `is_ours`.
 ///
 /// # Errors
-/// If there is one, but none is readable.
+/// If there are stored assignments, but none is readable.
 pub(crate) fn load(
     path: &Path,
     key: &DiskKey,
     is_ours: impl Fn(&Assignment) -> bool,
 ) -> io::Result<Option<Assignment>> {
     let read = |path: &Path| Ok::<_, io::Error>(read(path, key)?.filter(&is_ours));
-    // After a power cut, it may be incomplete.
+    // After a power cut, the file that was not flushed may be incomplete.
     let unsynced = read(&unsynced_path(path)).unwrap_or_else(|error| {
         tracing::warn!(%error, "could not read the newest assignment: continuing with the previous one");
         None
@@ -128,9 +132,10 @@ pub(crate) fn load(
         }
         stored => stored?,
     };
-    let age = |assignment: &Assignment| (assignment.term, assignment.generation);
+
+    let position = |assignment: &Assignment| (assignment.term, assignment.generation);
     Ok(match (stored, unsynced) {
-        (Some(stored), Some(unsynced)) if age(&unsynced) < age(&stored) => Some(stored),
+        (Some(stored), Some(unsynced)) if position(&unsynced) < position(&stored) => Some(stored),
         (stored, unsynced) => unsynced.or(stored),
     })
 }
@@ -157,7 +162,7 @@ fn write_unsynced(path: &Path, key: &DiskKey, assignment: &Assignment) -> io::Re
         fs::rename(&partial, unsynced_path(path))
     });
     if written.is_err() {
-        // The next attempt needs the space. An error here is ignored, because the first one matters.
+        // The next attempt needs the space. An error here is ignored, because the first error matters.
         fs::remove_file(&partial).ok();
     }
     written
@@ -178,7 +183,7 @@ fn promote(path: &Path, _: &DiskKey, _: &Assignment) -> io::Result<()> {
 /// Writes an assignment to its final path, and flushes it.
 fn rewrite(path: &Path, key: &DiskKey, assignment: &Assignment) -> io::Result<()> {
     write_private(path, &seal(key, assignment)?)?;
-    // What it contains is on the disk now, or is older.
+    // The file that was not flushed has the assignment that is on the disk now, or an older assignment.
     remove_if_present(&unsynced_path(path))?;
     path.parent().map_or(Ok(()), sync_directory)
 }
@@ -192,7 +197,7 @@ mod tests {
     use super::*;
     use crate::tests::samples;
 
-    fn of(generation: u64, cluster: &str) -> Arc<Assignment> {
+    fn assignment_of(generation: u64, cluster: &str) -> Arc<Assignment> {
         Arc::new(Assignment {
             generation: Generation(generation),
             cluster: cluster.to_owned(),
@@ -206,7 +211,7 @@ mod tests {
     }
 
     fn loaded(path: &Path) -> Option<u64> {
-        load(path, &key(path), |_| true).unwrap().map(|found| found.generation.0)
+        load(path, &key(path), |_| true).unwrap().map(|assignment| assignment.generation.0)
     }
 
     fn is_private(path: &Path) -> bool {
@@ -220,7 +225,7 @@ mod tests {
         let mut store = AssignmentStore::new(path.clone(), key(&path), None);
         assert_eq!(loaded(&path), None);
 
-        store.write(&of(1, "")).await;
+        store.write(&assignment_of(1, "")).await;
         assert_eq!(loaded(&path), Some(1));
         assert!(is_private(&unsynced_path(&path)));
         store.store().await;
@@ -228,8 +233,9 @@ mod tests {
         assert!(is_private(&path) && !unsynced_path(&path).exists());
         assert!(store.unsynced.is_none());
 
-        store.write(&of(2, "")).await;
+        store.write(&assignment_of(2, "")).await;
         assert_eq!(loaded(&path), Some(2));
+
         // What a power cut may leave behind.
         fs::write(unsynced_path(&path), "").unwrap();
         assert_eq!(loaded(&path), Some(1));
@@ -240,7 +246,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("assignment.json");
         let mut store = AssignmentStore::new(path.clone(), key(&path), None);
-        store.write(&of(1, "")).await;
+        store.write(&assignment_of(1, "")).await;
         // Directories with these names prevent both writes.
         let partial = format!("assignment.json.{}.partial", std::process::id());
         let obstacles = ["assignment.partial", &partial].map(|name| directory.path().join(name));
@@ -248,7 +254,7 @@ mod tests {
             fs::create_dir(obstacle).unwrap();
         }
 
-        store.write(&of(2, "")).await;
+        store.write(&assignment_of(2, "")).await;
         for _ in 0..3 {
             store.store().await;
         }
@@ -267,11 +273,11 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("assignment.json");
         let mut first = AssignmentStore::new(path.clone(), key(&path), None);
-        first.write(&of(1, "")).await;
+        first.write(&assignment_of(1, "")).await;
         drop(first);
 
-        let found = load(&path, &key(&path), |_| true).unwrap().map(Arc::new);
-        let mut next = AssignmentStore::new(path.clone(), key(&path), found);
+        let assignment = load(&path, &key(&path), |_| true).unwrap().map(Arc::new);
+        let mut next = AssignmentStore::new(path.clone(), key(&path), assignment);
         next.store().await;
 
         assert!(path.exists() && !unsynced_path(&path).exists());
@@ -283,12 +289,12 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("assignment.json");
         let mut store = AssignmentStore::new(path.clone(), key(&path), None);
-        store.write(&of(1_000, "other")).await;
+        store.write(&assignment_of(1_000, "other")).await;
         store.store().await;
 
-        store.write(&of(3, "own")).await;
+        store.write(&assignment_of(3, "own")).await;
 
-        let found = load(&path, &key(&path), |assignment| assignment.cluster == "own").unwrap();
-        assert_eq!(found.as_ref(), Some(&*of(3, "own")));
+        let own_assignment = load(&path, &key(&path), |assignment| assignment.cluster == "own").unwrap();
+        assert_eq!(own_assignment.as_ref(), Some(&*assignment_of(3, "own")));
     }
 }

@@ -14,25 +14,32 @@ pub(super) fn apply(family: Family, record: &Path, tunnel: &Path) -> io::Result<
         Family::V4 => ("/proc/sys/net/ipv4/ip_forward", ""),
         Family::V6 => ("/proc/sys/net/ipv6/conf/all/forwarding", "v6"),
     };
-    let (table, record) = (Table::own_networks(family), record.with_extension(suffix));
+
+    let table = Table::own_networks(family);
+    let record = record.with_extension(suffix);
     table.install()?;
     table.save(&tunnel.join(format!("own-networks{suffix}.nft")));
+
     let boot_id = ProcessIdentity::current()?.boot_id;
     let is_off = fs::read_to_string(switch)?.trim() == "0";
     if is_off {
         fs::write(&record, format!("{boot_id} {}", interfaces()?.join(" ")))?;
     }
-    let record = fs::read_to_string(&record).unwrap_or_default();
-    if let Some(interfaces) = record.strip_prefix(&boot_id) {
+
+    // There is no record if another program has turned forwarding on.
+    let record_text = fs::read_to_string(&record).unwrap_or_default();
+    if let Some(interfaces) = record_text.strip_prefix(&boot_id) {
         let interfaces: Vec<&str> = interfaces.split_whitespace().collect();
         Table::no_transit(family, &interfaces).install()?;
     }
+
     if is_off {
         if family == Family::V6 {
             keep_router_advertisements()?;
         }
         fs::write(switch, "1")?;
     }
+
     if let Err(error) = other_firewalls::allow_own_networks(family) {
         tracing::warn!(%error, "could not let own networks pass the machine's firewall");
     }
@@ -56,7 +63,10 @@ fn keep_router_advertisements() -> io::Result<()> {
 
 /// The machine's network cards, without the bridges and tunnels of programs that may need forwarding themselves.
 fn interfaces() -> io::Result<Vec<String>> {
-    let entries = fs::read_dir("/proc/sys/net/ipv4/conf")?.flatten();
-    let names = entries.filter_map(|entry| entry.file_name().into_string().ok());
-    Ok(names.filter(|name| ["en", "eth", "bond", "vlan", "wl"].iter().any(|prefix| name.starts_with(prefix))).collect())
+    let names = fs::read_dir("/proc/sys/net/ipv4/conf")?
+        .flatten()
+        .filter_map(|entry| entry.file_name().into_string().ok())
+        .filter(|name| ["en", "eth", "bond", "vlan", "wl"].iter().any(|prefix| name.starts_with(prefix)))
+        .collect();
+    Ok(names)
 }

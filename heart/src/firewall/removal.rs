@@ -1,4 +1,5 @@
-//! Takes everything of the heart out of the machine's firewall, after it and its processes have ended. It all blocks.
+//! Removes everything that the heart has added to the machine's firewall, after the heart and its processes have ended.
+//! All functions block.
 
 use std::path::Path;
 use std::{fs, io};
@@ -16,11 +17,13 @@ pub fn remove_firewall_rules() -> io::Result<()> {
     if find_tool("nft").is_none() {
         return Ok(());
     }
-    let tables = run_tool("nft", &["list tables"], "")?;
-    for table in tables.lines().filter(|line| line.rsplit(' ').next().is_some_and(|name| name.starts_with("paasmaker")))
-    {
+
+    let listing = run_tool("nft", &["list tables"], "")?;
+    let is_ours = |line: &str| line.rsplit(' ').next().is_some_and(|name| name.starts_with("paasmaker"));
+    for table in listing.lines().filter(|line| is_ours(line)) {
         run_tool("nft", &[&format!("delete {table}")], "")?;
     }
+
     other_firewalls::remove_exceptions()
 }
 
@@ -28,6 +31,7 @@ pub fn remove_firewall_rules() -> io::Result<()> {
 pub fn has_enabled_forwarding(heart: &Path) -> [bool; 2] {
     let record = Directories::new(heart.to_owned()).forwarding_record();
     ["", "v6"].map(|suffix| {
+        // There is no record if the heart has never turned forwarding on.
         let text = fs::read_to_string(record.with_extension(suffix)).unwrap_or_default();
         ProcessIdentity::current().is_ok_and(|process| text.starts_with(&process.boot_id))
     })

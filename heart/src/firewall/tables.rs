@@ -6,7 +6,7 @@ use std::{fs, io};
 
 use common::digest::Digest;
 use common::id::NodeId;
-use common::mesh::{Mesh, TunnelPorts};
+use common::mesh::{Mesh, RemoteTunnel, TunnelPorts};
 use common::network::{self, Network};
 
 use crate::machine::addresses::{INTERFACE_PREFIX, SUBNET, SUBNET_V6};
@@ -49,18 +49,19 @@ impl Table {
         Self { name: "inet paasmaker-tunnel".to_owned(), chains: String::new() }
     }
 
-    /// Closes the port of a node's tunnel to strangers. In an encrypted cluster, leads new connections to the instances
-    /// of other machines into it.
+    /// Closes the port of a node's tunnel to unknown machines. In an encrypted cluster, also redirects new connections
+    /// to the instances of other machines into the tunnel.
     pub(crate) fn tunnel(mesh: &Mesh, node: NodeId, port: u16) -> Self {
         let mut rules = Vec::new();
-        for (_, address, TunnelPorts { tunnel, instances }) in mesh.remote_tunnels(node) {
-            let to = format!("{} daddr {address} tcp dport", if address.is_ipv4() { "ip" } else { "ip6" });
+        for RemoteTunnel { address, ports: TunnelPorts { tunnel, instances }, .. } in mesh.remote_tunnels(node) {
+            let destination = format!("{} daddr {address} tcp dport", if address.is_ipv4() { "ip" } else { "ip6" });
             rules.push(format!(
-                "{to} {}-{} tcp dport != {tunnel} redirect to :{port}\n",
+                "{destination} {}-{} tcp dport != {tunnel} redirect to :{port}\n",
                 instances.start(),
                 instances.end()
             ));
         }
+
         let mut chains = vec![closing_chains("tunnel", [port].into(), &mesh.admitted)];
         // Open connections still need NAT, so turning encryption off skips the rules instead of removing them.
         let skipped = if mesh.is_encrypted { "tcp flags & (syn | ack) != syn" } else { "" };
@@ -72,6 +73,7 @@ impl Table {
                 rules.concat()
             ));
         }
+
         Self { chains: chains.concat(), ..Self::no_tunnel() }
     }
 
@@ -81,10 +83,12 @@ impl Table {
         if fs::read_to_string(file).is_ok_and(|saved| saved == text) {
             return;
         }
+
         let partial = file.with_extension("partial");
-        if let Err(error) = fs::write(&partial, text).and_then(|()| fs::rename(&partial, file))
-        // A node without a tunnel has no directory for it.
-        && error.kind() != io::ErrorKind::NotFound
+        let saved = fs::write(&partial, text).and_then(|()| fs::rename(&partial, file));
+        // A node without a tunnel has no directory for the file.
+        if let Err(error) = saved
+            && error.kind() != io::ErrorKind::NotFound
         {
             let removed = host::remove_if_present(file);
             tracing::warn!(%error, ?removed, "could not protect the firewall's rules from a flush");
@@ -98,10 +102,12 @@ impl Table {
             Family::V4 => ("", format!("{SUBNET}/16")),
             Family::V6 => ("6", format!("{SUBNET_V6}/64")),
         };
+
         let ip = family.name();
         let chains = format!(
             "chain outgoing{suffix} {{ type nat hook postrouting priority 100; {ip} saddr {subnet} masquerade; }}
-             chain incoming{suffix} {{ type filter hook forward priority 0; oifname \"{INTERFACE_PREFIX}*\" ct state new drop; }}"
+             chain incoming{suffix} {{ type filter hook forward priority 0; \
+             oifname \"{INTERFACE_PREFIX}*\" ct state new drop; }}"
         );
         Self { name: format!("{ip} paasmaker"), chains }
     }
@@ -109,10 +115,12 @@ impl Table {
     /// Keeps the machine from routing between these interfaces.
     pub(super) fn no_transit(family: Family, interfaces: &[&str]) -> Self {
         let quoted: Vec<String> = interfaces.iter().map(|name| format!("\"{name}\"")).collect();
-        let all = quoted.join(", ");
+        let interface_list = quoted.join(", ");
+
         // Packets within a bridge may pass this hook too.
-        let rule = |name| format!("iifname {name} oifname != {name} oifname {{ {all} }} drop\n");
+        let rule = |name| format!("iifname {name} oifname != {name} oifname {{ {interface_list} }} drop\n");
         let rules: String = quoted.iter().map(rule).collect();
+
         Self {
             name: format!("{} paasmaker-transit", family.name()),
             chains: format!("chain forward {{ type filter hook forward priority 0\n{rules}}}"),
@@ -128,12 +136,14 @@ impl Table {
         let Self { name, chains } = self;
         let version = Digest::of(chains.as_bytes());
         let delete = format!("table {name}\ndelete table {name}\n");
+
         let script = match run_tool("nft", &[&format!("list chain {name} version")], "") {
-            Ok(found) if found.contains(version.as_str()) => return Ok(()),
+            Ok(listing) if listing.contains(version.as_str()) => return Ok(()),
             Err(_) if self.is_empty() => return Ok(()),
             _ if self.is_empty() => delete,
             _ => format!("{delete}table {name} {{\n{chains}\nchain version {{ return comment \"{version}\"; }}\n}}\n"),
         };
+
         run_tool("nft", &["-f", "-"], &script).map(drop)
     }
 }
@@ -145,10 +155,12 @@ fn closing_chains(name: &str, ports: BTreeSet<u16>, admitted: &[Network]) -> Str
     if ports.is_empty() || admitted.is_empty() {
         return String::new();
     }
+
     let accept =
         |source: String| format!("{} saddr {source} accept\n", if source.contains(':') { "ip6" } else { "ip" });
     let accepted: String = admitted.iter().map(ToString::to_string).map(accept).collect();
     let ports = network::list(&Vec::from_iter(ports));
+
     format!(
         "chain {name}-sources {{
             iifname lo accept

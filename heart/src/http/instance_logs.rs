@@ -51,7 +51,7 @@ struct LogQuery {
     tail: Option<u64>,
     #[serde(default)]
     follow: bool,
-    /// The most times to send. This comes from a header, because older hearts refuse unknown parameters.
+    /// The most timestamps to send. The limit comes from a header, because older hearts refuse unknown parameters.
     #[serde(skip)]
     times: Option<usize>,
 }
@@ -67,8 +67,8 @@ pub(super) fn routes(directories: Directories) -> Router {
 
 async fn search(State(state): State<Arc<Logs>>, Json(request): Json<NodeLogSearch>) -> Body {
     Body::from_stream(logs::json_lines(move || {
-        let found = instance_logs::for_application(&state.directories, request.application)?;
-        logs::search(found, &request.search)
+        let application_logs = instance_logs::for_application(&state.directories, request.application)?;
+        logs::search(application_logs, &request.search)
     }))
 }
 
@@ -80,8 +80,7 @@ async fn list(State(state): State<Arc<Logs>>, Query(query): Query<LogListQuery>)
 }
 
 fn unreadable(detail: &str) -> Response {
-    let status = StatusCode::INTERNAL_SERVER_ERROR;
-    problem(status, "log_unreadable", "Could not read the log.", detail)
+    problem(StatusCode::INTERNAL_SERVER_ERROR, "log_unreadable", "Could not read the log.", detail)
 }
 
 async fn instance_log(
@@ -90,12 +89,12 @@ async fn instance_log(
     Query(mut query): Query<LogQuery>,
     headers: HeaderMap,
 ) -> Response {
-    let times = headers.get(LOG_TIMES);
-    query.times = times.and_then(|max| max.to_str().ok()?.parse().ok());
+    query.times = headers.get(LOG_TIMES).and_then(|max| max.to_str().ok()?.parse().ok());
     let permit = logs.followers.try_acquire().ok();
     let wait = if query.follow && permit.is_some() { Duration::from_secs(WATCH_SECONDS) } else { Duration::ZERO };
+
     match read(&logs.directories, InstanceId(instance), query, wait).await {
-        Ok(Some(answer)) => answer.into_response(),
+        Ok(Some(part)) => part.into_response(),
         Ok(None) => problem(
             StatusCode::NOT_FOUND,
             "instance_not_found",
@@ -111,7 +110,7 @@ async fn instance_log(
 struct LogPart {
     chunk: Chunk,
     times: LogTimes,
-    /// True if it reaches the end of a removed instance's log.
+    /// True if the part reaches the end of a removed instance's log.
     is_end: bool,
 }
 
@@ -130,10 +129,12 @@ async fn read(
         let Some(part) = blocking(poll).await? else {
             return Ok(None);
         };
+
         let now = Instant::now();
         if part.is_end || !part.chunk.bytes.is_empty() || now >= deadline {
             return Ok(Some(part));
         }
+
         query.after = Some(part.chunk.next_offset);
         tokio::time::sleep_until(deadline.min(now + backoff.next_wait())).await;
     }
@@ -150,11 +151,13 @@ fn read_once(directories: &Directories, instance: InstanceId, query: LogQuery) -
             return part.map(Some);
         }
     }
+
     if let Some(kept_log) = directories.kept_logs().find(instance) {
         let mut part = read_from(&kept_log, query)?;
         part.is_end = part.chunk.next_offset >= logs::length(&kept_log)?;
         return Ok(Some(part));
     }
+
     let mut empty = LogPart::default();
     empty.chunk.next_offset = query.after.unwrap_or(0);
     Ok(directory.root().is_dir().then_some(empty))
@@ -166,8 +169,11 @@ fn read_from(directory: &Path, query: LogQuery) -> io::Result<LogPart> {
         (None, Some(lines)) => logs::offset_of_last_lines(directory, lines)?,
         (None, None) => 0,
     };
+
     let mut part = LogPart { chunk: logs::read(directory, after, ANSWER_MAX_BYTES)?, ..LogPart::default() };
-    if let Some(max) = query.times.filter(|_| !part.chunk.bytes.is_empty()) {
+    if let Some(max) = query.times
+        && !part.chunk.bytes.is_empty()
+    {
         part.times = logs::times_of_lines(directory, &mut part.chunk, max.min(TIMES_MAX))?;
     }
     Ok(part)

@@ -1,4 +1,4 @@
-//! The routes at which the leader requests a page from an instance, and has a hung one killed.
+//! The routes with which the leader requests a page from an instance, and kills an instance that hangs.
 
 use axum::extract::{Path, State};
 use axum::routing::post;
@@ -26,6 +26,7 @@ async fn get_page(
             ..PageResponse::default()
         },
     };
+
     if !response.works() {
         response.output_tail = executor.final_output(instance).await;
     }
@@ -38,10 +39,10 @@ async fn kill(
     Json(reason): Json<String>,
 ) -> Json<bool> {
     let run = executor.servers.lock().get(&instance).map(|server| server.run);
-    Json(match run {
-        Some(run) => executor.kill_hung(instance, run, reason).await,
-        None => false,
-    })
+    let Some(run) = run else {
+        return Json(false);
+    };
+    Json(executor.kill_hung(instance, run, reason).await)
 }
 
 #[cfg(test)]

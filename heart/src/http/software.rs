@@ -1,4 +1,4 @@
-//! The route at which pacemakers have software installed on this node.
+//! The route with which pacemakers install software on this node.
 //!
 //! An installation takes minutes, so it runs in the background, and callers repeat their request until it has finished.
 
@@ -21,28 +21,49 @@ const WAIT: Duration = Duration::from_secs(5);
 /// The age at which a result is discarded, because its caller has gone.
 const RESULT_TTL: Duration = Duration::from_secs(10);
 
-/// The installation whose result no caller has received yet. Its task also returns the time of its end.
-type Current = Arc<Mutex<Option<(InstallRequest, JoinHandle<(io::Result<Vec<String>>, Instant)>)>>>;
+/// The installation whose result no caller has received yet.
+type CurrentInstallation = Arc<Mutex<Option<PendingInstallation>>>;
 
-pub(super) fn routes() -> Router {
-    Router::new().route(INSTALL_HERE, post(install)).with_state(Current::default())
+/// An installation that runs in the background, or has ended.
+struct PendingInstallation {
+    request: InstallRequest,
+    /// Returns the installed packages, and the time at which the installation ended.
+    task: JoinHandle<(io::Result<Vec<String>>, Instant)>,
 }
 
-async fn install(State(current): State<Current>, Json(request): Json<InstallRequest>) -> Json<Installation> {
+pub(super) fn routes() -> Router {
+    Router::new().route(INSTALL_HERE, post(install)).with_state(CurrentInstallation::default())
+}
+
+async fn install(
+    State(current): State<CurrentInstallation>,
+    Json(request): Json<InstallRequest>,
+) -> Json<Installation> {
     let finishing = async {
         let mut current = current.lock().await;
         let names = request.names.clone();
-        let (_, task) = current.get_or_insert_with(|| {
-            (request.clone(), spawn_blocking(move || (software::install(&names), Instant::now())))
+        let pending = current.get_or_insert_with(|| PendingInstallation {
+            request: request.clone(),
+            task: spawn_blocking(move || (software::install(&names), Instant::now())),
         });
-        let (result, end) = task.await.unwrap_or_else(|error| (Err(error.into()), Instant::now()));
+
+        let task = &mut pending.task;
+        let (result, ended_at) = task.await.unwrap_or_else(|error| (Err(error.into()), Instant::now()));
         tracing::info!(?result, "an installation of software has ended");
-        // If it was that of another caller, the next request starts ours.
-        current.take().filter(|(ended, _)| *ended == request && end.elapsed() < RESULT_TTL).map(|_| Installation {
+
+        // If another caller had started this installation, the next request starts ours.
+        let is_ours = current.take().is_some_and(|ended| ended.request == request);
+        if !is_ours || ended_at.elapsed() >= RESULT_TTL {
+            return None;
+        }
+
+        Some(Installation {
             is_finished: true,
             failure: result.as_ref().err().map(ToString::to_string),
             packages: result.unwrap_or_default(),
         })
     };
+
+    // The default says that the installation has not finished, so the caller asks again.
     Json(tokio::time::timeout(WAIT, finishing).await.ok().flatten().unwrap_or_default())
 }

@@ -40,8 +40,10 @@ async fn versions(
         let (_, listing) = listings.entry(tool.name).or_insert_with(|| (Instant::now(), start(&executor, tool)));
         listing.clone()
     };
-    let finished = tokio::time::timeout(WAIT, listing.wait_for(|listing| listing.is_finished)).await;
-    let finished = finished.ok().and_then(Result::ok);
+
+    // After a timeout, the default says that the listing has not finished, so the caller asks again.
+    let finished =
+        tokio::time::timeout(WAIT, listing.wait_for(|listing| listing.is_finished)).await.ok().and_then(Result::ok);
     Ok(Json(finished.as_deref().cloned().unwrap_or_default()))
 }
 

@@ -19,15 +19,16 @@ use crate::instances::execute::Executor;
 use crate::instances::sync::WakeRequest;
 use crate::process::shim::relay;
 
-/// Requests that may wait for the main loop. If the queue is full, others wait before it.
+/// Requests that may wait for the main loop. If the queue is full, further requests wait for room in it.
 const REQUESTS_MAX: usize = 256;
 
-/// The route, and the receiver of its requests. Those of forwarders and the tunnel arrive at a Unix socket.
+/// The route, and the receiver of its requests. Forwarders and the tunnel send their requests to a Unix socket.
 pub(super) fn routes(gate: Gate, executor: &Executor) -> (Router, mpsc::Receiver<WakeRequest>) {
     let (sender, receiver) = mpsc::channel(REQUESTS_MAX);
     match local::listen(executor.directories.root(), local::WAKE_SOCKET) {
         Ok(listener) => {
-            let (requests, shutdown) = (sender.clone(), executor.shutdown.clone());
+            let requests = sender.clone();
+            let shutdown = executor.shutdown.clone();
             executor.spawn(async move {
                 shutdown
                     .run_until_cancelled(relay::serve(
@@ -41,6 +42,7 @@ pub(super) fn routes(gate: Gate, executor: &Executor) -> (Router, mpsc::Receiver
             tracing::warn!(%error, "could not create a socket: only routers and crons can wake instances");
         }
     }
+
     (Router::new().route(WAKE_PATH, post(wake)).with_state((gate, sender)), receiver)
 }
 
@@ -52,9 +54,10 @@ async fn wake(
     if request.extensions().get::<PeerIdentity>().is_none() && !gate.admits(None, request.headers()) {
         return StatusCode::UNAUTHORIZED;
     }
-    let (sender, response) = oneshot::channel();
-    // If the main loop has ended, the sender is dropped.
-    drop(requests.send((instance, sender)).await);
+
+    let (reply, response) = oneshot::channel();
+    // If the main loop has ended, `reply` is dropped.
+    drop(requests.send(WakeRequest { instance, reply }).await);
     match response.await {
         Ok(true) => StatusCode::NO_CONTENT,
         Ok(false) => StatusCode::CONFLICT,
@@ -63,9 +66,10 @@ async fn wake(
 }
 
 async fn wake_locally(mut client: UnixStream, requests: mpsc::Sender<WakeRequest>) -> io::Result<()> {
-    let (sender, response) = oneshot::channel();
+    let (reply, response) = oneshot::channel();
     let instance = InstanceId(client.read_u64().await?);
-    if requests.send((instance, sender)).await.is_ok() && response.await == Ok(true) {
+    let is_queued = requests.send(WakeRequest { instance, reply }).await.is_ok();
+    if is_queued && response.await == Ok(true) {
         client.write_u8(1).await?;
     }
     Ok(())

@@ -30,22 +30,21 @@ async fn measure(
     request: Json<(ApplicationId, Vec<KeptPath>)>,
 ) -> Result<Json<u64>, StatusCode> {
     let Json(files) = list_versions(directories, request).await?;
-    let sizes = files.iter().map(|file| file.bytes);
-    Ok(Json(sizes.fold(0, u64::saturating_add)))
+    Ok(Json(files.iter().map(|file| file.bytes).fold(0, u64::saturating_add)))
 }
 
 async fn list_versions(
     State(directories): State<Directories>,
     Json((application, paths)): Json<(ApplicationId, Vec<KeptPath>)>,
 ) -> Result<Json<Vec<FileVersion>>, StatusCode> {
-    let listed = host::blocking(move || {
-        let mut all = Vec::new();
+    let list = move || {
+        let mut versions = Vec::new();
         for writer in &FileWriter::list(&directories, application, &[])? {
-            all.extend(paths.iter().flat_map(|path| written_versions(writer, path)));
+            versions.extend(paths.iter().flat_map(|path| written_versions(writer, path)));
         }
-        Ok(Json(all))
-    });
-    listed.await.map_err(|error| unavailable(&error))
+        Ok(Json(versions))
+    };
+    host::blocking(list).await.map_err(|error| unavailable(&error))
 }
 
 async fn list_hidden(
@@ -54,17 +53,15 @@ async fn list_hidden(
 ) -> Result<Json<BTreeSet<String>>, StatusCode> {
     let directory = |id| directories.instance(id);
     let [old, new] = releases.map(|ids| Vec::from_iter(ids.into_iter().map(directory)));
-    let list = move || Ok(new.iter().flat_map(|own| hidden_files(&old, own)).collect());
-    let listed = host::blocking(list).await;
-    listed.map(Json).map_err(|error| unavailable(&error))
+    let list = move || Ok(new.iter().flat_map(|instance| hidden_files(&old, instance)).collect());
+    host::blocking(list).await.map(Json).map_err(|error| unavailable(&error))
 }
 
 async fn list_data(
     State(directories): State<Directories>,
     Json(id): Json<InstanceId>,
 ) -> Result<Json<Vec<KeptPath>>, StatusCode> {
-    let listed = host::blocking(move || Ok(search(&directories, id))).await;
-    listed.map(Json).map_err(|error| unavailable(&error))
+    host::blocking(move || Ok(search(&directories, id))).await.map(Json).map_err(|error| unavailable(&error))
 }
 
 fn unavailable(error: &io::Error) -> StatusCode {

@@ -33,7 +33,7 @@ const SHIM_START_TIMEOUT: Duration = Duration::from_millis(500);
 /// Could not read an earlier heart's directory.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// A directory or a record.
+    /// Could not read a directory or a record.
     #[error("could not read what an earlier heart left in {}", path.display())]
     Read {
         /// The path.
@@ -78,6 +78,7 @@ pub(crate) fn adopt(
 ) -> Result<BTreeMap<InstanceId, LocalInstance>, Error> {
     remove_strays(directories, &entries)?;
     remove_builds(directories)?;
+
     let mut instances = BTreeMap::new();
     for (id, entry) in entries {
         let instance = adopt_instance(directories, id, entry, boot_id, can_use)?;
@@ -102,21 +103,24 @@ fn adopt_instance(
     }
     end_run(&directory.keep_run(), id);
     end_run(&directory.startup(), id);
-    let found = find_run(&directory.run(), id).unwrap_or_else(|error| {
+
+    let earlier_run = find_run(&directory.run(), id).unwrap_or_else(|error| {
         // An instance with unreadable records must not prevent the adoption of others.
         tracing::error!(instance = %id, error = error_chain(&error), "could not adopt an instance");
         handle_unknown_run(&directory.run(), id)
     });
     let has_passed = runs::has_passed(&directory.run());
+
     let is_lost = entry.boot_id != boot_id && !entry.is_synced;
     let is_complete = can_use(&directory, entry.application);
     entry.is_laid_out = entry.is_laid_out && !is_lost && is_complete;
     if entry.is_laid_out {
         boot_id.clone_into(&mut entry.boot_id);
-    } else if !matches!(found, EarlierRun::Alive(_) | EarlierRun::Unclear(_)) {
+    } else if !matches!(earlier_run, EarlierRun::Alive(_) | EarlierRun::Unclear(_)) {
         reset(&directory, &mut entry, boot_id);
     }
-    let (condition, failure) = match found {
+
+    let (condition, failure) = match earlier_run {
         EarlierRun::Alive(process) if was_moved(&directory) => (stop_moved(process, id, &entry), None),
         EarlierRun::Alive(process) => {
             tracing::info!(instance = %id, pid = process.application.pid, "adopted a process");
@@ -144,23 +148,26 @@ fn adopt_instance(
         }
         EarlierRun::Nothing => (Condition::Idle, None),
     };
+
     let has_ended = condition == Condition::Idle;
     let mut local = LocalInstance::idle(entry);
     local.condition = condition;
     if failure.is_some() {
         local.entry.failure = failure;
     }
+
     if has_ended && local.entry.failure.is_some() {
         let delay = delay_before_restart(local.entry.restarts, has_passed);
         local.retry_at = Some(Moment(0).after(delay));
     }
+
     Ok(local)
 }
 
 /// True if the instance's process was started in another directory, which was then moved or copied here.
 fn was_moved(directory: &WorkDirectory) -> bool {
     // The old path may still lead here, through a link or a mount.
-    let identity = |path: &Path| fs::metadata(path).ok().map(|one| (one.dev(), one.ino()));
+    let identity = |path: &Path| fs::metadata(path).ok().map(|metadata| (metadata.dev(), metadata.ino()));
     StoredSpecification::read(&directory.run()).is_ok_and(|stored| {
         let original = stored.specification.log_directory.parent();
         original.and_then(identity) != identity(directory.root())
@@ -169,8 +176,12 @@ fn was_moved(directory: &WorkDirectory) -> bool {
 
 /// Stops a process that still uses the old place of the data directory. It starts again here, and has not crashed.
 fn stop_moved(process: ProcessRecord, id: InstanceId, entry: &Entry) -> Condition {
-    tracing::warn!(instance = %id, "restarting an instance, because the data directory has moved and its process still uses the old path");
+    tracing::warn!(
+        instance = %id,
+        "restarting an instance, because the data directory has moved and its process still uses the old path"
+    );
     runs::request_stop(&process);
+
     Condition::Stopping {
         process,
         kill_at: Moment(0).after(entry.grace).after(KILL_MARGIN),
@@ -184,12 +195,14 @@ fn record_missed_exit(end: End, entry: &Entry) -> Option<Failure> {
     if end.is_logged && entry.failure.is_some() {
         return None;
     }
-    // An earlier release noticed ends without adding them to the log.
+
+    // An earlier version of the heart noticed ends without adding them to the log.
     let may_be_known = end.stop_requested || entry.failure.is_some();
     let suffix = if may_be_known { "" } else { ", while the agent was not running" };
-    let ended = format!("the process {}{suffix}", end.description);
-    end.append_to_log(&ended);
-    let mut failure = failure(FailureCode::Exited, ended);
+    let message = format!("the process {}{suffix}", end.description);
+    end.append_to_log(&message);
+
+    let mut failure = failure(FailureCode::Exited, message);
     failure.output_tail = end.output_tail;
     let has_crashed = !end.stop_requested && !end.was_lost;
     has_crashed.then_some(failure)
@@ -199,15 +212,16 @@ fn record_missed_exit(end: End, entry: &Entry) -> Option<Failure> {
 /// be running.
 fn handle_unknown_run(run_directory: &Path, id: InstanceId) -> EarlierRun {
     let record = ProcessRecord::read(run_directory).ok().flatten();
-    match record.filter(|record| is_from_this_boot(&record.shim)) {
-        Some(process) => EarlierRun::Unclear(process),
-        None => {
-            if let Err(error) = kill(run_directory, id) {
-                tracing::error!(instance = %id, error = error_chain(&error), "could not end an unclear run");
-            }
-            EarlierRun::Ended
-        }
+    if let Some(process) = record
+        && is_from_this_boot(&process.shim)
+    {
+        return EarlierRun::Unclear(process);
     }
+
+    if let Err(error) = kill(run_directory, id) {
+        tracing::error!(instance = %id, error = error_chain(&error), "could not end a run whose records are unreadable");
+    }
+    EarlierRun::Ended
 }
 
 /// Removes the instance's files, which may be incomplete.
@@ -215,6 +229,7 @@ fn reset(directory: &WorkDirectory, entry: &mut Entry, boot_id: &str) {
     for path in directory.files() {
         try_remove(&path);
     }
+
     entry.is_laid_out = false;
     entry.is_synced = false;
     entry.needs_startup = true;
@@ -235,6 +250,7 @@ fn remove_strays(directories: &Directories, entries: &BTreeMap<InstanceId, Entry
         if id.is_some_and(|id| entries.contains_key(&id)) {
             continue;
         }
+
         let directory = WorkDirectory::at(path.clone());
         if let Some(id) = id
             && !directory.runs().map(|run| end_run(&run, id)).iter().all(|has_ended| *has_ended)
@@ -242,13 +258,14 @@ fn remove_strays(directories: &Directories, entries: &BTreeMap<InstanceId, Entry
             // Its records are the only trace of what is still running, so the next heart needs them to try again.
             continue;
         }
+
         tracing::info!(directory = %path.display(), "removing an instance that is not in the journal");
         try_remove(&path);
     }
     Ok(())
 }
 
-/// Ends and removes all builds. Those that are still assigned start over.
+/// Ends and removes all builds. Builds that are still assigned start over.
 fn remove_builds(directories: &Directories) -> Result<(), Error> {
     for path in list(&directories.builds())? {
         let run = WorkDirectory::at(path.clone()).run();
@@ -270,7 +287,7 @@ fn list(directory: &Path) -> Result<Vec<PathBuf>, Error> {
 
 /// Ends what is left of a run. If that fails, logs it and returns false, because the heart must start anyway.
 fn end_run(run_directory: &Path, id: InstanceId) -> bool {
-    let ended = find_run(run_directory, id).and_then(|found| match found {
+    let ended = find_run(run_directory, id).and_then(|earlier_run| match earlier_run {
         EarlierRun::Alive(_) | EarlierRun::Unclear(_) => kill(run_directory, id),
         EarlierRun::Nothing | EarlierRun::Ended => Ok(()),
     });
@@ -295,6 +312,7 @@ fn find_run(run_directory: &Path, id: InstanceId) -> Result<EarlierRun, Error> {
             (Some(process), None) => return lost_shim(run_directory, id, &process),
             (None, None) => {}
         }
+
         // Either nothing was started, or a shim is about to write its record.
         let specification = run_directory.join("specification.json");
         if !specification.exists() {
@@ -311,7 +329,7 @@ fn find_run(run_directory: &Path, id: InstanceId) -> Result<EarlierRun, Error> {
 
 /// The state of a run whose shim disappeared without an exit record.
 fn lost_shim(run_directory: &Path, id: InstanceId, process: &ProcessRecord) -> Result<EarlierRun, Error> {
-    // It may have ended normally since the last check.
+    // The shim may have ended normally since the last check.
     let exit =
         ExitRecord::read(run_directory).map_err(|source| Error::Read { path: run_directory.to_owned(), source })?;
     if exit.is_none() && is_from_this_boot(&process.shim) {
@@ -349,8 +367,10 @@ mod tests {
         for record in ["specification.json", "process.json"] {
             fs::write(directory.run().join(record), "").unwrap();
         }
+
         let mut entry = Entry::new(&samples::instance(1), boot_id);
-        (entry.is_laid_out, entry.is_synced) = (true, is_synced);
+        entry.is_laid_out = true;
+        entry.is_synced = is_synced;
         entry.port = Some(20_000);
         let entries = BTreeMap::from([(ONE, entry)]);
 
@@ -401,18 +421,20 @@ mod tests {
         let directories = Directories::new(root.path().to_owned());
         let directory = directories.instance(ONE);
         fs::create_dir_all(directory.run()).unwrap();
+
         let identity = ProcessIdentity::current().unwrap();
         let process = ProcessRecord { shim: identity.clone(), application: identity.clone(), output_pipe: 0 };
         let text = serde_json::to_vec(&process).unwrap();
         fs::write(directory.run().join("process.json"), text).unwrap();
         fs::write(directory.run().join("exit.json"), "").unwrap();
+
         let entry = Entry::new(&samples::instance(1), &identity.boot_id);
 
         let entries = BTreeMap::from([(ONE, entry)]);
         let instances = adopt(&directories, entries, &identity.boot_id, &has_code).unwrap();
 
         let condition = &instances[&ONE].condition;
-        assert!(matches!(condition, Condition::Stopping { process: found, .. } if *found == process));
+        assert!(matches!(condition, Condition::Stopping { process: stopped, .. } if *stopped == process));
     }
 
     #[test]
@@ -426,6 +448,7 @@ mod tests {
             fs::create_dir_all(path).unwrap();
             testing::SmallDisk::mount(path, 64 << 10)
         });
+
         let mut entry = Entry::new(&samples::instance(1), "this boot");
         entry.is_laid_out = true;
         fs::create_dir_all(directories.instance(ONE).code()).unwrap();

@@ -31,47 +31,51 @@ struct AttendedCommand {
 impl AttendedCommands {
     /// Records that a command's caller has connected.
     pub(crate) fn begin(&self, job: JobId, cancelled: CancellationToken) {
-        self.0.send_modify(|known| {
-            known.insert(job, AttendedCommand { cancelled, end: None });
-            while known.len() > COMMANDS_MAX {
-                known.pop_first();
+        self.0.send_modify(|commands| {
+            commands.insert(job, AttendedCommand { cancelled, end: None });
+            while commands.len() > COMMANDS_MAX {
+                commands.pop_first();
             }
         });
     }
 
     /// Records how a command ended.
     pub(crate) fn end(&self, job: JobId, end: &RunEnd) {
-        self.0.send_modify(|known| {
-            if let Some(known) = known.get_mut(&job) {
-                known.end = Some(end.clone());
+        self.0.send_modify(|commands| {
+            if let Some(command) = commands.get_mut(&job) {
+                command.end = Some(end.clone());
             }
         });
     }
 
     /// Waits until a job's command has ended. If the job is `cancelled`, ends the command.
     pub(crate) async fn follow(&self, job: JobId, cancelled: &CancellationToken) -> Result<(), Failure> {
-        let mut known = self.0.subscribe();
-        let arrival = known.wait_for(|known| known.contains_key(&job));
+        let mut receiver = self.0.subscribe();
+        let arrival = receiver.wait_for(|commands| commands.contains_key(&job));
         let has_arrived = tokio::time::timeout(ARRIVAL_TIMEOUT, arrival).await.is_ok();
         if !has_arrived {
             let text = "its caller disconnected, or the agent restarted while it ran";
             return Err(failure(FailureCode::Exited, text));
         }
-        let has_ended =
-            |known: &BTreeMap<JobId, AttendedCommand>| known.get(&job).is_none_or(|known| known.end.is_some());
+
+        let has_ended = |commands: &BTreeMap<JobId, AttendedCommand>| {
+            commands.get(&job).is_none_or(|command| command.end.is_some())
+        };
         let is_finished = tokio::select! {
-            ended = known.wait_for(has_ended) => ended.is_ok(),
+            ended = receiver.wait_for(has_ended) => ended.is_ok(),
             () = cancelled.cancelled() => false,
         };
-        let mut last = None;
-        self.0.send_modify(|known| last = known.remove(&job));
-        let Some(AttendedCommand { cancelled, end }) = last else {
+
+        let mut removed = None;
+        self.0.send_modify(|commands| removed = commands.remove(&job));
+        let Some(AttendedCommand { cancelled: command_cancelled, end }) = removed else {
             return Err(failure(FailureCode::Exited, "how it ended is unknown"));
         };
         if !is_finished {
-            cancelled.cancel();
+            command_cancelled.cancel();
             return Err(failure(FailureCode::Aborted, "the command was canceled"));
         }
+
         match end {
             Some(RunEnd { code: Some(0), .. }) | None => Ok(()),
             Some(RunEnd { code: Some(code), .. }) => Err(failure(FailureCode::Exited, format!("exit code {code}"))),
@@ -105,14 +109,15 @@ mod tests {
             attended.begin(JOB, CancellationToken::new());
             attended.end(JOB, &ended(3));
         };
-        let (followed, ()) = tokio::join!(attended.follow(JOB, &never), caller);
-        assert_eq!(followed.unwrap_err().message, "exit code 3");
+        let (result, ()) = tokio::join!(attended.follow(JOB, &never), caller);
+        assert_eq!(result.unwrap_err().message, "exit code 3");
     }
 
     #[tokio::test]
     async fn aborting_a_job_stops_its_command() {
         let attended = AttendedCommands::default();
-        let (command, job) = (CancellationToken::new(), CancellationToken::new());
+        let command = CancellationToken::new();
+        let job = CancellationToken::new();
         attended.begin(JOB, command.clone());
         job.cancel();
 

@@ -32,7 +32,7 @@ use crate::runtimes::SERVER_PREFIX;
 
 /// The time between two cleanups while the pressure does not rise.
 const CLEANUP_INTERVAL: Duration = Duration::from_secs(10);
-/// A stopped instance keeps a smaller `/tmp`, because deleting it would not help.
+/// A stopped instance keeps its `/tmp` if that is smaller than this, because deleting it would not help.
 const WORTHWHILE_BYTES: u64 = 1 << 20;
 /// The process names of database servers, which the kernel cuts after 15 bytes.
 const DATABASE_PROGRAMS: &str = "postgres postmaster mysqld mariadbd mongod redis-server valkey-server keydb-server \
@@ -66,17 +66,20 @@ impl DiskGuard {
     }
 
     async fn watch(&self) -> io::Result<()> {
-        let (mut cleaned_for, mut cleaned_at) = (DiskPressure::None, Instant::now());
+        let mut cleaned_for = DiskPressure::None;
+        let mut cleaned_at = Instant::now();
         let mut deletion: Option<JoinHandle<()>> = None;
-        // The fill at the last search that found no culprit. Searches walk files, so a quiet disk gets few of them.
-        let mut searched: Option<DiskFill> = None;
+        // The fill at the last search that found no culprit. Searches walk files, so a quiet disk is rarely searched.
+        let mut last_search: Option<DiskFill> = None;
         let mut fill = self.fill().await?;
+
         loop {
             host::delay(pressure::delay(fill)).await;
             let before = fill;
             fill = self.fill().await?;
             let level = DiskPressure::of(fill);
             let is_deleting = deletion.as_ref().is_some_and(|task| !task.is_finished());
+
             if level > cleaned_for || cleaned_at.elapsed() >= CLEANUP_INTERVAL {
                 if level >= DiskPressure::High && !is_deleting {
                     let guard = self.clone();
@@ -85,17 +88,20 @@ impl DiskGuard {
                 if level >= DiskPressure::Crowded {
                     self.clear_stopped().await?;
                 }
-                (cleaned_for, cleaned_at, searched) = (level, Instant::now(), None);
+                cleaned_for = level;
+                cleaned_at = Instant::now();
+                last_search = None;
                 continue;
             }
+
             let is_freeing = is_deleting || self.executor.is_removing();
             let should_wait = is_freeing && pressure::can_wait(before, fill);
-            let has_news = searched.is_none_or(|searched| pressure::has_grown(searched, fill));
+            let is_worth_searching = last_search.is_none_or(|searched_fill| pressure::has_grown(searched_fill, fill));
             if level < DiskPressure::Critical {
-                searched = None;
-            } else if has_news && !should_wait {
+                last_search = None;
+            } else if is_worth_searching && !should_wait {
                 let has_culprit = self.clear_largest().await?;
-                searched = (!has_culprit).then_some(fill);
+                last_search = (!has_culprit).then_some(fill);
             }
         }
     }
@@ -105,7 +111,7 @@ impl DiskGuard {
         host::blocking(move || Ok(disk_fill(&root))).await
     }
 
-    /// The assigned instances, except managed servers and instances that are about to start.
+    /// The instances whose `/tmp` may be deleted: all assigned ones, except managed servers and those about to start.
     fn owners(&self) -> Vec<TemporaryOwner> {
         let assignment = self.assignments.borrow().clone();
         let goals: BTreeMap<InstanceId, InstanceGoal> = assignment
@@ -116,9 +122,11 @@ impl DiskGuard {
             .filter(|assigned| !assigned.runtime.plugin.as_str().starts_with(SERVER_PREFIX))
             .map(|assigned| (assigned.id, assigned.goal))
             .collect();
+
         let snapshot = self.snapshot.borrow();
         let owners = snapshot.instances.iter().filter_map(|report| {
-            let (id, pid) = (report.id, report.pid);
+            let id = report.id;
+            let pid = report.pid;
             let is_stopped = *goals.get(&id)? == InstanceGoal::Registered && pid.is_none();
             let has_run = matches!(report.state, InstanceState::Running | InstanceState::Failed);
             (is_stopped || has_run || pid.is_some()).then_some(TemporaryOwner { id, pid, is_stopped })
@@ -126,11 +134,11 @@ impl DiskGuard {
         owners.collect()
     }
 
+    /// The size of each owner's `/tmp`, in bytes.
     async fn measure(&self, owners: &[TemporaryOwner]) -> io::Result<Vec<u64>> {
         let directories = &self.executor.directories;
-        let all = owners.iter().map(|owner| directories.instance(owner.id));
-        let all: Vec<_> = all.collect();
-        host::blocking(move || Ok(all.iter().map(WorkDirectory::temporary_size).collect())).await
+        let instances: Vec<_> = owners.iter().map(|owner| directories.instance(owner.id)).collect();
+        host::blocking(move || Ok(instances.iter().map(WorkDirectory::temporary_size).collect())).await
     }
 
     async fn clear_stopped(&self) -> io::Result<()> {
@@ -145,12 +153,12 @@ impl DiskGuard {
         Ok(())
     }
 
-    /// Returns false if no `/tmp` is worth it.
+    /// Clears the largest `/tmp` of an instance without a database. Returns false if none is worth clearing.
     async fn clear_largest(&self) -> io::Result<bool> {
-        let all = self.owners().into_iter();
-        let others = all.filter(|owner| !owner.pid.is_some_and(runs_database));
-        let owners: Vec<_> = host::blocking(move || Ok(others.collect())).await?;
+        let without_database = self.owners().into_iter().filter(|owner| !owner.pid.is_some_and(runs_database));
+        let owners: Vec<_> = host::blocking(move || Ok(without_database.collect())).await?;
         let sizes = self.measure(&owners).await?;
+
         // Space may have been freed during the measurement.
         let chosen = pressure::choose(&sizes, self.fill().await?);
         if let Some(index) = chosen {
@@ -162,7 +170,10 @@ impl DiskGuard {
     /// Asks the main loop to delete an instance's `/tmp`. Kills its processes, which could fill the disk within their
     /// grace period.
     async fn clear(&self, owner: TemporaryOwner, bytes: u64) {
-        let (instance, pid, size) = (owner.id, owner.pid, ByteSize(bytes));
+        let instance = owner.id;
+        let pid = owner.pid;
+        let size = ByteSize(bytes);
+
         let remedy = if pid.is_some() {
             "it was restarted without them; make the application delete its temporary files, or enlarge the disk"
         } else {
@@ -171,7 +182,8 @@ impl DiskGuard {
         let text =
             format!("the machine's disk was nearly full, and the instance had {size} of files in /tmp: {remedy}");
         let failure = failure(FailureCode::Disk, text);
-        self.executor.send_event(Event::DiskShort { instance, pid, failure }).await;
+        self.executor.send_event(Event::DiskNearlyFull { instance, pid, failure }).await;
+
         let Some(pid) = pid else { return };
         let guard = self.clone();
         if let Err(error) = host::blocking(move || guard.kill(instance, pid)).await {
@@ -187,6 +199,7 @@ impl DiskGuard {
         let Some(process) = process else {
             return Ok(());
         };
+
         match sandbox.and_then(|sandbox| sandbox.group) {
             Some(group) if group.signal(Signal::KILL).is_ok() => Ok(()),
             _ => shim::kill_tree_of(&run, instance, &process),
@@ -195,21 +208,24 @@ impl DiskGuard {
 
     /// Deletes unused packages and toolchains, pulled layers, and the caches that no build is using. Blocks.
     fn delete_caches(&self) {
-        let newest = || self.assignments.borrow().clone();
-        let Some(assignment) = newest() else { return };
+        let newest_assignment = || self.assignments.borrow().clone();
+        let Some(assignment) = newest_assignment() else { return };
         if let Err(error) = self.executor.packages.evict(&needed_packages(&assignment), &[]) {
             tracing::warn!(%error, "could not remove unused packages");
         }
+
         for (name, path) in entries(&self.executor.directories.caches()) {
             let Ok(application) = name.parse().map(ApplicationId) else {
                 continue;
             };
+
             // The cache without an application holds the downloads of toolchains.
             let lock = (application.0 == 0).then(|| self.executor.fetched_toolchains.try_lock());
-            let is_building = newest().is_some_and(|assignment| {
+            let is_building = newest_assignment().is_some_and(|assignment| {
                 assignment.builds.iter().any(|build| build.subject.application_id == application)
             });
             let is_used = is_building || matches!(lock, Some(Err(_)));
+
             if !is_used && let Err(error) = Cache(path).clear() {
                 tracing::warn!(%application, %error, "could not delete a build cache");
             }
@@ -219,13 +235,13 @@ impl DiskGuard {
 
 /// True if a process or a descendant is a database server, as in an image. Skips processes that have ended. Blocks.
 fn runs_database(pid: u32) -> bool {
-    let mut open = vec![pid];
-    while let Some(pid) = open.pop() {
+    let mut pending = vec![pid];
+    while let Some(pid) = pending.pop() {
         let name = fs::read_to_string(format!("/proc/{pid}/comm")).unwrap_or_default();
-        if DATABASE_PROGRAMS.split(' ').any(|known| known == name.trim()) {
+        if DATABASE_PROGRAMS.split(' ').any(|program| program == name.trim()) {
             return true;
         }
-        open.extend(children(pid));
+        pending.extend(children(pid));
     }
     false
 }
@@ -239,7 +255,7 @@ mod tests {
 
     #[test]
     fn database_is_recognized_below_its_start_script() {
-        let found = ["mariadbd", "gunicorn"].map(|name| {
+        let recognized = ["mariadbd", "gunicorn"].map(|name| {
             let script = "(printf $0 >/proc/self/comm; echo; read line); true";
             let mut shell = Command::new("sh")
                 .args(["-c", script, name])
@@ -253,6 +269,6 @@ mod tests {
             is_database
         });
 
-        assert_eq!(found, [true, false]);
+        assert_eq!(recognized, [true, false]);
     }
 }

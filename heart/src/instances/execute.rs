@@ -62,6 +62,13 @@ const REMOVALS_MAX: usize = 4;
 /// Events that may wait for the main loop. If the queue is full, tasks wait.
 pub(crate) const EVENTS_MAX: usize = 1024;
 
+/// A toolchain that this heart has fetched.
+#[derive(Debug)]
+pub(crate) struct FetchedToolchain {
+    pub(crate) fetched_at: Instant,
+    pub(crate) toolchain: Toolchain,
+}
+
 /// The executor of all tasks; cheap to clone.
 #[derive(Clone, Debug, Deref)]
 #[deref(forward)]
@@ -102,8 +109,8 @@ pub(crate) struct Shared {
     removals: Semaphore,
     pub(crate) builds: BuildQueue,
     pub(crate) toolchain_channel: ToolchainChannel,
-    /// The toolchains that this heart has fetched, and when. It is locked while a script uses the cache that all share.
-    pub(crate) fetched_toolchains: tokio::sync::Mutex<Vec<(Instant, Toolchain)>>,
+    /// The toolchains that this heart has fetched, and when. Locked while a script uses the shared cache.
+    pub(crate) fetched_toolchains: tokio::sync::Mutex<Vec<FetchedToolchain>>,
 }
 
 impl Executor {
@@ -118,6 +125,7 @@ impl Executor {
     ) -> (Self, mpsc::Receiver<Event>) {
         let (events, receiver) = mpsc::channel(EVENTS_MAX);
         let crash = Crash(config.crash_at);
+
         let shared = Shared {
             directories: Directories::new(config.data_dir.clone()),
             packages,
@@ -148,6 +156,7 @@ impl Executor {
             toolchain_channel: config.sandboxes.toolchains.clone(),
             fetched_toolchains: tokio::sync::Mutex::default(),
         };
+
         (Self(Arc::new(shared)), receiver)
     }
 
@@ -161,6 +170,7 @@ impl Executor {
         if !self.kills.lock().insert(instance) {
             return;
         }
+
         let executor = self.clone();
         self.spawn(async move {
             tracing::warn!(%instance, "a process did not end in time: killing it");

@@ -42,10 +42,13 @@ pub(crate) fn serve(executor: &Executor, client: &mut AssignedInstance) -> io::R
     if client.directories.is_empty() || executor.planner.home(client.home.as_deref()).is_none() {
         return Ok(None);
     }
+
     let listener = listen(&executor.directories.instance(client.id).temporary())?;
     client.env.insert(SOCKET_VARIABLE.to_owned(), format!("/tmp/{SOCKET}"));
     // The application's limits would make the freeze longer, and leave no room for a long list of files.
-    (client.limits.cpu_milli, client.limits.memory) = (None, None);
+    client.limits.cpu_milli = None;
+    client.limits.memory = None;
+
     let data = executor.directories.data(client.subject.application_id);
     let starts = executor.runs.starts.of(&data);
     let freezer = Freezer {
@@ -55,9 +58,11 @@ pub(crate) fn serve(executor: &Executor, client: &mut AssignedInstance) -> io::R
         keep_store: client.keep.as_ref().map(|keep| data.join(&keep.directory)),
         data,
     };
+
     Ok(Some(AbortOnDropHandle::new(host::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
-            let (_start_guard, freezer) = (starts.write().await, freezer.clone());
+            let _start_guard = starts.write().await;
+            let freezer = freezer.clone();
             let outcome = host::spawn_blocking(move || freezer.handle(stream.into_std()?));
             if let Err(error) = outcome.await.map_err(io::Error::from).flatten() {
                 tracing::warn!(%error, "could not keep an application frozen while its files were copied");
@@ -82,21 +87,25 @@ impl Freezer {
         let writers = self.writers()?;
         let deadline = Instant::now() + FREEZE_LIMIT;
         let _frozen = FrozenProcesses::stop(&writers, &self.pm, deadline)?;
+
         if let Some(store) = &self.keep_store {
             super::keep::save_replaced_of_all(&self.directories.instances(), store)?;
         }
         client.write_all(&DONE)?;
+
         let remaining = || deadline.checked_duration_since(Instant::now()).ok_or(io::ErrorKind::TimedOut);
         client.set_read_timeout(Some(remaining()?))?;
         client.read_exact(&mut [0])?;
+        // The copy is only consistent if the freeze has not expired meanwhile.
         remaining()?;
         client.write_all(&DONE)
     }
 
     /// All other runs that see the directories: instances, one-off commands, release commands and health checks.
     fn writers(&self) -> io::Result<Vec<ProcessRecord>> {
-        let runs = run_directories(self.directories.root()).into_iter();
-        let runs = runs.flat_map(|run| [WorkDirectory::from_run(&run).health_run(), run]);
+        let runs = run_directories(self.directories.root())
+            .into_iter()
+            .flat_map(|run| [WorkDirectory::from_run(&run).health_run(), run]);
         let mut writers = Vec::new();
         for run in runs {
             let is_writer =

@@ -40,14 +40,14 @@ use check::HealthCheck;
 
 pub(crate) use state::{HealthState, Verdict};
 
-/// The pause after the first health probe; it doubles each time, up to the manifest's interval …
+/// The delay after the first health probe; it doubles each time, up to the manifest's interval …
 const FIRST_PROBE_DELAY: Duration = Duration::from_millis(5);
 
 /// … or up to this, because a deployment waits for it.
 const LAST_PROBE_DELAY: Duration = Duration::from_secs(2);
 
-/// How long an application may listen only on other addresses: one that binds several of them binds them one right
-/// after the other.
+/// How long an application may listen only on other addresses. A short time is enough, because an application that
+/// binds several addresses binds them in quick succession.
 const WRONG_ADDRESS_GRACE: Duration = Duration::from_secs(2);
 
 /// How often to check whether a running instance listens …
@@ -114,6 +114,7 @@ impl StartCheck {
             }
             Some(Readiness::Started) | None => {}
         }
+
         if let Self::Listens { health, own_port, starting_file, .. } = self {
             *starting_file = crate::runtimes::server::direct::starting_file(assigned, directory);
             *own_port = crate::packages::image::own_port(assigned.network.as_ref(), directory);
@@ -154,14 +155,14 @@ impl StartCheck {
                     listening = listening => listening?,
                     failure = other_port::detect(shim, at.port()), if *watches_other_ports => return Err(failure),
                 };
+
                 while starting_file.as_ref().is_some_and(|file| file.exists()) && Instant::now() < limit.deadline {
                     host::delay(FIRST_PROBE_DELAY).await;
                 }
                 let Some(check) = health else {
                     return Ok(());
                 };
-                let local_ip = SocketAddr::new(local_ip, at.port());
-                wait_for_health(check, local_ip, limit).await
+                wait_for_health(check, SocketAddr::new(local_ip, at.port()), limit).await
             }
         }
     }
@@ -178,17 +179,20 @@ impl StartCheck {
         let Self::Listens { at, health: Some(check), .. } = self else {
             return std::future::pending().await;
         };
+
         let spec = &check.spec;
         host::delay(spec.interval.duration()).await;
+
         let port = at.port();
         if local_ip.is_none()
-            && let Ok(Listener::Instance { local_ip: found }) = listener(port, at.ip(), shim)
+            && let Ok(Listener::Instance { local_ip: found_ip }) = listener(port, at.ip(), shim)
         {
-            *local_ip = Some(found);
+            *local_ip = Some(found_ip);
         }
         let Some(address) = *local_ip else {
             return (spec, Err(format!("nothing listens on port {port}")));
         };
+
         let timeout = spec.timeout.duration();
         let answer = check.run(SocketAddr::new(address, port), timeout).await;
         if answer.is_err() {
@@ -202,16 +206,16 @@ impl StartCheck {
         match self {
             Self::Lives(_) | Self::Passes(..) | Self::Completes(_) => None,
             Self::Listens { at, .. } => match listener(at.port(), at.ip(), shim) {
-                Ok(Listener::Stranger) => Some(port_taken(at.port())),
+                Ok(Listener::OtherProcess) => Some(port_taken(at.port())),
                 Ok(Listener::Nobody | Listener::Instance { .. } | Listener::Elsewhere { .. }) | Err(_) => None,
             },
         }
     }
 }
 
-/// Returns when a running process has not listened on its port in several checks in a row, made `interval` so often.
+/// Returns when a running process has not listened on its port in several checks in a row, `interval` apart.
 ///
-/// Ignores a process that has never been seen listening: an earlier release may have started it.
+/// Ignores a process that has never been seen listening: an earlier version of the heart may have started it.
 pub(crate) async fn stops_listening(port: u16, interval: Duration) -> Failure {
     let mut missed_checks = None;
     loop {
@@ -221,8 +225,9 @@ pub(crate) async fn stops_listening(port: u16, interval: Duration) -> Failure {
         missed_checks = if had_listener(port, interval / 2).unwrap_or(true) {
             Some(0)
         } else {
-            missed_checks.map(|looks| looks + 1)
+            missed_checks.map(|count| count + 1)
         };
+
         if missed_checks == Some(MISSED_CHECKS_MAX) {
             let text = format!(
                 "the process is running, but has not listened on port {port} for {}s",
@@ -273,77 +278,86 @@ struct InstanceAddress {
 
 /// Waits until the instance listens at the right address. Returns the address at which this machine reaches it.
 async fn wait_for_listener(
-    InstanceAddress { at, own_port }: InstanceAddress,
+    address: InstanceAddress,
     shim: &ProcessIdentity,
     limit: Limit,
     bind_option: Option<&str>,
 ) -> Result<IpAddr, Failure> {
+    let at = address.at;
     let started = Instant::now();
     let port = at.port();
     let mut misbound_since = None;
+
     loop {
         let now = Instant::now();
         let timed_out = now >= limit.deadline;
         match listener(port, at.ip(), shim) {
             Ok(Listener::Instance { local_ip }) => return Ok(local_ip),
-            Ok(Listener::Stranger) => return Err(port_taken(port)),
+            Ok(Listener::OtherProcess) => return Err(port_taken(port)),
             Ok(Listener::Elsewhere { addresses }) => {
                 let since = *misbound_since.get_or_insert(now);
                 if timed_out || now - since >= WRONG_ADDRESS_GRACE {
                     return Err(wrong_address(at, &addresses, bind_option));
                 }
             }
-            Ok(Listener::Nobody) if timed_out => {
-                let others = ports_of(shim);
-                let others: Vec<String> = others.iter().map(ToString::to_string).collect();
-                let other_ports = match others.is_empty() {
-                    true => String::new(),
-                    false => format!(", but on {}", others.join(" and ")),
-                };
-                let advice = own_port.map_or(
-                    if others.is_empty() { "read the port from the variable PORT (or PM_PORT)" } else { "read the port from the variable PORT, or name its own as `port` in the manifest or with `pm set`" },
-                    |_| "set `port` in the manifest, or with `pm deploy IMAGE --port`",
-                );
-                let text = format!(
-                    "the process is running, but did not listen on port {} within {}{other_ports}: {advice}, or increase `start_timeout` in the manifest",
-                    own_port.unwrap_or(port),
-                    limit.timeout
-                );
-                return Err(failure(FailureCode::NotListening, text));
-            }
+            Ok(Listener::Nobody) if timed_out => return Err(never_listened(address, shim, limit.timeout)),
             Ok(Listener::Nobody) => misbound_since = None,
             Err(error) => {
                 let text = format!("could not read the kernel's table of sockets: {error}");
                 return Err(failure(FailureCode::Unsupported, text));
             }
         }
+
         let is_new = started.elapsed() < FAST_POLL_PERIOD;
         host::delay(if is_new { FAST_POLL_INTERVAL } else { SLOW_POLL_INTERVAL }).await;
     }
 }
 
+/// The failure of a process that has not listened on its port within `timeout`.
+fn never_listened(address: InstanceAddress, shim: &ProcessIdentity, timeout: Span) -> Failure {
+    let open_ports: Vec<String> = ports_of(shim).iter().map(ToString::to_string).collect();
+    let other_ports =
+        if open_ports.is_empty() { String::new() } else { format!(", but on {}", open_ports.join(" and ")) };
+
+    let advice = if address.own_port.is_some() {
+        "set `port` in the manifest, or with `pm deploy IMAGE --port`"
+    } else if open_ports.is_empty() {
+        "read the port from the variable PORT (or PM_PORT)"
+    } else {
+        "read the port from the variable PORT, or set `port` to the application's port, in the manifest or \
+         with `pm set`"
+    };
+
+    let port = address.own_port.unwrap_or_else(|| address.at.port());
+    let text = format!(
+        "the process is running, but did not listen on port {port} within {timeout}{other_ports}: \
+         {advice}, or increase `start_timeout` in the manifest"
+    );
+    failure(FailureCode::NotListening, text)
+}
+
 async fn wait_for_health(check: &HealthCheck, at: SocketAddr, limit: Limit) -> Result<(), Failure> {
     let max_delay = check.spec.interval.duration().clamp(FIRST_PROBE_DELAY, LAST_PROBE_DELAY);
     let mut backoff = Backoff::new(FIRST_PROBE_DELAY, max_delay);
-    let mut previous = None;
+    let mut previous_problem = None;
+
     loop {
         let remaining = limit.deadline.saturating_duration_since(Instant::now());
         let timeout = remaining.min(check.spec.timeout.duration());
         let Err(problem) = check.run(at, timeout).await else {
             return Ok(());
         };
+
         let wait = backoff.next_wait();
         if Instant::now() + wait >= limit.deadline {
             // A probe that the deadline interrupted says nothing about the application.
             let was_interrupted = Instant::now() >= limit.deadline;
-            let problem = match previous {
-                Some(previous) if was_interrupted => previous,
-                Some(_) | None => problem,
-            };
+            let problem = if was_interrupted { previous_problem.unwrap_or(problem) } else { problem };
             let text = format!("{problem}, after {}", limit.timeout);
             return Err(failure(FailureCode::Unhealthy, text));
         }
-        previous = Some(problem);
+
+        previous_problem = Some(problem);
         host::delay(wait).await;
     }
 }
@@ -352,13 +366,14 @@ async fn wait_for_health(check: &HealthCheck, at: SocketAddr, limit: Limit) -> R
 fn wrong_address(at: SocketAddr, addresses: &[IpAddr], bind_option: Option<&str>) -> Failure {
     let port = at.port();
     let bound: Vec<String> = addresses.iter().map(|address| SocketAddr::new(*address, port).to_string()).collect();
-    let all = if at.is_ipv4() { "0.0.0.0" } else { "::" };
-    let option =
-        bind_option.map_or_else(String::new, |option| format!(", usually with `{}`", option.replace("ADDRESS", all)));
+    let wildcard = if at.is_ipv4() { "0.0.0.0" } else { "::" };
+    let option = bind_option
+        .map_or_else(String::new, |option| format!(", usually with `{}`", option.replace("ADDRESS", wildcard)));
     let text = format!(
-        "the application listens only on {}, but requests arrive at {at}: let it bind {all}{option}",
+        "the application listens only on {}, but requests arrive at {at}: let it bind {wildcard}{option}",
         bound.join(" and ")
     );
+
     let mut failure = failure(FailureCode::NotListening, text);
     failure.fields.is_on_loopback = addresses.iter().all(IpAddr::is_loopback);
     failure
@@ -382,13 +397,12 @@ mod tests {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
         let address = listener.local_addr().unwrap();
         let mut watcher = std::pin::pin!(stops_listening(address.port(), interval));
-        let is_quiet = tokio::time::timeout(interval * 4 * MISSED_CHECKS_MAX, &mut watcher).await;
-        assert!(is_quiet.is_err());
+        let early_report = tokio::time::timeout(interval * 4 * MISSED_CHECKS_MAX, &mut watcher).await;
+        assert!(early_report.is_err());
 
         drop(listener);
-        let failure = tokio::time::timeout(Duration::from_secs(20), watcher).await;
+        let failure = tokio::time::timeout(Duration::from_secs(20), watcher).await.unwrap();
 
-        let failure = failure.unwrap();
         assert_eq!(failure.code, FailureCode::NotListening);
         assert!(failure.message.contains(&address.port().to_string()));
     }
@@ -441,7 +455,8 @@ mod tests {
 
         assert_eq!(
             failure.message,
-            "the application listens only on [::1]:20001, but requests arrive at 10.0.0.5:20001: let it bind 0.0.0.0, usually with `--host 0.0.0.0`"
+            "the application listens only on [::1]:20001, but requests arrive at 10.0.0.5:20001: \
+             let it bind 0.0.0.0, usually with `--host 0.0.0.0`"
         );
     }
 }

@@ -3,11 +3,12 @@
 //! ```text
 //! save replaced files ─► carry over from earlier instances, once ─► package's files, mount points, links ─► mounts
 //! ```
-//! The work is done by `pm kept-paths`, as the application's user in the sandbox that has the files. So it sees what
-//! the instance saw, and no link can lead it to files of the node. `sandbox/kept.rs` then mounts the directories.
+//! The work is done by `pm kept-paths`, as the application's user in the sandbox that has the files. So the command
+//! sees what the instance saw, and no link can lead it to files of the node. `sandbox/kept.rs` then mounts the
+//! directories.
 //!
-//! `retained` holds the files of removed instances. `recover` prepares those of earlier instances for that command, and
-//! fills the new volumes of images. `versions` compares the files of instances and of releases.
+//! `retained` holds the files of removed instances. `recover` prepares the files of earlier instances for that command,
+//! and fills the new volumes of images. `versions` compares the files of instances and of releases.
 
 mod databases;
 pub(crate) mod record;
@@ -48,14 +49,14 @@ impl KeepLocks {
     }
 }
 
-/// Runs work on kept paths that blocks.
+/// Runs blocking work on kept paths.
 pub(crate) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> Result<T, Failure> {
-    host::blocking(work).await.map_err(|error| disk(&error))
+    host::blocking(work).await.map_err(|error| store_failure(&error))
 }
 
-pub(crate) fn disk(error: &io::Error) -> Failure {
+pub(crate) fn store_failure(error: &io::Error) -> Failure {
     let text = format!("could not store the kept paths: {error}");
     failure(FailureCode::Disk, text)
 }

@@ -35,17 +35,23 @@ impl LeaseKeeper {
         if self.writing.is_some() {
             return;
         }
-        let (file, was_written) = (Arc::clone(&self.file), self.is_written);
+
+        let file = Arc::clone(&self.file);
+        let was_written = self.is_written;
         let mut writing = tokio::task::spawn_blocking(move || {
             let mut file = file.lock();
             let extended = file.extend(until);
             if let Err(error) = &extended
                 && was_written
             {
-                tracing::error!(%error, "could not extend the lease of exclusive instances: they will stop when it expires");
+                tracing::error!(
+                    %error,
+                    "could not extend the lease of exclusive instances: they will stop when it expires"
+                );
             }
             extended.is_ok()
         });
+
         match tokio::time::timeout(TIMEOUT, &mut writing).await {
             Ok(written) => self.is_written = written.unwrap_or(false),
             Err(_elapsed) => {

@@ -196,7 +196,7 @@ pub enum Work {
     /// Running startup commands, then starting the process.
     Launching,
     /// Ending a canceled [`Work::LayingOut`] or [`Work::Launching`].
-    GivingUp,
+    Canceling,
     /// Deleting its directory.
     Removing,
     /// Its `/tmp` is being deleted.
@@ -207,7 +207,7 @@ pub enum Work {
 #[derive(Clone, Debug, PartialEq)]
 pub struct LocalBuild {
     /// True for release commands.
-    pub is_release: bool,
+    pub is_release_command: bool,
     /// Its state.
     pub state: BuildState,
     /// The tools that it has chosen so far.
@@ -292,11 +292,12 @@ impl Local {
     pub fn next_deadline(&self, now: Moment) -> Option<Moment> {
         self.instances
             .values()
-            .filter_map(|held| match &held.condition {
-                Condition::Idle => earliest(held.retry_at, held.retry_removal_at, now),
+            .filter_map(|instance| match &instance.condition {
+                Condition::Idle => earliest(instance.retry_at, instance.retry_removal_at, now),
                 Condition::Starting(_) | Condition::Failing { .. } => None,
                 Condition::Running { since, .. } => {
-                    earliest((held.entry.restarts > 0).then(|| since.after(STABLE_AFTER)), held.awake.until, now)
+                    let stable_at = (instance.entry.restarts > 0).then(|| since.after(STABLE_AFTER));
+                    earliest(stable_at, instance.awake.until, now)
                 }
                 Condition::Stopping { kill_at, .. } => Some(*kill_at),
             })
@@ -305,13 +306,14 @@ impl Local {
     }
 }
 
-fn earliest(one: Option<Moment>, other: Option<Moment>, now: Moment) -> Option<Moment> {
-    [one, other].into_iter().flatten().filter(|at| *at > now).min()
+/// The earlier of two times, among those that are still in the future.
+fn earliest(first: Option<Moment>, second: Option<Moment>, now: Moment) -> Option<Moment> {
+    [first, second].into_iter().flatten().filter(|at| *at > now).min()
 }
 
 /// How long after the grace period the heart itself kills a process. Normally, its shim has already killed it at the
-/// end of the grace period, so this is for shims that cannot. It is longer than the shim waits for the processes that
-/// it killed.
+/// end of the grace period, so this margin is for shims that cannot. The margin is longer than the shim waits for the
+/// processes that it killed.
 pub const KILL_MARGIN: Span = Span::seconds(15);
 const _: () = assert!(KILL_MARGIN.duration().as_secs() > EXIT_TIMEOUT.as_secs());
 

@@ -29,13 +29,13 @@ const MARGIN_BYTES: (u64, u64) = (64 << 20, 256 << 20);
 const GROWTH_MAX: u64 = 4 << 20;
 /// The bounds of the time between two checks, in milliseconds.
 const DELAY_MILLIS: (u64, u64) = (10, 2000);
-/// The pause after a search for a culprit, which reads the specifications of all runs.
+/// The delay after a search for a culprit, which reads the specifications of all runs.
 const SEARCH_DELAY: Duration = Duration::from_millis(100);
 
 /// The highest priority of an ordinary thread.
 const NICENESS: i32 = -20;
 
-/// A run that could be ended. Managed servers never are.
+/// A run that could be ended. Managed servers are never ended.
 #[derive(Debug)]
 struct RunMemory {
     owner: RunOwner,
@@ -43,7 +43,7 @@ struct RunMemory {
     bytes: u64,
 }
 
-/// The files of such a run.
+/// The files of a run that could be ended.
 struct RunFiles {
     directory: PathBuf,
     group: Group,
@@ -54,7 +54,8 @@ struct RunFiles {
 /// It has its own thread with a high priority, because it must not wait behind the requests of a busy router.
 pub(crate) async fn guard(executor: Executor) {
     let (_running, stopped) = mpsc::channel::<()>();
-    let (planner, directories) = (Arc::clone(&executor.planner), executor.directories.clone());
+    let planner = Arc::clone(&executor.planner);
+    let directories = executor.directories.clone();
     let watch = move || {
         // Without root, the priority stays ordinary.
         setpriority_process(Some(gettid()), NICENESS).ok();
@@ -65,6 +66,7 @@ pub(crate) async fn guard(executor: Executor) {
             }
         }
     };
+
     if let Err(error) = thread::Builder::new().name("memory".to_owned()).spawn(watch) {
         tracing::error!(%error, "could not watch the memory: only the kernel ends processes when it runs out");
     }
@@ -73,17 +75,19 @@ pub(crate) async fn guard(executor: Executor) {
 
 /// Ends a run if that is necessary. Returns the time until the next check; none if memory cannot be measured.
 fn check(groups: &Groups, directories: &Directories) -> Option<Duration> {
-    let (budget, used) = groups.memory()?;
+    let memory = groups.memory()?;
     let meminfo = fs::read_to_string("/proc/meminfo").ok()?;
     let [available, swap] = ["MemAvailable:", "SwapFree:"].map(|name| meminfo_field(&meminfo, name));
-    let free = budget.saturating_sub(used).min(available) + swap;
-    let margin = (budget / 10).clamp(MARGIN_BYTES.0, MARGIN_BYTES.1);
+    let free = memory.limit.saturating_sub(memory.pinned).min(available) + swap;
+    let margin = (memory.limit / 10).clamp(MARGIN_BYTES.0, MARGIN_BYTES.1);
+
     if let Some(headroom) = free.checked_sub(margin) {
         let millis = (headroom / GROWTH_MAX).clamp(DELAY_MILLIS.0, DELAY_MILLIS.1);
         return Some(Duration::from_millis(millis));
     }
+
     let (runs, files) = list_runs(directories);
-    // Until an ended run has freed its memory, another one would seem to be the largest.
+    // Until an ended run has freed its memory, another run would seem to be the largest.
     let is_ending = |run: &RunFiles| run.directory.join(EVICTED_MARKER).exists();
     if let Some(run) = files.iter().find(|run| is_ending(run)) {
         signal(&run.group, Signal::KILL);
@@ -100,6 +104,7 @@ fn list_runs(directories: &Directories) -> (Vec<RunMemory>, Vec<RunFiles>) {
         if !matches!(ExitRecord::read(&directory), Ok(None)) {
             return None;
         }
+
         let specification = StoredSpecification::read(&directory).ok()?.specification;
         let sandbox = specification.sandbox.as_ref()?;
         let is_server =
@@ -108,6 +113,7 @@ fn list_runs(directories: &Directories) -> (Vec<RunMemory>, Vec<RunFiles>) {
         if is_server || sandbox.beside.is_some() {
             return None;
         }
+
         let group = sandbox.group.clone()?;
         let run = RunMemory {
             owner: specification.owner()?,
@@ -116,8 +122,8 @@ fn list_runs(directories: &Directories) -> (Vec<RunMemory>, Vec<RunFiles>) {
         };
         (run.bytes > 0).then_some((run, RunFiles { directory, group }))
     };
-    let found = run_directories(directories.root()).into_iter();
-    found.filter_map(measure).unzip()
+
+    run_directories(directories.root()).into_iter().filter_map(measure).unzip()
 }
 
 /// The run to end, and the memory that it is blamed for.
@@ -133,6 +139,7 @@ fn choose(runs: &[RunMemory], margin: u64) -> Option<(usize, u64)> {
     if total < margin {
         return None;
     }
+
     let (index, run) = runs
         .iter()
         .enumerate()
@@ -143,24 +150,28 @@ fn choose(runs: &[RunMemory], margin: u64) -> Option<(usize, u64)> {
 
 /// The cause of the run's end, with its remedy.
 fn describe(run: &RunMemory, bytes: u64) -> String {
+    // Rounded down to whole mebibytes.
     let size = ByteSize(bytes >> 20 << 20);
     if run.is_build {
         return format!(
-            "the machine ran out of memory while the build used {size}, and running applications come first: add memory or swap space, or a node with `builds_only`"
+            "the machine ran out of memory while the build used {size}, and running applications come first: \
+             add memory or swap space, or a node with `builds_only`"
         );
     }
+
     let RunOwner { name, workspace_stub } = &run.owner;
     let workspace = match workspace_stub.as_str() {
         DEFAULT_WORKSPACE => String::new(),
         stub => format!(" --workspace {stub}"),
     };
     format!(
-        "the machine ran out of memory, and `{name}` used the most of all applications ({size}): `pm set {name} limits.memory=256M{workspace}` sets a limit"
+        "the machine ran out of memory, and `{name}` used the most of all applications ({size}): \
+         `pm set {name} limits.memory=256M{workspace}` sets a limit"
     )
 }
 
 fn end(run: &RunFiles, cause: &str) {
-    // The cause must be on disk before the run ends, and a busy disk would let it grow meanwhile.
+    // The cause must be on disk before the run ends, and a busy disk would let the run grow meanwhile.
     signal(&run.group, Signal::STOP);
     tracing::warn!(cause, "memory is nearly exhausted: killing the processes of a run");
     if let Err(error) = fs::write(run.directory.join(EVICTED_MARKER), cause) {

@@ -34,7 +34,7 @@ pub(crate) const HOSTS: &str = "/etc/hosts";
 
 /// The shortest time between two updates of the firewall. Programs such as fail2ban change it constantly.
 const UPDATE_INTERVAL: Duration = Duration::from_millis(100);
-/// The pause after a failure.
+/// The delay after a failure.
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Writes a text to a file that all users can read, and returns its mount at `sandbox_path`.
@@ -50,23 +50,28 @@ pub(crate) fn mount_text(directory: &WorkDirectory, sandbox_path: &str, text: &s
 /// The addresses in the machine's list of name servers.
 pub(crate) fn name_servers() -> Vec<IpAddr> {
     let text = fs::read_to_string(NAME_SERVERS).unwrap_or_default();
-    let lines = text.lines().filter_map(|line| line.strip_prefix("nameserver"));
-    let servers: BTreeSet<IpAddr> = lines.filter_map(|rest| rest.split_whitespace().next()?.parse().ok()).collect();
+    let servers: BTreeSet<IpAddr> = text
+        .lines()
+        .filter_map(|line| line.strip_prefix("nameserver"))
+        .filter_map(|rest| rest.split_whitespace().next()?.parse().ok())
+        .collect();
     servers.into_iter().collect()
 }
 
 /// Saves the cluster's boundary for the forwarders, with what this machine knows best: its present addresses, and its
-/// name servers, which may be on a node or beside the metadata. Those on the loopback interface have their own relay.
-/// Returns true if it has changed.
+/// name servers, which may be on a node or beside the metadata. Name servers on the loopback interface have their own
+/// relay. Returns true if the file has changed.
 fn write_boundary(file: &Path, mut boundary: Boundary) -> io::Result<bool> {
     boundary.closed.extend(own_addresses()?);
     let servers = name_servers().into_iter().filter(|server| !server.is_loopback());
     boundary.open.extend(servers.map(|server| SocketAddr::new(server, DNS_PORT)));
+
     let text = serde_json::to_vec(&boundary)?;
     if fs::read(file).is_ok_and(|saved| saved == text) {
         return Ok(false);
     }
-    host::write_private(file, &text).map(|()| true)
+    host::write_private(file, &text)?;
+    Ok(true)
 }
 
 /// Keeps the boundary on disk up to date, until the heart shuts down.
@@ -75,7 +80,8 @@ pub(crate) async fn follow_boundary(
     mut assignments: Assignments,
     shutdown: CancellationToken,
 ) {
-    let (mut ticker, mut last_error) = (host::aligned_ticker(RETRY_INTERVAL), None);
+    let mut ticker = host::aligned_ticker(RETRY_INTERVAL);
+    let mut last_error = None;
     loop {
         let assignment = assignments.borrow_and_update().clone();
         if let Some(assignment) = assignment
@@ -90,11 +96,15 @@ pub(crate) async fn follow_boundary(
                     }
                 }
                 Err(error) if last_error.replace(error.kind()).is_none() => {
-                    tracing::warn!(%error, "could not update the addresses that applications must not reach: trying again");
+                    tracing::warn!(
+                        %error,
+                        "could not update the addresses that applications must not reach: trying again"
+                    );
                 }
                 Err(_) => {}
             }
         }
+
         tokio::select! {
             () = shutdown.cancelled() => return,
             Ok(()) = assignments.changed() => {}
@@ -106,33 +116,47 @@ pub(crate) async fn follow_boundary(
 /// Keeps the files of peers and the gates of databases up to date, until the heart shuts down.
 pub(crate) async fn follow(directories: Directories, mut assignments: Assignments, shutdown: CancellationToken) {
     let mut ticker = host::aligned_ticker(RETRY_INTERVAL);
-    let (mut written, mut last_error) = (None::<AllPeers>, None);
+    let mut written = None::<AllPeers>;
+    let mut last_error = None;
     loop {
         tokio::select! {
             () = shutdown.cancelled() => return,
             Ok(()) = assignments.changed() => {}
             _ = ticker.tick() => {}
         }
+
         let Some(assignment) = assignments.borrow_and_update().clone() else {
             continue;
         };
-        for one in &assignment.instances {
-            if let Err(error) = direct::follow_assignment(one, &directories.instance(one.id)) {
-                tracing::warn!(instance = %one.id, %error, "could not prepare a database for its standby: trying again");
+
+        for assigned in &assignment.instances {
+            if let Err(error) = direct::follow_assignment(assigned, &directories.instance(assigned.id)) {
+                tracing::warn!(
+                    instance = %assigned.id,
+                    %error,
+                    "could not prepare a database for its standby: trying again"
+                );
             }
         }
+
         let wanted = peers_of(&assignment);
         if written.as_ref() == Some(&wanted) {
             continue;
         }
+
         let before = written.take().unwrap_or_default();
-        let changed = wanted.iter().filter(|(id, peers)| before.get(id) != Some(peers));
-        let changed: Vec<InstanceId> = changed.map(|(id, _)| *id).collect();
-        let (files, ids) = (directories.clone(), changed.clone());
+        let changed: Vec<InstanceId> =
+            wanted.iter().filter(|(id, peers)| before.get(id) != Some(peers)).map(|(id, _)| *id).collect();
+
+        let files = directories.clone();
+        let ids = changed.clone();
         let update = host::blocking(move || write_peers(&files, &wanted, &ids).map(|()| wanted)).await;
         nudge(&directories, changed).await;
         match update {
-            Ok(wanted) => (written, last_error) = (Some(wanted), None),
+            Ok(wanted) => {
+                written = Some(wanted);
+                last_error = None;
+            }
             Err(error) if last_error.replace(error.kind()).is_none() => {
                 tracing::warn!(%error, "could not update the networks of instances: trying again");
             }
@@ -155,21 +179,26 @@ impl FirewallKeeper {
         let Some(assignment) = self.assignments.borrow().clone() else {
             return Ok(());
         };
+
         let Self { firewall, snapshot, .. } = self.clone();
         let update = host::spawn_blocking(move || {
-            firewall.update(&assignment, || snapshot.borrow().instances.iter().map(|one| (one.id, one.port)).collect());
+            firewall.update(&assignment, || {
+                snapshot.borrow().instances.iter().map(|report| (report.id, report.port)).collect()
+            });
+
             let networks = || assignment.instances.iter().filter_map(|instance| instance.network.as_ref());
             if networks().any(|network| network.is_confined) {
                 firewall.offer_ipv6();
             }
-            networks().next().map_or(Ok(()), |_| firewall.masquerade(Family::V4))
+            if networks().next().is_some() { firewall.masquerade(Family::V4) } else { Ok(()) }
         });
         update.await?
     }
 
     /// Updates and repairs the rules until the heart shuts down.
     pub(crate) async fn follow(mut self, shutdown: CancellationToken) {
-        let (mut ticker, changes) = (host::ticker(crate::firewall::CHECK_INTERVAL), RuleChanges::subscribe());
+        let mut ticker = host::ticker(crate::firewall::CHECK_INTERVAL);
+        let changes = RuleChanges::subscribe();
         let mut last_error = None;
         let mut pace = host::ticker(UPDATE_INTERVAL);
         loop {
@@ -179,11 +208,13 @@ impl FirewallKeeper {
                 () = changes.next() => true,
                 _ = ticker.tick() => true,
             };
+
             let mut result = self.update().await;
             if needs_repair {
                 let firewall = Arc::clone(&self.firewall);
                 result = result.and(host::blocking(move || firewall.repair()).await);
             }
+
             let error = result.err().map(|error| error.to_string());
             if error.is_some() && error != last_error {
                 tracing::warn!(error, "could not update the firewall: trying again");
@@ -197,11 +228,14 @@ impl FirewallKeeper {
 type AllPeers = BTreeMap<InstanceId, Vec<Peer>>;
 
 fn peers_of(assignment: &Assignment) -> AllPeers {
-    let instances = assignment.instances.iter();
-    instances.filter_map(|one| Some((one.id, one.network.as_ref()?.peers.clone()))).collect()
+    assignment
+        .instances
+        .iter()
+        .filter_map(|assigned| Some((assigned.id, assigned.network.as_ref()?.peers.clone())))
+        .collect()
 }
 
-/// Writes the files that have changed, and removes those of other instances.
+/// Writes the files that have changed, and removes the files of other instances.
 fn write_peers(directories: &Directories, wanted: &AllPeers, changed: &[InstanceId]) -> io::Result<()> {
     for (id, peers) in changed.iter().filter_map(|id| wanted.get_key_value(id)) {
         let file = directories.peers_of(*id);
@@ -209,6 +243,7 @@ fn write_peers(directories: &Directories, wanted: &AllPeers, changed: &[Instance
         fs::write(file.with_extension("partial"), serde_json::to_vec(peers)?)?;
         fs::rename(file.with_extension("partial"), file)?;
     }
+
     for entry in fs::read_dir(directories.peers()).into_iter().flatten() {
         let entry = entry?;
         let id = entry.file_name().to_str().and_then(|name| name.parse().ok());

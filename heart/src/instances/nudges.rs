@@ -14,22 +14,26 @@ use crate::firewall::RuleChanges;
 use crate::machine::directories::Directories;
 use crate::machine::listening::listening_ports;
 
-/// The time between two looks at the ports of managed servers. The kernel does not report when one stops listening.
+/// The time between two checks of the ports of managed servers. The kernel does not report when one stops listening.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Nudges the forwarders of these instances.
 pub(super) async fn nudge(directories: &Directories, instances: impl IntoIterator<Item = InstanceId>) {
     for id in instances {
-        // A forwarder that starts later looks by itself.
+        // A forwarder that starts later checks the machine by itself.
         local::nudge(directories.instance(id).root()).await.ok();
     }
 }
 
 /// Nudges the clients of managed servers when one begins or ceases to listen, or the firewall changes.
 pub(crate) async fn watch_servers(directories: Directories, mut assignments: Assignments, shutdown: CancellationToken) {
-    let (mut ticker, rules) = (host::aligned_ticker(POLL_INTERVAL), RuleChanges::subscribe());
-    let (mut clients, mut listening, mut has_new_rules) = (BTreeMap::new(), BTreeSet::new(), false);
+    let mut ticker = host::aligned_ticker(POLL_INTERVAL);
+    let rules = RuleChanges::subscribe();
+    let mut clients = BTreeMap::new();
+    let mut listening = BTreeSet::new();
+    let mut has_new_rules = false;
     assignments.mark_changed();
+
     loop {
         tokio::select! {
             () = shutdown.cancelled() => return,
@@ -39,13 +43,15 @@ pub(crate) async fn watch_servers(directories: Directories, mut assignments: Ass
             () = rules.next(), if !has_new_rules => has_new_rules = true,
             _ = ticker.tick(), if !clients.is_empty() => {
                 // Without this list, forwarders open no direct paths either.
-                let now: BTreeSet<u16> = listening_ports().into_iter().flatten().collect();
+                let now_listening: BTreeSet<u16> = listening_ports().into_iter().flatten().collect();
                 for (port, instances) in &clients {
-                    if has_new_rules || now.contains(port) != listening.contains(port) {
+                    if has_new_rules || now_listening.contains(port) != listening.contains(port) {
                         nudge(&directories, instances.clone()).await;
                     }
                 }
-                (listening, has_new_rules) = (now, false);
+
+                listening = now_listening;
+                has_new_rules = false;
             }
         }
     }
@@ -56,9 +62,12 @@ fn clients_by_port(assignment: &Assignment) -> BTreeMap<u16, Vec<InstanceId>> {
     let mut clients = BTreeMap::<u16, Vec<_>>::new();
     for instance in &assignment.instances {
         for peer in instance.network.iter().flat_map(|network| &network.peers) {
-            let primary = peer.targets.iter().take(peer.fails_over.into());
-            let primary = primary.filter_map(|target| target.parse().as_ref().map(SocketAddr::port).ok());
-            for port in primary.chain(peer.local_port) {
+            let primary_port = peer
+                .targets
+                .iter()
+                .take(peer.fails_over.into())
+                .filter_map(|target| target.parse().as_ref().map(SocketAddr::port).ok());
+            for port in primary_port.chain(peer.local_port) {
                 clients.entry(port).or_default().push(instance.id);
             }
         }

@@ -53,9 +53,9 @@ pub(crate) struct OutputFrames {
 impl OutputFrames {
     /// The frames in order.
     pub(crate) fn into_stream(self) -> impl Stream<Item = io::Result<Bytes>> {
-        futures_util::stream::unfold(self, |mut answer| async move {
-            let bytes = answer.frames.recv().await?;
-            Some((Ok(bytes), answer))
+        futures_util::stream::unfold(self, |mut output| async move {
+            let bytes = output.frames.recv().await?;
+            Some((Ok(bytes), output))
         })
     }
 }
@@ -69,39 +69,47 @@ pub(crate) fn begin(
 ) -> OutputFrames {
     let (sender, frames) = mpsc::channel(QUEUED_CHUNKS);
     let cancelled = executor.shutdown.child_token();
-    let answer = OutputFrames { frames, _until_read: cancelled.clone().drop_guard() };
+    let output = OutputFrames { frames, _until_read: cancelled.clone().drop_guard() };
     let job = run.job;
     if let Some(job) = job {
         executor.attended.begin(job, cancelled.clone());
     }
-    let task = executor.clone();
+
+    let heart = executor.clone();
     executor.spawn(async move {
         let _permit = permit;
         let id = run.assigned.id;
-        let root = task.directories.root().to_owned();
-        let released = host::spawn_blocking(move || disk_reserve::release_if_full(&root));
-        if let Ok(Err(error)) = released.await {
+        let root = heart.directories.root().to_owned();
+        if let Ok(Err(error)) = host::spawn_blocking(move || disk_reserve::release_if_full(&root)).await {
             tracing::warn!(%error, "could not make room for a one-off command");
         }
-        let end = run_command(&task, run, input, &sender, &cancelled).await;
-        let end = end.unwrap_or_else(|failure| RunEnd::failed(failure.message));
-        let directory = task.directories.instance(id);
+
+        let end = run_command(&heart, run, input, &sender, &cancelled)
+            .await
+            .unwrap_or_else(|failure| RunEnd::failed(failure.message));
+
+        let directory = heart.directories.instance(id);
         let remove = move || {
             super::keep::save_replaced(&directory)?;
             remove_if_present(directory.root())
         };
         let removed = host::spawn_blocking(remove).await;
         if !matches!(removed, Ok(Ok(()))) {
-            tracing::warn!(%id, "could not remove the files of a one-off command: the next start of the agent removes them");
+            tracing::warn!(
+                %id,
+                "could not remove the files of a one-off command: the next start of the agent removes them"
+            );
         }
+
         if let Some(job) = job {
-            task.attended.end(job, &end);
+            heart.attended.end(job, &end);
         }
         let text = serde_json::to_vec(&end).unwrap_or_default();
         // This fails if the caller has disconnected.
         sender.send(frame(FrameKind::End, &text).into()).await.ok();
     });
-    answer
+
+    output
 }
 
 async fn run_command(
@@ -111,31 +119,42 @@ async fn run_command(
     sender: &mpsc::Sender<Bytes>,
     cancelled: &CancellationToken,
 ) -> Result<RunEnd, Failure> {
-    let (mut assigned, terminal) = (run.assigned, run.terminal);
-    let (beside, is_delegated) = (run.beside, run.is_delegated);
+    let mut assigned = run.assigned;
+    let terminal = run.terminal;
+    let beside = run.beside;
+    let is_delegated = run.is_delegated;
+
     let _toolchains = executor.hold_toolchains(Some(&assigned.runtime), cancelled).await?;
     if is_delegated {
         executor.make_empty_directory(&assigned).await?;
     } else if beside.is_none() {
         executor.make_directory(&assigned, cancelled).await?;
     }
-    let freezer = is_delegated.then(|| super::freeze::serve(executor, &mut assigned));
-    let _freezer = freezer.transpose().map_err(not_started("create its socket"))?;
-    let streams = terminal.as_ref().map_or_else(open_pipes, open_terminal);
-    let (theirs, ours) = streams.map_err(not_started("create pipes or a terminal"))?;
-    let flush_delay = terminal.as_ref().map_or(MAX_DURATION, |_| FLUSH_DELAY);
+    let _freezer = if is_delegated {
+        super::freeze::serve(executor, &mut assigned).map_err(not_started("create its socket"))?
+    } else {
+        None
+    };
+
+    let (theirs, ours) =
+        terminal.as_ref().map_or_else(open_pipes, open_terminal).map_err(not_started("create pipes or a terminal"))?;
+    let flush_delay = if terminal.is_some() { FLUSH_DELAY } else { MAX_DURATION };
     if let Some(terminal) = terminal {
         assigned.env.insert("TERM".to_owned(), terminal.kind);
     }
+
     let directory = executor.directories.instance(assigned.id);
     let secrets = environment::secrets_of(&assigned);
-    let masks = host::spawn_blocking(move || Masks::of(secrets.masked()).map(Arc::new));
-    let masks = masks.await.map_err(not_started("prepare the masking of secrets"))?;
+    let masks = host::spawn_blocking(move || Masks::of(secrets.masked()).map(Arc::new))
+        .await
+        .map_err(not_started("prepare the masking of secrets"))?;
+
     let one_off = OneOff { command: run.command, streams: theirs, is_delegated };
     let process = match beside {
         Some(id) => executor.start_in_instance(id, &assigned, one_off).await?,
         None => executor.start(standalone_launch(assigned, one_off, cancelled)).await?,
     };
+
     let ParentStreams { input: writer, outputs, size } = ours;
     let disconnected = cancelled.clone();
     let input_task = host::spawn(async move {
@@ -145,11 +164,11 @@ async fn run_command(
         writer
     });
     let output_tasks = outputs.into_iter().map(|(kind, file)| {
-        let keep_output = run.keeps_output && kind == FrameKind::Output;
-        let masks = masks.clone().filter(|_| !keep_output);
-        let masker = masks.map(Masker::new);
+        let is_unmasked = run.keeps_output && kind == FrameKind::Output;
+        let masker = if is_unmasked { None } else { masks.clone().map(Masker::new) };
         host::spawn(print(kind, file, Masking { masker, flush_delay }, sender.clone()))
     });
+
     follow(&process, output_tasks.collect(), cancelled).await;
     // Keep the command's input open until here: otherwise, a program could mistake half of a dump for a complete one.
     drop(input_task);
@@ -171,6 +190,7 @@ async fn follow(process: &ProcessRecord, output_tasks: Vec<JoinHandle<()>>, canc
             ended.await;
         }
     }
+
     for task in output_tasks {
         // Do not wait for a caller that has stopped reading.
         tokio::select! {
@@ -216,7 +236,10 @@ struct ParentStreams {
 
 fn open_pipes() -> io::Result<(Streams, ParentStreams)> {
     let pipe = || pipe_with(PipeFlags::CLOEXEC);
-    let ((read_input, input), (output, write_output), (errors, write_errors)) = (pipe()?, pipe()?, pipe()?);
+    let (read_input, input) = pipe()?;
+    let (output, write_output) = pipe()?;
+    let (errors, write_errors) = pipe()?;
+
     let theirs = Streams::new([read_input, write_output, write_errors], false);
     let ours = ParentStreams {
         input: Some(input.into()),
@@ -232,7 +255,9 @@ fn open_terminal(terminal: &Terminal) -> io::Result<(Streams, ParentStreams)> {
     for end in [&pair.master, &pair.slave] {
         rustix::io::fcntl_setfd(end, rustix::io::FdFlags::CLOEXEC)?;
     }
-    let (second, third) = (pair.slave.try_clone()?, pair.slave.try_clone()?);
+
+    let second = pair.slave.try_clone()?;
+    let third = pair.slave.try_clone()?;
     let theirs = Streams::new([pair.slave, second, third], true);
     let ours = ParentStreams {
         input: Some(pair.master.try_clone()?.into()),
@@ -259,20 +284,21 @@ async fn forward_input(
                     };
                     // If the program does not read, this blocks a thread until it ends.
                     let write = move || file.write_all(&content).map(|()| file);
-                    let written = host::spawn_blocking(write).await;
-                    writer = written.ok().and_then(Result::ok);
+                    writer = host::spawn_blocking(write).await.ok().and_then(Result::ok);
                 }
                 // A terminal signals the end of input by a character.
                 FrameKind::InputEnd if size.is_none() => writer = None,
                 FrameKind::Size => {
-                    let wanted: Option<TerminalSize> = serde_json::from_slice(&content).ok();
-                    if let (Some(terminal), Some(wanted)) = (&size, wanted) {
+                    if let Some(terminal) = &size
+                        && let Ok(wanted) = serde_json::from_slice::<TerminalSize>(&content)
+                    {
                         let size = rustix::termios::Winsize {
                             ws_row: wanted.rows,
                             ws_col: wanted.columns,
                             ws_xpixel: 0,
                             ws_ypixel: 0,
                         };
+                        // If this fails, the command continues with the old size.
                         tcsetwinsize(terminal, size).unwrap_or_default();
                     }
                 }
@@ -306,6 +332,7 @@ async fn print(
             }
         }
     });
+
     loop {
         let chunk = tokio::time::timeout(flush_delay, receiver.recv()).await;
         let mut output = Vec::new();
@@ -316,7 +343,9 @@ async fn print(
             (Some(masker), Ok(None) | Err(_)) => masker.finish(&mut output),
             (None, Ok(None) | Err(_)) => {}
         }
-        if !output.is_empty() && sender.send(frame(kind, &output).into()).await.is_err() || is_eof {
+
+        let is_disconnected = !output.is_empty() && sender.send(frame(kind, &output).into()).await.is_err();
+        if is_disconnected || is_eof {
             return;
         }
     }

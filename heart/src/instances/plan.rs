@@ -1,8 +1,8 @@
 //! Decides what to do next, by comparing what should run with what is running. Pure, and safe to repeat.
 //!
-//! [`plan`] compares the [`Assignment`] with the [`Local`], and lists [`HeartAction`]s. It has no memory: `Local`
-//! shows which actions are in progress, and those are not listed again. An action that was lost is listed again at the
-//! next tick.
+//! [`plan`] compares the [`Assignment`] with the [`Local`] state, and lists [`HeartAction`]s. It has no memory:
+//! `Local` shows which actions are in progress, and these actions are not listed again. An action that was lost is
+//! listed again at the next tick.
 
 use std::collections::BTreeMap;
 
@@ -23,7 +23,7 @@ pub enum HeartAction {
     /// Run the startup commands if they are due, then start the process.
     Launch(InstanceId),
     /// Cancel the instance's task.
-    GiveUp(InstanceId),
+    CancelTask(InstanceId),
     /// Ask the process to end.
     Stop(InstanceId),
     /// Kill what is left of the process.
@@ -55,11 +55,12 @@ enum DesiredState {
 pub fn plan(assignment: &Assignment, local: &Local, now: Moment) -> Vec<HeartAction> {
     let assigned: BTreeMap<InstanceId, &AssignedInstance> =
         assignment.instances.iter().map(|instance| (instance.id, instance)).collect();
-    let instances = local.instances.iter().filter_map(|(id, actual)| {
+
+    let instance_actions = local.instances.iter().filter_map(|(id, actual)| {
         let desired = desired_state(assigned.get(id).copied(), actual, local.fence);
         plan_instance(*id, actual, desired, now)
     });
-    instances.chain(plan_builds(assignment, local)).collect()
+    instance_actions.chain(plan_builds(assignment, local)).collect()
 }
 
 /// When the heart itself kills a process that is told to end at `now`.
@@ -68,77 +69,110 @@ pub fn kill_at(assignment: &Assignment, local: &Local, id: InstanceId, now: Mome
     if is_exclusive && local.fence == Fence::Closed {
         return now.after(FENCE_GRACE);
     }
+
     let grace = local.instances.get(&id).map_or(Span(0), |actual| actual.entry.grace);
     now.after(grace).after(KILL_MARGIN)
 }
 
+/// The state that an instance should have. `assigned` is none if the instance is not in the assignment.
 fn desired_state(assigned: Option<&AssignedInstance>, actual: &LocalInstance, fence: Fence) -> DesiredState {
     let Some(assigned) = assigned else {
         return DesiredState::Gone;
     };
+    // An instance whose package has changed is removed, and then laid out again.
     if assigned.package.digest != actual.entry.package.digest {
         return DesiredState::Gone;
     }
-    let is_allowed = match fence {
+
+    let may_run_exclusively = match fence {
         Fence::Open => true,
         Fence::Unconfirmed => actual.condition != Condition::Idle,
         Fence::Closed => false,
     };
+    let is_fenced = assigned.exclusive && !may_run_exclusively;
+    let is_resting = actual.stays_asleep() || actual.entry.is_finished;
+
     match assigned.goal {
         InstanceGoal::Registered => DesiredState::LaidOut,
-        InstanceGoal::Running if actual.stays_asleep() || actual.entry.is_finished => DesiredState::LaidOut,
-        InstanceGoal::Running if assigned.exclusive && !is_allowed => DesiredState::LaidOut,
+        InstanceGoal::Running if is_resting || is_fenced => DesiredState::LaidOut,
         InstanceGoal::Running => DesiredState::Running,
     }
 }
 
+/// The next step that brings an instance closer to its desired state, if a step is due.
 fn plan_instance(id: InstanceId, actual: &LocalInstance, desired: DesiredState, now: Moment) -> Option<HeartAction> {
+    // An instance has one task at a time, so a running task can only be canceled.
     if let Some(work) = actual.work {
         let is_wanted = match work {
             Work::LayingOut => desired != DesiredState::Gone,
             Work::Launching => desired == DesiredState::Running,
-            Work::GivingUp | Work::Removing | Work::Clearing => true,
+            Work::Canceling | Work::Removing | Work::Clearing => true,
         };
-        return (!is_wanted).then_some(HeartAction::GiveUp(id));
+        return if is_wanted { None } else { Some(HeartAction::CancelTask(id)) };
     }
-    match (&actual.condition, desired) {
-        (Condition::Stopping { kill_at, .. }, _) => (*kill_at <= now).then_some(HeartAction::Kill(id)),
-        (Condition::Failing { .. }, _)
-        | (Condition::Starting(_) | Condition::Running { .. }, DesiredState::Gone | DesiredState::LaidOut) => {
-            Some(HeartAction::Stop(id))
-        }
-        (Condition::Starting(_) | Condition::Running { .. }, DesiredState::Running) => None,
-        (Condition::Idle, _) if actual.clear_reason.is_some() => Some(HeartAction::ClearTemporary(id)),
-        (Condition::Idle, _) if !actual.is_due(now) && desired != DesiredState::Gone => None,
-        (Condition::Idle, DesiredState::Gone) => actual.is_removable(now).then_some(HeartAction::Remove(id)),
-        (Condition::Idle, DesiredState::LaidOut | DesiredState::Running) if !actual.entry.is_laid_out => {
-            Some(HeartAction::LayOut(id))
-        }
-        (Condition::Idle, DesiredState::LaidOut) => None,
-        (Condition::Idle, DesiredState::Running) => Some(HeartAction::Launch(id)),
+
+    match &actual.condition {
+        Condition::Idle => plan_idle_instance(id, actual, desired, now),
+        Condition::Starting(_) | Condition::Running { .. } if desired == DesiredState::Running => None,
+        Condition::Starting(_) | Condition::Running { .. } | Condition::Failing { .. } => Some(HeartAction::Stop(id)),
+        Condition::Stopping { kill_at, .. } if *kill_at <= now => Some(HeartAction::Kill(id)),
+        Condition::Stopping { .. } => None,
     }
 }
 
+/// The next step for an instance that has neither a process nor a task.
+fn plan_idle_instance(
+    id: InstanceId,
+    actual: &LocalInstance,
+    desired: DesiredState,
+    now: Moment,
+) -> Option<HeartAction> {
+    if actual.clear_reason.is_some() {
+        return Some(HeartAction::ClearTemporary(id));
+    }
+    if desired == DesiredState::Gone {
+        return actual.is_removable(now).then_some(HeartAction::Remove(id));
+    }
+
+    // After a failure, the next attempt waits for its backoff.
+    if !actual.is_due(now) {
+        return None;
+    }
+    if !actual.entry.is_laid_out {
+        return Some(HeartAction::LayOut(id));
+    }
+
+    (desired == DesiredState::Running).then_some(HeartAction::Launch(id))
+}
+
+/// Starts the builds that are newly assigned, and cancels or forgets the builds that are no longer assigned.
 fn plan_builds<'a>(assignment: &'a Assignment, local: &'a Local) -> impl Iterator<Item = HeartAction> + 'a {
     let to_start = assignment
         .builds
         .iter()
         .filter(|build| {
+            let Some(actual) = local.builds.get(&build.job) else {
+                return true;
+            };
             // A deployment's job first has a build and later release commands, perhaps on the same node.
-            let actual = local.builds.get(&build.job);
-            actual.is_none_or(|actual| actual.is_release != build.is_release && is_final(&actual.state))
+            let is_next_stage = actual.is_release_command != build.is_release_command;
+            is_next_stage && is_final(&actual.state)
         })
         .map(|build| HeartAction::Build(build.job));
-    let end = local.builds.iter().filter_map(|(job, actual)| {
+
+    let to_end = local.builds.iter().filter_map(|(job, actual)| {
         let is_assigned = assignment.builds.iter().any(|build| build.job == *job);
+        if is_assigned {
+            return None;
+        }
         match actual.state {
-            _ if is_assigned => None,
             BuildState::Running if actual.is_aborted => None,
             BuildState::Running => Some(HeartAction::AbortBuild(*job)),
             BuildState::Succeeded { .. } | BuildState::Failed { .. } => Some(HeartAction::ForgetBuild(*job)),
         }
     });
-    to_start.chain(end)
+
+    to_start.chain(to_end)
 }
 
 #[cfg(test)]

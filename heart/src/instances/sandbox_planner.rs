@@ -23,7 +23,7 @@ use crate::failure::failure;
 use crate::machine::directories::{Directories, LAYER_FILES, WorkDirectory};
 use crate::machine::processes::ProcessIdentity;
 use crate::process::shim::{LogLimits, Secrets, Spawner, Specification, Started};
-use crate::sandbox::build::SITE;
+use crate::sandbox::build::NEW_ROOT;
 use crate::sandbox::group::Groups;
 use crate::sandbox::{Files, LAYER_WORK, MemoryRank, Mount, PLATFORM, Priority, Sandbox, apparmor, chown_all, quota};
 
@@ -110,7 +110,7 @@ fn describe_exposure(reason: &str) -> String {
     format!("applications can see the files and processes of each other and of this machine{rights}: {reason}")
 }
 
-/// A record that such sandboxes could be built since the machine was booted.
+/// A record that sandboxes with this kind of files could be built since the machine was booted.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct ProbeRecord {
     boot_id: String,
@@ -132,6 +132,7 @@ impl NodeProbe<'_> {
         if planner.settings.isolation == config::Isolation::None {
             return Ok(planner);
         }
+
         planner.prepare_groups();
         if !geteuid().is_root() {
             let text = "applications run as the agent's user, because the agent is not root";
@@ -140,7 +141,7 @@ impl NodeProbe<'_> {
             match self.has_quotas() {
                 Ok(has_quotas) => planner.has_quotas = has_quotas,
                 Err(error) => {
-                    planner.limitations.push(format!("disk space is measured, but not limited by quotas: {error}"))
+                    planner.limitations.push(format!("disk space is measured, but not limited by quotas: {error}"));
                 }
             }
         }
@@ -149,6 +150,7 @@ impl NodeProbe<'_> {
                 .limitations
                 .push(format!("the machine's AppArmor profiles apply to programs in sandboxes: {error}"));
         }
+
         let mut reasons = Vec::new();
         for files in [assignment::Files::Layered, assignment::Files::Copied] {
             planner.files = files;
@@ -161,6 +163,7 @@ impl NodeProbe<'_> {
                 Err(reason) => reasons.push(reason),
             }
         }
+
         planner.files = assignment::Files::Shared;
         let reason = crate::machine::kernel::too_old()
             .or_else(blocked_by_apparmor)
@@ -175,34 +178,34 @@ impl NodeProbe<'_> {
     }
 
     fn has_quotas(&self) -> io::Result<bool> {
-        let empty = self.config.data_dir.join(SITE);
+        let empty = self.config.data_dir.join(NEW_ROOT);
         fs::create_dir_all(&empty)?;
         quota::is_supported(&self.config.data_dir, &empty)
     }
 
     /// Runs a program that does nothing in an ordinary sandbox.
     ///
-    /// If it worked before in this boot, it still does: the failure is temporary, and must not cost instances their
-    /// sandboxes. A full disk says nothing about what the machine can do, so then a success from an earlier boot is
-    /// enough too.
+    /// If the test succeeded before in this boot, sandboxes still work: the failure is temporary, and must not cost
+    /// instances their sandboxes. A full disk says nothing about what the machine can do, so then a success from an
+    /// earlier boot is enough too.
     fn probe(&self, planner: &SandboxPlanner) -> Result<(), String> {
         let directory = planner.directories.sandbox_probe();
         let record_path = planner.directories.probe_record();
         let record = ProbeRecord::of(planner.files).map_err(|error| error.to_string())?;
+
         let result = self.run_in(planner).unwrap_or_else(|error| Err(error.to_string()));
         if let Err(error) = remove_if_present(directory.root()) {
             tracing::warn!(%error, "could not remove the files of the sandbox test");
         }
-        let stored = fs::read(&record_path).ok();
-        let stored = stored.and_then(|text| serde_json::from_slice::<ProbeRecord>(&text).ok());
-        let is_known = |reason: &str| {
-            let full = io::Error::from_raw_os_error(NO_SPACE).to_string();
-            stored
-                .as_ref()
-                .is_some_and(|stored| stored == &record || (stored.files == record.files && reason.contains(&full)))
+
+        let stored = fs::read(&record_path).ok().and_then(|text| serde_json::from_slice::<ProbeRecord>(&text).ok());
+        let has_worked_before = |reason: &str| {
+            let is_disk_full = reason.contains(&io::Error::from_raw_os_error(NO_SPACE).to_string());
+            stored.as_ref().is_some_and(|stored| stored == &record || (stored.files == record.files && is_disk_full))
         };
+
         match result {
-            Err(reason) if is_known(&reason) => {
+            Err(reason) if has_worked_before(&reason) => {
                 tracing::warn!(
                     reason,
                     "could not test the sandbox: using sandboxes anyway, because an earlier test succeeded"
@@ -226,6 +229,7 @@ impl NodeProbe<'_> {
             Ok(sandbox) => sandbox,
             Err(reason) => return Ok(Err(reason)),
         };
+
         let specification = Specification {
             instance: InstanceId(0),
             arguments: vec![NO_OP_PROGRAM.to_owned()],
@@ -240,6 +244,7 @@ impl NodeProbe<'_> {
             lease: None,
             sandbox: Some(sandbox),
         };
+
         let request = specification.write(&directory.run())?;
         match self.spawner.spawn(&request) {
             Ok(Started::Running(record)) => {
@@ -273,9 +278,11 @@ impl SandboxPlanner {
         let groups = match Groups::prepare(self.directories.root()) {
             Ok(groups) => groups,
             Err(reason) => {
-                return self.limitations.push(format!("limits are not enforced: {reason}"));
+                self.limitations.push(format!("limits are not enforced: {reason}"));
+                return;
             }
         };
+
         self.limitations.extend(groups.missing_controllers().into_iter().map(|controller| {
             format!("`limits.{controller}` is not enforced: the kernel does not offer this cgroup controller")
         }));
@@ -289,12 +296,14 @@ impl SandboxPlanner {
     fn sample(&self) -> io::Result<Result<Sandbox, String>> {
         let directory = self.directories.sandbox_probe();
         remove_if_present(directory.root())?;
-        fs::create_dir_all(self.directories.root().join(SITE))?;
+        fs::create_dir_all(self.directories.root().join(NEW_ROOT))?;
         fs::create_dir_all(directory.tree())?;
         fs::create_dir_all(directory.code())?;
+
         let user = geteuid().is_root().then(|| *self.settings.users.start());
         self.make_layer(&directory, user)?;
         self.make_writable(&directory, user)?;
+
         let inputs = SandboxInputs {
             application: ApplicationId(0),
             home: common::application::HOME,
@@ -312,7 +321,7 @@ impl SandboxPlanner {
     /// How this node isolates applications, for the cluster.
     pub(crate) fn isolation(&self) -> Isolation {
         let has_sandboxes = self.files != assignment::Files::Shared;
-        let groups = self.groups.as_ref().filter(|_| has_sandboxes);
+        let groups = if has_sandboxes { self.groups.as_ref() } else { None };
         Isolation {
             files: self.files,
             has_users: has_sandboxes && geteuid().is_root(),
@@ -328,8 +337,8 @@ impl SandboxPlanner {
         if directory.code().is_dir() {
             return true;
         }
-        let user = self.user(application).ok().flatten();
-        let user = user.unwrap_or_else(|| geteuid().as_raw());
+
+        let user = self.user(application).ok().flatten().unwrap_or_else(|| geteuid().as_raw());
         let owner = fs::metadata(directory.tree()).map(|tree| tree.uid());
         self.has_layers() && directory.layer().is_dir() && owner.is_ok_and(|owner| owner == user)
     }
@@ -344,25 +353,29 @@ impl SandboxPlanner {
         if self.files == assignment::Files::Shared || !geteuid().is_root() {
             return Ok(None);
         }
+
         let users = &self.settings.users;
-        let number = u32::try_from(application.0).ok();
-        let user = number.and_then(|number| users.start().checked_add(number));
-        user.filter(|user| users.contains(user)).map(Some).ok_or_else(|| {
-            let text = format!(
-                "`application_users` in paasmaker.yml ({}-{}) has no user ID for the application: widen the range",
-                users.start(),
-                users.end()
-            );
-            failure(FailureCode::LaunchFailed, text)
-        })
+        if let Ok(number) = u32::try_from(application.0)
+            && let Some(user) = users.start().checked_add(number)
+            && users.contains(&user)
+        {
+            return Ok(Some(user));
+        }
+
+        let text = format!(
+            "`application_users` in paasmaker.yml ({}-{}) has no user ID for the application: widen the range",
+            users.start(),
+            users.end()
+        );
+        Err(failure(FailureCode::LaunchFailed, text))
     }
 
     /// Where processes with a sandbox see the package; none on a node without sandboxes.
     pub(crate) fn home<'a>(&self, wanted: Option<&'a str>) -> Option<&'a str> {
-        wanted.filter(|_| self.files != assignment::Files::Shared)
+        if self.files == assignment::Files::Shared { None } else { wanted }
     }
 
-    /// The limits of an instance: those of its manifest, then the defaults of the node.
+    /// The limits of an instance: the limits in its manifest, then the defaults of the node.
     pub(crate) fn limits(&self, requested: Limits) -> Limits {
         requested.or(self.settings.limits)
     }
@@ -372,19 +385,21 @@ impl SandboxPlanner {
         let directory = inputs.directory;
         let heart = self.directories.root();
         let relative = |path: PathBuf| path.strip_prefix(heart).map(Path::to_owned).unwrap_or(path);
-        let files = match directory.layer().is_dir() && self.has_layers() {
-            true => Files::Layered { tree: relative(directory.tree()), layer: relative(directory.layer()) },
-            false => Files::Own(relative(directory.code())),
+        let files = if directory.layer().is_dir() && self.has_layers() {
+            Files::Layered { tree: relative(directory.tree()), layer: relative(directory.layer()) }
+        } else {
+            Files::Own(relative(directory.code()))
         };
         let quota = match &files {
             Files::Layered { .. } if self.has_quotas => {
                 let layer = directory.layer();
-                // The first one has the project's number, so it is the one that the application cannot change.
+                // The first directory has the project's number, so it must be one that the application cannot change.
                 let changed = [LAYER_WORK, LAYER_FILES].map(|name| layer.join(name));
                 changed.into_iter().chain([directory.temporary()]).collect()
             }
             _ => Vec::new(),
         };
+
         let mut mounts: Vec<Mount> = system::mounts().collect();
         let platform = Path::new(PLATFORM);
         mounts.push(Mount::read(&self.pm, platform.join("pm")));
@@ -394,12 +409,12 @@ impl SandboxPlanner {
         mounts.extend(inputs.mounts);
         let temp_dirs = TEMPORARY.iter().filter(|dir| Path::new(dir).is_dir());
         mounts.extend(temp_dirs.map(|dir| Mount::write(directory.temporary(), dir)));
-        for host in &self.settings.host_directories {
-            let HostDirectory { path, is_writable } = host;
+        for HostDirectory { path, is_writable } in &self.settings.host_directories {
             if path.exists() {
                 mounts.push(Mount { is_writable: *is_writable, ..system::read_only_mount(path.clone()) });
             }
         }
+
         Ok(Sandbox {
             beside: None,
             image: None,
@@ -430,7 +445,8 @@ impl SandboxPlanner {
         for name in [LAYER_FILES, LAYER_WORK] {
             fs::create_dir_all(partial.join(name))?;
         }
-        // It replaces the tree's root directory, so it needs the same mode.
+
+        // This directory replaces the tree's root directory, so it needs the same mode.
         let files = partial.join(LAYER_FILES);
         fs::set_permissions(&files, fs::metadata(directory.tree())?.permissions())?;
         set_owner(&files, user)?;
@@ -444,7 +460,8 @@ impl SandboxPlanner {
         // The usual mode of `/tmp`.
         fs::set_permissions(&temporary, Permissions::from_mode(0o1777))?;
         set_owner(&temporary, user)?;
-        // If it was unpacked when the node had no sandboxes, the copy belongs to the heart.
+
+        // If the package was unpacked when the node had no sandboxes, the copy belongs to the heart.
         let code = directory.code();
         if code.is_dir() { chown_all(&code, user) } else { Ok(()) }
     }

@@ -35,6 +35,7 @@ pub(crate) async fn check(directories: &[SharedDirectory], user: Option<u32>) ->
             });
             thread.await.map_err(io::Error::other)?
         };
+
         let reason = match tokio::time::timeout(RESPONSE_LIMIT, checking).await {
             Ok(Ok(())) => continue,
             Ok(Err(error)) => error.to_string(),
@@ -46,25 +47,28 @@ pub(crate) async fn check(directories: &[SharedDirectory], user: Option<u32>) ->
     Ok(())
 }
 
-/// Gives a new folder to the application's user. Never takes it from another user, as whom instances on other nodes
-/// may be running.
+/// Gives a new folder to the application's user. Never takes a folder from another user, because instances on other
+/// nodes may be running as that user.
 fn claim(directory: &SharedDirectory, user: Option<u32>) -> io::Result<()> {
     check_mounted(&directory.mount_point).map_err(|error| {
         io::Error::other(format!(
             "{error}: mount the shared storage there, or keep the application off this node with `placement`"
         ))
     })?;
-    let agent = geteuid().as_raw();
-    let wanted = user.unwrap_or(agent);
+
+    let agent_user = geteuid().as_raw();
+    let application_user = user.unwrap_or(agent_user);
     for path in [directory.files(), directory.folder.join(REPLACED_FILES)] {
-        let shown = path.display();
+        let location = path.display();
         let metadata = fs::metadata(&path).map_err(|error| {
-            io::Error::other(format!("could not open {shown}: {error}: check that all nodes mount the same storage"))
+            io::Error::other(format!("could not open {location}: {error}: check that all nodes mount the same storage"))
         })?;
+
         let owner = metadata.uid();
-        if owner != wanted && owner != agent {
+        if owner != application_user && owner != agent_user {
             return Err(io::Error::other(format!(
-                "{shown} belongs to user {owner}, but the application runs as user {wanted} here: set the same `application_users` in the paasmaker.yml of all nodes"
+                "{location} belongs to user {owner}, but the application runs as user {application_user} here: \
+                 set the same `application_users` in the paasmaker.yml of all nodes"
             )));
         }
         chown_all(&path, user)?;
@@ -74,21 +78,21 @@ fn claim(directory: &SharedDirectory, user: Option<u32>) -> io::Result<()> {
 
 /// The mounts for a sandbox.
 pub(crate) fn mounts(directories: &[SharedDirectory]) -> impl Iterator<Item = Mount> {
-    directories.iter().map(|one| Mount::write(one.files(), sandbox_path(one)))
+    directories.iter().map(|directory| Mount::write(directory.files(), sandbox_path(directory)))
 }
 
 /// The additional mounts for the client of a service, which renames files between the live and the replaced ones.
 pub(crate) fn client_mounts(directories: &[SharedDirectory]) -> impl Iterator<Item = Mount> {
     let folders = Path::new(CLIENT_FOLDERS);
-    directories.iter().map(|one| Mount::write(&one.folder, folders.join(one.service.as_str())))
+    directories.iter().map(|directory| Mount::write(&directory.folder, folders.join(directory.service.as_str())))
 }
 
 /// Replaces the paths in `PM_SERVICES` with those on the node, for processes without a sandbox.
 pub(crate) fn use_host_paths(directories: &[SharedDirectory], environment: &mut BTreeMap<String, String>) {
     let quoted = |path: PathBuf| serde_json::json!(path.to_string_lossy()).to_string();
     if let Some(services) = environment.get_mut("PM_SERVICES") {
-        for one in directories {
-            *services = services.replace(&quoted(sandbox_path(one)), &quoted(one.files()));
+        for directory in directories {
+            *services = services.replace(&quoted(sandbox_path(directory)), &quoted(directory.files()));
         }
     }
 }

@@ -29,10 +29,11 @@ impl Snapshot {
             .flat_map(|assignment| &assignment.instances)
             .map(|assigned| (assigned.id, assigned.goal))
             .collect();
+
         Self {
-            cluster: assignment.map_or_else(String::new, |instance| instance.cluster.clone()),
-            node_ttl: assignment.map_or(Span(0), |instance| instance.node_ttl),
-            assignment: assignment.map_or(Generation(0), |instance| instance.generation),
+            cluster: assignment.map_or_else(String::new, |assignment| assignment.cluster.clone()),
+            node_ttl: assignment.map_or(Span(0), |assignment| assignment.node_ttl),
+            assignment: assignment.map_or(Generation(0), |assignment| assignment.generation),
             instances: local
                 .instances
                 .iter()
@@ -43,7 +44,7 @@ impl Snapshot {
                 .iter()
                 .map(|(job, build)| BuildReport {
                     job: *job,
-                    is_release: build.is_release,
+                    is_release_command: build.is_release_command,
                     state: build.state.clone(),
                     tools: build.tools.clone(),
                 })
@@ -60,6 +61,7 @@ fn instance_report(id: InstanceId, instance: &LocalInstance, goal: Option<Instan
         InstanceState::Running => instance.entry.last_failure.as_ref(),
         _ => None,
     };
+
     InstanceReport {
         id,
         state,
@@ -67,7 +69,7 @@ fn instance_report(id: InstanceId, instance: &LocalInstance, goal: Option<Instan
         pid: instance.condition.process().map(|process| process.application.pid),
         restarts: instance.entry.restarts,
         failure: failure.cloned(),
-        unready: (state == InstanceState::Running).then(|| instance.entry.unready.clone()).flatten(),
+        unready: if state == InstanceState::Running { instance.entry.unready.clone() } else { None },
         // The reporter adds the usage (`sandbox::Watched`), because it changes constantly.
         usage: None,
     }
@@ -79,18 +81,20 @@ fn state(instance: &LocalInstance, goal: Option<InstanceGoal>) -> InstanceState 
     if (instance.entry.is_asleep || is_completed) && goal == Some(InstanceGoal::Running) {
         return InstanceState::Running;
     }
+
     match instance.work {
         Some(Work::LayingOut) => return InstanceState::Allocated,
         // Startup commands are part of the registration.
         Some(Work::Launching) if instance.entry.needs_startup => return InstanceState::Registered,
         Some(Work::Launching) => return InstanceState::Starting,
-        Some(Work::GivingUp) => return InstanceState::Stopping,
+        Some(Work::Canceling) => return InstanceState::Stopping,
         Some(Work::Removing) => return InstanceState::Stopped,
         Some(Work::Clearing) | None => {}
     }
+
     match &instance.condition {
-        // Hide that other processes listen on the first ports, because another port is tried.
         Condition::Starting(_) => InstanceState::Starting,
+        // Hide that other processes listen on the first ports, because another port is tried.
         _ if instance.tries_another_port() => InstanceState::Starting,
         Condition::Running { .. } => InstanceState::Running,
         Condition::Failing { .. } => InstanceState::Failed,
@@ -106,6 +110,7 @@ fn idle_state(instance: &LocalInstance, goal: Option<InstanceGoal>) -> InstanceS
         Some(InstanceGoal::Registered) => !instance.entry.is_laid_out,
         None => false,
     };
+
     if instance.entry.failure.is_some() && is_wanted {
         InstanceState::Failed
     } else if goal.is_none() || instance.entry.runs > 0 {

@@ -5,8 +5,8 @@
 //! events ─────┼─► Local ─► plan ┼─► tasks (execute, build) ──► events
 //! deadlines ──┘                 └─► snapshot ──► reports
 //! ```
-//! [`MainLoop`] owns the [`Local`], and only it may change that. It never waits for a process, a pacemaker or a disk:
-//! tasks do, and report by events.
+//! [`MainLoop`] owns the [`Local`] state, which nothing else may change. The loop never waits for a process, a
+//! pacemaker or a disk: tasks do the waiting, and report by events.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -32,15 +32,20 @@ use crate::process::shim::ProcessRecord;
 /// How many events to apply before planning again, so that a burst needs only one plan.
 const EVENTS_PER_TICK: usize = 256;
 
-/// How long after creating a directory to flush it to disk. The delay keeps this out of the way of starting instances,
-/// and combines several directories, because it flushes the whole file system.
+/// How long after creating a directory to flush it to disk. A flush covers the whole file system, so the delay keeps it
+/// out of the way of starting instances, and combines several directories.
 const HOUSEKEEPING_DELAY: Span = Span::seconds(5);
 
 /// How often housekeeping runs if nothing changes, because kept logs expire.
 const HOUSEKEEPING_INTERVAL: Span = Span::seconds(60 * 60);
 
-/// A request to keep an instance awake, and the channel for the answer: true if the instance runs.
-pub(crate) type WakeRequest = (InstanceId, oneshot::Sender<bool>);
+/// A request to keep an instance awake.
+#[derive(Debug)]
+pub(crate) struct WakeRequest {
+    pub(crate) instance: InstanceId,
+    /// The channel for the answer: true if the instance runs.
+    pub(crate) reply: oneshot::Sender<bool>,
+}
 
 /// The state of the main loop.
 #[derive(Debug)]
@@ -89,13 +94,15 @@ impl MainLoop {
         let contact = Arc::clone(&self.contact);
         self.apply_assignment();
         self.housekeeping.plan(self.clock.now());
+
         let pause = self.pause.clone();
         let mut is_crowded = self.executor.watch_disk();
-        let mut waking = Vec::new();
+        let mut waiting_wakes = Vec::new();
+
         while !pause.is_cancelled() {
             self.tick();
-            waking = self.answer_wakes(waking);
-            let wake = self.next_wakeup();
+            waiting_wakes = self.answer_wakes(waiting_wakes);
+            let wakeup = self.next_wakeup();
             tokio::select! {
                 () = shutdown.cancelled() => break,
                 () = pause.cancelled() => break,
@@ -109,18 +116,19 @@ impl MainLoop {
                 Ok(()) = is_crowded.changed() => self.housekeeping.plan(self.clock.now()),
                 Some(event) = self.events.recv() => self.handle_events(event),
                 Some(request) = self.wake_requests.recv() => {
-                    self.local.record_request(request.0, self.clock.now());
-                    waking.push(request);
+                    self.local.record_request(request.instance, self.clock.now());
+                    waiting_wakes.push(request);
                 }
-                () = tokio::time::sleep_until(wake) => {}
+                () = tokio::time::sleep_until(wakeup) => {}
             }
         }
+
         for cancelled in self.work.values().chain(self.builds.values()) {
             cancelled.cancel();
         }
         // Later events of the tasks are ignored; the next heart finds the results on disk.
         self.events.close();
-        drop((self.wake_requests, waking));
+        drop((self.wake_requests, waiting_wakes));
         if pause.is_cancelled() {
             // Reports continue meanwhile.
             shutdown.cancelled().await;
@@ -130,14 +138,17 @@ impl MainLoop {
     fn next_wakeup(&self) -> tokio::time::Instant {
         /// The longest sleep if nothing is due, long enough to cost nothing.
         const SLEEP_MAX: Span = Span::seconds(60);
+
         let now = self.clock.now();
         let Housekeeping { due, is_running } = self.housekeeping;
         let may_begin_housekeeping = !is_running && self.assignments.borrow().is_some();
+
         let deadlines = [
             self.local.next_deadline(now),
             self.fence.deadline(self.contact.last_contact()),
             if may_begin_housekeeping { due } else { None },
         ];
+
         let next = deadlines.into_iter().flatten().min();
         let span = next.map_or(SLEEP_MAX, |next| next.since(now).min(SLEEP_MAX));
         tokio::time::Instant::now() + span.duration()
@@ -148,8 +159,7 @@ impl MainLoop {
     }
 
     fn apply_assignment(&mut self) {
-        let newest = self.assignments.borrow_and_update().clone();
-        let Some(assignment) = newest else { return };
+        let Some(assignment) = self.assignments.borrow_and_update().clone() else { return };
         tracing::debug!(generation = %assignment.generation, "assignment");
         self.housekeeping.plan(self.clock.now());
     }
@@ -183,18 +193,19 @@ impl MainLoop {
             Event::Ended { instance, .. } => {
                 self.executor.stopping().remove(instance);
             }
-            // Its tree may be unused now.
+            // The instance's tree may be unused now.
             Event::Removed { .. } => self.housekeeping.plan(now),
             Event::Passed { .. }
             | Event::Succeeded { .. }
             | Event::HealthChanged { .. }
             | Event::CheckFailed { .. }
-            | Event::Outgrown { .. }
-            | Event::DiskShort { .. }
+            | Event::DiskLimitExceeded { .. }
+            | Event::DiskNearlyFull { .. }
             | Event::Cleared { .. }
             | Event::ToolChosen { .. }
             | Event::BuildChanged { .. } => {}
         }
+
         self.local.apply(event, now);
     }
 
@@ -202,6 +213,7 @@ impl MainLoop {
     fn tick(&mut self) {
         let now = self.clock.now();
         self.local.reset_restarts(now);
+
         let fence = self.contact.evaluate(&mut self.fence, now);
         if fence != self.local.fence {
             tracing::info!(?fence, "the lease of exclusive instances changed");
@@ -210,6 +222,7 @@ impl MainLoop {
         if fence == Fence::Unconfirmed {
             self.contact.confirm.notify_one();
         }
+
         if let Some(assignment) = self.assignment() {
             self.local.add_assigned(&assignment, &self.boot_id);
             for assigned in &assignment.instances {
@@ -233,11 +246,16 @@ impl MainLoop {
     /// Answers wake requests, and returns those whose instances are still starting.
     fn answer_wakes(&self, requests: Vec<WakeRequest>) -> Vec<WakeRequest> {
         let mut waiting = Vec::new();
-        for (id, sender) in requests {
-            match self.local.is_awake(id).or_else(|| self.assignment().is_none().then_some(false)) {
+        for request in requests {
+            let answer = match self.local.is_awake(request.instance) {
+                None if self.assignment().is_none() => Some(false),
+                answer => answer,
+            };
+            if let Some(is_awake) = answer {
                 // This fails if the router has stopped waiting.
-                Some(is_awake) => sender.send(is_awake).unwrap_or_default(),
-                None => waiting.extend((!sender.is_closed()).then_some((id, sender))),
+                request.reply.send(is_awake).ok();
+            } else if !request.reply.is_closed() {
+                waiting.push(request);
             }
         }
         waiting
@@ -246,6 +264,7 @@ impl MainLoop {
     fn execute(&mut self, action: HeartAction, assignment: &Assignment, now: Moment) {
         tracing::debug!(?action, "acting");
         self.executor.metrics.record_action();
+
         match action {
             HeartAction::LayOut(id) => {
                 let Some(assigned) = find(assignment, id) else {
@@ -261,7 +280,7 @@ impl MainLoop {
                 };
                 self.launch(assigned, now);
             }
-            HeartAction::GiveUp(id) => {
+            HeartAction::CancelTask(id) => {
                 self.local.begin_cancel(id);
                 if let Some(cancelled) = self.work.get(&id) {
                     cancelled.cancel();
@@ -280,8 +299,7 @@ impl MainLoop {
                 }
             }
             HeartAction::Remove(id) => {
-                let instance = self.local.instances.get(&id);
-                let application = instance.map(|instance| instance.entry.application);
+                let application = self.local.instances.get(&id).map(|instance| instance.entry.application);
                 self.local.begin_remove(id);
                 self.executor.remove(application.unwrap_or_default(), id);
             }
@@ -307,11 +325,13 @@ impl MainLoop {
         if is_restart {
             self.executor.metrics.record_restart();
         }
+
         let had_port = self.has_port(id) || assigned.standalone;
         if let Err(no_port) = self.local.begin_launch(assigned, ports::BY_BINDING, now) {
             tracing::error!(instance = %id, error = %no_port, "could not start an instance");
             return;
         }
+
         let Some(actual) = self.local.instances.get(&id) else {
             return;
         };
@@ -319,6 +339,7 @@ impl MainLoop {
         let recorded = self.journal.record(id, Some(&entry));
         // A new port must be in the journal before a process uses it. The number of runs need not be.
         let journaled = (!had_port).then_some(recorded);
+
         let cancelled = self.begin_work(id);
         self.executor.launch(Launch {
             one_off: None,
@@ -352,7 +373,8 @@ impl MainLoop {
         let Some(assigned) = assignment.builds.iter().find(|build| build.job == job) else {
             return;
         };
-        self.local.begin_build(job, assigned.is_release);
+
+        self.local.begin_build(job, assigned.is_release_command);
         let cancelled = self.executor.shutdown.child_token();
         self.builds.insert(job, cancelled.clone());
         self.executor.build(assigned.clone(), cancelled);
@@ -364,7 +386,7 @@ impl MainLoop {
         cancelled
     }
 
-    /// Passes all changed entries to the journal, without waiting.
+    /// Passes all changed entries to the journal, without waiting until they are on disk.
     fn write_journal(&mut self) {
         let removed: Vec<InstanceId> =
             self.journal.instances().filter(|id| !self.local.instances.contains_key(id)).collect();
@@ -382,6 +404,7 @@ impl MainLoop {
         if !is_due || self.housekeeping.is_running {
             return;
         }
+
         self.housekeeping = Housekeeping { due: None, is_running: true };
         let instances = self
             .local

@@ -74,9 +74,9 @@ struct WatchedRun {
 impl UsageMonitor {
     /// Measures the instances of `snapshot`, and publishes the results.
     pub(crate) fn new(executor: Executor, snapshot: watch::Receiver<Snapshot>) -> (Self, watch::Receiver<Arc<Usages>>) {
-        let (usages, seen) = watch::channel(Arc::default());
-        let watched = Self { executor, snapshot, usages };
-        (watched, seen)
+        let (usages, receiver) = watch::channel(Arc::default());
+        let monitor = Self { executor, snapshot, usages };
+        (monitor, receiver)
     }
 
     /// Measures until the agent shuts down.
@@ -94,6 +94,7 @@ impl UsageMonitor {
                     running.any(|report| runs.get(&report.id).is_none_or(|run| run.started.is_none()))
                 }).map_ok(drop) => false,
             };
+
             let reports = self.snapshot.borrow().instances.clone();
             let directories = self.executor.directories.clone();
             let round = rounds;
@@ -106,25 +107,31 @@ impl UsageMonitor {
                         continue;
                     };
                     let is_new = has_started(report) && run.started.is_none();
-                    run.started = run.started.or_else(|| is_new.then(Instant::now));
-                    if (is_round || is_new) && run.poll(if is_new { 0 } else { round }) {
+                    if is_new {
+                        run.started = Some(Instant::now());
+                    }
+                    let due_round = if is_new { 0 } else { round };
+                    if (is_round || is_new) && run.poll(due_round) {
                         active.push(report.id);
                     }
                 }
                 (runs, active)
             });
+
             // This fails only when the runtime is shutting down.
-            let Ok((found, active)) = polled.await else {
+            let Ok((polled_runs, active)) = polled.await else {
                 return;
             };
-            runs = found;
+            runs = polled_runs;
+
             nudge(&self.executor.directories, active).await;
             self.publish(&runs);
+
             for (id, run) in &mut runs {
                 if let Some(failure) = run.quota_failure() {
                     // Reported once: the run has been told to end.
                     run.sandbox = None;
-                    self.executor.send_event(Event::Outgrown { instance: *id, failure }).await;
+                    self.executor.send_event(Event::DiskLimitExceeded { instance: *id, failure }).await;
                 }
             }
         }
@@ -132,12 +139,12 @@ impl UsageMonitor {
 
     /// Publishes the measurements. Only a new path with unkept files is worth a report of its own.
     fn publish(&self, runs: &BTreeMap<InstanceId, WatchedRun>) {
-        let usages = runs.iter().filter(|(_, run)| run.sandbox.is_some());
-        let usages: Usages = usages.map(|(id, run)| (*id, run.usage.clone())).collect();
+        let usages: Usages =
+            runs.iter().filter(|(_, run)| run.sandbox.is_some()).map(|(id, run)| (*id, run.usage.clone())).collect();
         self.usages.send_if_modified(|published| {
             let count = |usage: &Usage| usage.unkept.len() + usage.new_databases.len() + usage.misplaced.len();
-            let known = |id| published.get(id).map_or(0, count);
-            let has_news = usages.iter().any(|(id, usage)| count(usage) > known(id));
+            let published_count = |id| published.get(id).map_or(0, count);
+            let has_news = usages.iter().any(|(id, usage)| count(usage) > published_count(id));
             *published = Arc::new(usages);
             has_news
         });
@@ -157,6 +164,7 @@ fn sync_runs(runs: &mut BTreeMap<InstanceId, WatchedRun>, reports: &[InstanceRep
         .map(|report| (report.id, report.pid.unwrap_or(0)))
         .collect();
     runs.retain(|id, run| running.get(id) == Some(&run.pid));
+
     for (id, pid) in running {
         runs.entry(id).or_insert_with(|| {
             let directory = directories.instance(id);
@@ -177,17 +185,19 @@ fn sync_runs(runs: &mut BTreeMap<InstanceId, WatchedRun>, reports: &[InstanceRep
 }
 
 impl WatchedRun {
-    /// Measures what is due in a round. Returns true if the instance may have run since the last.
+    /// Measures what is due in a round. Returns true if the instance may have run since the last round.
     fn poll(&mut self, round: u32) -> bool {
         let measure_disk = round.is_multiple_of(POLLS_PER_MEASUREMENT);
         if measure_disk {
             self.check_kept();
         }
+
         let has_run = self.sample_processor();
         self.may_have_written |= has_run;
         let Some(sandbox) = &self.sandbox else {
             return has_run;
         };
+
         if (has_run || round.is_multiple_of(POLLS_PER_IDLE_MEASUREMENT))
             && let Some(group) = &sandbox.group
             && let Some(memory) = group.used_memory()
@@ -195,6 +205,7 @@ impl WatchedRun {
             self.usage.memory = memory;
             self.usage.killed = group.refused().memory;
         }
+
         if self.may_have_written || round == 0 {
             self.measure_files(measure_disk);
         }
@@ -211,17 +222,19 @@ impl WatchedRun {
         let Some((before, at)) = self.last_sample.replace((total, now)) else {
             return true;
         };
+
         let elapsed = u64::try_from((now - at).as_micros()).unwrap_or(u64::MAX);
         self.usage.cpu_milli = total.saturating_sub(before).saturating_mul(1000) / elapsed.max(1);
         total != before
     }
 
-    /// Measures the files if that `is_due` or cheap, and looks for new databases.
+    /// Measures the files if that `is_due` or is cheap, and looks for new databases.
     fn measure_files(&mut self, is_due: bool) {
         let Some(sandbox) = &self.sandbox else { return };
+
         // A copy of the package has many files, even if few were written.
         let is_layered = matches!(sandbox.files, Files::Layered { .. });
-        let is_small = self.usage.disk == 0 || is_layered && self.usage.disk < SMALL_BYTES;
+        let is_small = self.usage.disk == 0 || (is_layered && self.usage.disk < SMALL_BYTES);
         if is_due || is_small || self.is_quick {
             self.may_have_written = false;
             let started = Instant::now();
@@ -231,6 +244,7 @@ impl WatchedRun {
             self.usage.data_paths = Some(paths);
             self.is_quick = started.elapsed() < QUICK_MEASUREMENT;
         }
+
         if self.started.is_some_and(|start| start.elapsed() < DATABASE_WATCH) {
             self.usage.new_databases = keep::new_databases(&self.directory);
             self.usage.misplaced = keep::misplaced_paths(&self.directory);
@@ -243,6 +257,7 @@ impl WatchedRun {
         if let Err(error) = keep::save_replaced(&self.directory) {
             tracing::warn!(pid = self.pid, %error, "could not save a kept file that an instance has replaced");
         }
+
         let is_stale = self.sandbox.is_some() && keep::has_stale_mounts(&self.directory);
         if is_stale
             && self.was_stale
@@ -263,7 +278,7 @@ impl WatchedRun {
 
 impl Executor {
     /// Reports an instance that ended or could not start, if it has written too much: a full disk may be the cause.
-    pub(crate) async fn check_written(&self, instance: InstanceId) {
+    pub(crate) async fn check_disk_limit(&self, instance: InstanceId) {
         let directory = self.directories.instance(instance);
         let checked = host::spawn_blocking(move || {
             let runs = [directory.startup(), directory.run()];
@@ -273,8 +288,9 @@ impl Executor {
                 quota_failure(&sandbox, written(&sandbox, &directory))
             })
         });
+
         if let Ok(Some(failure)) = checked.await {
-            self.send_event(Event::Outgrown { instance, failure }).await;
+            self.send_event(Event::DiskLimitExceeded { instance, failure }).await;
         }
     }
 }
@@ -284,10 +300,10 @@ fn written(sandbox: &Sandbox, directory: &WorkDirectory) -> u64 {
     let changed = match &sandbox.files {
         Files::Layered { .. } => host::directory_size(&directory.layer().join(LAYER_FILES)),
         Files::Own(_) => {
-            let package = fs::read_to_string(directory.package_size()).ok();
-            let package = package.and_then(|text| text.parse().ok());
+            let package_bytes = fs::read_to_string(directory.package_size()).ok().and_then(|text| text.parse().ok());
             // The size of a copy that was made without a sandbox is unknown.
-            package.map_or(0, |package| host::directory_size(&directory.code()).saturating_sub(package))
+            package_bytes
+                .map_or(0, |package_bytes| host::directory_size(&directory.code()).saturating_sub(package_bytes))
         }
     };
     changed.saturating_add(host::directory_size(&directory.temporary()))
@@ -295,12 +311,14 @@ fn written(sandbox: &Sandbox, directory: &WorkDirectory) -> u64 {
 
 fn quota_failure(sandbox: &Sandbox, written: u64) -> Option<Failure> {
     let allowed = sandbox.limits.disk?;
-    (written > allowed).then(|| {
-        let text = format!(
-            "it wrote {} of files in addition to its package, but its limit is {}: it restarts without them",
-            ByteSize(written),
-            ByteSize(allowed)
-        );
-        failure(FailureCode::Disk, text)
-    })
+    if written <= allowed {
+        return None;
+    }
+
+    let text = format!(
+        "it wrote {} of files in addition to its package, but its limit is {}: it restarts without them",
+        ByteSize(written),
+        ByteSize(allowed)
+    );
+    Some(failure(FailureCode::Disk, text))
 }

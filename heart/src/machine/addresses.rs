@@ -15,15 +15,15 @@ pub(crate) const INTERFACE_PREFIX: &str = "pm-veth";
 /// The addresses of all veth pairs, a /16. They are reserved for benchmarks, so no real network has them.
 pub(crate) const SUBNET: Ipv4Addr = Ipv4Addr::new(198, 19, 0, 0);
 
-/// The same for IPv6, a /64 of unique local addresses. With such a source, programs prefer IPv4.
+/// Their IPv6 addresses, a /64 of unique local addresses. With such a source, programs prefer IPv4.
 pub(crate) const SUBNET_V6: Ipv6Addr = Ipv6Addr::new(0xfd70, 0x6173, 0x6d6b, 0, 0, 0, 0, 0);
 
-/// The most addresses of a machine that the cluster stores. A server with one for each site has some dozens.
+/// The most addresses of a machine that the cluster stores. A server with an address for each site has some dozens.
 const ADDRESSES_MAX: usize = 1024;
 
 /// `RTMGRP_IPV4_IFADDR | RTMGRP_IPV6_IFADDR` of `linux/rtnetlink.h`.
 const ADDRESS_GROUPS: u32 = 0x110;
-/// The offsets of the family and of the first attribute's value in such a report.
+/// The offsets of the family and of the first attribute's value in the kernel's report about an address.
 const FAMILY_OFFSET: usize = 16;
 const ADDRESS_OFFSET: usize = 28;
 
@@ -31,19 +31,20 @@ const ADDRESS_OFFSET: usize = 28;
 ///
 /// Listing the interfaces takes long with hundreds of pairs, so the list is kept until the kernel reports a change.
 pub(crate) fn own_addresses() -> io::Result<BTreeSet<IpAddr>> {
-    static KNOWN: Mutex<Option<(OwnedFd, BTreeSet<IpAddr>)>> = Mutex::new(None);
-    let mut known = KNOWN.lock();
-    known.take_if(|(reports, _)| has_news(reports));
-    if let Some((_, addresses)) = &*known {
+    static CACHE: Mutex<Option<(OwnedFd, BTreeSet<IpAddr>)>> = Mutex::new(None);
+    let mut cache = CACHE.lock();
+    cache.take_if(|(reports, _)| has_news(reports));
+    if let Some((_, addresses)) = &*cache {
         return Ok(addresses.clone());
     }
+
     let reports = super::kernel::subscribe(None, ADDRESS_GROUPS);
     let addresses = list_addresses()?;
-    *known = reports.ok().map(|reports| (reports, addresses.clone()));
+    *cache = reports.ok().map(|reports| (reports, addresses.clone()));
     Ok(addresses)
 }
 
-/// Reads the kernel's reports. Returns true if one is not about a pair, or if some were lost.
+/// Reads the kernel's reports. Returns true if a report is not about a veth pair, or if reports were lost.
 fn has_news(reports: &OwnedFd) -> bool {
     let mut report = [0; ADDRESS_OFFSET + size_of::<Ipv6Addr>()];
     loop {
@@ -65,22 +66,23 @@ fn is_about_pair(report: &[u8]) -> bool {
 }
 
 fn list_addresses() -> io::Result<BTreeSet<IpAddr>> {
-    let interfaces = nix::ifaddrs::getifaddrs()?;
-    let addresses = interfaces.filter(|interface| !interface.interface_name.starts_with(INTERFACE_PREFIX)).filter_map(
-        |interface| {
+    let addresses = nix::ifaddrs::getifaddrs()?
+        .filter(|interface| !interface.interface_name.starts_with(INTERFACE_PREFIX))
+        .filter_map(|interface| {
             let address = interface.address?;
             let v4 = address.as_sockaddr_in().map(|address| IpAddr::from(address.ip()));
             let v6 = address.as_sockaddr_in6().map(nix::sys::socket::SockaddrIn6::ip);
             v4.or_else(|| v6.filter(|ip| !ip.is_unicast_link_local()).map(IpAddr::from))
-        },
-    );
-    Ok(addresses.filter(|ip| !ip.is_loopback()).take(ADDRESSES_MAX).collect())
+        })
+        .filter(|ip| !ip.is_loopback())
+        .take(ADDRESSES_MAX)
+        .collect();
+    Ok(addresses)
 }
 
 /// True if the machine has a default route for IPv6. Looking it up sends nothing.
 pub(crate) fn has_ipv6_route() -> bool {
-    let socket = UdpSocket::bind((Ipv6Addr::UNSPECIFIED, 0));
-    socket.and_then(|socket| socket.connect("[2001:db8::1]:9")).is_ok()
+    UdpSocket::bind((Ipv6Addr::UNSPECIFIED, 0)).and_then(|socket| socket.connect("[2001:db8::1]:9")).is_ok()
 }
 
 #[cfg(test)]

@@ -31,8 +31,8 @@ impl BootTime {
     pub fn now() -> Self {
         let now = clock_gettime(ClockId::Boottime);
         let seconds = u64::try_from(now.tv_sec).unwrap_or(0);
-        let part = u64::try_from(now.tv_nsec).unwrap_or(0) / 1_000_000;
-        Self(seconds.saturating_mul(1000).saturating_add(part))
+        let millis = u64::try_from(now.tv_nsec).unwrap_or(0) / 1_000_000;
+        Self(seconds.saturating_mul(1000).saturating_add(millis))
     }
 
     /// This point plus `span`.

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 /// Where the kernel shows control groups.
 pub(crate) const ROOT: &str = "/sys/fs/cgroup";
-/// Version 2 has one hierarchy for all of them, version 1 one for each.
+/// The controllers that enforce limits. In version 2 they share a hierarchy, and in version 1 each has its own.
 pub(crate) const CONTROLLERS: [&str; 3] = ["memory", "cpu", "pids"];
 /// The controller that measures processor time in version 1.
 pub(crate) const ACCOUNTING: &str = "cpuacct";
@@ -26,15 +26,16 @@ pub(crate) fn v1_paths(memberships: &str, root: &Path) -> Option<BTreeMap<String
             }
         }
     }
+
     // The kernel may lack the memory controller.
     let is_unified = root.join("cgroup.controllers").exists();
-    (paths.contains_key("memory") || !paths.is_empty() && !is_unified).then_some(paths)
+    let has_only_v1 = !paths.is_empty() && !is_unified;
+    (paths.contains_key("memory") || has_only_v1).then_some(paths)
 }
 
 /// This process's group in version 2, according to `/proc/self/cgroup`.
-pub(crate) fn second_version(memberships: &str, root: &Path) -> PathBuf {
-    let mut lines = memberships.lines();
-    let group = lines.find_map(|line| line.strip_prefix("0::"));
+pub(crate) fn v2_path(memberships: &str, root: &Path) -> PathBuf {
+    let group = memberships.lines().find_map(|line| line.strip_prefix("0::"));
     group_path(root.to_owned(), group.unwrap_or_default())
 }
 
@@ -62,9 +63,11 @@ pub(crate) fn number(path: &Path) -> Option<u64> {
 
 /// The number after a name in lines of `NAME NUMBER`; zero if the name is missing.
 pub(crate) fn field(text: &str, name: &str) -> u64 {
-    let mut lines = text.lines().filter_map(|line| line.split_once(' '));
-    let found = lines.find(|(word, _)| *word == name);
-    found.and_then(|(_, value)| value.trim().parse().ok()).unwrap_or(0)
+    text.lines()
+        .filter_map(|line| line.split_once(' '))
+        .find(|(word, _)| *word == name)
+        .and_then(|(_, value)| value.trim().parse().ok())
+        .unwrap_or(0)
 }
 
 #[cfg(test)]
@@ -79,8 +82,8 @@ mod tests {
 
         let paths = v1_paths(memberships, root.path()).unwrap();
 
-        let expected = [("cpu", "cpu"), ("cpuacct", "cpuacct"), ("memory", "memory/session")];
-        let expected = expected.map(|(one, at)| (one.to_owned(), root.path().join(at)));
+        let expected = [("cpu", "cpu"), ("cpuacct", "cpuacct"), ("memory", "memory/session")]
+            .map(|(controller, path)| (controller.to_owned(), root.path().join(path)));
         assert_eq!(paths, BTreeMap::from(expected));
         assert_eq!(v1_paths("0::/user.slice\n", root.path()), None);
         assert!(v1_paths("8:pids:/\n0::/\n", root.path()).is_some());

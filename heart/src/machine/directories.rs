@@ -187,7 +187,7 @@ impl Directories {
     }
 
     /// The record of release commands: whether they started, and how they ended.
-    pub(crate) fn release(&self, job: JobId) -> PathBuf {
+    pub(crate) fn release_command_record(&self, job: JobId) -> PathBuf {
         self.root.join("releases").join(job.to_string())
     }
 
@@ -202,7 +202,7 @@ impl Directories {
 /// skipped.
 pub fn run_directories(data_dir: &Path) -> Vec<PathBuf> {
     let directories = Directories::new(data_dir.to_owned());
-    let mut found: Vec<PathBuf> = [directories.instances(), directories.builds()]
+    let mut runs: Vec<PathBuf> = [directories.instances(), directories.builds()]
         .iter()
         .filter_map(|parent| std::fs::read_dir(parent).ok())
         .flat_map(|entries| entries.filter_map(Result::ok))
@@ -210,8 +210,8 @@ pub fn run_directories(data_dir: &Path) -> Vec<PathBuf> {
         .flat_map(|directory| directory.runs())
         .filter(|run| run.is_dir())
         .collect();
-    found.sort();
-    found
+    runs.sort();
+    runs
 }
 
 impl WorkDirectory {
@@ -347,23 +347,23 @@ impl WorkDirectory {
     /// The directories with its temporary files. An image has them in its layer, where they, or their parents, could be
     /// links to the node's files. Blocks.
     pub(crate) fn all_temporary(&self) -> Vec<PathBuf> {
-        let mut all = vec![self.temporary()];
+        let mut directories = vec![self.temporary()];
         if self.has_image() {
             let root = self.layer().join(LAYER_FILES);
             let is_real = |path: &PathBuf| {
-                let mut parts = path.ancestors().take_while(|part| *part != root);
-                parts.all(|part| part.symlink_metadata().is_ok_and(|found| found.is_dir()))
+                path.ancestors()
+                    .take_while(|part| *part != root)
+                    .all(|part| part.symlink_metadata().is_ok_and(|metadata| metadata.is_dir()))
             };
             let paths = ["tmp", "var/tmp"].map(|path| root.join(path));
-            all.extend(paths.into_iter().filter(is_real));
+            directories.extend(paths.into_iter().filter(is_real));
         }
-        all
+        directories
     }
 
     /// The bytes of its temporary files. Blocks.
     pub(crate) fn temporary_size(&self) -> u64 {
-        let all = self.all_temporary();
-        all.iter().map(|path| host::directory_size(path)).sum()
+        self.all_temporary().iter().map(|path| host::directory_size(path)).sum()
     }
 }
 

@@ -1,5 +1,5 @@
-//! Disk space that is set aside for one-off commands, so that users can still open a shell and delete data when the disk
-//! is full.
+//! Disk space that is set aside for one-off commands, so that users can still open a shell and delete data when the
+//! disk is full.
 
 use std::fs::File;
 use std::io;

@@ -50,7 +50,8 @@ impl DiskSpace {
             reserved => format!(", of which {} are reserved for the platform itself", ByteSize(reserved)),
         };
         let text = format!(
-            "the disk of {} is too full: the package {need}, but only {} are free{reserved}; make room there, or add a node with a larger disk",
+            "the disk of {} is too full: the package {need}, but only {} are free{reserved}; \
+             make room there, or add a node with a larger disk",
             self.directory.display(),
             ByteSize(self.free()),
         );

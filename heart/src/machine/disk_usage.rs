@@ -20,10 +20,11 @@ pub fn disk_parts(data_dir: &Path) -> Vec<(DiskPart, u64)> {
     let directories = Directories::new(data_dir.to_owned());
     let mut parts = Vec::new();
     let mut add = |parent: PathBuf, part: &dyn Fn(&str) -> Option<DiskPart>| {
-        let found = entries(&parent).filter_map(|(name, path)| Some((part(&name)?, path)));
-        parts.extend(found.map(|(part, path)| (part, directory_size(&path))));
+        let paths = entries(&parent).filter_map(|(name, path)| Some((part(&name)?, path)));
+        parts.extend(paths.map(|(part, path)| (part, directory_size(&path))));
     };
     let application = |name: &str| name.parse().ok().map(ApplicationId);
+
     add(directories.all_data(), &|name| application(name).map(DiskPart::Data));
     for caches in [directories.caches(), directories.all_layers()] {
         add(caches, &|name| application(name).map(DiskPart::Cache));
@@ -40,6 +41,7 @@ pub fn disk_parts(data_dir: &Path) -> Vec<(DiskPart, u64)> {
         let application = ApplicationId(record["application"].as_u64()?);
         Some(DiskPart::Retained(application))
     });
+
     for (name, path) in entries(&directories.instances()) {
         if let Ok(id) = name.parse().map(InstanceId) {
             let directory = WorkDirectory::at(path);
@@ -54,11 +56,15 @@ pub fn disk_parts(data_dir: &Path) -> Vec<(DiskPart, u64)> {
             ]);
         }
     }
+
     parts
 }
 
 /// The names and paths in a directory. One that does not exist yet has none.
 pub(crate) fn entries(directory: &Path) -> impl Iterator<Item = (String, PathBuf)> + use<> {
-    let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
-    entries.map(|entry| (entry.file_name().to_string_lossy().into_owned(), entry.path()))
+    std::fs::read_dir(directory)
+        .into_iter()
+        .flatten()
+        .flatten()
+        .map(|entry| (entry.file_name().to_string_lossy().into_owned(), entry.path()))
 }

@@ -22,7 +22,8 @@ pub(crate) fn can_confine() -> bool {
     static RESULT: LazyLock<bool> = LazyLock::new(|| {
         // The new namespaces end with their thread.
         let probe = std::thread::Builder::new().spawn(|| {
-            let (none, private) = (None::<&str>, MsFlags::MS_REC | MsFlags::MS_PRIVATE);
+            let none = None::<&str>;
+            let private = MsFlags::MS_REC | MsFlags::MS_PRIVATE;
             unshare(CloneFlags::CLONE_NEWNET | CloneFlags::CLONE_NEWNS).is_ok()
                 && mount(none, "/", none, private, none).is_ok()
         });
@@ -55,6 +56,6 @@ mod tests {
     #[test]
     fn kernels_before_5_12_are_too_old() {
         let releases = ["4.18.0-553.el8_10.x86_64", "5.4.0-216-generic", "5.14.0-570.el9", "6.1.0-37-amd64"];
-        assert_eq!(releases.map(|one| describe_if_old(one).is_some()), [true, true, false, false]);
+        assert_eq!(releases.map(|release| describe_if_old(release).is_some()), [true, true, false, false]);
     }
 }

@@ -22,11 +22,11 @@ use socket::Socket;
 pub use socket::is_local;
 pub(crate) use socket_diag::{listening_ports, ports_with_full_queues};
 
-/// The pause between the first checks, which is short because most applications listen immediately…
+/// The delay between the first checks, which is short because most applications listen immediately…
 pub(crate) const FAST_POLL_INTERVAL: Duration = Duration::from_millis(1);
 /// … for this long …
 pub(crate) const FAST_POLL_PERIOD: Duration = Duration::from_millis(200);
-/// … and the pause after that, because other applications take seconds.
+/// … and the delay after that, because other applications take seconds.
 pub(crate) const SLOW_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The port of name servers.
@@ -48,7 +48,7 @@ pub(crate) enum Listener {
         addresses: Vec<IpAddr>,
     },
     /// A process that is not part of the instance.
-    Stranger,
+    OtherProcess,
 }
 
 /// Finds out what listens on `port` if requests go to `address`. The instance's processes are those below `shim`.
@@ -57,13 +57,15 @@ pub(crate) fn listener(port: u16, address: IpAddr, shim: &ProcessIdentity) -> io
     if sockets.is_empty() {
         return Ok(Listener::Nobody);
     }
+
     let owned = if shim.is_alive() { own_sockets(&sockets, shim) } else { Vec::new() };
     if !owned.is_empty() {
         return Ok(classify(&owned, address));
     }
+
     // A process of the instance may have ended after the first check; another process would still listen.
     let later = listening_sockets(port)?;
-    Ok(if later.iter().any(|socket| sockets.contains(socket)) { Listener::Stranger } else { Listener::Nobody })
+    Ok(if later.iter().any(|socket| sockets.contains(socket)) { Listener::OtherProcess } else { Listener::Nobody })
 }
 
 /// True if any process listens on `port`, at any address. This check is cheap.
@@ -71,11 +73,12 @@ pub(crate) fn has_listener(port: u16) -> io::Result<bool> {
     Ok(!listening_sockets(port)?.is_empty())
 }
 
-/// The same for many callers: a list of all ports answers them until it has this age.
+/// Like [`has_listener`], for many callers: they share a list of all ports until it is older than `max_age`.
 pub(crate) fn had_listener(port: u16, max_age: Duration) -> io::Result<bool> {
     static LIST: Mutex<Option<(Instant, Vec<u16>)>> = Mutex::new(None);
     let mut list = LIST.lock();
     list.take_if(|(at, _)| at.elapsed() > max_age);
+    // If the list is unavailable, each port is checked separately below.
     let (_, ports) = list.get_or_insert_with(|| (Instant::now(), listening_ports().unwrap_or_default()));
     // A port that is missing may be newer than the list.
     Ok(ports.contains(&port) || has_listener(port)?)
@@ -94,8 +97,7 @@ pub(crate) fn listening_addresses(port: u16) -> io::Result<Vec<IpAddr>> {
 /// Checks whether requests to `address` reach one of the instance's sockets.
 fn classify(owned: &[Socket], address: IpAddr) -> Listener {
     let is_local = is_local(address);
-    let reached = owned.iter().find(|socket| socket.accepts(address, is_local));
-    match reached {
+    match owned.iter().find(|socket| socket.accepts(address, is_local)) {
         Some(socket) => Listener::Instance { local_ip: socket.local_address(address, is_local) },
         None => Listener::Elsewhere { addresses: owned.iter().map(|socket| socket.address.to_canonical()).collect() },
     }
@@ -108,42 +110,44 @@ fn listening_sockets(port: u16) -> io::Result<Vec<Socket>> {
 }
 
 fn listening_sockets_in_proc(port: u16) -> io::Result<Vec<Socket>> {
-    let mut found = read_tables(std::process::id())?;
-    found.retain(|(one, _)| *one == port);
-    Ok(found.into_iter().map(|(_, socket)| socket).collect())
+    let sockets = read_tables(std::process::id())?;
+    Ok(sockets.into_iter().filter(|(socket_port, _)| *socket_port == port).map(|(_, socket)| socket).collect())
 }
 
 /// The ports on which processes below `shim` listen. This reads all sockets of the machine, so use it only for error
 /// messages.
 pub(crate) fn ports_of(shim: &ProcessIdentity) -> BTreeSet<u16> {
-    let mut found = read_tables(shim.pid).unwrap_or_default();
-    // These belong to the forwarder of an own network.
-    found.retain(|(port, socket)| !(is_peer(socket.address) || *port == DNS_PORT && socket.address.is_loopback()));
-    let sockets: Vec<Socket> = found.iter().map(|(_, socket)| *socket).collect();
+    let mut listeners = read_tables(shim.pid).unwrap_or_default();
+    // The listeners for peers and for DNS belong to the forwarder of an own network.
+    listeners.retain(|(port, socket)| {
+        let is_dns_relay = *port == DNS_PORT && socket.address.is_loopback();
+        !is_peer(socket.address) && !is_dns_relay
+    });
+
+    let sockets: Vec<Socket> = listeners.iter().map(|(_, socket)| *socket).collect();
     let owned = own_sockets(&sockets, shim);
-    let found = found.into_iter().filter(|(_, socket)| owned.contains(socket));
-    found.map(|(port, _)| port).collect()
+    listeners.into_iter().filter(|(_, socket)| owned.contains(socket)).map(|(port, _)| port).collect()
 }
 
 /// All sockets in LISTEN in the network of a process, with their ports.
 fn read_tables(pid: u32) -> io::Result<Vec<(u16, Socket)>> {
-    let mut found = Vec::new();
+    let mut sockets = Vec::new();
     for table in TCP_TABLES {
-        // The others come after these, and a busy machine has many thousands of them.
+        // Sockets in other states come after those in LISTEN, and a busy machine has many thousands of them.
         let listening = tcp_sockets(&table.replace("/proc", &format!("/proc/{pid}")))?
             .take_while(|socket| socket.state == TCP_LISTEN);
-        found.extend(listening.map(|socket| {
+        sockets.extend(listening.map(|socket| {
             let port = socket.local.port();
             let socket = Socket {
                 inode: socket.inode,
                 address: socket.local.ip(),
-                // The table does not contain this, but almost no socket is.
+                // The table does not say whether a socket is only for IPv6, but almost none is.
                 is_v6_only: false,
             };
             (port, socket)
         }));
     }
-    Ok(found)
+    Ok(sockets)
 }
 
 /// The sockets that belong to processes below `shim`.
@@ -155,21 +159,22 @@ fn own_sockets(sockets: &[Socket], shim: &ProcessIdentity) -> Vec<Socket> {
             break;
         }
     }
+
     let is_own = |socket: &&Socket| !unmatched.contains(&socket.inode);
     sockets.iter().filter(is_own).copied().collect()
 }
 
 /// All descendants of `root`. The shim is a subreaper, so all processes of an instance stay below it.
 fn descendants(root: u32) -> Vec<u32> {
-    let mut found = Vec::new();
-    let mut open = vec![root];
-    while let Some(parent) = open.pop() {
+    let mut pids = Vec::new();
+    let mut pending = vec![root];
+    while let Some(parent) = pending.pop() {
         for child in children(parent) {
-            found.push(child);
-            open.push(child);
+            pids.push(child);
+            pending.push(child);
         }
     }
-    found
+    pids
 }
 
 /// Removes the sockets of a process from `inodes`.
@@ -177,6 +182,7 @@ fn take_sockets(pid: u32, inodes: &mut BTreeSet<u64>) {
     let Ok(descriptors) = fs::read_dir(format!("/proc/{pid}/fd")) else {
         return;
     };
+
     let targets = descriptors.filter_map(Result::ok).filter_map(|descriptor| fs::read_link(descriptor.path()).ok());
     for target in targets {
         let inode = target
@@ -223,7 +229,7 @@ mod tests {
         let shim = ProcessIdentity::current().unwrap();
 
         // The test process itself listens, but only its children would belong to the instance.
-        assert_eq!(super::listener(port, LOCALHOST, &shim).unwrap(), Listener::Stranger);
+        assert_eq!(super::listener(port, LOCALHOST, &shim).unwrap(), Listener::OtherProcess);
         drop(listener);
         assert_eq!(super::listener(port, LOCALHOST, &shim).unwrap(), Listener::Nobody);
     }

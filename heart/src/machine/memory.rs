@@ -28,8 +28,7 @@ pub(crate) const fn limit_file(version: u32) -> &'static str {
 /// The memory for the runs below a control group: that of the machine, or of the container, without the reserve.
 pub(crate) fn budget(group: &Path, version: u32) -> u64 {
     let meminfo = fs::read_to_string("/proc/meminfo").unwrap_or_default();
-    let above = group.ancestors().skip(1);
-    let limits = above.filter_map(|level| number(&level.join(limit_file(version))));
+    let limits = group.ancestors().skip(1).filter_map(|level| number(&level.join(limit_file(version))));
     without_reserve(limits.fold(meminfo_field(&meminfo, "MemTotal:"), u64::min))
 }
 

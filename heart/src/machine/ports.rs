@@ -33,13 +33,15 @@ impl Ports {
     /// The order of use is not kept across restarts of the heart. Instead, the port after the highest taken one comes
     /// first: if the range fills slowly, it was used longest ago.
     pub fn new(range: &RangeInclusive<u16>, taken: &[u16]) -> Self {
-        let (first, last) = (*range.start(), *range.end());
+        let first = *range.start();
+        let last = *range.end();
         let start = taken
             .iter()
             .copied()
             .filter(|port| range.contains(port))
             .max()
             .map_or(first, |port| port.saturating_add(1));
+
         let free =
             (start..=last).chain(first..start).filter(|port| range.contains(port) && !taken.contains(port)).collect();
         Self { free, first, last }

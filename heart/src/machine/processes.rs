@@ -63,7 +63,10 @@ impl ProcessIdentity {
         };
         let opened = pidfd_open(pid, PidfdFlags::empty());
         // Errors count only for a live process: a stale PID may now be a thread's, which the kernel refuses to open.
-        Ok(self.is_alive().then_some(opened).transpose()?)
+        if !self.is_alive() {
+            return Ok(None);
+        }
+        Ok(Some(opened?))
     }
 }
 
@@ -73,8 +76,8 @@ impl ProcessIdentity {
 /// If `/proc` is unreadable.
 pub(crate) fn boot_id() -> io::Result<&'static str> {
     static BOOT_ID: OnceLock<String> = OnceLock::new();
-    if let Some(known) = BOOT_ID.get() {
-        return Ok(known);
+    if let Some(id) = BOOT_ID.get() {
+        return Ok(id);
     }
     let text = fs::read_to_string("/proc/sys/kernel/random/boot_id")?;
     Ok(BOOT_ID.get_or_init(|| text.trim().to_owned()))
@@ -135,16 +138,16 @@ impl ProcessStat {
 /// # Errors
 /// If `/proc` itself cannot be listed. Processes that end meanwhile are skipped.
 pub(crate) fn all_processes() -> io::Result<Vec<(u32, ProcessStat)>> {
-    let mut found = Vec::new();
+    let mut processes = Vec::new();
     for entry in fs::read_dir("/proc")? {
         let Some(pid) = entry?.file_name().to_str().and_then(|name| name.parse().ok()) else {
             continue;
         };
         if let Ok(stat) = ProcessStat::read(pid) {
-            found.push((pid, stat));
+            processes.push((pid, stat));
         }
     }
-    Ok(found)
+    Ok(processes)
 }
 
 /// The children of all threads of `pid`.
@@ -152,15 +155,16 @@ pub(crate) fn children(pid: u32) -> Vec<u32> {
     let Ok(threads) = fs::read_dir(format!("/proc/{pid}/task")) else {
         return Vec::new();
     };
-    let mut found = Vec::new();
+
+    let mut pids = Vec::new();
     for thread in threads.flatten() {
         match fs::read_to_string(thread.path().join("children")) {
-            Ok(list) => found.extend(list.split_ascii_whitespace().filter_map(|child| child.parse::<u32>().ok())),
+            Ok(list) => pids.extend(list.split_ascii_whitespace().filter_map(|child| child.parse::<u32>().ok())),
             // The thread has ended meanwhile, or the kernel was built without these lists.
             Err(_) => return children_by_search(pid),
         }
     }
-    found
+    pids
 }
 
 fn children_by_search(pid: u32) -> Vec<u32> {
@@ -172,7 +176,7 @@ fn children_by_search(pid: u32) -> Vec<u32> {
         .collect()
 }
 
-/// The pause between checks of other processes.
+/// The delay between checks of other processes.
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// Waits a moment for other processes to start or end.

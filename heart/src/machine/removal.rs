@@ -16,7 +16,11 @@ pub(crate) fn discard(path: &Path) -> io::Result<()> {
     };
     std::thread::spawn(move || {
         if let Err(error) = remove_if_present(&trash) {
-            tracing::warn!(path = %trash.display(), %error, "could not remove a discarded directory: the next start of the agent removes it");
+            tracing::warn!(
+                path = %trash.display(),
+                %error,
+                "could not remove a discarded directory: the next start of the agent removes it"
+            );
         }
     });
     Ok(())

@@ -21,8 +21,8 @@ pub fn missing_packages(names: &[String]) -> io::Result<Vec<String>> {
     for name in names {
         for part in Software::find(name).map_err(io::Error::other)?.parts {
             if run_tool("sh", &["-c", FIND_MARKERS, part.markers], "")?.is_empty() {
-                let listed = if uses_dnf { part.dnf } else { part.apt };
-                packages.extend(listed.split(' ').map(str::to_owned));
+                let part_packages = if uses_dnf { part.dnf } else { part.apt };
+                packages.extend(part_packages.split(' ').map(str::to_owned));
             }
         }
     }
@@ -35,25 +35,27 @@ pub fn missing_packages(names: &[String]) -> io::Result<Vec<String>> {
 /// Names the packages that are still missing, and the reason.
 pub fn install(names: &[String]) -> io::Result<Vec<String>> {
     let packages = missing_packages(names)?;
+    if packages.is_empty() {
+        return Ok(packages);
+    }
+
     let failed = |packages: &[String], reason: &str| {
         io::Error::other(format!("could not install {}: {reason}", packages.join(" ")))
     };
-    let manager = match manager() {
-        _ if packages.is_empty() => return Ok(packages),
-        _ if !geteuid().is_root() => {
-            return Err(failed(&packages, "the agent is not root, so install them by hand"));
-        }
-        None => {
-            return Err(failed(&packages, "the machine has neither apt nor dnf, so install them by hand"));
-        }
-        Some(manager) => manager,
+    if !geteuid().is_root() {
+        return Err(failed(&packages, "the agent is not root, so install them by hand"));
+    }
+    let Some(manager) = manager() else {
+        return Err(failed(&packages, "the machine has neither apt nor dnf, so install them by hand"));
     };
+
     let mut arguments = vec!["-c", include_str!("software.sh"), manager];
     arguments.extend(packages.iter().map(String::as_str));
     run_tool("sh", &arguments, "").map_err(|error| failed(&packages, error.to_string().trim_start_matches("sh: ")))?;
+
     match missing_packages(names)?.as_slice() {
         [] => Ok(packages),
-        rest => Err(failed(rest, "its repositories lack them; on RHEL, enable EPEL and CRB")),
+        still_missing => Err(failed(still_missing, "its repositories lack them; on RHEL, enable EPEL and CRB")),
     }
 }
 

@@ -20,9 +20,12 @@ pub(crate) fn find_tool(name: &str) -> Option<PathBuf> {
 /// last messages.
 pub(crate) fn run_tool(name: &str, arguments: &[&str], input: &str) -> io::Result<String> {
     let program = find_tool(name).ok_or_else(|| io::Error::other(format!("`{name}` is not installed")))?;
+
     // A pipe would stay open in a program that continues in the background, and break if the agent restarts.
     let buffer = || memfd_create("output", MemfdFlags::CLOEXEC).map(File::from);
-    let (output, errors) = (buffer()?, buffer()?);
+    let output = buffer()?;
+    let errors = buffer()?;
+
     let mut command = Command::new(program);
     command.args(arguments).env_clear().env("PATH", PATH);
     let mut child = command.stdin(Stdio::piped()).stdout(output.try_clone()?).stderr(errors.try_clone()?).spawn()?;
@@ -30,9 +33,10 @@ pub(crate) fn run_tool(name: &str, arguments: &[&str], input: &str) -> io::Resul
     if child.wait()?.success() {
         return written.and_then(|()| read(output));
     }
+
     let errors = read(errors)?;
-    let last = errors.lines().skip(errors.lines().count().saturating_sub(ERROR_LINES));
-    let words: Vec<&str> = last.flat_map(str::split_whitespace).collect();
+    let last_lines = errors.lines().skip(errors.lines().count().saturating_sub(ERROR_LINES));
+    let words: Vec<&str> = last_lines.flat_map(str::split_whitespace).collect();
     Err(io::Error::other(format!("{name}: {}", words.join(" "))))
 }
 

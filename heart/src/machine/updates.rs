@@ -14,7 +14,7 @@ const SCRIPT: &str = include_str!("updates.sh");
 /// The paths that change when packages are installed, or their lists are fetched.
 const PACKAGE_FILES: [&str; 4] =
     ["/run/reboot-required", "/var/lib/dpkg/status", "/var/lib/apt/lists", "/var/lib/rpm/rpmdb.sqlite"];
-/// The time between two looks at these files. It is short, because `pm cluster reboot` often follows an update.
+/// The time between two checks of these files. It is short, because `pm cluster reboot` often follows an update.
 const POLL_INTERVAL: Duration = Duration::from_secs(3);
 /// The time between two fetches of the package lists. A plain Debian never fetches them by itself.
 const REFRESH_INTERVAL: Duration = Duration::from_hours(24);
@@ -28,45 +28,56 @@ const SCRIPT_TIMEOUT: &str = "5m";
 /// Only systemd's service examines the system. The nodes of `pm dev` and of tests are guests on their machine.
 pub(crate) fn watch_system() -> watch::Receiver<Option<SystemUpdates>> {
     let (sender, receiver) = watch::channel(None);
-    let groups = fs::read_to_string("/proc/self/cgroup");
+    let is_service = fs::read_to_string("/proc/self/cgroup").is_ok_and(|groups| groups.contains("/paasmaker.service"));
     // The containers of tests run the service, but have the packages of the developer's machine.
     let is_test = cfg!(debug_assertions) && Path::new("/run/systemd/container").exists();
-    if !is_test
-        && groups.is_ok_and(|groups| groups.contains("/paasmaker.service"))
+    if is_service
+        && !is_test
         && let Some(manager) = manager()
     {
-        host::spawn(follow(manager, sender));
+        host::spawn(publish_updates(manager, sender));
     }
     receiver
 }
 
-async fn follow(manager: &str, sender: watch::Sender<Option<SystemUpdates>>) {
+/// Fetches the package lists when they are due, and checks for updates whenever the package files have changed.
+async fn publish_updates(manager: &str, sender: watch::Sender<Option<SystemUpdates>>) {
     let mut next_refresh = Instant::now() + RETRY_DELAY;
-    let (mut checked, mut has_stale_lists) = (None, false);
+    let mut checked_times = None;
+    let mut has_stale_lists = false;
+
     while !sender.is_closed() {
         if next_refresh <= Instant::now() {
-            has_stale_lists = ask(format!("refresh-{manager}")).await.is_none();
-            (next_refresh, checked) = (Instant::now() + REFRESH_INTERVAL, None);
+            let refresh = run_script_or_warn(format!("refresh-{manager}")).await;
+            has_stale_lists = refresh.is_none();
+            next_refresh = Instant::now() + REFRESH_INTERVAL;
+            // Check again after each fetch, even if no file has changed.
+            checked_times = None;
         }
+
         let times = modification_times();
         host::delay(POLL_INTERVAL).await;
-        // While the files keep changing, an installation is in progress.
-        if checked == Some(times) || times != modification_times() {
+        if checked_times == Some(times) {
             continue;
         }
-        checked = Some(times);
-        let listed = ask(format!("list-{manager}")).await;
-        let reboot = ask("reboot".to_owned()).await;
-        if has_stale_lists || listed.is_none() || reboot.is_none() {
+        // While the files keep changing, an installation is in progress.
+        if times != modification_times() {
+            continue;
+        }
+
+        checked_times = Some(times);
+        let listing = run_script_or_warn(format!("list-{manager}")).await;
+        let reboot_reasons = run_script_or_warn("reboot".to_owned()).await;
+        let has_failed = has_stale_lists || listing.is_none() || reboot_reasons.is_none();
+        if has_failed {
             next_refresh = next_refresh.min(Instant::now() + RETRY_DELAY);
         }
-        let count = listed.map(|output| output.lines().count());
-        sender.send_replace(Some(SystemUpdates {
-            // Old lists cannot show that nothing is due.
-            packages: count.filter(|count| *count > 0 || !has_stale_lists),
-            uses_dnf: manager == "dnf",
-            reboot: reboot.and_then(|output| output.lines().next().map(str::to_owned)),
-        }));
+
+        let count = listing.map(|output| output.lines().count());
+        // Old lists cannot show that nothing is due, so the number is then unknown.
+        let packages = if has_stale_lists && count == Some(0) { None } else { count };
+        let reboot = reboot_reasons.and_then(|output| output.lines().next().map(str::to_owned));
+        sender.send_replace(Some(SystemUpdates { packages, uses_dnf: manager == "dnf", reboot }));
     }
 }
 
@@ -75,7 +86,7 @@ fn modification_times() -> [Option<SystemTime>; 4] {
 }
 
 /// The script's output; none after a failure, which is logged.
-async fn ask(question: String) -> Option<String> {
+async fn run_script_or_warn(question: String) -> Option<String> {
     let output = host::blocking(move || run_script(&question, "/")).await;
     output.inspect_err(|error| tracing::warn!(%error, "could not check the system for updates")).ok()
 }

@@ -40,24 +40,32 @@ pub(super) fn recorded(heart: &Path) -> Option<ProcessIdentity> {
 }
 
 impl TunnelProcess {
-    /// Takes over the listener of a running tunnel. Otherwise, listens on the `known` port, or on the last free one.
-    pub(super) async fn listen(heart: &Path, ports: &RangeInclusive<u16>, known: Option<u16>) -> io::Result<Self> {
-        let (known, mut listener) = (known.filter(|port| ports.contains(port)), None);
+    /// Takes over the listener of a running tunnel. Otherwise, listens on `previous_port`, or on the last free port.
+    pub(super) async fn listen(
+        heart: &Path,
+        ports: &RangeInclusive<u16>,
+        previous_port: Option<u16>,
+    ) -> io::Result<Self> {
+        let previous_port = previous_port.filter(|port| ports.contains(port));
+
+        let mut listener = None;
         if let Some(earlier) = recorded(heart).filter(ProcessIdentity::is_alive) {
             match host::listeners_of(earlier.pid, |address| ports.contains(&address.port())) {
-                Ok(mut found) => listener = found.pop(),
-                // Most systems allow that only to root.
+                Ok(mut listeners) => listener = listeners.pop(),
+                // Most systems allow only root to take over a listener.
                 Err(_) => {
                     request_stop(&earlier)?;
-                    let (deadline, mut ticker) = (Instant::now() + RELEASE_TIMEOUT, host::ticker(POLL_INTERVAL));
-                    while !known.is_none_or(host::port::has_no_listener) && ticker.tick().await < deadline {}
+                    let deadline = Instant::now() + RELEASE_TIMEOUT;
+                    let mut ticker = host::ticker(POLL_INTERVAL);
+                    while !previous_port.is_none_or(host::port::has_no_listener) && ticker.tick().await < deadline {}
                 }
             }
         }
-        let mut candidates = known.into_iter().chain(ports.clone().rev());
-        let listener = listener.or_else(|| candidates.find_map(|port| host::port::listen(port).ok()));
-        let listener =
-            listener.ok_or_else(|| io::Error::other("none of its ports for instances is free for the tunnel"))?;
+
+        let mut candidates = previous_port.into_iter().chain(ports.clone().rev());
+        let listener = listener
+            .or_else(|| candidates.find_map(|port| host::port::listen(port).ok()))
+            .ok_or_else(|| io::Error::other("none of its ports for instances is free for the tunnel"))?;
         Ok(Self { port: listener.local_addr()?.port(), listener, child: None, starts: host::ticker(START_INTERVAL) })
     }
 
@@ -70,12 +78,16 @@ impl TunnelProcess {
             command.stdin(OwnedFd::from(self.listener.try_clone()?)).stdout(Stdio::null()).stderr(Stdio::null());
             self.child = Some(command.spawn()?);
         }
+
         let started = ProcessIdentity::of(self.child.as_ref().and_then(Child::id).unwrap_or_default())?;
         let earlier = recorded(heart);
         if earlier.as_ref() == Some(&started) {
             return Ok(());
         }
-        earlier.as_ref().map(request_stop).transpose()?;
+
+        if let Some(earlier) = &earlier {
+            request_stop(earlier)?;
+        }
         // Overwriting the file works on a full disk, and it need not survive a power cut.
         fs::write(tunnel_directory(heart).join(RECORD), serde_json::to_vec(&started)?)
     }
@@ -84,6 +96,7 @@ impl TunnelProcess {
     pub(super) async fn ended(&mut self) -> Option<()> {
         let ending = self.child.as_mut()?.wait().await;
         tracing::warn!(?ending, "the tunnel ended: starting it again");
-        self.child.take().map(drop)
+        self.child = None;
+        Some(())
     }
 }

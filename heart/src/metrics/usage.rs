@@ -38,6 +38,7 @@ impl UsageCollector<'_> {
             cpu.get_or_create(&labels).inc_by(usage.cpu_milli as f64 / 1000.0);
             disk.get_or_create(&labels).inc_by(usage.disk as f64);
         }
+
         let mut registry = Registry::with_prefix("pm_heart_instance");
         for (name, help, series) in [
             ("memory_bytes", "Memory that instances use", memory),
@@ -52,12 +53,12 @@ impl UsageCollector<'_> {
                 }
             }
         }
+
         prometheus_client::encoding::text::encode_registry(text, &registry)
     }
 
     fn instances(&self) -> impl Iterator<Item = (Labels, &Usage)> {
-        let assigned = self.assignment.iter().flat_map(|one| &one.instances);
-        assigned.filter_map(|instance| {
+        self.assignment.iter().flat_map(|assignment| &assignment.instances).filter_map(|instance| {
             let usage = self.usages.get(&instance.id)?;
             let labels = match self.names {
                 Names::Hidden => Vec::new(),
@@ -75,7 +76,7 @@ impl UsageCollector<'_> {
 
 /// Adds what each instance used during `elapsed`.
 pub(crate) fn count(assignment: Option<&Assignment>, usages: &Usages, elapsed: Span, moment: &mut Moment) {
-    for instance in assignment.iter().flat_map(|one| &one.instances) {
+    for instance in assignment.iter().flat_map(|assignment| &assignment.instances) {
         let Some(usage) = usages.get(&instance.id) else {
             continue;
         };
@@ -90,6 +91,7 @@ pub(crate) fn count(assignment: Option<&Assignment>, usages: &Usages, elapsed: S
             cpu_ms: usage.cpu_milli.saturating_mul(elapsed.0) / 1000,
             ..PeriodMetrics::default()
         };
+
         moment.add(subject, amount);
     }
 }
@@ -108,15 +110,16 @@ mod tests {
         let usages = Usages::from([(InstanceId(1), usage.clone()), (InstanceId(2), usage)]);
         let text = |names| {
             let mut text = String::new();
-            let used = UsageCollector { assignment: Some(&assignment), usages: &usages, names };
-            used.encode(&mut text).unwrap();
+            let collector = UsageCollector { assignment: Some(&assignment), usages: &usages, names };
+            collector.encode(&mut text).unwrap();
             text
         };
 
-        let (shown, hidden) = (text(Names::Shown), text(Names::Hidden));
+        let shown = text(Names::Shown);
+        let hidden = text(Names::Hidden);
 
-        let one = "memory_bytes{workspace=\"test\",application=\"hello\",instance_type=\"web\",instance=\"2\"} 1000";
-        assert!(shown.contains(one), "{shown}");
+        let series = "memory_bytes{workspace=\"test\",application=\"hello\",instance_type=\"web\",instance=\"2\"} 1000";
+        assert!(shown.contains(series), "{shown}");
         assert!(hidden.contains("pm_heart_instance_cpu_cores 0.5"), "{hidden}");
         assert!(!hidden.contains("hello"), "{hidden}");
     }

@@ -1,5 +1,5 @@
-//! All logs on this node, of instances that exist and of [removed ones](super::retained_logs): lists them for searches and
-//! copies, and keeps them within their limits.
+//! All logs on this node, of instances that exist and of [removed ones](super::retained_logs): lists them for searches
+//! and copies, and keeps them within their limits.
 
 use std::os::unix::fs::MetadataExt as _;
 use std::time::Duration;
@@ -16,7 +16,7 @@ use tokio_util::sync::CancellationToken;
 use crate::cluster::follow::Assignments;
 use crate::machine::directories::{Directories, WorkDirectory};
 
-/// The time between two checks of the limits. In between, each shim keeps its own log within the size,
+/// The time between two checks of the limits. In between, each shim keeps its own log within the size limit,
 /// and stops it from growing on a nearly full disk.
 const CHECK_INTERVAL: Duration = Duration::from_secs(60);
 /// Consecutive lists overlap by this much, because the times of files are coarse.
@@ -28,6 +28,7 @@ pub(crate) fn describe(directories: &Directories, assigned: &AssignedInstance) {
     if StoredLog::live(directory.clone(), &directories.logs()).is_some() {
         return;
     }
+
     let owner = LogOwner {
         application: assigned.subject.application_id,
         instance: assigned.id,
@@ -44,29 +45,32 @@ pub(crate) fn describe(directories: &Directories, assigned: &AssignedInstance) {
 
 /// The logs of instances that exist. Callers list them first, so that they miss no log that moves meanwhile.
 fn live(directories: &Directories) -> io::Result<Vec<StoredLog>> {
-    let (instances, kept_logs) = (logs::list(&directories.instances())?, directories.logs());
-    let paths = instances.into_iter().map(WorkDirectory::at);
-    let found = paths.filter_map(|instance| StoredLog::live(instance.log(), &kept_logs));
-    Ok(found.collect())
+    let instances = logs::list(&directories.instances())?;
+    let kept_logs = directories.logs();
+    Ok(instances
+        .into_iter()
+        .map(WorkDirectory::at)
+        .filter_map(|instance| StoredLog::live(instance.log(), &kept_logs))
+        .collect())
 }
 
 /// The logs of one application.
 pub(crate) fn for_application(directories: &Directories, application: ApplicationId) -> io::Result<Vec<StoredLog>> {
-    let mut all = live(directories)?;
-    all.retain(|log| log.owner.application == application);
-    all.extend(StoredLog::for_application(&directories.logs(), application)?);
-    Ok(all)
+    let mut stored_logs = live(directories)?;
+    stored_logs.retain(|log| log.owner.application == application);
+    stored_logs.extend(StoredLog::for_application(&directories.logs(), application)?);
+    Ok(stored_logs)
 }
 
 /// The logs of all instances, except those that were removed before `since`.
 fn changed(directories: &Directories, since: Timestamp) -> io::Result<Vec<StoredLog>> {
-    let mut all = live(directories)?;
+    let mut stored_logs = live(directories)?;
     let mut paths = StoredLog::all_paths(&directories.logs())?;
-    // Moving a directory sets this time.
+    // Moving a directory sets its `ctime`.
     let since = (since.0 / 1000).cast_signed();
     paths.retain(|location| fs::metadata(location).is_ok_and(|moved| moved.ctime() >= since));
-    all.extend(paths.into_iter().filter_map(StoredLog::at));
-    Ok(all)
+    stored_logs.extend(paths.into_iter().filter_map(StoredLog::at));
+    Ok(stored_logs)
 }
 
 /// The logs that may have grown since a time, with their lengths.
@@ -76,8 +80,7 @@ pub(crate) fn list(directories: &Directories, since: Timestamp) -> io::Result<Lo
         let length = logs::length(log.current_directory())?;
         Ok((log.owner, length))
     };
-    let all = changed(directories, since)?.into_iter().map(measure);
-    let logs = all.collect::<io::Result<_>>()?;
+    let logs = changed(directories, since)?.into_iter().map(measure).collect::<io::Result<_>>()?;
     Ok(LogList { next, logs })
 }
 
@@ -85,7 +88,8 @@ pub(crate) fn list(directories: &Directories, since: Timestamp) -> io::Result<Lo
 pub(crate) async fn enforce_limits(directories: Directories, assignments: Assignments, shutdown: CancellationToken) {
     let mut interval = host::ticker(CHECK_INTERVAL);
     while shutdown.run_until_cancelled(interval.tick()).await.is_some() {
-        let (directories, assignment) = (directories.clone(), assignments.borrow().clone());
+        let directories = directories.clone();
+        let assignment = assignments.borrow().clone();
         let checked = host::spawn_blocking(move || check(&directories, assignment.as_deref()));
         if let Err(error) = checked.await.map_err(io::Error::other).flatten() {
             tracing::warn!(%error, "could not remove old lines from the logs of instances");
@@ -95,18 +99,20 @@ pub(crate) async fn enforce_limits(directories: Directories, assignments: Assign
 
 fn check(directories: &Directories, assignment: Option<&Assignment>) -> io::Result<()> {
     // An older `pm` may have started the instance, or the disk may have been full.
-    for assigned in assignment.iter().flat_map(|all| &all.instances) {
+    for assigned in assignment.iter().flat_map(|assignment| &assignment.instances) {
         if directories.instance(assigned.id).log().is_dir() {
             describe(directories, assigned);
         }
     }
-    let mut all = changed(directories, Timestamp(0))?;
-    for log in &mut all {
-        // On a full disk, old lines must still be removed.
+
+    let mut stored_logs = changed(directories, Timestamp(0))?;
+    for log in &mut stored_logs {
+        // A failure does not end the check: on a full disk, old lines must still be removed.
         if let Err(error) = log.settle(wall_clock()) {
             tracing::debug!(instance = %log.owner.instance, %error, "could not mark a log as settled");
         }
     }
+
     let budget = logs::disk_share(directories.root());
-    logs::enforce_retention(&all, wall_clock(), budget)
+    logs::enforce_retention(&stored_logs, wall_clock(), budget)
 }

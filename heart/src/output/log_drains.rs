@@ -44,9 +44,9 @@ pub(crate) struct LogDrains {
     assignments: Assignments,
     statuses: watch::Sender<DrainStatuses>,
     running: BTreeMap<LogDrainId, RunningDrain>,
-    /// The content of the file.
+    /// The content of `log-drains.json`.
     saved: BTreeMap<LogDrainId, Progress>,
-    /// False while the file cannot be written, so that this is logged only once.
+    /// False while the file cannot be written, so that the failure is logged only once.
     can_save: bool,
 }
 
@@ -63,15 +63,19 @@ impl LogDrains {
         assignments: Assignments,
         statuses: watch::Sender<DrainStatuses>,
     ) -> Self {
-        let read = std::fs::read(directories.log_drains());
-        let saved = match read.and_then(|bytes| Ok(serde_json::from_slice(&bytes)?)) {
+        let content = std::fs::read(directories.log_drains());
+        let saved = match content.and_then(|bytes| Ok(serde_json::from_slice(&bytes)?)) {
             Ok(saved) => saved,
             Err(error) if error.kind() == io::ErrorKind::NotFound => BTreeMap::new(),
             Err(error) => {
-                tracing::error!(%error, "could not read the progress of log drains: lines may be skipped or sent again");
+                tracing::error!(
+                    %error,
+                    "could not read the progress of log drains: lines may be skipped or sent again"
+                );
                 BTreeMap::new()
             }
         };
+
         Self { directories, assignments, statuses, running: BTreeMap::new(), saved, can_save: true }
     }
 
@@ -87,6 +91,7 @@ impl LogDrains {
             if is_stopping {
                 return;
             }
+
             let due = tokio::time::Instant::now() + SAVE_INTERVAL;
             tokio::select! {
                 () = shutdown.cancelled() => is_stopping = true,
@@ -97,47 +102,51 @@ impl LogDrains {
     }
 
     fn reconcile(&mut self, assignment: &Assignment) {
-        let mut before = std::mem::take(&mut self.running);
+        let mut previous = std::mem::take(&mut self.running);
         for assigned in &assignment.log_drains {
-            let running = before.remove(&assigned.id);
-            let running = running.filter(|running| running.assigned == *assigned);
-            let running = running.unwrap_or_else(|| {
-                // A cluster that was recovered from a backup may give the same ID to another drain.
-                let saved = self.saved.get(&assigned.id);
-                let saved = saved.filter(|saved| saved.application == assigned.application);
-                let progress = saved.map_or_else(|| Progress::new(assigned), Progress::clone);
-                let progress = SharedProgress::new(progress, self.directories.clone());
-                let sender = sender::run(assigned.clone(), progress.clone());
-                RunningDrain {
-                    assigned: assigned.clone(),
-                    progress,
-                    _sender: AbortOnDropHandle::new(host::spawn(sender)),
-                }
-            });
+            let running = previous
+                .remove(&assigned.id)
+                .filter(|running| running.assigned == *assigned)
+                .unwrap_or_else(|| self.start_sender(assigned));
             self.running.insert(assigned.id, running);
         }
     }
 
+    /// Starts a drain's sender, which continues with the saved progress if there is any.
+    fn start_sender(&self, assigned: &AssignedLogDrain) -> RunningDrain {
+        // A cluster that was recovered from a backup may give the same ID to another drain.
+        let saved = self.saved.get(&assigned.id).filter(|saved| saved.application == assigned.application);
+        let progress = saved.map_or_else(|| Progress::new(assigned), Progress::clone);
+        let progress = SharedProgress::new(progress, self.directories.clone());
+
+        let sender = sender::run(assigned.clone(), progress.clone());
+        RunningDrain { assigned: assigned.clone(), progress, _sender: AbortOnDropHandle::new(host::spawn(sender)) }
+    }
+
     /// Adds new instances to the drains, then publishes and saves the progress.
     async fn update(&mut self, assignment: &Arc<Assignment>) {
-        let mut all = BTreeMap::new();
+        let mut progress_by_drain = BTreeMap::new();
         for (id, drain) in &self.running {
-            let (assignment, assigned) = (Arc::clone(assignment), drain.assigned.clone());
+            let assignment = Arc::clone(assignment);
+            let assigned = drain.assigned.clone();
             let updated = drain.progress.change(move |progress, directories| {
                 progress.follow(&assignment, &assigned, directories);
                 progress.clone()
             });
-            all.insert(*id, updated.await);
+            progress_by_drain.insert(*id, updated.await);
         }
-        let statuses = all.iter().map(|(id, one)| (*id, one.status.clone()));
+
+        let statuses = progress_by_drain.iter().map(|(id, progress)| (*id, progress.status.clone()));
         self.statuses.send_replace(statuses.collect());
-        if all == self.saved {
+        if progress_by_drain == self.saved {
             return;
         }
-        let (path, content) = (self.directories.log_drains(), serde_json::to_vec(&all));
+
+        let path = self.directories.log_drains();
+        let content = serde_json::to_vec(&progress_by_drain);
         let written = blocking(move || write_private(&path, &content?)).await;
         match &written {
-            Ok(()) => self.saved = all,
+            Ok(()) => self.saved = progress_by_drain,
             Err(error) if self.can_save => {
                 tracing::warn!(%error, "could not save the progress of log drains: retrying");
             }

@@ -4,7 +4,7 @@
 //! ```text
 //! <data>/instances/7/log ──(instance 7 is removed)──► <data>/logs/<application>/7
 //! ```
-//! [`instance_logs`](super::instance_logs) limits them. When an application is deleted, the assignments of the
+//! [`instance_logs`](super::instance_logs) limits these logs. When an application is deleted, the assignments of the
 //! nodes that had its last instances name it, and these nodes remove its logs immediately. Other nodes remove them by
 //! age.
 
@@ -36,6 +36,7 @@ impl KeptLogs {
         if logs::length(log_directory)? == 0 {
             return Ok(());
         }
+
         let dir = self.directory_of(application);
         let target = dir.join(instance.to_string());
         let move_log = || {
@@ -44,18 +45,18 @@ impl KeptLogs {
             remove_if_present(&target)?;
             fs::rename(log_directory, &target)
         };
+
         match move_log() {
-            // The directory was empty, and `tidy` has just removed it.
+            // The directory was empty, and `prune` has just removed it.
             Err(error) if error.kind() == io::ErrorKind::NotFound => move_log(),
-            taken => taken,
+            moved => moved,
         }
     }
 
     /// The log of a removed instance.
     pub(crate) fn find(&self, instance: InstanceId) -> Option<PathBuf> {
         let name = instance.to_string();
-        let directories = list(&self.root).ok()?.into_iter();
-        directories.map(|dir| dir.join(&name)).find(|log| log.is_dir())
+        list(&self.root).ok()?.into_iter().map(|dir| dir.join(&name)).find(|log| log.is_dir())
     }
 
     /// Removes the logs of deleted applications, and the directories of applications without logs.
@@ -63,8 +64,7 @@ impl KeptLogs {
         for application in deleted {
             remove_if_present(&self.directory_of(*application))?;
         }
-        let directories = list(&self.root)?;
-        directories.iter().try_for_each(|dir| remove_if_empty(dir))
+        list(&self.root)?.iter().try_for_each(|dir| remove_if_empty(dir))
     }
 
     fn directory_of(&self, application: ApplicationId) -> PathBuf {
@@ -90,18 +90,17 @@ mod tests {
         KeptLogs::new(dir.path().join("logs"))
     }
 
-    /// The log of an instance that is being removed.
+    /// Writes and keeps the log of an instance that is being removed.
     fn keep(dir: &tempfile::TempDir, application: ApplicationId, instance: u64, text: &str) {
         let log = dir.path().join("instances/log");
         fs::create_dir_all(&log).unwrap();
         fs::write(logs::segment_path(&log, 0), text).unwrap();
-        let target = kept_logs(dir);
-        target.keep(application, InstanceId(instance), &log).unwrap();
+        kept_logs(dir).keep(application, InstanceId(instance), &log).unwrap();
     }
 
     fn read(dir: &tempfile::TempDir, instance: u64) -> Option<String> {
-        let found = kept_logs(dir).find(InstanceId(instance))?;
-        let chunk = logs::read(&found, 0, 1 << 20).unwrap();
+        let log = kept_logs(dir).find(InstanceId(instance))?;
+        let chunk = logs::read(&log, 0, 1 << 20).unwrap();
         Some(String::from_utf8(chunk.bytes).unwrap())
     }
 
@@ -119,6 +118,7 @@ mod tests {
 
         assert_eq!(read(&dir, 1).unwrap(), "one again");
         assert_eq!(read(&dir, 2), None, "it has said nothing");
+
         kept_logs(&dir).prune(&[SHOP]).unwrap();
         assert_eq!(read(&dir, 1), None);
         assert_eq!(read(&dir, 3).unwrap(), "three");

@@ -101,17 +101,20 @@ impl Lease {
         let Some(image) = image else {
             return self.copy_to(target, deployed, owner);
         };
+
         let space = self.packages.disk_space(target.parent().expect("a copy has a name"))?;
         let package = self.packages.directories.package(&self.digest);
-        let compressed = PackageMetadata::read(&package).map_or(0, |metadata| metadata.bytes);
-        let missing = (compressed * LAYER_GROWTH).saturating_sub(space.available());
-        layers::prune(&self.packages.directories.all_layers(), missing);
+        let compressed_bytes = PackageMetadata::read(&package).map_or(0, |metadata| metadata.bytes);
+        let missing_bytes = (compressed_bytes * LAYER_GROWTH).saturating_sub(space.available());
+        layers::prune(&self.packages.directories.all_layers(), missing_bytes);
+
         let owners = owner.map(|root| owners(subject.application_id, root));
         let unpack = UnpackTarget { root: target, owners, free_bytes: space.available(), deployed };
         StoredImage::open(&self.tree(), image).and_then(|stored| stored.unpack(&unpack)).map_err(|error| {
             if let Err(error) = remove_if_present(target) {
                 tracing::warn!(%error, "could not remove an incomplete image");
             }
+
             let cause = error.get_ref().and_then(|inner| inner.downcast_ref());
             match cause {
                 Some(UnpackError::LimitExceeded { limit, .. }) if *limit == unpack.free_bytes => {
@@ -125,10 +128,10 @@ impl Lease {
 
     /// Copies the configuration of an image in the package to the directory of a process. Blocks.
     pub(crate) fn save_config(&self, image: Option<&ImageSpec>, directory: &WorkDirectory) -> Result<(), Failure> {
-        image.map_or(Ok(()), |image| {
-            let saved = StoredImage::open(&self.tree(), image).and_then(|stored| stored.save_config(directory));
-            saved.map_err(|error| unusable(image, &error))
-        })
+        let Some(image) = image else { return Ok(()) };
+        StoredImage::open(&self.tree(), image)
+            .and_then(|stored| stored.save_config(directory))
+            .map_err(|error| unusable(image, &error))
     }
 
     /// Copies the tree to `target`, whose parent must exist, if enough disk space is left. Leaves nothing behind if it
@@ -138,12 +141,13 @@ impl Lease {
         let directory = target.parent().expect("a copy has a name");
         let space = self.packages.disk_space(directory)?;
         let metadata = PackageMetadata::read(&package).map_err(|error| space.failure(&error))?;
+
         let is_space_low = space.available() < metadata.bytes.saturating_mul(LOW_SPACE_COPIES);
-        let low_space_lock = &self.packages.low_space_lock;
-        let _guard = is_space_low.then(|| low_space_lock.lock());
+        let _guard = if is_space_low { Some(self.packages.low_space_lock.lock()) } else { None };
         if space.available() < metadata.bytes && !shares_blocks(&package.join(cache::METADATA_FILE), directory) {
             self.packages.free_space(&space, metadata.bytes)?;
         }
+
         package::copy_tree(&self.tree(), target, deployed, owner).map_err(|error| {
             if let Err(error) = remove_if_present(target) {
                 tracing::warn!(%error, "could not remove an incomplete copy of a package");
@@ -203,6 +207,7 @@ impl Packages {
             self.touch(&package.digest);
             return Ok(lease);
         }
+
         let mut outcome = self.join_fetch(package);
         let aborted = || failure(FailureCode::Aborted, "the download was canceled");
         tokio::select! {
@@ -243,9 +248,11 @@ impl Packages {
         {
             return in_flight.clone();
         }
+
         let (sender, receiver) = watch::channel(None);
         // `abandoned` ignores the receiver in this map, so a fetch without other receivers stops.
         fetching.insert(package.digest.clone(), receiver.clone());
+
         let packages = Arc::clone(self);
         let package = package.clone();
         self.tasks.spawn(async move {
@@ -261,13 +268,13 @@ impl Packages {
         package: &PackageReference,
         outcome: &watch::Sender<Outcome>,
     ) -> Result<(), Failure> {
-        let permit = self.permits.acquire().await;
-        let _permit = permit.expect("the semaphore is never closed");
+        let _permit = self.permits.acquire().await.expect("the semaphore is never closed");
         self.free_space_for(package).await?;
+
         let file = tokio::select! {
             file = self.download(package) => match file {
                 Err(failure) if failure.code == FailureCode::Disk => {
-                    // The partial download may be what fills the disk.
+                    // The partial download may be what fills the disk. The disk failure is reported either way.
                     tokio::fs::remove_file(self.download_path(package)).await.ok();
                     return Err(failure);
                 }
@@ -280,6 +287,7 @@ impl Packages {
                 return Err(failure(FailureCode::Aborted, "the agent is shutting down"));
             }
         };
+
         self.crash.at(CrashPoint::AfterVerify);
         self.unpack(package, file).await
     }
@@ -287,11 +295,11 @@ impl Packages {
     /// Checks that there is room for at least the package and a tree of the same size, because both exist while it is
     /// unpacked.
     async fn free_space_for(self: &Arc<Self>, package: &PackageReference) -> Result<(), Failure> {
-        let (packages, package) = (Arc::clone(self), package.clone());
+        let packages = Arc::clone(self);
+        let package = package.clone();
         blocking(move || {
             let space = packages.disk_space(&packages.directories.partial_packages())?;
-            let downloaded = std::fs::metadata(packages.download_path(&package));
-            let downloaded = downloaded.map_or(0, |file| file.len());
+            let downloaded = std::fs::metadata(packages.download_path(&package)).map_or(0, |file| file.len());
             let needed = package.size.saturating_mul(2).saturating_sub(downloaded);
             packages.free_space(&space, needed)
         })
@@ -303,6 +311,7 @@ impl Packages {
         if space.check(needed).is_ok() {
             return Ok(());
         }
+
         self.evict_or_warn();
         let missing = || needed.saturating_sub(space.available());
         layers::prune(&self.directories.all_layers(), missing());
@@ -310,7 +319,8 @@ impl Packages {
         space.check(needed)
     }
 
-    /// Does the same for one of the heart's directories. Blocks.
+    /// Checks that this many bytes fit in one of the heart's directories, after removing unused packages if necessary.
+    /// Blocks.
     pub(crate) fn make_room(&self, directory: &Path, needed: u64) -> Result<(), Failure> {
         self.free_space(&self.disk_space(directory)?, needed)
     }
@@ -328,7 +338,8 @@ impl Packages {
 
     /// Unpacks under a temporary name, then renames: a tree under its final name is complete.
     async fn unpack(self: &Arc<Self>, package: &PackageReference, file: PathBuf) -> Result<(), Failure> {
-        let (packages, package) = (Arc::clone(self), package.clone());
+        let packages = Arc::clone(self);
+        let package = package.clone();
         blocking(move || {
             let directory = packages.directories.partial_packages();
             let partial = directory.join(format!("{}.tree", package.digest));
@@ -336,9 +347,9 @@ impl Packages {
             let unpack = || {
                 let limits =
                     Limits { total_bytes: Limits::default().total_bytes.min(space.available()), ..Limits::default() };
-                let unpacked = packages.unpack_to(&partial, &package, &file, &limits);
-                unpacked.map_err(|error| (error, limits))
+                packages.unpack_to(&partial, &package, &file, &limits).map_err(|error| (error, limits))
             };
+
             let mut unpacked = unpack();
             if let Err((error, limits)) = &unpacked
                 && error.is_out_of_space(limits)
@@ -350,7 +361,8 @@ impl Packages {
             let Err((error, limits)) = unpacked else {
                 return Ok(());
             };
-            // Remove these first, so that the message is right about the free space.
+
+            // Remove the leftovers first, so that the message is right about the free space.
             for leftover in [&partial, &file] {
                 remove_if_present(leftover).map_err(|error| space.failure(&error))?;
             }
@@ -378,9 +390,11 @@ impl Packages {
     ) -> Result<(), UnusablePackage> {
         remove_if_present(partial)?;
         std::fs::create_dir_all(partial)?;
+
         let archive = std::fs::File::open(file)?;
         let summary = package::unpack(archive, &partial.join("tree"), limits)?;
         self.crash.at(CrashPoint::AfterUnpack);
+
         PackageMetadata::new(&summary, self.boot_id.clone()).write(partial)?;
         std::fs::rename(partial, self.directories.package(&package.digest))?;
         self.crash.at(CrashPoint::AfterRename);
@@ -399,7 +413,7 @@ enum UnusablePackage {
 }
 
 impl UnusablePackage {
-    /// True if more disk space would help. `limits` are those that it was unpacked with.
+    /// True if more disk space would help. The package was unpacked with `limits`.
     fn is_out_of_space(&self, limits: &Limits) -> bool {
         match self {
             Self::Archive(UnpackError::LimitExceeded { limit, .. }) => {

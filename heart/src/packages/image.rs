@@ -3,8 +3,9 @@
 //! ```text
 //! package: .pm-images/<key>/{manifest.json, <digest>…} ──unpack──► the tree of a version ──► the root of a sandbox
 //! ```
-//! A package has the layers as the registry or the builder wrote them, which keeps owners and hard links without another
-//! format. Nothing in them is trusted. `launch` turns the configuration into a sandbox, and `volumes` fills new volumes.
+//! A package has the layers as the registry or the builder wrote them, which keeps owners and hard links without
+//! another format. Nothing in the layers is trusted. `launch` turns the configuration into a sandbox, and `volumes`
+//! fills new volumes.
 
 pub(crate) mod accounts;
 pub(crate) mod volumes;
@@ -41,8 +42,8 @@ pub(crate) const IMAGES: &str = ".pm-images";
 /// The file that lists the parts of an image.
 pub(crate) const MANIFEST: &str = "manifest.json";
 
-/// The abilities of this node.
-pub(crate) fn abilities(settings: &SandboxSettings) -> impl Iterator<Item = Capability> {
+/// The capabilities of this node.
+pub(crate) fn capabilities(settings: &SandboxSettings) -> impl Iterator<Item = Capability> {
     let isolation = settings.isolation;
     let fetches_builder = geteuid().is_root() && settings.toolchains != ToolchainChannel::Off;
     let as_root = |program| geteuid().is_root() && find_tool(program).is_some();
@@ -55,7 +56,7 @@ pub(crate) fn abilities(settings: &SandboxSettings) -> impl Iterator<Item = Capa
         (Capability::Apt, as_root("apt-get") && Path::new("/lib").is_symlink()),
     ]
     .into_iter()
-    .filter_map(|(ability, has_it)| has_it.then_some(ability))
+    .filter_map(|(ability, is_available)| is_available.then_some(ability))
 }
 
 /// The name that images have for this node's processor.
@@ -121,7 +122,7 @@ impl<'a> StoredImage<'a> {
         open_part(&self.package, self.spec, blob_name(&blob.digest).ok_or(io::ErrorKind::InvalidData)?)
     }
 
-    /// Its configuration.
+    /// The image's configuration.
     pub(crate) fn config(&self) -> io::Result<ImageConfig> {
         Ok(serde_json::from_slice(&read_small(self.blob(&self.manifest.config)?)?)?)
     }
@@ -136,24 +137,30 @@ impl<'a> StoredImage<'a> {
         fs::create_dir(target.root)?;
         fs::set_permissions(target.root, Permissions::from_mode(0o755))?;
         set_owner(target.root, target.owners.map(|owners| owners.root))?;
+
         let limits = Limits { total_bytes: Limits::image().total_bytes.min(target.free_bytes), ..Limits::image() };
         let mut tree = ImageTree::open(target.root, target.owners, limits)?;
         for layer in &self.manifest.layers {
             tree.apply(self.blob(layer)?).map_err(io::Error::other)?;
         }
+
         let account = accounts::find(&tree, self.spec, &self.config()?)?;
         let owner = target.owners.map(|owners| owners.host_id(account.user.into()));
-        if let Some(owners) = target.owners.filter(|_| account.user != 0) {
+        if account.user != 0
+            && let Some(owners) = target.owners
+        {
             give_run_directory(&mut tree, owners, &account)?;
         }
+
         for (sandbox_path, source) in &self.spec.files {
             let opened = open_below(&self.package, Path::new(source), OFlags::NONBLOCK);
-            // The first files of a volume are often ignored, and so not part of the source.
+            // The first files of a volume are often ignored, so they are not part of the source.
             if matches!(opened, Err(Errno::NOENT))
                 && self.spec.volumes.iter().any(|volume| volume.path == *sandbox_path)
             {
                 continue;
             }
+
             let copied = opened.map_err(io::Error::from).and_then(|source| {
                 tree.replace(Path::new(sandbox_path), |path| {
                     if source.metadata()?.is_dir() {
@@ -166,6 +173,7 @@ impl<'a> StoredImage<'a> {
                 io::Error::other(format!("could not copy `{source}` of the source to {sandbox_path}: {error}"))
             })?;
         }
+
         Ok(())
     }
 }
@@ -207,16 +215,28 @@ fn read_small(file: File) -> io::Result<Vec<u8>> {
 
 /// True if this machine has what own networks need.
 pub(crate) fn supports_own_networks() -> bool {
-    let has = |name| find_tool(name).is_some();
-    let has_tun = || {
-        static WARNING: Once = Once::new();
-        let opened = File::options().read(true).write(true).open("/dev/net/tun");
-        if let Err(error) = &opened {
-            WARNING.call_once(|| tracing::warn!(%error, "passt is installed, but own networks do not work, because this user cannot open /dev/net/tun: run `sudo chmod 666 /dev/net/tun`, and restart the agent"));
-        }
-        opened.is_ok()
-    };
-    has("ip") && if geteuid().is_root() { has("nft") } else { has("pasta") && has_tun() }
+    let has_tool = |name| find_tool(name).is_some();
+    if !has_tool("ip") {
+        return false;
+    }
+    if geteuid().is_root() { has_tool("nft") } else { has_tool("pasta") && can_open_tun() }
+}
+
+/// True if this user can open `/dev/net/tun`. The first failure is logged.
+fn can_open_tun() -> bool {
+    static WARNING: Once = Once::new();
+
+    let opened = File::options().read(true).write(true).open("/dev/net/tun");
+    if let Err(error) = &opened {
+        WARNING.call_once(|| {
+            tracing::warn!(
+                %error,
+                "passt is installed, but own networks do not work, because this user cannot open /dev/net/tun: \
+                 run `sudo chmod 666 /dev/net/tun`, and restart the agent"
+            );
+        });
+    }
+    opened.is_ok()
 }
 
 /// The port of an image that names none. It is in `PORT` too.

@@ -1,7 +1,7 @@
 //! The layers that builds have pulled, so that the next release downloads only new ones.
 //!
-//! No sandbox shows them, and each is verified before it is used. Applications do not share them, because knowing the
-//! digest of a private layer must not be enough to get it. All functions block.
+//! No sandbox shows the layers, and each is verified before it is used. Applications do not share layers, because
+//! knowing the digest of a private layer must not be enough to get it. All functions block.
 
 use std::fs::{self, File};
 use std::io::{self, Read as _};
@@ -18,7 +18,7 @@ use crate::machine::disk_usage::disk_fill;
 /// The most bytes of all applications' layers: those of two of the largest releases.
 const MAX_BYTES: u64 = 2 * IMAGES_MAX_BYTES;
 
-/// They take at most one in this many bytes of the disk, because losing them only costs time.
+/// The layers take at most one in this many bytes of the disk, because losing them only costs time.
 const DISK_SHARE: u64 = 5;
 
 /// The size of the buffer for hashing a layer.
@@ -37,8 +37,10 @@ impl LayerCache {
         if digest.is_ok_and(|digest| name == digest.finish().as_str()) {
             return Ok(true);
         }
+
         remove_if_present(path)?;
-        remove_if_present(&cached).map(|()| false)
+        remove_if_present(&cached)?;
+        Ok(false)
     }
 
     /// Adds the layer at `path`. If that fails, the next build downloads it again.
@@ -62,7 +64,9 @@ fn link_or_copy(from: &Path, to: &Path) -> io::Result<()> {
 fn use_and_hash(path: &Path) -> io::Result<Hasher> {
     let mut file = File::open(path)?;
     file.set_modified(SystemTime::now())?;
-    let (mut hasher, mut buffer) = (Hasher::default(), vec![0; READ_BYTES]);
+
+    let mut hasher = Hasher::default();
+    let mut buffer = vec![0; READ_BYTES];
     while let count @ 1.. = file.read(&mut buffer)? {
         hasher.update(&buffer[..count]);
     }
@@ -87,6 +91,7 @@ fn remove_oldest(all_layers: &Path, wanted: u64, limit: u64) {
     let files = entries(all_layers.to_owned()).flat_map(|application| entries(application.path()));
     let mut layers: Vec<_> = files.filter_map(|file| Some((file.metadata().ok()?, file.path()))).collect();
     layers.sort_by_key(|(metadata, _)| metadata.mtime());
+
     let total: u64 = layers.iter().map(|(metadata, _)| metadata.len()).sum();
     let mut remaining = total.saturating_sub(limit).max(wanted);
     for (metadata, path) in layers {
@@ -114,13 +119,13 @@ mod tests {
     #[test]
     fn only_intact_layers_of_the_same_application_are_restored() {
         let root = tempfile::tempdir().unwrap();
-        let [own, other] = ["layers/1", "layers/2"].map(|name| LayerCache(root.path().join(name)));
-        let [intact, damaged] = ["base", "code"].map(|text| pulled(&own, root.path(), text));
-        fs::write(own.0.join(damaged.file_name().unwrap()), "edoc").unwrap();
+        let [cache, other_cache] = ["layers/1", "layers/2"].map(|name| LayerCache(root.path().join(name)));
+        let [intact, damaged] = ["base", "code"].map(|text| pulled(&cache, root.path(), text));
+        fs::write(cache.0.join(damaged.file_name().unwrap()), "edoc").unwrap();
 
-        assert!(!other.restore(&intact).unwrap());
-        assert!(own.restore(&intact).unwrap());
-        assert!(!own.restore(&damaged).unwrap());
+        assert!(!other_cache.restore(&intact).unwrap());
+        assert!(cache.restore(&intact).unwrap());
+        assert!(!cache.restore(&damaged).unwrap());
 
         assert_eq!(fs::read_to_string(intact).unwrap(), "base");
         assert!(!damaged.exists());

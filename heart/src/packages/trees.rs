@@ -66,6 +66,7 @@ impl Trees {
             let files = Digest::of(format!("{:?}", (image.source.key(), &image.files, &image.user)).as_bytes());
             name = format!("{name}-{files}");
         }
+
         let link = || {
             let _links_guard = self.links.lock();
             remove_if_present(&directory.tree())?;
@@ -73,12 +74,14 @@ impl Trees {
             fs::create_dir_all(self.directories.trees())
         };
         link().map_err(&disk)?;
+
         let lock_index = usize::try_from(version.0).unwrap_or_default() % LOCKS;
         let _guard = self.create_locks[lock_index].lock();
         let tree = self.directories.trees().join(&name);
         if tree.is_dir() {
             return Ok(());
         }
+
         let partial = self.directories.trees().join(format!("{name}.partial"));
         remove_if_present(&partial).map_err(&disk)?;
         create(&partial)?;
@@ -95,7 +98,7 @@ impl Trees {
                 let tree = self.directories.trees().join(&name);
                 let is_complete = tree.extension().is_none();
                 if is_complete && !needed.contains(&name) {
-                    // Instances that are laid out from now on do not find it, and create it again.
+                    // Instances that are laid out from now on do not find the tree, and create it again.
                     let trash = tree.with_extension("removed");
                     remove_if_present(&trash)?;
                     fs::rename(&tree, &trash)?;
@@ -103,6 +106,7 @@ impl Trees {
                 }
             }
         }
+
         unneeded.iter().try_for_each(|trash| remove_if_present(trash))
     }
 
@@ -117,14 +121,14 @@ impl Trees {
         self.sweep()
     }
 
+    /// The names of the trees that instances link to.
     fn needed(&self) -> io::Result<BTreeSet<OsString>> {
         let instances = names(&self.directories.instances())?;
         let links = instances.into_iter().filter_map(|name| {
             let directory = WorkDirectory::at(self.directories.instances().join(name));
             fs::read_link(directory.tree()).ok()
         });
-        let names = links.filter_map(|link| link.file_name().map(ToOwned::to_owned));
-        Ok(names.collect())
+        Ok(links.filter_map(|link| link.file_name().map(ToOwned::to_owned)).collect())
     }
 }
 
@@ -157,6 +161,7 @@ mod tests {
         let assigned = samples::instance(id);
         let directory = trees.directories.instance(assigned.id);
         fs::create_dir_all(directory.root()).unwrap();
+
         let mut was_created = false;
         let create = |path: &Path| {
             was_created = true;
@@ -172,6 +177,7 @@ mod tests {
         let trees = Trees::new(Directories::new(temp_dir.path().to_owned()));
         let (was_created, _) = link(&trees, 1);
         assert!(was_created);
+
         let mut assigned = samples::instance(2);
         assigned.subject.files_of = Some(assigned.subject.version_id);
         assigned.subject.version_id = VersionId(99);
@@ -185,8 +191,7 @@ mod tests {
     }
 
     fn remaining(trees: &Trees) -> Vec<PathBuf> {
-        let names = names(&trees.directories.trees()).unwrap();
-        names.into_iter().map(PathBuf::from).collect()
+        names(&trees.directories.trees()).unwrap().into_iter().map(PathBuf::from).collect()
     }
 
     #[test]
@@ -198,6 +203,7 @@ mod tests {
         assert!(was_created && first.tree().is_dir());
         let (was_created, second) = link(&trees, 2);
         assert!(!was_created);
+
         remove_if_present(first.root()).unwrap();
         trees.sweep().unwrap();
         assert!(second.tree().is_dir());

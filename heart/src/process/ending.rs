@@ -1,6 +1,6 @@
 //! How a run ended: exit code, time and last output, from the files that its shim left on disk.
 //!
-//! Any heart can read this, whatever the release of the shim. The same sentence goes into the report, where `pm
+//! Any heart can read these files, whatever the release of the shim. The same sentence goes into the report, where `pm
 //! deploy`, `pm why` and `pm status` show it, and into the log of the instance.
 
 use std::path::{Path, PathBuf};
@@ -16,10 +16,10 @@ use super::shim::{Ending, ExitRecord, LogLimits, ProcessRecord, StoredSpecificat
 use crate::machine::directories::WorkDirectory;
 use crate::sandbox::{LimitEvents, Sandbox};
 
-/// The exit codes of a shell whose command cannot be executed or does not exist; `env` has the same.
+/// The exit codes of a shell whose command cannot be executed or does not exist; `env` uses them too.
 const NOT_EXECUTED: [i32; 2] = [126, 127];
 
-/// A shell whose command was ended by a signal exits with this plus the signal's number.
+/// A shell whose command was ended by a signal exits with this code plus the signal's number.
 const SHELL_SIGNALS: i32 = 128;
 
 /// Words with which programs report a failed change of an owner or a user. `gosu` says "switching to".
@@ -77,9 +77,10 @@ impl End {
         let stop_requested = record.is_some_and(|record| record.stop_requested);
         let eviction = eviction(run_directory);
         let was_evicted = eviction.is_some();
+
         let mut description = describe(record.map(|record| &record.ending));
-        if let Some(lived) = record.and_then(|record| uptime(run_directory, record.at)) {
-            description.push_str(&format!(" after {}", lived.rounded()));
+        if let Some(duration) = record.and_then(|record| uptime(run_directory, record.at)) {
+            description.push_str(&format!(" after {}", duration.rounded()));
         }
         if stop_requested {
             description.push_str(", as requested");
@@ -87,12 +88,16 @@ impl End {
             if output_tail.is_empty() && stored.is_some() {
                 description.push_str(", and printed nothing");
             }
+
             let cause = eviction.or_else(|| cause(record?, stored.as_ref()?));
             let sandbox = stored.as_ref().and_then(|stored| stored.specification.sandbox.as_ref());
             let has_failed = record.is_some_and(|record| matches!(record.ending, Ending::Exited { code } if code != 0));
-            let cause = missing_users(sandbox.filter(|_| has_failed), &output_tail).map(str::to_owned).or(cause);
-            description.extend(cause.map(|cause| format!(": {cause}")));
+            let users_cause = if has_failed { missing_users(sandbox, &output_tail) } else { None };
+            if let Some(cause) = users_cause.map(str::to_owned).or(cause) {
+                description.push_str(&format!(": {cause}"));
+            }
         }
+
         Self {
             description,
             output_tail,
@@ -109,13 +114,13 @@ impl End {
 
     /// Adds a sentence about the end to the instance's log, unless a heart has already done so. Blocks.
     ///
-    /// If the disk refuses it, only a warning is logged, because the report contains the same sentence.
+    /// If the disk refuses the sentence, only a warning is logged, because the report contains the same sentence.
     pub(crate) fn append_to_log(&self, message: &str) {
         if self.run_directory.join(LOGGED_MARKER).exists() {
             return;
         }
-        let stored = StoredSpecification::read(&self.run_directory);
-        let logged = stored.and_then(|stored| {
+
+        let logged = StoredSpecification::read(&self.run_directory).and_then(|stored| {
             let specification = &stored.specification;
             let line = line(self.at, message);
             log::append_line(&log_of(&self.run_directory), specification.log_limits, &line)?;
@@ -148,8 +153,10 @@ fn line(at: Timestamp, message: &str) -> String {
 
 /// The end of what the run in this directory has printed so far. Blocks.
 pub(crate) fn final_output(run_directory: &Path) -> String {
-    let stored = StoredSpecification::read(run_directory);
-    stored.map_or_else(|_| String::new(), |stored| final_output_of(run_directory, &stored))
+    match StoredSpecification::read(run_directory) {
+        Ok(stored) => final_output_of(run_directory, &stored),
+        Err(_) => String::new(),
+    }
 }
 
 fn final_output_of(run_directory: &Path, stored: &StoredSpecification) -> String {
@@ -163,8 +170,7 @@ fn log_of(run_directory: &Path) -> PathBuf {
 
 /// How long a run lasted, from the time of the shim's first record to the end.
 fn uptime(run_directory: &Path, ended: Timestamp) -> Option<Span> {
-    let started = ProcessRecord::written(run_directory).ok()?;
-    let started = started.duration_since(SystemTime::UNIX_EPOCH).ok()?;
+    let started = ProcessRecord::written(run_directory).ok()?.duration_since(SystemTime::UNIX_EPOCH).ok()?;
     Some(ended.since(Timestamp(u64::try_from(started.as_millis()).ok()?)))
 }
 
@@ -195,21 +201,22 @@ pub(super) fn resource_cause(run_directory: &Path, record: Option<&ExitRecord>) 
     eviction(run_directory).or_else(|| limit(record?, &StoredSpecification::read(run_directory).ok()?))
 }
 
-/// The likely cause of such an end.
+/// The likely cause of an end that was not requested.
 fn cause(record: &ExitRecord, stored: &StoredSpecification) -> Option<String> {
     if let Some(limit) = limit(record, stored) {
         return Some(limit);
     }
+
     match &record.ending {
         Ending::Exited { code: 0 } => {
-            let sandbox = stored.specification.sandbox.as_ref();
-            let may_exit = sandbox.is_some_and(|one| one.image.as_ref().is_some_and(|one| one.may_exit));
+            let image = stored.specification.sandbox.as_ref().and_then(|sandbox| sandbox.image.as_ref());
+            let may_exit = image.is_some_and(|image| image.may_exit);
             (!may_exit).then(|| "the command must stay in the foreground".to_owned())
         }
         Ending::Exited { code } if NOT_EXECUTED.contains(code) => diagnosis::explain(&stored.specification),
         Ending::Exited { code } => {
             let signal = signal_name(code.checked_sub(SHELL_SIGNALS)?)?;
-            Some(format!("a shell exits like this when {signal} ended its command"))
+            Some(format!("this exit code usually means that {signal} killed the command"))
         }
         Ending::Signalled { signal } if *signal == libc::SIGKILL => {
             Some("another program sent the signal, or the machine ran out of memory".to_owned())
@@ -222,14 +229,15 @@ fn cause(record: &ExitRecord, stored: &StoredSpecification) -> Option<String> {
 pub(super) fn missing_users(sandbox: Option<&Sandbox>, output: &str) -> Option<&'static str> {
     let has_one_user = sandbox?.users.as_ref()?.on_node.is_none();
     (has_one_user && shows_user_switch(output)).then_some(
-        "the image changes owners or switches users, but it has only one user, because the agent does not run as root: run the agent as root (`sudo pm dev`), or use an image that runs as one unprivileged user",
+        "the image changes owners or switches users, but it has only one user, because the agent does not run as \
+         root: run the agent as root (`sudo pm dev`), or use an image that runs as one unprivileged user",
     )
 }
 
 fn shows_user_switch(output: &str) -> bool {
     output.to_lowercase().lines().any(|line| {
-        let has = |word: &&str| line.contains(word);
-        USER_SWITCHES.iter().any(has) && REFUSALS.iter().any(has)
+        let is_in_line = |word: &&str| line.contains(word);
+        USER_SWITCHES.iter().any(is_in_line) && REFUSALS.iter().any(is_in_line)
     })
 }
 
@@ -237,22 +245,33 @@ fn shows_user_switch(output: &str) -> bool {
 fn limit(record: &ExitRecord, stored: &StoredSpecification) -> Option<String> {
     let limits = stored.specification.sandbox.as_ref()?.limits;
     let LimitEvents { memory, machine_memory, pids } = record.refused;
+
     // The limit may have been reached long ago, so it explains only an end that fits.
     let was_killed = match record.ending {
         Ending::Signalled { signal } => signal == libc::SIGKILL,
         Ending::Exited { code } => code == SHELL_SIGNALS + libc::SIGKILL,
         Ending::LaunchFailed { .. } => false,
     };
-    if let Some(allowed) = limits.memory.filter(|_| memory > 0 && was_killed) {
+
+    if memory > 0
+        && was_killed
+        && let Some(allowed) = limits.memory
+    {
         let allowed = ByteSize(allowed).to_string();
         return Some(format!("it used more than its {allowed} of memory"));
     }
     if machine_memory > 0 && was_killed {
         return Some("the machine ran out of memory".to_owned());
     }
+
     let has_failed = matches!(record.ending, Ending::Exited { code } if code != 0);
-    let allowed = limits.pids.filter(|_| pids > 0 && has_failed)?;
-    Some(format!("it needed more than its {allowed} processes and threads"))
+    if pids > 0
+        && has_failed
+        && let Some(allowed) = limits.pids
+    {
+        return Some(format!("it needed more than its {allowed} processes and threads"));
+    }
+    None
 }
 
 #[cfg(test)]
@@ -270,7 +289,8 @@ mod tests {
     #[test]
     fn run_records_in_the_oldest_shim_format_are_readable() {
         let temp_dir = tempfile::tempdir().unwrap();
-        let (log, run) = (temp_dir.path().join("log"), temp_dir.path().join("run"));
+        let log = temp_dir.path().join("log");
+        let run = temp_dir.path().join("run");
         fs::create_dir(&log).unwrap();
         fs::create_dir(&run).unwrap();
         fs::write(log::segment_path(&log, 0), "no database").unwrap();

@@ -46,7 +46,7 @@ pub(crate) struct ProcessPaths {
 }
 
 impl ProcessPaths {
-    /// The directories in a sandbox with this home; without one, those of the heart.
+    /// The directories in a sandbox with this home; without a home, the directories as the heart sees them.
     pub(crate) fn of(home: Option<&str>, directory: &WorkDirectory) -> Self {
         let ca_bundle = CA_BUNDLES.into_iter().find(|file| std::path::Path::new(file).exists());
         match home {
@@ -75,6 +75,7 @@ pub(crate) fn for_instance(
     add_platform_vars(&mut environment, &assigned.subject, &assigned.services, node_tags);
     environment.insert("PM_INSTANCE".to_owned(), assigned.id.to_string());
     environment.insert("PM_INSTANCE_TYPE".to_owned(), assigned.instance_type.to_string());
+
     if let Some(url) = assigned.subject.urls.get(&assigned.instance_type) {
         environment.insert("PM_PUBLIC_URL".to_owned(), url.clone());
     }
@@ -87,14 +88,17 @@ pub(crate) fn for_instance(
             environment.insert("PORT".to_owned(), port.to_string());
         }
     }
+
     environment
 }
 
-/// True for an image with `environment` that needs no `PORT` from us. For some, that is the port of their database.
+/// True for an image with `environment` that needs no `PORT` from us. For some images, `PORT` is the port of their
+/// database.
 fn has_own_port(assigned: &AssignedInstance) -> bool {
-    let (image, network) = (assigned.runtime.image(), assigned.network.as_ref());
-    image.is_some_and(|image| image.container.environment.is_some())
-        && network.is_some_and(|one| one.port.is_some() || assigned.env.contains_key("PORT"))
+    let has_environment = assigned.runtime.image().is_some_and(|image| image.container.environment.is_some());
+    let has_port =
+        assigned.network.as_ref().is_some_and(|network| network.port.is_some() || assigned.env.contains_key("PORT"));
+    has_environment && has_port
 }
 
 /// The environment of a build's commands.
@@ -106,8 +110,7 @@ pub(crate) fn for_build(
     let mut environment = base(&assigned.env, paths);
     add_platform_vars(&mut environment, &assigned.subject, &assigned.services, node_tags);
     if let Some(run) = &assigned.run {
-        let name = run.instance_type.to_string();
-        environment.insert("PM_INSTANCE_TYPE".to_owned(), name);
+        environment.insert("PM_INSTANCE_TYPE".to_owned(), run.instance_type.to_string());
     }
     environment
 }
@@ -115,12 +118,11 @@ pub(crate) fn for_build(
 /// The secret values of an instance, which must be masked.
 pub(crate) fn secrets_of(assigned: &AssignedInstance) -> Secrets {
     let mut environment = assigned.env.clone();
-    let (subject, services) = (&assigned.subject, &assigned.services);
-    add_platform_vars(&mut environment, subject, services, &BTreeMap::new());
+    add_platform_vars(&mut environment, &assigned.subject, &assigned.services, &BTreeMap::new());
     if let Some(key) = &assigned.cron_key {
         environment.insert("PM_CRON_KEY".to_owned(), key.reveal().to_owned());
     }
-    Secrets::part(&mut environment, &assigned.secrets)
+    Secrets::extract_from(&mut environment, &assigned.secrets)
 }
 
 /// The variables of a plain machine.
@@ -131,9 +133,12 @@ pub(crate) fn machine(paths: &ProcessPaths) -> BTreeMap<String, String> {
         ("HOME".to_owned(), paths.home.to_string_lossy().into_owned()),
         ("TMPDIR".to_owned(), paths.temporary.to_string_lossy().into_owned()),
     ]);
-    // Without these, Node.js and uv trust only their own lists.
-    for name in ["SSL_CERT_FILE", "NODE_EXTRA_CA_CERTS"] {
-        environment.extend(paths.ca_bundle.map(|file| (name.to_owned(), file.to_owned())));
+
+    if let Some(ca_bundle) = paths.ca_bundle {
+        // Without these variables, Node.js and uv trust only their own lists of certificate authorities.
+        for name in ["SSL_CERT_FILE", "NODE_EXTRA_CA_CERTS"] {
+            environment.insert(name.to_owned(), ca_bundle.to_owned());
+        }
     }
     environment
 }
@@ -152,12 +157,13 @@ fn add_platform_vars(
     node_tags: &BTreeMap<String, Value>,
 ) {
     environment.insert(METADATA_VARIABLE.to_owned(), subject.metadata(node_tags).to_string());
+
     let services: serde_json::Map<String, Value> =
         services.iter().map(|(name, credentials)| (name.clone(), credentials.reveal().clone())).collect();
     environment.insert("PM_SERVICES".to_owned(), Value::Object(services).to_string());
+
     if !subject.urls.is_empty() {
-        let urls = subject.urls.iter();
-        let urls = urls.map(|(name, url)| (name.to_string(), Value::from(url.clone())));
+        let urls = subject.urls.iter().map(|(name, url)| (name.to_string(), Value::from(url.clone())));
         let urls = Value::Object(urls.collect());
         environment.insert("PM_URLS".to_owned(), urls.to_string());
     }

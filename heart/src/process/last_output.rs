@@ -40,15 +40,17 @@ fn read(log_directory: &Path, start: u64) -> io::Result<String> {
         let limit = usize::try_from(limit).unwrap_or(usize::MAX);
         log::read(log_directory, offset, limit).map(|chunk| chunk.bytes)
     };
+
     let rest = read_chunk(from, END_BYTES)?;
     if from == start {
         return Ok(last_screen(&rest));
     }
+
     // The first line is cut off, and its beginning may say more than everything after it.
     let line_begin = log::line_start(log_directory, from)?.max(start);
-    let head = (from - line_begin).min(LINE_MAX_BYTES as u64);
-    let mut output = read_chunk(line_begin, head)?;
-    if line_begin + head == from {
+    let head_length = (from - line_begin).min(LINE_MAX_BYTES as u64);
+    let mut output = read_chunk(line_begin, head_length)?;
+    if line_begin + head_length == from {
         output.extend_from_slice(&rest);
     } else {
         output.truncate(complete_utf8_len(&output));
@@ -69,8 +71,8 @@ fn last_screen(output: &[u8]) -> String {
     let mut budget = OUTPUT_TAIL_MAX_BYTES;
     for line in output.rsplit(|byte| *byte == b'\n') {
         let line = shorten(render_line(line));
-        let before = lines.last().map_or("", String::as_str);
-        if line == before && (line.is_empty() || line == BINARY_LINE) {
+        let next_line = lines.last().map_or("", String::as_str);
+        if line == next_line && (line.is_empty() || line == BINARY_LINE) {
             continue;
         }
         if line == BINARY_LINE
@@ -82,12 +84,14 @@ fn last_screen(output: &[u8]) -> String {
             lines.pop();
             continue;
         }
+
         let Some(remaining) = budget.checked_sub(line.len() + 1) else {
             break;
         };
         budget = remaining;
         lines.push(line);
     }
+
     let mut text = String::with_capacity(OUTPUT_TAIL_MAX_BYTES);
     for line in lines.iter().rev().skip_while(|line| line.is_empty()) {
         text.push_str(line);
@@ -111,13 +115,13 @@ mod tests {
 
     use std::fs;
 
-    /// The end of the output of a program that printed this after an earlier program had printed `before`.
+    /// The end of the output of a program that printed `output` after an earlier program had printed `before`.
     fn after(output: &[u8]) -> String {
         let temp_dir = tempfile::tempdir().unwrap();
         let before = b"before\n";
-        let all = [before, output].concat();
+        let whole_log = [before, output].concat();
         // Rotation may cut the log anywhere.
-        let (first, second) = all.split_at(all.len() / 2);
+        let (first, second) = whole_log.split_at(whole_log.len() / 2);
         fs::write(log::segment_path(temp_dir.path(), 0), first).unwrap();
         let start = first.len() as u64;
         fs::write(log::segment_path(temp_dir.path(), start), second).unwrap();
@@ -139,9 +143,9 @@ mod tests {
 
     #[test]
     fn long_output_is_trimmed_to_its_last_complete_lines() {
-        let many: String = (0..100_000).map(|number| format!("{number}\n")).collect();
+        let numbers: String = (0..100_000).map(|number| format!("{number}\n")).collect();
 
-        let tail = after(many.as_bytes());
+        let tail = after(numbers.as_bytes());
 
         let first: usize = tail.lines().next().unwrap().parse().unwrap();
         let expected: Vec<String> = (first..100_000).map(|number| number.to_string()).collect();
@@ -173,7 +177,7 @@ mod tests {
             let tail = after(format!("{skipped}{long}").as_bytes());
 
             assert!(tail.starts_with(skipped));
-            // One may be at the point where the middle of the line was removed.
+            // A cut character would be at the point where the middle of the line was removed.
             let cut = tail.matches(char::REPLACEMENT_CHARACTER).count();
             assert_eq!(cut, 0, "{tail}");
         }
@@ -203,6 +207,7 @@ mod tests {
         let mixed = [b"ahead of it\n".as_slice(), &[0xff; 5_000], b"\n\xff\xff\xff\xff\xff\xff\xff\xff\nafter it"];
         assert_eq!(after(&mixed.concat()).lines().collect::<Vec<_>>(), ["ahead of it", BINARY_LINE, "after it"]);
         assert_eq!(after(b"nicht verf\xfcgbar\n"), "nicht verf\u{fffd}gbar\n");
+
         let chunks = [[0xff; 60].as_slice(), b"\nu16Q\n"].concat().repeat(500);
         let chunks = after(&[&chunks, b"fatal: bad key".as_slice()].concat());
         assert_eq!(chunks, format!("{BINARY_LINE}\nu16Q\nfatal: bad key\n"));

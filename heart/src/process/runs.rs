@@ -1,7 +1,7 @@
 //! The heart's side of runs: starts processes under shims, waits for them, and stops them.
 //!
 //! This needs one pidfd per process, but no thread: the pidfd of the shim becomes readable when everything in the run
-//! has ended. How it ended is on disk, so any heart can read it.
+//! has ended. How the run ended is on disk, so any heart can read it.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -26,7 +26,7 @@ use crate::machine::processes::ProcessIdentity;
 /// The interval for checking a process without a pidfd.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The pause between two attempts to kill what is left of a run.
+/// The delay between two attempts to kill what is left of a run.
 const KILL_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// How often to try to cancel a start without a response; each failed attempt takes some seconds.
@@ -71,6 +71,7 @@ impl Runs {
             Some(data) => Some(self.starts.of(data).read_owned().await),
             None => None,
         };
+
         let spawner = Arc::clone(&self.spawner);
         let crash = self.crash;
         let launched = host::spawn_blocking(move || {
@@ -89,22 +90,25 @@ fn launch(spawner: &Spawner, specification: &Specification, run_directory: &Path
         remove_if_present(&run_directory.join(marker)).map_err(disk)?;
     }
     let request = specification.write(run_directory).map_err(disk)?;
+
     match spawner.spawn(&request) {
         Ok(Started::Running(record)) => Ok(record),
         Ok(Started::Failed { message }) => {
-            let program = specification.arguments.first();
-            // The explanations are about the node's system.
+            // The explanations are about the node's system, so they do not apply to an image.
             let has_image = specification.sandbox.as_ref().is_some_and(|sandbox| sandbox.image.is_some());
             let reason = if has_image { None } else { diagnosis::explain(specification) };
-            let text = reason.map_or(message, |reason| {
-                let program = program.map_or("", String::as_str);
-                format!("could not start `{program}`: {reason}")
-            });
+            let text = match reason {
+                Some(reason) => {
+                    let program = specification.arguments.first().map_or("", String::as_str);
+                    format!("could not start `{program}`: {reason}")
+                }
+                None => message,
+            };
             Err(failure(FailureCode::LaunchFailed, text))
         }
         Err(error) => {
             match error {
-                SpawnError::NoAnswer | SpawnError::Ask(_) => {
+                SpawnError::NoResponse | SpawnError::Request(_) => {
                     cancel(run_directory, specification.instance);
                 }
                 SpawnError::Execute { .. } | SpawnError::ShimDied => {}
@@ -130,14 +134,11 @@ fn cancel(run_directory: &Path, instance: InstanceId) {
 ///
 /// Uses the shim's pidfd, or polling if there is none (too many open files).
 pub(crate) async fn wait(shim: &ProcessIdentity) {
-    match wait_by_pidfd(shim).await {
-        Ok(()) => {}
-        Err(error) => {
-            tracing::warn!(shim = shim.pid, %error, "could not wait for a process by its pidfd: polling instead");
-            let mut ticker = tokio::time::interval(POLL_INTERVAL);
-            while shim.is_alive() {
-                ticker.tick().await;
-            }
+    if let Err(error) = wait_by_pidfd(shim).await {
+        tracing::warn!(shim = shim.pid, %error, "could not wait for a process by its pidfd: polling instead");
+        let mut ticker = tokio::time::interval(POLL_INTERVAL);
+        while shim.is_alive() {
+            ticker.tick().await;
         }
     }
 }
@@ -212,14 +213,14 @@ pub(crate) async fn kill_run(run_directory: PathBuf, instance: InstanceId, proce
 /// This file exists if the end of the run is in the instance's log. The next run removes it.
 pub(crate) const LOGGED_MARKER: &str = "noted";
 
-/// A lock for the data of each application, which starts of processes share, and a freeze holds alone.
+/// A lock for the data of each application. Starts of processes share the lock, and a freeze holds it exclusively.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct StartLocks(Arc<Mutex<BTreeMap<PathBuf, Arc<RwLock<()>>>>>);
 
 impl StartLocks {
     pub(crate) fn of(&self, data: &Path) -> Arc<RwLock<()>> {
-        let mut all = self.0.lock();
-        all.retain(|_, lock| Arc::strong_count(lock) > 1);
-        Arc::clone(all.entry(data.to_owned()).or_default())
+        let mut locks = self.0.lock();
+        locks.retain(|_, lock| Arc::strong_count(lock) > 1);
+        Arc::clone(locks.entry(data.to_owned()).or_default())
     }
 }

@@ -48,7 +48,7 @@ trap 'pm__status=$?; [[ $BASH_COMMAND = pm__failed=* ]] || pm__failed=$BASH_COMM
 printf "paasmaker: this command ended with status %s: %s\n" "$pm__status" "$pm__failed" >&2' ERR
 "#;
 
-/// The same for images, of which many have no bash.
+/// The prelude for images, many of which have no bash.
 const IMAGE_PRELUDE: &str = "set -e\n";
 
 /// `environment_file FILE…`, for all scripts: writes the variables to files for programs that read them there, as JSON
@@ -71,15 +71,15 @@ pub(crate) struct Scripts<'a> {
     pub(crate) run_directory: PathBuf,
     /// The working directory.
     pub(crate) directory: PathBuf,
-    /// All their variables, except secrets.
+    /// All variables of the scripts, except secrets.
     pub(crate) environment: BTreeMap<String, String>,
     /// The secret variables, which are never written to disk.
     pub(crate) secrets: Secrets,
-    /// The directory for their output.
+    /// The directory for the scripts' output.
     pub(crate) log_directory: PathBuf,
     /// How much output to keep.
     pub(crate) log_limits: LogLimits,
-    /// How long they may take together.
+    /// How long the scripts may take together.
     pub(crate) limit: Span,
     /// The code of the failure if a command fails.
     pub(crate) code: FailureCode,
@@ -93,10 +93,11 @@ impl Scripts<'_> {
     /// Runs all scripts. Everything that they started has ended when this returns.
     pub(crate) async fn run(&self, runs: &Runs, cancelled: &CancellationToken) -> Result<(), Failure> {
         let deadline = Instant::now() + self.limit.duration();
-        let start = shim::log::length(&self.log_directory).unwrap_or(0);
+        let log_start = shim::log::length(&self.log_directory).unwrap_or(0);
+
         for script in self.scripts {
             if let Err(mut failure) = self.run_one(script, runs, deadline, cancelled).await {
-                failure.output_tail = last_output::since(&self.log_directory, start);
+                failure.output_tail = last_output::since(&self.log_directory, log_start);
                 if let Some(cause) = missing_users(self.sandbox.as_ref(), &failure.output_tail) {
                     failure.message = format!("{}: {cause}", failure.message);
                 }
@@ -115,7 +116,8 @@ impl Scripts<'_> {
     ) -> Result<(), Failure> {
         let specification = self.specification(script)?;
         let process = runs.launch(specification, self.run_directory.clone()).await?;
-        let outcome = tokio::select! {
+
+        let interruption = tokio::select! {
             () = self.ended(&process) => None,
             () = cancelled.cancelled() => {
                 Some(failure(FailureCode::Aborted, "the commands were canceled"))
@@ -125,7 +127,8 @@ impl Scripts<'_> {
                 Some(failure(self.code, text))
             }
         };
-        match outcome {
+
+        match interruption {
             None => self.check_exit(),
             Some(failure) => {
                 self.stop(&process).await;
@@ -139,25 +142,28 @@ impl Scripts<'_> {
         let user = self.sandbox.as_ref().and_then(Sandbox::process_user);
         let has_image = self.sandbox.as_ref().is_some_and(|sandbox| sandbox.image.is_some());
         let is_direct = has_image && script.commands == [EXECUTE];
-        let written = std::fs::create_dir_all(&self.run_directory)
-            .and_then(|()| write_script(&path, &text(if has_image { IMAGE_PRELUDE } else { PRELUDE }, script)))
-            .and_then(|()| set_owner(&path, user));
-        written.map_err(disk_failure("write the script"))?;
+        let prelude = if has_image { IMAGE_PRELUDE } else { PRELUDE };
+        std::fs::create_dir_all(&self.run_directory)
+            .and_then(|()| write_script(&path, &text(prelude, script)))
+            .and_then(|()| set_owner(&path, user))
+            .map_err(disk_failure("write the script"))?;
+
         let mut sandbox = self.sandbox.clone();
-        let script = match &mut sandbox {
+        let script_path = match &mut sandbox {
             Some(sandbox) => {
                 sandbox.mounts.push(Mount::read(path, SCRIPT));
                 SCRIPT.to_owned()
             }
             None => path.to_string_lossy().into_owned(),
         };
+
+        let shell = if has_image { "/bin/sh" } else { "bash" };
+        let mut arguments = if is_direct { Vec::new() } else { vec![shell.to_owned(), script_path] };
+        arguments.extend_from_slice(&self.arguments);
+
         Ok(Specification {
             instance: self.instance,
-            arguments: [if has_image { "/bin/sh" } else { "bash" }.to_owned(), script]
-                .into_iter()
-                .filter(|_| !is_direct)
-                .chain(self.arguments.iter().cloned())
-                .collect(),
+            arguments,
             environment: self.environment.clone(),
             secrets: self.secrets.clone(),
             streams: None,
@@ -199,17 +205,20 @@ impl Scripts<'_> {
                 "the commands were stopped, because this node lost its connection to the pacemakers",
             ));
         }
+
         let ending = record.as_ref().map(|record| &record.ending);
         if ending == Some(&Ending::Exited { code: 0 }) {
             return Ok(());
         }
+
         let subject = match self.code {
             FailureCode::Exited => "it",
             _ => "the script",
         };
         let mut text = format!("{subject} {}", describe(ending));
-        let cause = resource_cause(&self.run_directory, record.as_ref());
-        text.extend(cause.map(|cause| format!(": {cause}")));
+        if let Some(cause) = resource_cause(&self.run_directory, record.as_ref()) {
+            text.push_str(&format!(": {cause}"));
+        }
         Err(failure(self.code, text))
     }
 }
@@ -241,6 +250,7 @@ mod tests {
         write_script(&path, &text(PRELUDE, &script)).unwrap();
         let mode = std::fs::metadata(&path).unwrap().permissions().mode();
         assert_eq!(mode & 0o777, 0o600);
+
         let output = Command::new("bash").arg(&path).output().unwrap();
         let mut printed = String::from_utf8(output.stdout).unwrap();
         printed.push_str(&String::from_utf8(output.stderr).unwrap());

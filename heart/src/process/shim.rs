@@ -19,10 +19,10 @@
 //! killed, the kernel also kills the main process: without its shim, an application would run unsupervised, and fail
 //! at its next output anyway. [`kill_tree`] then removes what the main process left behind.
 //!
-//! The shim of an exclusive instance also stops it when the instance's [`Lease`] expires.
+//! The shim of an exclusive instance also stops the instance when its [`Lease`] expires.
 //!
-//! Plain synchronous code with one thread and `poll`, because a node runs a thousand of these. The shim never restarts
-//! anything: that is the heart's task. If the sandbox has its own network, a child of the shim forwards its
+//! This is plain synchronous code with one thread and `poll`, because a node runs a thousand shims. The shim never
+//! restarts anything: that is the heart's task. If the sandbox has its own network, a child of the shim forwards its
 //! connections (`network`).
 
 pub(crate) mod diagnosis;
@@ -84,6 +84,7 @@ pub fn main() -> ExitCode {
         frozen::guard();
         return ExitCode::SUCCESS;
     }
+
     let mut arguments = std::env::args_os().skip(2);
     let ended = match (arguments.next(), arguments.next()) {
         (Some(word), Some(heart)) if word == tunnel::ARGUMENT => tunnel::run(heart.into()),

@@ -18,7 +18,7 @@ impl Runtime for Image {
     }
 
     fn versions(&self) -> Versions {
-        Versions::Own(Capability::Images.version())
+        Versions::BuiltIn(Capability::Images.version())
     }
 
     fn arguments(&self, _: &Start<'_>, _: Option<&Path>) -> Result<Vec<String>, Failure> {

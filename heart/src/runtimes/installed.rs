@@ -14,16 +14,16 @@ use parking_lot::Mutex;
 
 use super::{Installed, Language, Versions, runtimes};
 
-/// These change at the end of an installation, when a program has its libraries.
+/// These files change at the end of an installation, when a program has its libraries.
 const PACKAGE_DATABASES: [&str; 2] = ["/var/lib/dpkg/status", "/var/lib/rpm/rpmdb.sqlite"];
 
-/// The time for which a slow program delays starts and builds. After that, it must not block its language's others.
+/// The time for which a slow program delays starts and builds. Then the language's other versions are used.
 const SLOW_LIMIT: Duration = Duration::from_mins(2);
 /// The time between two looks at the search meanwhile.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The machine is searched on first use.
-static KNOWN: LazyLock<Mutex<Search>> = LazyLock::new(|| Mutex::new(Search::default().repeat(modified())));
+static LAST_SEARCH: LazyLock<Mutex<Search>> = LazyLock::new(|| Mutex::new(Search::default().repeat(modified())));
 
 /// False once the heart has found that it cannot build sandboxes.
 static HAS_SANDBOXES: AtomicBool = AtomicBool::new(true);
@@ -48,6 +48,7 @@ impl Search {
             if self.modified == modified && !self.slow.contains_key(name) {
                 continue;
             }
+
             let found = language.installed();
             if found.is_complete {
                 self.slow.remove(name);
@@ -55,11 +56,12 @@ impl Search {
                 tracing::warn!(runtime = name, "a program is slow to print its version");
                 entry.insert(Instant::now());
             }
-            let mut all = found.installed;
-            all.extend(self.versions.remove(name).unwrap_or_default());
-            all.sort_by(|left, right| left.version.cmp(&right.version));
-            all.dedup_by(|left, right| left.version == right.version);
-            self.versions.insert(name, all);
+
+            let mut versions = found.installed;
+            versions.extend(self.versions.remove(name).unwrap_or_default());
+            versions.sort_by(|left, right| left.version.cmp(&right.version));
+            versions.dedup_by(|left, right| left.version == right.version);
+            self.versions.insert(name, versions);
         }
         Self { modified, ..self }
     }
@@ -67,7 +69,7 @@ impl Search {
 
 /// Waits while the agent's search for a runtime is incomplete, so that a slow version is not taken for a missing one.
 pub(crate) async fn wait_for_versions(runtime: &str) {
-    let slow_since = || KNOWN.lock().slow.get(runtime).copied();
+    let slow_since = || LAST_SEARCH.lock().slow.get(runtime).copied();
     while slow_since().is_some_and(|since| since.elapsed() < SLOW_LIMIT) {
         host::delay(POLL_INTERVAL).await;
     }
@@ -75,17 +77,19 @@ pub(crate) async fn wait_for_versions(runtime: &str) {
 
 /// The versions of a runtime, oldest first.
 pub(super) fn versions(runtime: &str) -> Vec<Installed> {
-    KNOWN.lock().versions.get(runtime).cloned().unwrap_or_default()
+    LAST_SEARCH.lock().versions.get(runtime).cloned().unwrap_or_default()
 }
 
 /// Searches the machine if its directories have changed or a program was slow, and returns true then. Blocks.
 pub fn search_again() -> bool {
-    let (modified, known) = (modified(), KNOWN.lock().clone());
-    if known.modified == modified && known.slow.is_empty() && known.has_sandboxes == has_sandboxes() {
+    let modified = modified();
+    let last_search = LAST_SEARCH.lock().clone();
+    if last_search.modified == modified && last_search.slow.is_empty() && last_search.has_sandboxes == has_sandboxes() {
         return false;
     }
-    let search = known.repeat(modified);
-    *KNOWN.lock() = search;
+
+    let search = last_search.repeat(modified);
+    *LAST_SEARCH.lock() = search;
     true
 }
 
@@ -102,7 +106,7 @@ pub(crate) fn record_missing_sandboxes() {
 fn languages() -> impl Iterator<Item = (&'static str, &'static Language)> {
     runtimes().filter_map(|runtime| match runtime.versions() {
         Versions::Installed(language) => Some((runtime.name(), language)),
-        Versions::Own(_) => None,
+        Versions::BuiltIn(_) => None,
     })
 }
 

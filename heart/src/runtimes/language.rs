@@ -44,7 +44,7 @@ pub struct Language {
     pub version_flag: &'static str,
     /// The oldest version that works.
     pub oldest: &'static [u32],
-    /// True if this program is useless because another one, which it needs, is missing.
+    /// True if this program is useless because another program, which it needs, is missing.
     pub is_incomplete: fn(&Path) -> bool,
 }
 
@@ -84,13 +84,14 @@ impl Version {
             let word = word.split_once('p').map_or(word, |(version, _)| version);
             // The additions of Node.js, Go, Redis and MariaDB, and of builds that are newer than a release.
             let numbers = word.split_once("-MariaDB").map_or(word, |(version, _)| version);
-            let numbers = numbers
+            let numbers: Result<Vec<u32>, _> = numbers
                 .trim_start_matches('v')
                 .trim_start_matches('=')
                 .trim_start_matches("go")
                 .trim_end_matches('+')
-                .split('.');
-            let numbers: Result<Vec<u32>, _> = numbers.map(str::parse).collect();
+                .split('.')
+                .map(str::parse)
+                .collect();
             numbers.ok().map(Self)
         })
     }
@@ -120,27 +121,24 @@ const LATEST: &str = common::manifest::runtime::LATEST;
 pub(super) fn newest<'a>(installed: &'a [Installed], requested: &str) -> Option<&'a Installed> {
     let is_match =
         |version: &Version| requested == LATEST || version.prefixes().any(|prefix| prefix.to_string() == requested);
-    let matching = installed.iter().filter(|found| is_match(&found.version));
-    matching.max_by_key(|found| &found.version)
+    installed.iter().filter(|candidate| is_match(&candidate.version)).max_by_key(|candidate| &candidate.version)
 }
 
 /// All versions that a manifest may request.
 pub(super) fn prefixes(installed: &[Installed]) -> Vec<String> {
-    let versions = installed.iter().flat_map(|found| found.version.prefixes());
-    let versions: BTreeSet<Version> = versions.collect();
+    let versions: BTreeSet<Version> = installed.iter().flat_map(|installed| installed.version.prefixes()).collect();
     let latest = (!versions.is_empty()).then(|| LATEST.to_owned());
-    let versions = versions.iter().map(Version::to_string);
-    versions.chain(latest).collect()
+    versions.iter().map(Version::to_string).chain(latest).collect()
 }
 
 impl Language {
-    /// All installed versions on this machine. If one is installed several times, the first program wins, and the
+    /// All installed versions on this machine. If a version is installed several times, the first program wins, and the
     /// `PATH` comes first.
     pub(super) fn installed(&self) -> FoundVersions {
         self.search(&self.directories())
     }
 
-    /// The directories that may have its program.
+    /// The directories that may have the language's program.
     pub(super) fn directories(&self) -> Vec<PathBuf> {
         let path = env::var_os("PATH").unwrap_or_default();
         let mut directories: Vec<PathBuf> = env::split_paths(&path).collect();
@@ -155,9 +153,8 @@ impl Language {
 
     /// All versions in these directories, oldest first. Fails rather than leave out a slow program.
     pub(super) fn installed_in(&self, directories: &[PathBuf]) -> io::Result<Vec<Installed>> {
-        let mut searches = (0..SEARCHES_MAX).map(|_| self.search(directories));
-        let complete = searches.find(|found| found.is_complete);
-        complete.map(|found| found.installed).ok_or_else(|| {
+        let complete = (0..SEARCHES_MAX).map(|_| self.search(directories)).find(|search| search.is_complete);
+        complete.map(|search| search.installed).ok_or_else(|| {
             let reason = format!("`{}` did not print its version in time", self.program);
             io::Error::new(io::ErrorKind::TimedOut, reason)
         })
@@ -170,30 +167,32 @@ impl Language {
                 programs.push(program);
             }
         }
-        // Ask all at the same time, so that this takes no longer than the slowest.
+
+        // Ask all programs at the same time, so that this takes no longer than the slowest.
         let deadline = Instant::now() + ANSWER_LIMIT;
         let queries: Vec<_> = programs.iter().map(|program| VersionQuery::start(program, self.version_flag)).collect();
         let outputs: Vec<_> = queries.iter().map(|query| query.output(deadline)).collect();
         let is_complete = outputs.iter().all(Option::is_some);
-        let mut found = BTreeMap::new();
+
+        let mut program_by_version = BTreeMap::new();
         for (program, output) in programs.into_iter().zip(outputs) {
             if is_complete {
                 VersionQuery::forget(&program);
             }
             if let Some(version) = output.as_deref().and_then(Version::from_output)
                 && version.0.as_slice() >= self.oldest
-                && let Entry::Vacant(entry) = found.entry(version)
+                && let Entry::Vacant(entry) = program_by_version.entry(version)
             {
                 entry.insert(program);
             }
         }
-        let found = found.into_iter();
-        let installed = found.map(|(version, program)| Installed { version, program });
+
+        let installed = program_by_version.into_iter().map(|(version, program)| Installed { version, program });
         FoundVersions { installed: installed.collect(), is_complete }
     }
 
-    /// The language's programs in a directory. Scripts are skipped, because they only choose one of the others each
-    /// time.
+    /// The language's programs in a directory. Scripts are skipped, because they only choose one of the other programs
+    /// each time.
     fn programs(&self, directory: &Path) -> impl Iterator<Item = PathBuf> {
         let is_named = |path: &PathBuf| {
             let name = path.file_name().and_then(|name| name.to_str());
@@ -201,8 +200,8 @@ impl Language {
                 name.and_then(|name| name.strip_prefix(self.program).or_else(|| name.strip_prefix(self.fork?)));
             version.is_some_and(|rest| rest.chars().all(|c| c.is_ascii_digit() || c == '.'))
         };
-        let matching = entries(directory).filter(is_named);
-        matching
+        entries(directory)
+            .filter(is_named)
             .filter_map(|path| fs::canonicalize(path).ok())
             .filter(|path| path.is_file() && !is_script(path) && !(self.is_incomplete)(path))
     }
@@ -216,12 +215,12 @@ impl Language {
         for (name, arguments) in self.commands {
             write_command(commands, name, &program, arguments)?;
         }
-        let others: Vec<PathBuf> = env::split_paths(path).collect();
+
+        let directories: Vec<PathBuf> = env::split_paths(path).collect();
         // The directory of the program, unless it is already in the `PATH`.
-        let bin_dir = installed.program.parent().map(Path::to_owned);
-        let bin_dir = bin_dir.filter(|bin_dir| !others.contains(bin_dir));
-        let all = [commands.to_owned()].into_iter().chain(bin_dir).chain(others);
-        let joined = env::join_paths(all).map_err(io::Error::other)?;
+        let bin_dir = installed.program.parent().map(Path::to_owned).filter(|bin_dir| !directories.contains(bin_dir));
+        let new_directories = [commands.to_owned()].into_iter().chain(bin_dir).chain(directories);
+        let joined = env::join_paths(new_directories).map_err(io::Error::other)?;
         Ok(joined.to_string_lossy().into_owned())
     }
 }
@@ -231,6 +230,7 @@ pub(super) fn write_command(directory: &Path, name: &str, program: &str, argumen
     let executable = || Permissions::from_mode(0o755);
     fs::create_dir_all(directory)?;
     fs::set_permissions(directory, executable())?;
+
     let program = program.replace('\'', r"'\''");
     let text = format!("#!/bin/sh\nexec '{program}' {arguments} \"$@\"\n");
     fs::write(directory.join(name), text)?;
@@ -239,8 +239,8 @@ pub(super) fn write_command(directory: &Path, name: &str, program: &str, argumen
 
 /// The paths in a directory, sorted by name; none if it is unreadable.
 fn entries(directory: &Path) -> impl Iterator<Item = PathBuf> + use<> {
-    let entries = fs::read_dir(directory).into_iter().flatten();
-    let mut paths: Vec<PathBuf> = entries.flatten().map(|entry| entry.path()).collect();
+    let mut paths: Vec<PathBuf> =
+        fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path()).collect();
     paths.sort();
     paths.into_iter()
 }
@@ -258,11 +258,13 @@ mod tests {
     use super::*;
 
     fn installed(versions: &[&str]) -> Vec<Installed> {
-        let versions = versions.iter().map(|version| Installed {
-            version: Version::from_output(version).unwrap(),
-            program: PathBuf::from(version),
-        });
-        versions.collect()
+        versions
+            .iter()
+            .map(|version| Installed {
+                version: Version::from_output(version).unwrap(),
+                program: PathBuf::from(version),
+            })
+            .collect()
     }
 
     #[test]
@@ -280,7 +282,7 @@ mod tests {
             ("", None),
             ("4", None),
         ] {
-            let chosen = newest(&installed, requested).map(|found| found.version.to_string());
+            let chosen = newest(&installed, requested).map(|chosen| chosen.version.to_string());
             assert_eq!(chosen.as_deref(), expected, "{requested}");
         }
     }
@@ -294,21 +296,21 @@ mod tests {
 
     #[test]
     fn versions_are_parsed_from_program_output_except_prereleases() {
-        let output_of = |text| Version::from_output(text).map(|version| version.to_string());
+        let version_of = |text| Version::from_output(text).map(|version| version.to_string());
 
-        assert_eq!(output_of("Python 3.11.7").as_deref(), Some("3.11.7"));
-        assert_eq!(output_of("Python 3.12.0+").as_deref(), Some("3.12.0"));
-        assert_eq!(output_of("v20.20.2").as_deref(), Some("20.20.2"));
-        assert_eq!(output_of("ruby 3.1.2p20 (2022-04-12)").as_deref(), Some("3.1.2"));
-        assert_eq!(output_of("openjdk 17.0.15 2025-04-15").as_deref(), Some("17.0.15"));
-        let go = output_of("go version go1.19.8 linux/amd64");
+        assert_eq!(version_of("Python 3.11.7").as_deref(), Some("3.11.7"));
+        assert_eq!(version_of("Python 3.12.0+").as_deref(), Some("3.12.0"));
+        assert_eq!(version_of("v20.20.2").as_deref(), Some("20.20.2"));
+        assert_eq!(version_of("ruby 3.1.2p20 (2022-04-12)").as_deref(), Some("3.1.2"));
+        assert_eq!(version_of("openjdk 17.0.15 2025-04-15").as_deref(), Some("17.0.15"));
+        let go = version_of("go version go1.19.8 linux/amd64");
         assert_eq!(go.as_deref(), Some("1.19.8"));
-        let mariadb = output_of("mariadbd  Ver 10.11.14-MariaDB-0+deb12u2 for debian-linux-gnu");
+        let mariadb = version_of("mariadbd  Ver 10.11.14-MariaDB-0+deb12u2 for debian-linux-gnu");
         assert_eq!(mariadb.as_deref(), Some("10.11.14"));
-        let redis = output_of("Redis server v=7.0.15 sha=00000000:0 malloc=jemalloc-5.3.0");
+        let redis = version_of("Redis server v=7.0.15 sha=00000000:0 malloc=jemalloc-5.3.0");
         assert_eq!(redis.as_deref(), Some("7.0.15"));
-        assert_eq!(output_of("Python 3.14.0rc1"), None);
-        assert_eq!(output_of(""), None);
+        assert_eq!(version_of("Python 3.14.0rc1"), None);
+        assert_eq!(version_of(""), None);
     }
 
     #[test]
@@ -323,9 +325,9 @@ mod tests {
         std::os::unix::fs::symlink(path("absent"), path("tool8")).unwrap();
         let language = Language { program: "tool", ..Language::DEFAULT };
 
-        let found: Vec<PathBuf> = language.programs(temp_dir.path()).collect();
+        let programs: Vec<PathBuf> = language.programs(temp_dir.path()).collect();
 
-        assert_eq!(found, [program.clone(), program]);
+        assert_eq!(programs, [program.clone(), program]);
         assert_eq!(language.programs(&path("absent")).count(), 0);
     }
 
@@ -333,9 +335,9 @@ mod tests {
     #[test]
     fn version_that_is_too_old_is_not_offered() {
         let tar = |oldest| Language { program: "tar", oldest, ..Language::DEFAULT };
-        let found = |oldest| tar(oldest).installed_in(&["/bin".into()]).unwrap().len();
+        let count_versions = |oldest| tar(oldest).installed_in(&["/bin".into()]).unwrap().len();
 
-        assert_eq!((found(&[1]), found(&[99])), (1, 0));
+        assert_eq!((count_versions(&[1]), count_versions(&[99])), (1, 0));
     }
 
     #[test]
@@ -349,12 +351,12 @@ mod tests {
 
         assert_eq!(path, format!("{}:/bin:/usr/bin", commands.display()));
         let output_of = |line: &str| {
-            let mut shell = Command::new("/bin/sh");
-            let output = shell.args(["-c", line]).env("PATH", &path).output();
-            String::from_utf8(output.unwrap().stdout).unwrap()
+            let output = Command::new("/bin/sh").args(["-c", line]).env("PATH", &path).output().unwrap();
+            String::from_utf8(output.stdout).unwrap()
         };
         assert_eq!(output_of("say 'a  b' c"), "a  b c\n");
         assert_eq!(output_of("greet you"), "hello you\n");
+
         // This happens again at each start.
         let again = language.path(&installed, &commands, "/usr/bin").unwrap();
         assert_eq!(again, path);

@@ -49,9 +49,11 @@ impl Runtime for &'static ServerKind {
             let reason = format!("the programs of `{}` on this node are missing: install them again", self.runtime);
             failure(FailureCode::Unsupported, reason)
         })?;
-        let words = [text(start.pm), VERB.to_owned(), self.runtime.to_owned(), program];
-        let mut words = Vec::from(words);
-        words.extend(start.is_local.then(|| LOCAL.to_owned()));
+
+        let mut words = vec![text(start.pm), VERB.to_owned(), self.runtime.to_owned(), program];
+        if start.is_local {
+            words.push(LOCAL.to_owned());
+        }
         Ok(words)
     }
 }

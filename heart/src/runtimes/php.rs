@@ -53,9 +53,8 @@ fn find_fpm(php: &Path) -> Option<PathBuf> {
     let name = php.file_name()?.to_str()?.replacen("php", "php-fpm", 1);
     let directory = php.parent()?;
     let directories = [directory.parent()?.join("sbin"), directory.to_owned()];
-    let mut candidates = directories.iter().map(|dir| dir.join(&name));
     // Toolchains are only visible in sandboxes.
-    candidates.find(|fpm| fpm.starts_with(toolchain::DIRECTORY) || fpm.is_file())
+    directories.iter().map(|dir| dir.join(&name)).find(|fpm| fpm.starts_with(toolchain::DIRECTORY) || fpm.is_file())
 }
 
 #[cfg(test)]
@@ -65,7 +64,8 @@ mod tests {
     #[test]
     fn a_php_without_its_process_manager_is_not_offered() {
         let dir = tempfile::tempdir().unwrap();
-        let (bin, sbin) = (dir.path().join("bin"), dir.path().join("sbin"));
+        let bin = dir.path().join("bin");
+        let sbin = dir.path().join("sbin");
         std::fs::create_dir(&bin).unwrap();
         std::fs::create_dir(&sbin).unwrap();
         assert_eq!(find_fpm(&bin.join("php8.2")), None);

@@ -1,7 +1,7 @@
 //! `pm server`: creates the data directory of a managed server if necessary, then runs the server.
 //!
 //! ```text
-//! /data/data/lock        held by the server and all its processes: never are there two for the same data
+//! /data/data/lock        held by the server and all its processes: the same data never has two servers
 //! /data/data/<kind>      the data; `<kind>.partial` until it is complete
 //! ```
 //! Each kind of server has a file here, which says how to find and start its programs. The administrator's password
@@ -71,13 +71,13 @@ pub(crate) const KINDS: &[&ServerKind] = &[&postgres::POSTGRES, &mariadb::MARIAD
 struct ServerSettings {
     /// The newest version that the node has.
     program: PathBuf,
-    /// The directory for its data.
+    /// The directory for the server's data.
     data: PathBuf,
     port: u16,
-    /// True if it listens only on this machine.
+    /// True if the server listens only on this machine.
     is_local: bool,
     password: Secret,
-    /// How much memory it may use to cache data, in bytes.
+    /// How much memory the server may use to cache data, in bytes.
     memory: u64,
 }
 
@@ -91,6 +91,7 @@ pub fn main() -> ExitCode {
         Some(("task", arguments)) => (upgrade::run(arguments), ""),
         _ => (start(), "could not run the server: "),
     };
+
     let Err(error) = outcome else {
         return ExitCode::SUCCESS;
     };
@@ -102,12 +103,14 @@ pub fn main() -> ExitCode {
 fn start() -> io::Result<()> {
     let mut args = env::args_os().skip(2);
     let usage = || io::Error::other("`pm server` is started by the heart: KIND PROGRAM");
-    let (kind, program) = (args.next().ok_or_else(usage)?, args.next().ok_or_else(usage)?);
-    let kind = KINDS.iter().find(|known| kind == known.runtime);
-    let kind = kind.ok_or_else(usage)?;
+    let name = args.next().ok_or_else(usage)?;
+    let program = args.next().ok_or_else(usage)?;
+    let kind = KINDS.iter().find(|kind| name == kind.runtime).ok_or_else(usage)?;
+
     let is_local = args.next().is_some_and(|arg| arg == LOCAL);
     let port = variable("PORT")?.parse().map_err(io::Error::other)?;
     let settings = ServerSettings::from_environment(program.into(), port, is_local)?;
+
     let _lock = lock(&settings.data, FlockOperation::NonBlockingLockExclusive)?;
     (kind.run)(settings)
 }
@@ -134,28 +137,30 @@ fn variable(name: &str) -> io::Result<String> {
 impl ServerSettings {
     fn from_environment(program: PathBuf, port: u16, is_local: bool) -> io::Result<Self> {
         let services: Value = serde_json::from_str(&variable("PM_SERVICES")?)?;
-        let data = services[DATA]["directory"].as_str();
-        let data = data.ok_or_else(|| io::Error::other("PM_SERVICES has no directory for its data"))?;
+        let data = services[DATA]["directory"]
+            .as_str()
+            .ok_or_else(|| io::Error::other("PM_SERVICES has no directory for its data"))?;
+
         let machine = rustix::system::sysinfo();
-        let total = u64::from(machine.mem_unit) * machine.totalram;
+        let total_memory = u64::from(machine.mem_unit) * machine.totalram;
         Ok(Self {
             program,
             data: data.into(),
             port,
             is_local,
             password: Secret::new(variable(PASSWORD)?),
-            memory: (total / MEMORY_PART).clamp(MEMORY_MIN_BYTES, MEMORY_MAX_BYTES),
+            memory: (total_memory / MEMORY_PART).clamp(MEMORY_MIN_BYTES, MEMORY_MAX_BYTES),
         })
     }
 
-    /// The server's data directory. If it does not exist, `make` creates it under another name, and it is renamed when
-    /// it is complete.
-    fn directory(&self, name: &str, make: impl FnOnce(&Path) -> io::Result<()>) -> io::Result<PathBuf> {
+    /// The server's data directory. If it does not exist, `create` creates it under another name, and it is renamed
+    /// when it is complete.
+    fn directory(&self, name: &str, create: impl FnOnce(&Path) -> io::Result<()>) -> io::Result<PathBuf> {
         let path = self.data.join(name);
         if !path.exists() {
             let partial = self.data.join(format!("{name}.partial"));
             remove_if_present(&partial)?;
-            make(&partial)?;
+            create(&partial)?;
             fs::rename(&partial, &path)?;
             File::open(&self.data)?.sync_all()?;
         }
@@ -174,11 +179,14 @@ fn input(text: &str) -> io::Result<Stdio> {
 /// Runs a program to its end. If it fails, the error contains its output.
 fn run(command: &mut Command) -> io::Result<()> {
     let name = command.get_program().display().to_string();
-    let ended = command.env_remove(PASSWORD).output();
-    let ended = ended.map_err(|error| io::Error::new(error.kind(), format!("{name}: {error}")))?;
+    let ended = command
+        .env_remove(PASSWORD)
+        .output()
+        .map_err(|error| io::Error::new(error.kind(), format!("{name}: {error}")))?;
     if ended.status.success() {
         return Ok(());
     }
+
     let output = [ended.stdout, ended.stderr].concat();
     let output = String::from_utf8_lossy(&output).trim().to_owned();
     Err(io::Error::other(format!("{name} failed with {}: {output}", ended.status)))

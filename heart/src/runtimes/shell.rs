@@ -14,6 +14,6 @@ impl Runtime for Shell {
     }
 
     fn versions(&self) -> Versions {
-        Versions::Own("1")
+        Versions::BuiltIn("1")
     }
 }

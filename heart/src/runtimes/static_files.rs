@@ -24,7 +24,7 @@ impl Runtime for StaticFiles {
     }
 
     fn versions(&self) -> Versions {
-        Versions::Own("1")
+        Versions::BuiltIn("1")
     }
 
     fn arguments(&self, start: &Start<'_>, _: Option<&Path>) -> Result<Vec<String>, Failure> {
@@ -41,6 +41,7 @@ pub(super) fn arguments(start: &Start<'_>, document_root: &str) -> Result<Vec<St
         let text = format!("the document root `{document_root}` is outside of the package");
         return Err(failure(FailureCode::LaunchFailed, text));
     }
+
     let mut arguments = vec![
         start.pm.to_string_lossy().into_owned(),
         "static".to_owned(),
@@ -50,7 +51,8 @@ pub(super) fn arguments(start: &Start<'_>, document_root: &str) -> Result<Vec<St
         "--package".to_owned(),
         start.assigned.package.digest.to_string(),
     ];
-    // Without a sandbox, these directories are elsewhere.
+
+    // Without a sandbox, the application's directories are elsewhere.
     if !start.assigned.directories.is_empty() && start.pm == Path::new(PM) {
         arguments.extend(["--data".to_owned(), DIRECTORIES.to_owned()]);
     }
@@ -60,7 +62,7 @@ pub(super) fn arguments(start: &Start<'_>, document_root: &str) -> Result<Vec<St
     Ok(arguments)
 }
 
-/// True if an instance has no kept or written files, but only those of its package.
+/// True if an instance has no kept or written files, but only the files of its package.
 fn is_immutable(assigned: &AssignedInstance) -> bool {
     assigned.startup.is_empty()
         && assigned.keep.is_none()

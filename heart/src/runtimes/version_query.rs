@@ -61,6 +61,7 @@ impl VersionQuery {
                 (!shortages.contains(&error.kind())).then(String::new)
             }
         };
+
         if output.is_none() {
             Self::forget(&self.program);
         }
@@ -78,7 +79,8 @@ mod tests {
     #[test]
     fn late_answer_reaches_the_next_search() {
         let directory = tempfile::tempdir().unwrap();
-        let (cat, pipe) = (Path::new("/bin/cat"), directory.path().join("pipe"));
+        let cat = Path::new("/bin/cat");
+        let pipe = directory.path().join("pipe");
         let created = Command::new("mkfifo").arg(&pipe).status().unwrap();
         assert!(created.success());
         let ask = |limit: Duration| VersionQuery::start(cat, pipe.to_str().unwrap()).output(Instant::now() + limit);

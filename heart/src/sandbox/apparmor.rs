@@ -19,12 +19,13 @@ const RULES: &str = "flags=(attach_disconnected, mediate_deleted) {
 
 /// Loads the profile if AppArmor is on. Only root may do that.
 pub(crate) fn load_profile() -> io::Result<()> {
-    let enabled = fs::read_to_string("/sys/module/apparmor/parameters/enabled");
+    let is_enabled = fs::read_to_string("/sys/module/apparmor/parameters/enabled").is_ok_and(|text| text.trim() == "Y");
     // Without this directory, as in most containers, the profiles belong to someone else.
     let is_managed_here = fs::exists("/sys/kernel/security/apparmor").unwrap_or(false);
-    if !enabled.is_ok_and(|text| text.trim() == "Y") || !is_managed_here || !geteuid().is_root() {
+    if !is_enabled || !is_managed_here || !geteuid().is_root() {
         return Ok(());
     }
+
     let profile = format!("abi <abi/3.0>,\nprofile {NAME} {RULES}\n");
     run_tool("apparmor_parser", &["--replace", "--skip-cache"], &profile).map(drop)
 }

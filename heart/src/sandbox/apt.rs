@@ -28,6 +28,7 @@ impl Sandbox {
             }
             set_owner(&upper, self.user)?;
             read_only::mount_mapped(&Path::new("/").join(part), &lower, users)?;
+
             let [lower, upper, work] = [lower.display(), upper.display(), work.display()];
             // The layer must make sense without its extended attributes, which packages do not keep.
             let options =
@@ -42,24 +43,27 @@ impl Sandbox {
         if self.ignores_apt_layer {
             return Ok(());
         }
+
         let (Files::Own(package) | Files::Layered { tree: package, .. }) = &self.files;
         let package = File::open(package)?;
         let open = || open_below(&package, Path::new(APT_LAYER), OFlags::PATH | OFlags::DIRECTORY);
-        let Ok(all) = open() else {
+        let Ok(apt_layer) = open() else {
             return Ok(());
         };
         if matches!(self.files, Files::Own(_)) {
             // The application must not change the layer after it has been checked.
-            bind(&descriptor_path(&all), &descriptor_path(&all))?;
+            bind(&descriptor_path(&apt_layer), &descriptor_path(&apt_layer))?;
             read_only::apply(&descriptor_path(&open()?))?;
         }
+
         for (part, sandbox_path) in [("usr", "/usr"), ("etc", NODE_SETTINGS)] {
-            // The application may have replaced them with links.
+            // The application may have replaced these directories with links.
             let path = Path::new(APT_LAYER).join(part);
             let Ok(layer) = open_below(&package, &path, OFlags::PATH | OFlags::DIRECTORY) else {
                 continue;
             };
             check_public(&descriptor_path(&layer), &Path::new("/").join(part))?;
+
             let options = format!("lowerdir={}:/{part}", descriptor_path(&layer).display());
             attach(
                 None,
@@ -73,14 +77,15 @@ impl Sandbox {
     }
 }
 
-/// Refuses a layer with a directory that is private on the node. The layer's mode would apply to the node's files in it.
+/// Refuses a layer with a directory that is private on the node. The layer's mode would apply to the node's files in
+/// that directory.
 fn check_public(layer: &Path, host_path: &Path) -> io::Result<()> {
     for entry in fs::read_dir(layer)? {
         let entry = entry?;
         let host_entry = host_path.join(entry.file_name());
         match host_entry.symlink_metadata() {
-            Ok(found) if found.is_dir() && entry.file_type()?.is_dir() => {
-                if found.mode() & 0o005 != 0o005 {
+            Ok(metadata) if metadata.is_dir() && entry.file_type()?.is_dir() => {
+                if metadata.mode() & 0o005 != 0o005 {
                     return Err(io::Error::other(format!("{} is private on this node", host_entry.display())));
                 }
                 check_public(&entry.path(), &host_entry)?;

@@ -18,7 +18,7 @@ use super::{Files, LAYER_WORK, Mount, NODE_SETTINGS, SETTINGS, Sandbox, read_onl
 use crate::machine::directories::LAYER_FILES;
 
 /// An empty directory in the heart's directory, on which a sandbox is built.
-pub(crate) const SITE: &str = "house";
+pub(crate) const NEW_ROOT: &str = "house";
 
 /// The name of every application's user in the sandbox.
 const USER: &str = "app";
@@ -42,34 +42,38 @@ const DIRECTORIES: [(&str, u32); 7] =
 impl Sandbox {
     /// Makes the sandbox the root of the calling process, which has its own mount namespace.
     pub(super) fn build(&self, users: Option<&File>) -> io::Result<()> {
-        // The paths of layers are relative to it.
+        // The paths of layers are relative to the heart's directory.
         chdir(&self.heart).map_err(with_context("the heart's directory"))?;
         let recursive = MsFlags::MS_REC | MsFlags::MS_PRIVATE;
         attach(None, Path::new("/"), None, recursive, None).map_err(with_context("mounts"))?;
-        let new_root = self.heart.join(SITE);
+
+        let new_root = self.heart.join(NEW_ROOT);
         if let Some(image) = &self.image {
             return self.build_image(image, &new_root, users);
         }
+
         mount_tmpfs(&new_root, "mode=755")?;
         self.make_mount_points(&new_root)?;
-        for one in self.mounts.iter().filter(|one| !one.is_writable) {
-            add_mount(one, &new_root)?;
+        for mount in self.mounts.iter().filter(|mount| !mount.is_writable) {
+            add_mount(mount, &new_root)?;
         }
         self.mount_apt_layer(&new_root).map_err(with_context("its Debian packages"))?;
         self.hide(&new_root)?;
         self.make_etc(&new_root).map_err(with_context(SETTINGS))?;
         self.mount_kernel_fs(&new_root)?;
         read_only::apply(&new_root).map_err(with_context("the read-only mounts"))?;
+
         self.mount_package(&new_root)?;
         make_devices(&new_root.join("dev"))?;
-        for one in self.mounts.iter().filter(|one| one.is_writable) {
-            if is_device(one) {
-                make_mount_point(one, &new_root).map_err(with_context(&one.inside.to_string_lossy()))?;
+        for mount in self.mounts.iter().filter(|mount| mount.is_writable) {
+            if is_device(mount) {
+                make_mount_point(mount, &new_root).map_err(with_context(&mount.inside.to_string_lossy()))?;
             }
-            mount_writable(one, &new_root).map_err(with_context(&one.inside.to_string_lossy()))?;
+            mount_writable(mount, &new_root).map_err(with_context(&mount.inside.to_string_lossy()))?;
         }
         self.hide(&new_root)?;
         show_processes(&new_root)?;
+
         if let Some(kept_mounts) = &self.kept {
             kept_mounts.mount(&under_root(&new_root, &self.home))?;
         }
@@ -94,49 +98,54 @@ impl Sandbox {
             fs::create_dir(&directory)?;
             fs::set_permissions(&directory, Permissions::from_mode(mode))?;
         }
+
         symlink("../run", new_root.join("var/run"))?;
         fs::create_dir_all(under_root(new_root, &self.home))?;
-        for one in self.mounts.iter().filter(|one| !is_device(one)) {
-            make_mount_point(one, new_root).map_err(with_context(&one.inside.to_string_lossy()))?;
+        for mount in self.mounts.iter().filter(|mount| !is_device(mount)) {
+            make_mount_point(mount, new_root).map_err(with_context(&mount.inside.to_string_lossy()))?;
         }
         Ok(())
     }
 
-    /// Creates `/etc` with links to the node's files, except those that name users. Mounts would not last: these files
-    /// are often replaced, and a mount disappears with the file below it.
+    /// Creates `/etc` with links to the node's files, except the files that name users. Mounts would not last: these
+    /// files are often replaced, and a mount disappears with the file below it.
     fn make_etc(&self, new_root: &Path) -> io::Result<()> {
-        if self.mounts.iter().any(|one| one.inside == Path::new(SETTINGS)) {
+        if self.mounts.iter().any(|mount| mount.inside == Path::new(SETTINGS)) {
             // The administrator mounts the node's own `/etc`, which must not be changed.
             return Ok(());
         }
+
         let user = self.user.unwrap_or_else(|| geteuid().as_raw());
         let group = self.user.unwrap_or_else(|| getegid().as_raw());
         let home = self.home.display();
-        let files = [
+        let account_lines = [
             ("passwd", format!("{USER}:x:{user}:{group}:{USER}:{home}:/bin/sh\n")),
             ("group", format!("{USER}:x:{group}:\n")),
         ];
+
         let etc = new_root.join("etc");
         fs::create_dir_all(&etc)?;
         for entry in fs::read_dir(under_root(new_root, Path::new(NODE_SETTINGS)))? {
             let entry = entry?;
-            let (outside, name) = (entry.path(), entry.file_name());
+            let outside = entry.path();
+            let name = entry.file_name();
             let inside = etc.join(&name);
             if inside.symlink_metadata().is_ok() {
-                // An administrator mounts this one.
+                // An administrator mounts this file.
                 continue;
             }
-            if let Some((_, line)) = files.iter().find(|(files, _)| name == *files) {
+            if let Some((_, line)) = account_lines.iter().find(|(file_name, _)| name == *file_name) {
                 let mut file = File::create(inside)?;
                 // The first entry wins.
                 file.write_all(line.as_bytes())?;
-                // Always the node's, because the application's layer may have a link to any file there.
+                // Always read the node's file, because the application's layer may have a link to any file there.
                 file.write_all(&fs::read(Path::new(SETTINGS).join(name))?)?;
             } else {
-                let target = match entry.file_type()?.is_symlink() {
+                let target = if entry.file_type()?.is_symlink() {
                     // The target may be relative to `/etc`.
-                    true => fs::read_link(outside)?,
-                    false => Path::new(NODE_SETTINGS).join(name),
+                    fs::read_link(outside)?
+                } else {
+                    Path::new(NODE_SETTINGS).join(name)
                 };
                 symlink(target, inside)?;
             }
@@ -151,6 +160,7 @@ impl Sandbox {
             // Only root can mount another sysfs.
             return bind(Path::new("/sys"), &system).map_err(with_context("/sys"));
         }
+
         let groups = system.join("fs/cgroup");
         match &self.group {
             Some(group) if groups.is_dir() => group.show(&groups).map_err(with_context("control groups")),
@@ -163,7 +173,8 @@ impl Sandbox {
         let mounted = match &self.files {
             Files::Own(directory) => bind(directory, &home),
             Files::Layered { tree, layer } => {
-                let (tree, layer) = (tree.display(), layer.display());
+                let tree = tree.display();
+                let layer = layer.display();
                 let mut options =
                     format!("lowerdir={tree},upperdir={layer}/{LAYER_FILES},workdir={layer}/{LAYER_WORK},index=off");
                 // Without this option, directories of the package cannot be renamed.
@@ -183,8 +194,8 @@ pub(super) fn show_processes(new_root: &Path) -> io::Result<()> {
 }
 
 /// True for writable mounts below `/dev`, which the sandbox creates later than other mount points.
-fn is_device(one: &Mount) -> bool {
-    one.is_writable && one.inside.starts_with("/dev")
+fn is_device(mount: &Mount) -> bool {
+    mount.is_writable && mount.inside.starts_with("/dev")
 }
 
 /// The path of a file of the sandbox while it is being built.
@@ -192,49 +203,52 @@ pub(super) fn under_root(new_root: &Path, path: &Path) -> PathBuf {
     new_root.join(path.strip_prefix("/").unwrap_or(path))
 }
 
-fn make_mount_point(one: &Mount, new_root: &Path) -> io::Result<()> {
-    let target = under_root(new_root, &one.inside);
+fn make_mount_point(mount: &Mount, new_root: &Path) -> io::Result<()> {
+    let target = under_root(new_root, &mount.inside);
     if let Some(directory) = target.parent() {
         fs::create_dir_all(directory)?;
     }
-    if one.outside == one.inside && one.outside.is_symlink() {
-        return match symlink(fs::read_link(&one.outside)?, target) {
-            // It is mounted twice.
+
+    if mount.outside == mount.inside && mount.outside.is_symlink() {
+        return match symlink(fs::read_link(&mount.outside)?, target) {
+            // The link is mounted twice.
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
-            made => made,
+            created => created,
         };
     }
-    if one.outside.is_dir() {
+    if mount.outside.is_dir() {
         return fs::create_dir_all(target);
     }
     File::create(target).map(drop)
 }
 
-fn add_mount(one: &Mount, new_root: &Path) -> io::Result<()> {
-    let target = under_root(new_root, &one.inside);
+fn add_mount(mount: &Mount, new_root: &Path) -> io::Result<()> {
+    let target = under_root(new_root, &mount.inside);
     if target.is_symlink() {
         return Ok(());
     }
-    bind(&one.outside, &target).map_err(with_context(&one.outside.to_string_lossy()))
+    bind(&mount.outside, &target).map_err(with_context(&mount.outside.to_string_lossy()))
 }
 
 /// Like [`add_mount`], but the application may have changed the directories there in an earlier run.
-pub(super) fn mount_writable(one: &Mount, new_root: &Path) -> io::Result<()> {
-    if one.outside.is_symlink() {
-        return add_mount(one, new_root);
+pub(super) fn mount_writable(mount: &Mount, new_root: &Path) -> io::Result<()> {
+    if mount.outside.is_symlink() {
+        return add_mount(mount, new_root);
     }
+
     let root = File::open(new_root)?;
-    let inside = one.inside.strip_prefix("/").unwrap_or(&one.inside);
+    let inside = mount.inside.strip_prefix("/").unwrap_or(&mount.inside);
     let target = match (inside.parent(), inside.file_name()) {
-        (Some(parent), Some(name)) if !one.outside.is_dir() => {
+        (Some(parent), Some(name)) if !mount.outside.is_dir() => {
             let flags = OFlags::CREATE | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
             let directory = open_or_create(&root, parent)?;
             openat(directory, name, flags, Mode::from_raw_mode(0o644))?
         }
         _ => open_or_create(&root, inside)?,
     };
+
     let target = format!("/proc/self/fd/{}", target.as_raw_fd());
-    Ok(bind(&one.outside, Path::new(&target))?)
+    Ok(bind(&mount.outside, Path::new(&target))?)
 }
 
 /// Opens a directory of the sandbox. Links are resolved as from inside, so they never lead to the node's files.
@@ -242,11 +256,15 @@ pub(super) fn open_or_create(root: &File, inside: &Path) -> io::Result<OwnedFd> 
     if inside.as_os_str().is_empty() {
         return Ok(root.try_clone()?.into());
     }
+
     let open = || {
         let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
         openat2(root, inside, flags, Mode::empty(), ResolveFlags::IN_ROOT)
     };
-    if let (Err(Errno::NOENT), Some(parent), Some(name)) = (open(), inside.parent(), inside.file_name()) {
+    if matches!(open(), Err(Errno::NOENT))
+        && let Some(parent) = inside.parent()
+        && let Some(name) = inside.file_name()
+    {
         mkdirat(open_or_create(root, parent)?, name, Mode::from_raw_mode(0o755))?;
     }
     Ok(open()?)
@@ -263,15 +281,18 @@ fn hide(target: &Path) -> io::Result<()> {
 pub(super) fn make_devices(mount_point: &Path) -> io::Result<()> {
     mount_tmpfs(mount_point, "mode=755,size=64k")?;
     for name in DEVICES {
-        let (outside, inside) = (Path::new("/dev").join(name), mount_point.join(name));
+        let outside = Path::new("/dev").join(name);
+        let inside = mount_point.join(name);
         if outside.exists() {
             File::create(&inside)?;
             bind(&outside, &inside).map_err(with_context(name))?;
         }
     }
+
     for (name, target) in DEVICE_LINKS {
         symlink(target, mount_point.join(name))?;
     }
+
     for name in ["pts", "shm"] {
         fs::create_dir(mount_point.join(name))?;
     }
@@ -281,7 +302,7 @@ pub(super) fn make_devices(mount_point: &Path) -> io::Result<()> {
     attach(None, &mount_point.join("pts"), Some("devpts"), flags, options).map_err(with_context("/dev/pts"))
 }
 
-/// Makes the sandbox the root, and unmounts the old one.
+/// Makes the sandbox the root, and unmounts the old root.
 pub(super) fn switch_root(new_root: &Path) -> nix::Result<()> {
     nix::unistd::chdir(new_root)?;
     // This puts the old root above the new one, where it can be unmounted.
@@ -295,7 +316,7 @@ fn mount_tmpfs(target: &Path, options: &str) -> io::Result<()> {
     attach(None, target, Some("tmpfs"), flags, Some(options)).map_err(with_context(&target.to_string_lossy()))
 }
 
-/// Includes everything that is mounted below.
+/// Makes a bind mount, which includes everything that is mounted below `outside`.
 pub(super) fn bind(outside: &Path, inside: &Path) -> nix::Result<()> {
     attach(Some(outside), inside, None, MsFlags::MS_BIND | MsFlags::MS_REC, None)
 }
@@ -326,10 +347,10 @@ mod tests {
         let root = File::open(&new_root).unwrap();
 
         let planted = open_or_create(&root, Path::new("tmp/planted/deep"));
-        let flags = open_or_create(&root, Path::new("tmp/plain/deep"));
+        let plain = open_or_create(&root, Path::new("tmp/plain/deep"));
 
         assert!(planted.is_err());
         assert_eq!(fs::read_dir(&node).unwrap().count(), 0);
-        assert!(flags.is_ok() && new_root.join("tmp/plain/deep").is_dir());
+        assert!(plain.is_ok() && new_root.join("tmp/plain/deep").is_dir());
     }
 }

@@ -20,7 +20,7 @@ pub(crate) struct DataDirectories<'a> {
 }
 
 impl DataDirectories<'_> {
-    /// Creates those that do not exist yet.
+    /// Creates the directories that do not exist yet.
     pub(crate) fn create(&self, user: Option<u32>) -> io::Result<()> {
         for name in self.names {
             let directory = self.directory.join(name);
@@ -31,12 +31,12 @@ impl DataDirectories<'_> {
     }
 
     /// Mounts all directories of the application in one place for the client of a service, including files that
-    /// restores replaced. Instances do not see those.
+    /// restores replaced. Instances do not see the replaced files.
     pub(crate) fn mount_for_client(&self, user: Option<u32>) -> io::Result<Mount> {
         let replaced = self.directory.join(REPLACED_FILES);
         fs::create_dir_all(&replaced)?;
         chown_all(&replaced, user)?;
-        // The client lists it, which the umask of the systemd service would forbid.
+        // The client lists the parent directory, which the umask of the systemd service would forbid.
         fs::set_permissions(&self.directory, fs::Permissions::from_mode(0o755))?;
         Ok(Mount::write(&self.directory, ALL_DIRECTORIES))
     }
@@ -44,8 +44,7 @@ impl DataDirectories<'_> {
     /// The mounts for a sandbox.
     pub(crate) fn mounts(&self) -> impl Iterator<Item = Mount> {
         let sandbox_path = Path::new(DIRECTORIES);
-        let names = self.names.iter();
-        names.map(move |name| {
+        self.names.iter().map(move |name| {
             let sandbox_path = sandbox_path.join(service_of_directory(name));
             Mount::write(self.directory.join(name), sandbox_path)
         })
@@ -75,16 +74,18 @@ mod tests {
         let temp_dir = tempfile::tempdir().unwrap();
         let data = DataDirectories {
             directory: temp_dir.path().join("5"),
-            // The first one was deleted.
+            // The first directory of this name was deleted.
             names: &["uploads@1".to_owned()],
         };
+
         data.create(None).unwrap();
         fs::write(temp_dir.path().join("5/uploads@1/file"), "kept").unwrap();
         data.create(None).unwrap();
         assert!(temp_dir.path().join("5/uploads@1/file").exists());
 
-        let seen: Vec<Mount> = data.mounts().collect();
-        assert_eq!(seen[0].inside, Path::new("/data/uploads"));
+        let mounts: Vec<Mount> = data.mounts().collect();
+        assert_eq!(mounts[0].inside, Path::new("/data/uploads"));
+
         let services = r#"{"uploads":{"directory":"/data/uploads"}}"#.to_owned();
         let mut environment = BTreeMap::from([("PM_SERVICES".to_owned(), services)]);
         data.use_host_paths(&mut environment);

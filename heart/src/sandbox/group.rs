@@ -76,13 +76,12 @@ impl Groups {
 
     /// The controllers that the kernel does not offer, so that their limits are not enforced.
     pub(crate) fn missing_controllers(&self) -> Vec<&'static str> {
-        let unified = self.serving.get("");
-        let enabled = unified.map(|path| enabled_controllers(path));
+        let enabled = self.serving.get("").map(|path| enabled_controllers(path));
         let is_available = |controller: &str| match &enabled {
-            Some(enabled) => enabled.iter().any(|one| one == controller),
+            Some(enabled) => enabled.iter().any(|name| name == controller),
             None => self.serving.contains_key(controller),
         };
-        CONTROLLERS.into_iter().filter(|one| !is_available(one)).collect()
+        CONTROLLERS.into_iter().filter(|controller| !is_available(controller)).collect()
     }
 
     /// The group of a run.
@@ -91,7 +90,7 @@ impl Groups {
             Priority::Serving => self.serving.iter(),
             Priority::Background => self.background.iter(),
         };
-        Group { places: paths.map(|(one, at)| (one.clone(), at.join(run))).collect() }
+        Group { places: paths.map(|(controller, parent)| (controller.clone(), parent.join(run))).collect() }
     }
 
     /// Removes empty groups whose shims were killed.
@@ -129,12 +128,13 @@ impl Group {
             // Programs size their heaps by the limits in there, which the umask of the service would hide.
             fs::set_permissions(path, fs::Permissions::from_mode(0o755))?;
         }
-        for (controller, name, value) in settings(version(&self.places), limits) {
+
+        for Setting { controller, name, value } in settings(version(&self.places), limits) {
             let Some(path) = self.path(controller) else {
                 continue;
             };
             let file = path.join(name);
-            // Kernels without swap accounting lack the file for it.
+            // Kernels without swap accounting lack the file for the swap limit.
             if file.exists() {
                 fs::write(file, value)?;
             }
@@ -154,27 +154,27 @@ impl Group {
     pub(crate) fn join(&self) -> io::Result<()> {
         if let Some(path) = self.places.get("") {
             let members = path.join("cgroup.procs");
-            return match fs::read(&members)?.is_empty() {
-                true => fs::write(members, "0"),
-                false => Ok(()),
-            };
+            return if fs::read(&members)?.is_empty() { fs::write(members, "0") } else { Ok(()) };
         }
+
         // The process has only this thread, and moving a thread does not wait for every processor.
-        let mut paths = self.places.values();
-        paths.try_for_each(|path| fs::write(path.join("tasks"), "0"))
+        self.places.values().try_for_each(|path| fs::write(path.join("tasks"), "0"))
     }
 
-    /// Mounts the group at `at`, where its processes look for it. They see it as the root group.
-    pub(crate) fn show(&self, at: &Path) -> io::Result<()> {
-        let bind = |path: &PathBuf, at: &Path| mount(Some(path), at, None::<&str>, MsFlags::MS_BIND, None::<&str>);
+    /// Mounts the group at `mount_point`, where its processes look for it. They see it as the root group.
+    pub(crate) fn show(&self, mount_point: &Path) -> io::Result<()> {
+        let bind = |path: &PathBuf, mount_point: &Path| {
+            mount(Some(path), mount_point, None::<&str>, MsFlags::MS_BIND, None::<&str>)
+        };
         if let Some(path) = self.places.get("") {
-            return Ok(bind(path, at)?);
+            return Ok(bind(path, mount_point)?);
         }
-        mount(Some("tmpfs"), at, Some("tmpfs"), MsFlags::empty(), Some("mode=755,size=64k"))?;
+
+        mount(Some("tmpfs"), mount_point, Some("tmpfs"), MsFlags::empty(), Some("mode=755,size=64k"))?;
         for (controller, path) in &self.places {
-            let at = at.join(controller);
-            fs::create_dir(&at)?;
-            bind(path, &at)?;
+            let mount_point = mount_point.join(controller);
+            fs::create_dir(&mount_point)?;
+            bind(path, &mount_point)?;
         }
         Ok(())
     }
@@ -186,23 +186,23 @@ impl Group {
 
     /// The processor time that its processes have used, in microseconds.
     pub(crate) fn processor_time(&self) -> Option<u64> {
-        self.path(ACCOUNTING).and_then(|path| match version(&self.places) {
-            2 => {
-                let text = fs::read_to_string(path.join("cpu.stat")).ok()?;
-                Some(field(&text, "usage_usec"))
-            }
-            // In nanoseconds.
-            _ => Some(number(&path.join("cpuacct.usage"))? / 1000),
-        })
+        let path = self.path(ACCOUNTING)?;
+        if version(&self.places) == 2 {
+            let text = fs::read_to_string(path.join("cpu.stat")).ok()?;
+            return Some(field(&text, "usage_usec"));
+        }
+
+        let nanoseconds = number(&path.join("cpuacct.usage"))?;
+        Some(nanoseconds / 1000)
     }
 
     /// How often limits stopped the group's processes since it was created.
     pub(crate) fn refused(&self) -> LimitEvents {
         let read = |controller, name| {
-            let file = self.path(controller).map(|path| path.join(name));
-            let text = file.and_then(|file| fs::read_to_string(file).ok());
-            text.unwrap_or_default()
+            // A controller that is missing has counted nothing.
+            self.path(controller).and_then(|path| fs::read_to_string(path.join(name)).ok()).unwrap_or_default()
         };
+
         // The kernel counts every kill, even if the group stayed below its limit.
         let (killed, has_reached_limit) = if version(&self.places) == 2 {
             let events = read("memory", "memory.events");
@@ -216,6 +216,7 @@ impl Group {
             };
             (field(&read("memory", "memory.oom_control"), "oom_kill"), was_full("memory") || was_full("memory.memsw"))
         };
+
         let memory = if has_reached_limit { killed } else { 0 };
         LimitEvents { memory, machine_memory: killed - memory, pids: field(&read("pids", "pids.events"), "max") }
     }
@@ -245,10 +246,18 @@ impl Group {
     }
 }
 
-/// The files to write for these limits: controller, file, value.
-fn settings(version: u32, limits: &Limits) -> Vec<(&'static str, &'static str, String)> {
+/// A value to write to a file of a controller.
+struct Setting {
+    controller: &'static str,
+    /// The name of the file.
+    name: &'static str,
+    value: String,
+}
+
+/// The files to write for these limits.
+fn settings(version: u32, limits: &Limits) -> Vec<Setting> {
     let mut settings = Vec::new();
-    let mut set = |controller, name, value| settings.push((controller, name, value));
+    let mut set = |controller, name, value| settings.push(Setting { controller, name, value });
     let quota = |milli: u32| u64::from(milli) * PERIOD / 1000;
     let Limits {
         memory,
@@ -257,6 +266,7 @@ fn settings(version: u32, limits: &Limits) -> Vec<(&'static str, &'static str, S
         // The disk is limited by quotas, not by control groups.
         disk: _,
     } = *limits;
+
     if version == 2 {
         if let Some(bytes) = memory {
             set("memory", "memory.max", bytes.to_string());
@@ -278,6 +288,7 @@ fn settings(version: u32, limits: &Limits) -> Vec<(&'static str, &'static str, S
     if let Some(count) = pids {
         set("pids", "pids.max", count.to_string());
     }
+
     settings
 }
 
@@ -289,8 +300,10 @@ mod tests {
     fn limits_are_written_in_the_format_of_each_cgroup_version() {
         let limits = Limits { memory: Some(1 << 20), cpu_milli: Some(1500), pids: Some(7), disk: Some(1) };
         let settings_for = |version| {
-            let settings = settings(version, &limits).into_iter();
-            settings.map(|(_, name, value)| format!("{name}={value}")).collect::<Vec<_>>()
+            settings(version, &limits)
+                .into_iter()
+                .map(|Setting { name, value, .. }| format!("{name}={value}"))
+                .collect::<Vec<_>>()
         };
 
         assert_eq!(settings_for(2), ["memory.max=1048576", "memory.swap.max=0", "cpu.max=150000 100000", "pids.max=7"]);

@@ -27,7 +27,7 @@ pub struct ImageRoot {
     pub hostname: String,
     /// The working directory, which is created if the image lacks it.
     pub directory: PathBuf,
-    /// The volumes, each after those above it.
+    /// The volumes, each after the volumes above it.
     pub volumes: Vec<VolumeMount>,
     /// The files and directories that are mounted over the volumes above them.
     #[serde(default)]
@@ -83,12 +83,14 @@ impl Sandbox {
         unshare(CloneFlags::CLONE_NEWUTS)?;
         nix::unistd::sethostname(&image.hostname).map_err(with_context("its hostname"))?;
         self.mount_package(site)?;
+
         let root = File::open(site)?;
         for name in ["proc", "sys", "dev"] {
             // Nothing runs in these files yet, so they are still directories when they are used by name.
             open_or_create(&root, Path::new(name))?;
             open_below(&root, Path::new(name), OFlags::PATH | OFlags::DIRECTORY).map_err(with_context(name))?;
         }
+
         if let Some((changes, users)) = image.system_changes.as_ref().zip(users) {
             self.mount_system(site, changes, users).map_err(with_context("the writable system"))?;
             self.hide(site)?;
@@ -96,18 +98,21 @@ impl Sandbox {
         for volume in &image.volumes {
             self.link_file(volume, &root).map_err(with_context(&format!("the volume {}", volume.name)))?;
         }
+
         self.mount_volumes_and_files(image, &root)?;
-        for one in &self.mounts {
-            remove_link(&root, &one.inside);
-            mount_writable(one, site).map_err(with_context(&one.inside.to_string_lossy()))?;
+        for mount in &self.mounts {
+            remove_link(&root, &mount.inside);
+            mount_writable(mount, site).map_err(with_context(&mount.inside.to_string_lossy()))?;
         }
+
         self.make_directory(&root, &image.directory).map_err(with_context("its working directory"))?;
         for path in &image.read_only {
             open_path(&root, path)
                 .and_then(|mount| read_only::apply_to_one(&mount))
                 .map_err(with_context(&format!("the read-only {}", path.display())))?;
         }
-        // These come last, so that no link of the image leads the steps above into them.
+
+        // These mounts come last, so that no link of the image leads the steps above into them.
         self.mount_kernel_fs(site)?;
         read_only::apply(&site.join("sys")).map_err(with_context("/sys"))?;
         make_devices(&site.join("dev"))?;
@@ -115,7 +120,8 @@ impl Sandbox {
         switch_root(site).map_err(with_context("the root directory"))
     }
 
-    /// Mounts each after those above it. All are opened first, because a volume may cover a file of the image.
+    /// Mounts each volume or file after the mounts above it. All sources are opened first, because a volume may cover a
+    /// file of the image.
     fn mount_volumes_and_files(&self, image: &ImageRoot, root: &File) -> io::Result<()> {
         let volumes = image.volumes.iter().map(|volume| {
             let flags = OFlags::PATH | OFlags::DIRECTORY;
@@ -127,9 +133,10 @@ impl Sandbox {
             Some(outside) => (&file.inside, File::open(outside)),
             None => (&file.inside, open_path(root, &file.inside)),
         });
-        let mut all: Vec<_> = volumes.chain(files).collect();
-        all.sort_by_key(|(inside, _)| *inside);
-        for (inside, source) in all {
+
+        let mut sources: Vec<_> = volumes.chain(files).collect();
+        sources.sort_by_key(|(inside, _)| *inside);
+        for (inside, source) in sources {
             source
                 .and_then(|source| self.mount_inside(&source, inside, root))
                 .map_err(with_context(&format!("the volume {}", inside.display())))?;
@@ -139,10 +146,10 @@ impl Sandbox {
 
     /// Puts the link of a volume for a single file in place of the image's file.
     fn link_file(&self, volume: &VolumeMount, root: &File) -> io::Result<()> {
-        let link = volume.link.as_ref();
-        let Some((parent, name)) = link.and_then(|link| link.parent().zip(link.file_name())) else {
+        let Some((parent, name)) = volume.link.as_ref().and_then(|link| link.parent().zip(link.file_name())) else {
             return Ok(());
         };
+
         let parent = self.make_directory(root, parent)?;
         match unlinkat(&parent, name, AtFlags::empty()) {
             Ok(()) | Err(Errno::NOENT) => {}
@@ -167,7 +174,8 @@ impl Sandbox {
             }
             _ => self.make_directory(root, inside)?,
         };
-        let identity = |file: &File| file.metadata().map(|found| (found.dev(), found.ino()));
+
+        let identity = |file: &File| file.metadata().map(|metadata| (metadata.dev(), metadata.ino()));
         if identity(&target)? == identity(root)? {
             // Other instances could then change the paths that are used by name.
             return Err(io::Error::other("it is a link to the root directory"));
@@ -175,7 +183,7 @@ impl Sandbox {
         Ok(bind(&descriptor_path(source), &descriptor_path(&target))?)
     }
 
-    /// Opens a directory of the image. Missing ones are created for the image's user.
+    /// Opens a directory of the image. Missing directories are created for the image's user.
     fn make_directory(&self, root: &File, path: &Path) -> io::Result<File> {
         match (open_inside(root, path), path.parent()) {
             (Err(error), Some(parent)) if error.kind() == io::ErrorKind::NotFound => {

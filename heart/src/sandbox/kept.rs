@@ -26,9 +26,11 @@ pub struct KeptMounts {
 impl KeptMounts {
     /// Mounts the directories in the package at `home`.
     pub(super) fn mount(&self, home: &Path) -> io::Result<()> {
-        let (store, home) = (File::open(&self.store)?, File::open(home)?);
+        let store = File::open(&self.store)?;
+        let home = File::open(home)?;
         let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
         let resolve = ResolveFlags::BENEATH | ResolveFlags::NO_MAGICLINKS;
+
         for path in &self.directories {
             let mount = || -> io::Result<()> {
                 let source = open_below(&store, path, flags)?;

@@ -14,7 +14,7 @@ pub struct Network {
     /// More ports of the program, which routers can ask for at the allocated address.
     #[serde(default)]
     pub tcp_ports: Vec<u16>,
-    /// The names that lead out of it.
+    /// The names that lead out of the network.
     pub peers: Vec<PeerListener>,
     /// The file with newer targets of the peers. Only assigned instances have one.
     pub peers_file: PathBuf,
@@ -24,7 +24,7 @@ pub struct Network {
     pub node: IpAddr,
     /// The first and the last port of the node's instances, to which the program must not connect.
     pub instance_ports: (u16, u16),
-    /// True if a veth pair connects it, which needs root. Otherwise, `pasta` does.
+    /// True if a veth pair connects the network, which needs root. Otherwise, `pasta` does.
     #[serde(default)]
     pub has_veth: bool,
     /// The directory of the heart.
@@ -43,11 +43,11 @@ pub struct Network {
 pub struct Confined {
     /// The file with the node's current [`Boundary`](common::isolation::Boundary).
     pub boundary_file: PathBuf,
-    /// Further servers that it may reach, each as `HOST:PORT`.
+    /// Further servers that the program may reach, each as `HOST:PORT`.
     pub offered_servers: Vec<String>,
     /// The ports of its program. On the loopback interface, they never lead to the node.
     pub own_ports: Vec<u16>,
-    /// True if it also connects out over IPv6.
+    /// True if the network also connects out over IPv6.
     pub has_ipv6: bool,
 }
 

@@ -17,12 +17,13 @@ pub(crate) fn chown_all(directory: &Path, user: Option<u32>) -> io::Result<()> {
         // The application has changed the owner itself, and may be changing the paths below too.
         return set_owner(directory, user);
     }
-    let mut open = vec![directory.to_owned()];
-    while let Some(directory) = open.pop() {
+
+    let mut unvisited = vec![directory.to_owned()];
+    while let Some(directory) = unvisited.pop() {
         for entry in fs::read_dir(&directory)? {
             let entry = entry?;
             if entry.file_type()?.is_dir() {
-                open.push(entry.path());
+                unvisited.push(entry.path());
             }
             // The other users of images do not depend on the node's configuration.
             if !(super::FIRST_OFFSET..).contains(&entry.metadata()?.uid()) {
@@ -30,6 +31,7 @@ pub(crate) fn chown_all(directory: &Path, user: Option<u32>) -> io::Result<()> {
             }
         }
     }
+
     // The directory comes last, so that an interrupted run starts over.
     set_owner(directory, user)
 }

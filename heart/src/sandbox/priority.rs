@@ -1,4 +1,4 @@
-//! The share of a busy processor that runs get, and the control groups above theirs that set it.
+//! The share of a busy processor that runs get, and the control groups above the runs' groups that set this share.
 //!
 //! Each priority has its own group at the top. If builds were below the group of instances, they would have its whole
 //! weight against the agent whenever the instances are idle.
@@ -48,9 +48,10 @@ impl Priority {
         let relative = Path::new(self.directory()).join(heart);
         let memberships = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
         let paths = match v1_paths(&memberships, Path::new(ROOT)) {
-            Some(paths) => paths.into_iter().map(|(one, at)| (one, at.join(&relative))).collect(),
+            Some(paths) => paths.into_iter().map(|(controller, parent)| (controller, parent.join(&relative))).collect(),
             None => BTreeMap::from([(String::new(), create_v2(&relative)?)]),
         };
+
         for path in paths.values() {
             create(path)?;
             for (name, unit) in [("cpu.weight", WEIGHT_UNIT), ("cpu.shares", DEFAULT_SHARES)] {
@@ -65,7 +66,7 @@ impl Priority {
     }
 }
 
-/// The controllers of the groups below this one, in version 2.
+/// The controllers of the groups below this group, in version 2.
 pub(super) fn enabled_controllers(path: &Path) -> Vec<String> {
     let enabled = fs::read_to_string(path.join("cgroup.subtree_control")).unwrap_or_default();
     enabled.split_whitespace().map(str::to_owned).collect()
@@ -80,6 +81,7 @@ fn create_v2(relative: &Path) -> Result<PathBuf, String> {
         create(&path)?;
         enable_controllers(&path)?;
     }
+
     // Without the memory controller, nothing above fails in a container whose root group has processes.
     let kind = fs::read_to_string(path.join("cgroup.type")).unwrap_or_default();
     if kind.trim() != "domain" {
@@ -92,13 +94,13 @@ fn enable_controllers(path: &Path) -> Result<(), String> {
     let enabled = enabled_controllers(path);
     let control = path.join("cgroup.subtree_control");
     for controller in CONTROLLERS {
-        if enabled.iter().any(|one| one == controller) {
+        if enabled.iter().any(|name| name == controller) {
             continue;
         }
         let Err(error) = fs::write(&control, format!("+{controller}")) else {
             continue;
         };
-        // The kernel lacks it, or refuses `cpu` while real-time processes are in groups.
+        // The kernel lacks the controller, or refuses `cpu` while real-time processes are in groups.
         let is_missing = matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::InvalidInput);
         if !is_missing || !control.exists() {
             let control = control.display();

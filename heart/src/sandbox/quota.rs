@@ -50,6 +50,7 @@ pub(crate) fn is_supported(heart: &Path, directory: &Path) -> io::Result<bool> {
     if !is_enabled(directory)? {
         return Ok(false);
     }
+
     apply_limit(heart, &[directory.to_owned()], None).map(|()| true)
 }
 
@@ -61,15 +62,14 @@ fn is_enabled(directory: &Path) -> io::Result<bool> {
 }
 
 fn has_option(mounts: &str, device: &str) -> bool {
-    let mut mounts = mounts.lines();
-    mounts.any(|mount| {
+    mounts.lines().any(|mount| {
         let options = mount.rsplit(' ').next().unwrap_or_default();
-        mount.split(' ').nth(2) == Some(device) && options.split(',').any(|one| one == "prjquota")
+        mount.split(' ').nth(2) == Some(device) && options.split(',').any(|option| option == "prjquota")
     })
 }
 
-/// Applies one limit to everything in these directories together, including new files. Without a limit, it removes the
-/// old one. The first directory keeps the project that it has, whichever version of `pm` chose it.
+/// Applies one limit to everything in these directories together, including new files. Without a limit, removes the
+/// old limit. The first directory keeps its project, whichever version of `pm` chose that number.
 pub(crate) fn apply_limit(heart: &Path, directories: &[PathBuf], limit: Option<u64>) -> io::Result<()> {
     let Some(first) = directories.first() else {
         return Ok(());
@@ -79,22 +79,26 @@ pub(crate) fn apply_limit(heart: &Path, directories: &[PathBuf], limit: Option<u
         project @ PROJECTS.. => project,
         _ => new_project(heart, &first).map_err(with_context("the number of its quota"))?,
     };
+
     for path in directories {
         let directory = File::open(path)?;
         let mut attributes = attributes_of(&directory)?;
         if attributes.project == project {
             continue;
         }
+
         if fs::read_dir(path)?.next().is_some() {
             // Existing files could not be renamed: the disk had no quotas when they were written.
             return Ok(());
         }
+
         attributes.project = project;
         attributes.flags |= INHERITED;
         // SAFETY: this request reads exactly this structure.
         unsafe { ioctl(&directory, Setter::<SET, Attributes>::new(attributes)) }
             .map_err(with_context("the project of its files"))?;
     }
+
     let blocks = limit.map_or(0, |limit| limit.saturating_add(SLACK).div_ceil(BLOCK));
     let mut quota = no_quota();
     quota.dqb_bhardlimit = blocks;
@@ -115,9 +119,11 @@ fn new_project(heart: &Path, directory: &File) -> io::Result<u32> {
     let counter = host::write_in_place().read(true).open(heart.join(COUNTER))?;
     // Shims start at the same time.
     flock(&counter, FlockOperation::LockExclusive)?;
-    let mut last = [0; 4];
-    let is_known = counter.read_at(&mut last, 0)? == last.len();
-    let mut project = if is_known { u32::from_le_bytes(last) } else { 0 };
+
+    let mut last_project = [0; 4];
+    let has_counter = counter.read_at(&mut last_project, 0)? == last_project.len();
+    let mut project = if has_counter { u32::from_le_bytes(last_project) } else { 0 };
+
     loop {
         // The largest number is not a valid project.
         project = (project.saturating_add(1) % u32::MAX) | PROJECTS;
@@ -129,6 +135,7 @@ fn new_project(heart: &Path, directory: &File) -> io::Result<u32> {
             Ok(()) | Err(_) => break,
         }
     }
+
     counter.write_all_at(&project.to_le_bytes(), 0)?;
     Ok(project)
 }

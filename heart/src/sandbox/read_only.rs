@@ -28,10 +28,10 @@ const FROM_DESCRIPTOR: libc::c_int = 4;
 /// # Errors
 /// The error of the system call, which needs Linux 5.12.
 pub(super) fn apply(path: &Path) -> io::Result<()> {
-    set(libc::AT_FDCWD, &text(path)?, AT_RECURSIVE, None)
+    set(libc::AT_FDCWD, &c_string(path)?, AT_RECURSIVE, None)
 }
 
-/// Does the same for an open mount, but not for those below it.
+/// Makes an open mount read-only, but not the mounts below it.
 pub(super) fn apply_to_one(mount: &File) -> io::Result<()> {
     set(mount.as_raw_fd(), c"", libc::AT_EMPTY_PATH, None)
 }
@@ -39,13 +39,16 @@ pub(super) fn apply_to_one(mount: &File) -> io::Result<()> {
 /// Mounts `source` at `target`, read-only, so that its files have the same owners inside of a user namespace as they
 /// have outside now. Overlays of such mounts need Linux 5.19.
 pub(super) fn mount_mapped(source: &Path, target: &Path, users: &File) -> io::Result<()> {
-    let (source, target) = (text(source)?, text(target)?);
+    let source = c_string(source)?;
+    let target = c_string(target)?;
+
     // SAFETY: the kernel reads a string that ends with a zero byte.
     let tree =
         Errno::result(unsafe { libc::syscall(libc::SYS_open_tree, libc::AT_FDCWD, source.as_ptr(), CLONE_TREE) })?;
     let tree = RawFd::try_from(tree).map_err(io::Error::other)?;
     // SAFETY: the call has returned a new descriptor, which nothing else owns.
-    let _closed = unsafe { OwnedFd::from_raw_fd(tree) };
+    let _close_on_drop = unsafe { OwnedFd::from_raw_fd(tree) };
+
     set(tree, c"", libc::AT_EMPTY_PATH, Some(users))?;
     // SAFETY: the kernel reads two strings that end with a zero byte.
     Errno::result(unsafe {
@@ -55,12 +58,14 @@ pub(super) fn mount_mapped(source: &Path, target: &Path, users: &File) -> io::Re
 }
 
 fn set(directory: RawFd, path: &CStr, flags: libc::c_int, users: Option<&File>) -> io::Result<()> {
+    let id_mapping = if users.is_some() { libc::MOUNT_ATTR_IDMAP } else { 0 };
     let attributes = libc::mount_attr {
-        attr_set: ATTRIBUTES | users.map_or(0, |_| libc::MOUNT_ATTR_IDMAP),
+        attr_set: ATTRIBUTES | id_mapping,
         attr_clr: 0,
         propagation: 0,
         userns_fd: users.map_or(0, |users| users.as_raw_fd().unsigned_abs().into()),
     };
+
     // SAFETY: the kernel reads a string that ends with a zero byte, and a structure of the given size. It keeps
     // neither.
     Errno::result(unsafe {
@@ -76,6 +81,6 @@ fn set(directory: RawFd, path: &CStr, flags: libc::c_int, users: Option<&File>) 
     Ok(())
 }
 
-fn text(path: &Path) -> io::Result<CString> {
+fn c_string(path: &Path) -> io::Result<CString> {
     Ok(CString::new(path.as_os_str().as_bytes())?)
 }

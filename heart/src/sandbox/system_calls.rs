@@ -64,15 +64,15 @@ const FOR_CONTAINERS: [i64; 12] = [
     libc::SYS_fspick,
 ];
 
-/// The sockets that lead past an own network to the hypervisor, or into the kernel's cryptography.
+/// The sockets that lead past a sandbox's own network to the hypervisor, or into the kernel's cryptography.
 const REFUSED_FAMILIES: [libc::c_int; 2] = [libc::AF_VSOCK, libc::AF_ALG];
 
 /// The calls that a process may make.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum CallFilter {
-    /// Those of ordinary programs.
+    /// The calls of ordinary programs.
     Application,
-    /// Also those with which the builder of a Dockerfile runs its steps.
+    /// Also the calls with which the builder of a Dockerfile runs its steps.
     ImageBuild,
 }
 
@@ -99,15 +99,18 @@ impl CallFilter {
             let value = value.unsigned_abs().into();
             SeccompRule::new(vec![SeccompCondition::new(0, SeccompCmpArgLen::Dword, comparison, value)?])
         };
+
         let mut rules = without_conditions(REFUSED);
         let families = REFUSED_FAMILIES.map(|family| first_argument(SeccompCmpOp::Eq, family));
         rules.insert(libc::SYS_socket, families.into_iter().collect::<Result<_, _>>()?);
+
         if self == Self::Application {
             rules.extend(without_conditions(FOR_CONTAINERS));
             // The other namespaces need a capability, which only a new user namespace would give.
             let has_flag = SeccompCmpOp::MaskedEq(libc::CLONE_NEWUSER.unsigned_abs().into());
             rules.insert(libc::SYS_clone, vec![first_argument(has_flag, libc::CLONE_NEWUSER)?]);
         }
+
         Ok(rules)
     }
 }

@@ -4,7 +4,7 @@ use std::os::unix::fs::symlink;
 
 use super::*;
 
-/// A sandbox with these files in the package, and these changed by the instance.
+/// A sandbox with these files in the package, and these files changed by the instance.
 fn sandbox(dir: &Path, package: &[&str], changed: &[&str]) -> Sandbox {
     for (directory, names) in [("trees/7", package), ("layer/files", changed)] {
         let directory = dir.join(directory);
@@ -13,6 +13,7 @@ fn sandbox(dir: &Path, package: &[&str], changed: &[&str]) -> Sandbox {
             fs::write(directory.join(name), directory.to_str().unwrap()).unwrap();
         }
     }
+
     Sandbox {
         image: None,
         users: None,

@@ -84,7 +84,7 @@ impl UserRange {
         fs::write(format!("/proc/{pid}/gid_map"), &map)
     }
 
-    /// Moves the calling process into the namespace, as the first user. Without root, it is there already.
+    /// Moves the calling process into the namespace, as `user`. Without root, the process is in it already.
     pub(super) fn enter(&self, namespace: Option<&File>) -> io::Result<()> {
         if let Some(namespace) = namespace {
             for output in [rustix::stdio::stdout(), rustix::stdio::stderr()] {
@@ -92,29 +92,34 @@ impl UserRange {
                 fchown(output, self.host_user(), self.host_user())?;
                 fchmod(output, Mode::from_raw_mode(0o666))?;
             }
-            // This process is still the node's root, so nothing in there may trace it. Executing the program undoes this.
+            // This process is still the node's root, so nothing in the namespace may trace it. Executing the program
+            // undoes this setting.
             set_dumpable_behavior(DumpableBehavior::NotDumpable)?;
             setns(namespace, CloneFlags::CLONE_NEWUSER)?;
         }
+
         if self.may_mount {
             unshare(CloneFlags::CLONE_NEWNS)?;
         } else {
             drop_capabilities()?;
         }
+
         if namespace.is_some() {
-            let (user, group) = (Uid::from_raw(self.user), Gid::from_raw(self.group));
+            let user = Uid::from_raw(self.user);
+            let group = Gid::from_raw(self.group);
             setgroups(&self.groups.iter().copied().map(Gid::from_raw).collect::<Vec<_>>())?;
             setresgid(group, group, group)?;
             setresuid(user, user, user)?;
         }
+
         Ok(())
     }
 }
 
 /// Limits the programs that the calling process executes to [`CAPABILITIES`].
 fn drop_capabilities() -> io::Result<()> {
-    let all = (0..u64::BITS).map(|bit| CapabilitySet::from_bits_retain(1 << bit));
-    for capability in all.filter(|one| !CAPABILITIES.contains(*one)) {
+    let capabilities = (0..u64::BITS).map(|bit| CapabilitySet::from_bits_retain(1 << bit));
+    for capability in capabilities.filter(|capability| !CAPABILITIES.contains(*capability)) {
         match remove_capability_from_bounding_set(capability) {
             // This is past the last capability of the kernel.
             Err(Errno::INVAL) => break,

@@ -115,7 +115,7 @@ pub(crate) fn build(job: u64) -> AssignedBuild {
         secrets: std::collections::BTreeSet::new(),
         services: BTreeMap::new(),
         home: None,
-        is_release: false,
+        is_release_command: false,
         run: None,
         directories: Vec::new(),
         shared_directories: Vec::new(),
@@ -175,6 +175,7 @@ pub(crate) fn executor(data_dir: &Path) -> (Executor, mpsc::Receiver<Event>) {
         "boot".to_owned(),
         CancellationToken::new(),
     );
+
     let absent = PathBuf::from("/absent");
     let config = Config::new(NodeId(1), data_dir.to_owned(), absent, client);
     let runs = Runs::new(config.shim_program.clone(), Crash(None));

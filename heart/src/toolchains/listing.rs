@@ -11,7 +11,8 @@ use crate::machine::removal::discard;
 /// The files of a listing are in the directory of this build. Real IDs start at 1.
 const NO_JOB: JobId = JobId(0);
 
-/// The versions that the origin offers; none if it does not answer. `runtime` has the toolchains that its script may call.
+/// The versions that the origin offers; none if it does not answer. `runtime` has the toolchains that the origin's
+/// script may call.
 pub(crate) async fn list_versions(
     heart: &Executor,
     tool: &'static Tool,
@@ -20,6 +21,7 @@ pub(crate) async fn list_versions(
     let _fetching = heart.fetched_toolchains.lock().await;
     let directory = heart.directories.build(NO_JOB);
     let script = OriginScript { heart, tool, subject: None, runtime, directory: &directory };
+
     let listing = async {
         let _toolchains = heart.hold_toolchains(runtime, &heart.shutdown).await?;
         let commands = script.commands(None);
@@ -30,6 +32,7 @@ pub(crate) async fn list_versions(
         tracing::info!(tool = tool.name, reason = failure.message, "could not list the versions of a tool");
         Vec::new()
     });
+
     let root = directory.root().to_owned();
     if let Err(error) = host::blocking(move || discard(&root)).await {
         tracing::warn!(%error, "could not remove the files of a listing of versions");

@@ -31,7 +31,7 @@ use crate::sandbox::{MemoryRank, Mount, Priority};
 /// The owner of the files, and of the cache with the installer and the lists of packages. Real IDs start at 1.
 const NO_APPLICATION: ApplicationId = ApplicationId(0);
 /// The time limit for a list of versions. The first listing also installs the installer, which takes minutes on a slow
-/// machine. Without a way out, the package managers usually give up sooner.
+/// machine. Without internet access, the package managers usually give up sooner.
 pub(crate) const LIST_TIMEOUT: Span = Span::seconds(300);
 /// The time limit for an installation: the largest has 250 MB.
 const INSTALL_TIMEOUT: Span = Span::seconds(1_200);
@@ -53,9 +53,9 @@ const AGENT_VARIABLES: [&str; 8] = [
 pub(crate) struct OriginScript<'a> {
     pub(crate) heart: &'a Shared,
     pub(crate) tool: &'static Tool,
-    /// The application that waits for it, if one does.
+    /// The application that waits for the script, if any.
     pub(crate) subject: Option<&'a Subject>,
-    /// The runtime with the toolchains that it may call, such as Node.js for npm.
+    /// The runtime with the toolchains that the script may call, such as Node.js for npm.
     pub(crate) runtime: Option<&'a RuntimeSpec>,
     /// The directory of the build, which has its log.
     pub(crate) directory: &'a WorkDirectory,
@@ -75,6 +75,7 @@ impl OriginScript<'_> {
             }
             Origin::Debian => concat!(include_str!("sources/apt.sh"), include_str!("sources/debian.sh")),
         };
+
         let call = match version {
             Some(_) => "install_version \"$@\"\nchmod -R a+rX,go-w \"$PREFIX\"".to_owned(),
             None => format!("list_versions \"$@\" > {HOME}/{VERSIONS}"),
@@ -88,10 +89,14 @@ impl OriginScript<'_> {
         commands: &'a ShellScript,
         version: Option<&str>,
     ) -> Result<Scripts<'a>, Failure> {
-        let (heart, files) = (self.heart, self.files());
+        let heart = self.heart;
+        let files = self.files();
         let home = heart.planner.home(Some(HOME)).ok_or_else(needs_sandbox)?;
         let user = heart.planner.user(NO_APPLICATION)?;
-        let (planner, work, prefix) = (heart.planner.clone(), files.clone(), self.prefix());
+
+        let planner = heart.planner.clone();
+        let work = files.clone();
+        let prefix = self.prefix();
         let created = host::blocking(move || {
             remove_if_present(work.root())?;
             fs::create_dir_all(work.code())?;
@@ -109,6 +114,7 @@ impl OriginScript<'_> {
             mounts.push(Mount::write(self.prefix(), &inside));
             environment.extend([("PREFIX".to_owned(), inside), ("VERSION".to_owned(), version.to_owned())]);
         }
+
         let sandbox = heart.planner.plan(SandboxInputs {
             application: NO_APPLICATION,
             home,
@@ -120,21 +126,26 @@ impl OriginScript<'_> {
             filters_calls: false,
             mounts,
         })?;
+
         // URLs may contain passwords.
-        let urls = environment.iter().filter(|(_, value)| value.contains("://") && value.contains('@'));
-        let urls = urls.filter(|(name, _)| *name != "INSTALLER");
-        let secret_names: BTreeSet<String> = urls.map(|(name, _)| name.clone()).collect();
+        let secret_names: BTreeSet<String> = environment
+            .iter()
+            .filter(|(_, value)| value.contains("://") && value.contains('@'))
+            .filter(|(name, _)| *name != "INSTALLER")
+            .map(|(name, _)| name.clone())
+            .collect();
+
         Ok(Scripts {
             scripts: std::slice::from_ref(commands),
             arguments: self.tool.packages.iter().map(|name| (*name).to_owned()).collect(),
             instance: InstanceId(0),
             run_directory: self.directory.run(),
             directory: home.into(),
-            secrets: Secrets::part(&mut environment, &secret_names),
+            secrets: Secrets::extract_from(&mut environment, &secret_names),
             environment,
             log_directory: self.directory.log(),
             log_limits: LogLimits::default(),
-            limit: version.map_or(LIST_TIMEOUT, |_| INSTALL_TIMEOUT),
+            limit: if version.is_some() { INSTALL_TIMEOUT } else { LIST_TIMEOUT },
             code: FailureCode::PrepareFailed,
             lease: None,
             sandbox: Some(sandbox),
@@ -148,8 +159,10 @@ impl OriginScript<'_> {
         if let Some(runtime) = self.runtime {
             runtimes::add_toolchains(runtime, &mut environment, true)?;
         }
+
         let path = environment.entry("PATH".to_owned()).or_default();
         path.extend(runtimes::package_manager_directories().map(|directory| format!(":{}", directory.display())));
+
         let installer = match self.tool.origin {
             Origin::CondaForge => Some(include_str!("sources/conda.py")),
             Origin::Debian => Some(include_str!("sources/debian.py")),
@@ -166,13 +179,14 @@ impl OriginScript<'_> {
                 ("CHANNEL".to_owned(), self.heart.toolchain_channel.clone().into()),
             ]);
         }
+
         Ok(environment)
     }
 
     /// The releases that the script has listed.
     pub(crate) fn listed_versions(&self) -> Result<Vec<Vec<u32>>, Failure> {
-        let text = read_without_links(&self.files().code().join(VERSIONS));
-        let text = text.map_err(|error| failure_of(FailureCode::Disk, &error))?;
+        let text = read_without_links(&self.files().code().join(VERSIONS))
+            .map_err(|error| failure_of(FailureCode::Disk, &error))?;
         Ok(text.lines().filter_map(range::release).collect())
     }
 

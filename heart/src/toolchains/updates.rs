@@ -25,46 +25,58 @@ pub(crate) fn watch_updates(executor: &Executor, assignments: Assignments) -> wa
     if executor.toolchain_channel == ToolchainChannel::Off {
         return receiver;
     }
+
     let heart = executor.clone();
     executor.spawn(async move {
-        let first = Instant::now() + FIRST_DELAY.min(INTERVAL.get());
-        let mut ticker = tokio::time::interval_at(first, INTERVAL.get());
+        let first_check = Instant::now() + FIRST_DELAY.min(INTERVAL.get());
+        let mut ticker = tokio::time::interval_at(first_check, INTERVAL.get());
         ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
+
         while heart.shutdown.run_until_cancelled(ticker.tick()).await.is_some() {
             let assignment = assignments.borrow().clone();
             let instances = assignment.as_ref().map_or(&[][..], |assignment| &assignment.instances);
-            let known = sender.borrow().clone();
-            sender.send_replace(find_newer(&heart, instances, &known).await);
+            let earlier_updates = sender.borrow().clone();
+            sender.send_replace(find_newer(&heart, instances, &earlier_updates).await);
         }
     });
+
     receiver
 }
 
-async fn find_newer(heart: &Executor, instances: &[AssignedInstance], known: &[NewerTool]) -> Vec<NewerTool> {
-    let (mut listed, mut found) = (BTreeMap::new(), Vec::new());
+async fn find_newer(heart: &Executor, instances: &[AssignedInstance], earlier_updates: &[NewerTool]) -> Vec<NewerTool> {
+    let mut versions_by_tool = BTreeMap::new();
+    let mut updates = Vec::new();
     for instance in instances {
         for spec in &instance.runtime.tools {
             let Some((tool, toolchain)) = Tool::find(&spec.name).zip(spec.toolchain.as_ref()) else {
                 continue;
             };
-            if !listed.contains_key(tool.name) {
+
+            if !versions_by_tool.contains_key(tool.name) {
                 let mut versions = list_versions(heart, tool, Some(&instance.runtime)).await;
                 // An origin that does not answer has not withdrawn its releases.
                 if versions.is_empty() {
-                    let earlier = known.iter().filter(|update| update.name == tool.name);
+                    let earlier = earlier_updates.iter().filter(|update| update.name == tool.name);
                     versions.extend(earlier.map(|update| range::numbers(&update.newer)));
                 }
-                listed.insert(tool.name, versions);
+                versions_by_tool.insert(tool.name, versions);
             }
-            let newer = tool.newer(&spec.wanted, &range::numbers(&toolchain.version), &listed[tool.name]);
-            let newer = newer.map(|newer| NewerTool {
+
+            let installed = range::numbers(&toolchain.version);
+            let Some(newer) = tool.newer_patch_release(&spec.wanted, &installed, &versions_by_tool[tool.name]) else {
+                continue;
+            };
+            let update = NewerTool {
                 name: spec.name.clone(),
                 wanted: spec.wanted.clone(),
                 version: toolchain.version.clone(),
                 newer,
-            });
-            found.extend(newer.filter(|newer| !found.contains(newer)));
+            };
+            if !updates.contains(&update) {
+                updates.push(update);
+            }
         }
     }
-    found
+
+    updates
 }

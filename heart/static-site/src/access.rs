@@ -19,7 +19,7 @@ use std::rc::Rc;
 
 use ignore::WalkBuilder;
 
-use super::file::{Content, PathKind, Root, read_text};
+use super::file::{FileVersion, PathKind, Root, read_text};
 use super::visitor::Visitor;
 
 use condition::{AccessRequest, Combinator, Condition, Requirement, Verdict};
@@ -35,31 +35,35 @@ const CACHE_MAX: usize = 4096;
 /// The rules in the site's `.htaccess` files, read when needed.
 #[derive(Debug, Default)]
 pub(super) struct Access {
-    /// By directory, with the version of the file that was read; none for an unreadable file.
-    cache: HashMap<String, (Option<Content>, Rc<Htaccess>)>,
+    /// The rules by directory, with the version of the file that was read. An unreadable file has no version.
+    cache: HashMap<String, (Option<FileVersion>, Rc<Htaccess>)>,
 }
 
 impl Access {
     /// True if this visitor may access the file `path`, or the output of the script there.
     pub(super) fn admits(&mut self, root: &Root, path: &str, visitor: Visitor<'_>) -> bool {
-        let all = self.rules_along(root, path);
+        let files = self.rules_along(root, path);
         let name = path.rsplit('/').next().unwrap_or(path);
-        if !admits(&all.iter().map(|(_, rules)| &**rules), name, visitor) {
+        if !admits(&files.iter().map(|(_, rules)| &**rules), name, visitor) {
             return false;
         }
+
         let is_file = |path: &str| root.kind(path).map(|kind| kind == PathKind::File);
-        let outcome = |all: &[(&str, Rc<Htaccess>)], path| {
-            let rewrites = all.iter().map(|(directory, rules)| (*directory, &rules.rewrites));
+        let outcome = |files: &[(&str, Rc<Htaccess>)], path| {
+            let rewrites = files.iter().map(|(directory, rules)| (*directory, &rules.rewrites));
             let request = Request { visitor, path, is_file: &is_file };
-            let mut refused = all.iter().flat_map(|(_, rules)| &rules.refused);
-            match refused.any(|address| address.is_match(&format!("/{path}")).unwrap_or(true)) {
-                true => RewriteOutcome::Refused,
-                false => rewrite::evaluate(rewrites, &request),
+            let mut refused_paths = files.iter().flat_map(|(_, rules)| &rules.refused);
+            if refused_paths.any(|pattern| pattern.is_match(&format!("/{path}")).unwrap_or(true)) {
+                RewriteOutcome::Refused
+            } else {
+                rewrite::evaluate(rewrites, &request)
             }
         };
-        if outcome(&all, path) != RewriteOutcome::Served {
+
+        if outcome(&files, path) != RewriteOutcome::Served {
             return false;
         }
+
         // `index.php` also answers for other paths, which may have their own rules.
         let requested = visitor.path();
         let requested = requested.trim_start_matches('/');
@@ -74,24 +78,27 @@ impl Access {
     /// The files that apply to a path, the outermost first, with their directories.
     fn rules_along<'a>(&mut self, root: &Root, path: &'a str) -> Vec<(&'a str, Rc<Htaccess>)> {
         let ends = path.match_indices('/').map(|(end, _)| end);
-        let directories = std::iter::once(0).chain(ends);
-        let directories = directories.filter_map(|end| path.get(..end));
-        directories.filter_map(|directory| Some((directory, self.of(root, directory)?))).collect()
+        std::iter::once(0)
+            .chain(ends)
+            .filter_map(|end| path.get(..end))
+            .filter_map(|directory| Some((directory, self.rules_in(root, directory)?)))
+            .collect()
     }
 
     /// The rules of the file in a directory; none if there is no such file.
-    fn of(&mut self, root: &Root, directory: &str) -> Option<Rc<Htaccess>> {
+    fn rules_in(&mut self, root: &Root, directory: &str) -> Option<Rc<Htaccess>> {
         let path = match directory {
             "" => HTACCESS.to_owned(),
             _ => format!("{directory}/{HTACCESS}"),
         };
         let opened = root.rules(&path).transpose()?;
-        let content = opened.as_ref().ok().map(|(_, content)| *content);
+        let version = opened.as_ref().ok().map(|(_, version)| *version);
         if let Some((cached, rules)) = self.cache.get(directory)
-            && *cached == content
+            && *cached == version
         {
             return Some(Rc::clone(rules));
         }
+
         let rules = match opened.and_then(|(file, _)| read_text(file)) {
             Ok(text) => Htaccess::parse(&text),
             Err(error) => {
@@ -104,12 +111,12 @@ impl Access {
         for notice in notices(&path, &rules) {
             super::log(&format!("paasmaker: {notice}"));
         }
+
         if self.cache.len() >= CACHE_MAX {
             self.cache.clear();
         }
         let rules = Rc::new(rules);
-        let entry = (content, Rc::clone(&rules));
-        self.cache.insert(directory.to_owned(), entry);
+        self.cache.insert(directory.to_owned(), (version, Rc::clone(&rules)));
         Some(rules)
     }
 }
@@ -118,9 +125,10 @@ impl Access {
 pub fn unsupported_rules(directory: &Path) -> Vec<String> {
     let mut walk = WalkBuilder::new(directory);
     walk.standard_filters(false).sort_by_file_name(Ord::cmp);
-    let files = walk.build().flatten();
-    let files = files.filter(|entry| entry.file_name() == HTACCESS);
-    files
+
+    walk.build()
+        .flatten()
+        .filter(|entry| entry.file_name() == HTACCESS)
         .flat_map(|file| {
             let path = file.path().display().to_string();
             let text = File::open(file.path()).and_then(read_text);
@@ -132,8 +140,9 @@ pub fn unsupported_rules(directory: &Path) -> Vec<String> {
 }
 
 fn notices(path: &str, rules: &Htaccess) -> Vec<String> {
-    let unsupported = rules.unsupported.iter();
-    unsupported
+    rules
+        .unsupported
+        .iter()
         .map(|(number, line)| {
             format!("{path}:{number}: cannot evaluate `{line}`, so all access to the files that it protects is denied")
         })
@@ -141,9 +150,11 @@ fn notices(path: &str, rules: &Htaccess) -> Vec<String> {
 }
 
 /// Evaluates all files that apply to a file called `name`, the outermost first.
-fn admits<'a>(all: &(impl Iterator<Item = &'a Htaccess> + Clone), name: &str, visitor: Visitor<'_>) -> bool {
-    let request = AccessRequest { visitor, variables: all.clone().flat_map(|rules| &rules.variables).collect() };
-    let sections = || all.clone().flat_map(|rules| &rules.sections);
+fn admits<'a>(htaccess_files: &(impl Iterator<Item = &'a Htaccess> + Clone), name: &str, visitor: Visitor<'_>) -> bool {
+    let request =
+        AccessRequest { visitor, variables: htaccess_files.clone().flat_map(|rules| &rules.variables).collect() };
+    let sections = || htaccess_files.clone().flat_map(|rules| &rules.sections);
+
     let mut rules = EffectiveRules::default();
     for section in sections().filter(|section| section.files.is_none()) {
         rules.add(section, visitor);
@@ -157,22 +168,25 @@ fn admits<'a>(all: &(impl Iterator<Item = &'a Htaccess> + Clone), name: &str, vi
             Some(Err(_)) => return false,
         }
     }
+
     rules.admits(&request)
 }
 
 /// The rules that apply to a request.
 #[derive(Debug, Default)]
 struct EffectiveRules<'a> {
+    /// The `Require` directives.
     required: Vec<&'a Requirement>,
+    /// The directives `Allow`, `Deny`, `Order` and `Satisfy`.
     listed: Vec<&'a Directive>,
     is_refused: bool,
 }
 
 impl<'a> EffectiveRules<'a> {
     fn add(&mut self, section: &'a Section, visitor: Visitor<'_>) {
-        let statements = section.statements.iter();
-        let applicable = statements.filter(|statement| statement.methods.include(visitor.method));
-        let (mut required, mut listed) = (Vec::new(), Vec::new());
+        let applicable = section.statements.iter().filter(|statement| statement.methods.include(visitor.method));
+        let mut required = Vec::new();
+        let mut listed = Vec::new();
         for statement in applicable {
             match &statement.directive {
                 Directive::Require(requirement) => required.push(requirement),
@@ -180,6 +194,7 @@ impl<'a> EffectiveRules<'a> {
                 directive => listed.push(directive),
             }
         }
+
         if !required.is_empty() {
             self.required = required;
         }
@@ -189,24 +204,30 @@ impl<'a> EffectiveRules<'a> {
     }
 
     fn admits(&self, request: &AccessRequest<'_>) -> bool {
-        let is_required = !self.required.is_empty();
+        if self.is_refused {
+            return false;
+        }
+
+        let has_requirements = !self.required.is_empty();
         let is_fulfilled = Combinator::Any.verdict(self.required.iter().copied(), request) == Verdict::Granted;
-        let mut satisfied = self.listed.iter().rev().filter_map(|directive| match directive {
+        let lists_admit = self.lists_admit(request);
+
+        let is_either_enough = self.listed.iter().rev().find_map(|directive| match directive {
             Directive::Satisfy { any } => Some(*any),
             _ => None,
         });
-        let lists = self.lists_admit(request);
-        match satisfied.next() {
-            _ if self.is_refused => false,
-            Some(true) => lists || (is_required && is_fulfilled),
-            Some(false) | None => lists && (!is_required || is_fulfilled),
+        match is_either_enough {
+            Some(true) => lists_admit || (has_requirements && is_fulfilled),
+            Some(false) | None => lists_admit && (!has_requirements || is_fulfilled),
         }
     }
 
     /// The verdict of `Allow` and `Deny`. If it is unclear, access is denied.
     fn lists_admit(&self, request: &AccessRequest<'_>) -> bool {
         let is_met = |condition: &Condition| condition.is_met(request);
-        let (mut order, mut is_allowed, mut is_denied) = (AccessOrder::default(), false, false);
+        let mut order = AccessOrder::default();
+        let mut is_allowed = false;
+        let mut is_denied = false;
         for directive in &self.listed {
             match directive {
                 Directive::Order(last) => order = *last,
@@ -215,6 +236,7 @@ impl<'a> EffectiveRules<'a> {
                 Directive::Satisfy { .. } | Directive::Require(_) | Directive::Refuse => {}
             }
         }
+
         match order {
             AccessOrder::AllowLast => is_allowed || !is_denied,
             AccessOrder::DenyLast => is_allowed && !is_denied,

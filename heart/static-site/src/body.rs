@@ -43,6 +43,7 @@ impl Body for ResponseBody {
         if let Self::Streaming(chunks) = &mut *self {
             return chunks.poll_recv(context).map_ok(Frame::data);
         }
+
         Poll::Ready(match &mut *self {
             Self::Streaming(_) => None,
             Self::Text(text) if text.is_empty() => None,
@@ -55,10 +56,10 @@ impl Body for ResponseBody {
                 match file.read_at(&mut chunk, *offset) {
                     // The file became shorter. The connection is aborted, so that the client notices.
                     Ok(0) => Some(Err(io::ErrorKind::UnexpectedEof.into())),
-                    Ok(read) => {
-                        chunk.truncate(read);
-                        *offset += read as u64;
-                        *remaining -= read as u64;
+                    Ok(length) => {
+                        chunk.truncate(length);
+                        *offset += length as u64;
+                        *remaining -= length as u64;
                         Some(Ok(Frame::data(chunk.into())))
                     }
                     Err(error) => Some(Err(error)),

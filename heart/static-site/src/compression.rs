@@ -1,4 +1,4 @@
-//! Compresses texts for clients that support it. Each is compressed once, until its content changes.
+//! Compresses texts for clients that support it. Each file is compressed once, until its content changes.
 
 use std::collections::HashMap;
 use std::io::{self, Read as _};
@@ -24,8 +24,7 @@ pub(super) struct GzipCache(HashMap<String, Bytes>);
 
 /// True if the client accepts compressed responses.
 pub(super) fn is_accepted(headers: &HeaderMap) -> bool {
-    let values = headers.get_all(ACCEPT_ENCODING).iter();
-    accepts_gzip(values.filter_map(|value| value.to_str().ok()))
+    accepts_gzip(headers.get_all(ACCEPT_ENCODING).iter().filter_map(|value| value.to_str().ok()))
 }
 
 impl GzipCache {
@@ -37,6 +36,7 @@ impl GzipCache {
         if let Some(cached) = self.0.get(&file.tag) {
             return Some(cached.clone());
         }
+
         // If the file is unreadable, sending it uncompressed reports the error.
         let compressed = Bytes::from(compress(file).ok()?);
         let cached_bytes: usize = self.0.values().map(Bytes::len).sum();
@@ -75,6 +75,7 @@ mod tests {
             let headers = HeaderMap::from_iter([(ACCEPT_ENCODING, value.parse().unwrap())]);
             assert_eq!(is_accepted(&headers), expected, "{value}");
         }
+
         assert!(compresses_well("image/svg+xml") && compresses_well("text/css; charset=utf-8"));
         assert!(!compresses_well("image/png"));
     }

@@ -21,7 +21,7 @@ const MANIFESTS: [&str; 2] = ["manifest.yml", "manifest.yaml"];
 /// How many tags to cache. If a site has more files, some are computed again.
 const TAGS: usize = 4096;
 
-/// The largest file to hash completely. Larger ones would delay all other requests.
+/// The largest file to hash completely. Larger files would delay all other requests.
 const HASHED_MAX_BYTES: u64 = 4 << 20;
 
 /// The size of the pieces in which files are hashed.
@@ -46,31 +46,37 @@ pub(super) struct Root {
     package: Option<String>,
     /// The persistent directories, to which links may lead too.
     data: Option<(PathBuf, OwnedFd)>,
-    /// By path, with the version of the file that was hashed; none for a manifest, which is not served.
-    tags: HashMap<String, (Content, Option<String>)>,
+    /// The tags by path, with the version of the file that was hashed. A manifest has no tag, because it is not served.
+    tags: HashMap<String, (FileVersion, Option<String>)>,
 }
 
 /// Identifies a version of a file while this process is running.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Content {
+pub(super) struct FileVersion {
     inode: u64,
     /// The time of the last status change. Unlike the modification time, it cannot be set.
-    changed: (i64, i64),
+    changed_seconds: i64,
+    changed_nanoseconds: i64,
     size: u64,
 }
 
-impl Content {
+impl FileVersion {
     fn of(metadata: &Metadata) -> Self {
-        Self { inode: metadata.ino(), changed: (metadata.ctime(), metadata.ctime_nsec()), size: metadata.len() }
+        Self {
+            inode: metadata.ino(),
+            changed_seconds: metadata.ctime(),
+            changed_nanoseconds: metadata.ctime_nsec(),
+            size: metadata.len(),
+        }
     }
 }
 
-/// A regular file, open.
+/// An open regular file.
 #[derive(Debug)]
 pub(super) struct OpenFile {
     pub(super) file: File,
     pub(super) size: u64,
-    /// With quotation marks.
+    /// The `ETag`, with its quotation marks.
     pub(super) tag: String,
 }
 
@@ -103,6 +109,7 @@ impl Root {
             },
             tags: HashMap::new(),
         };
+
         match root.open_inside(Path::new("."), flags) {
             Ok(_) => Ok(root),
             Err(Errno::XDEV) => Err(io::Error::other("it leads out of the application")),
@@ -116,12 +123,13 @@ impl Root {
         if is_manifest || rules::FILES.contains(&relative) {
             return SitePath::Nothing;
         }
-        let (file, metadata) = match self.try_open(relative) {
-            Some((_, metadata)) if metadata.is_dir() => return SitePath::Directory,
-            Some(found) if found.1.is_file() && !secret::is_php(relative) => found,
-            Some(_) | None => return SitePath::Nothing,
+
+        let (file, metadata) = match self.open_and_stat(relative) {
+            Ok((_, metadata)) if metadata.is_dir() => return SitePath::Directory,
+            Ok((file, metadata)) if metadata.is_file() && !secret::is_php(relative) => (file, metadata),
+            Ok(_) | Err(_) => return SitePath::Nothing,
         };
-        match self.tag(&file, relative, Content::of(&metadata)) {
+        match self.tag(&file, relative, FileVersion::of(&metadata)) {
             Ok(Some(tag)) => SitePath::File(OpenFile { size: metadata.len(), file, tag }),
             Ok(None) | Err(_) => SitePath::Nothing,
         }
@@ -130,19 +138,21 @@ impl Root {
     /// The type of `relative`.
     pub(super) fn kind(&self, relative: &str) -> Option<PathKind> {
         let (_, metadata) = self.try_open(relative)?;
-        match (metadata.is_dir(), metadata.is_file()) {
-            (true, _) => Some(PathKind::Directory),
-            (_, true) => Some(PathKind::File),
-            _ => None,
+        if metadata.is_dir() {
+            Some(PathKind::Directory)
+        } else if metadata.is_file() {
+            Some(PathKind::File)
+        } else {
+            None
         }
     }
 
     /// Opens a file with the server's own rules, if it exists. Unlike a visitor's file, it is not treated as missing
     /// if it cannot be opened, because it may deny access.
-    pub(super) fn rules(&self, relative: &str) -> io::Result<Option<(File, Content)>> {
+    pub(super) fn rules(&self, relative: &str) -> io::Result<Option<(File, FileVersion)>> {
         let directory = relative.rsplit_once('/').map(|(directory, _)| directory);
         match self.open_and_stat(relative) {
-            Ok((file, metadata)) if metadata.is_file() => Ok(Some((file, Content::of(&metadata)))),
+            Ok((file, metadata)) if metadata.is_file() => Ok(Some((file, FileVersion::of(&metadata)))),
             Ok(_) => Err(io::Error::other("it is not a file")),
             Err(error) if matches!(error.kind(), NotFound | NotADirectory) => Ok(None),
             // Nothing is served from an unreadable directory.
@@ -163,6 +173,7 @@ impl Root {
             Err(Errno::XDEV) => self.open_data(path, flags)?,
             opened => opened?,
         };
+
         let file = File::from(opened);
         let metadata = file.metadata()?;
         Ok((file, metadata))
@@ -189,26 +200,27 @@ impl Root {
 
     /// The tag of a file. It is the same wherever the same version runs, but changes if a startup command writes
     /// something else. None for a manifest.
-    fn tag(&mut self, file: &File, relative: &str, content: Content) -> io::Result<Option<String>> {
+    fn tag(&mut self, file: &File, relative: &str, version: FileVersion) -> io::Result<Option<String>> {
         if let Some((cached, tag)) = self.tags.get(relative)
-            && *cached == content
+            && *cached == version
         {
             return Ok(tag.clone());
         }
+
         let mut hasher = Hasher::default();
-        if content.size > HASHED_MAX_BYTES {
-            self.hash_large(&mut hasher, file, relative, content.size)?;
+        if version.size > HASHED_MAX_BYTES {
+            self.hash_large(&mut hasher, file, relative, version.size)?;
         } else {
             hash(&mut hasher, file)?;
         }
         let digest = hasher.finish();
         let tag = format!("\"{}\"", &digest.as_str()[..TAG_CHARACTERS]);
-        let tag = (!secret::is_manifest(file, content.size)?).then_some(tag);
+        let tag = (!secret::is_manifest(file, version.size)?).then_some(tag);
+
         if self.tags.len() >= TAGS {
             self.tags.clear();
         }
-        let entry = (content, tag.clone());
-        self.tags.insert(relative.to_owned(), entry);
+        self.tags.insert(relative.to_owned(), (version, tag.clone()));
         Ok(tag)
     }
 
@@ -218,16 +230,17 @@ impl Root {
         if let Some(package) = &self.package {
             hasher.update(package.as_bytes());
         } else {
-            let modified = file.metadata()?;
-            hasher.update(&modified.mtime().to_le_bytes());
-            hasher.update(&modified.mtime_nsec().to_le_bytes());
+            let metadata = file.metadata()?;
+            hasher.update(&metadata.mtime().to_le_bytes());
+            hasher.update(&metadata.mtime_nsec().to_le_bytes());
         }
         hasher.update(relative.as_bytes());
         hasher.update(&size.to_le_bytes());
+
         let mut chunk = vec![0; CHUNK_BYTES];
-        let last = size - CHUNK_BYTES as u64;
+        let last_offset = size - CHUNK_BYTES as u64;
         for number in 0..CHUNKS {
-            file.read_exact_at(&mut chunk, last * number / (CHUNKS - 1))?;
+            file.read_exact_at(&mut chunk, last_offset * number / (CHUNKS - 1))?;
             hasher.update(&chunk);
         }
         Ok(())
@@ -251,9 +264,9 @@ fn hash(hasher: &mut Hasher, file: &File) -> io::Result<()> {
     loop {
         match file.read_at(&mut buffer, offset)? {
             0 => return Ok(()),
-            read => {
-                hasher.update(&buffer[..read]);
-                offset += read as u64;
+            length => {
+                hasher.update(&buffer[..length]);
+                offset += length as u64;
             }
         }
     }

@@ -87,7 +87,7 @@ pub struct Site {
     pub php: Option<PathBuf>,
     /// Directories to serve instead of the root, each below the beginning of a URL's path.
     pub mounts: Vec<(String, PathBuf)>,
-    /// True if all files are those of the package, so that routers may cache them. Ignored with PHP and mounts.
+    /// True if all files come from the package, so that routers may cache them. Ignored with PHP and mounts.
     pub is_immutable: bool,
 }
 
@@ -144,13 +144,15 @@ pub fn main() -> ExitCode {
     let arguments: Vec<OsString> = std::env::args_os().skip(2).collect();
     let Some(site) = site(&arguments) else {
         return fail(
-            "usage: pm static --root DIRECTORY [--package DIGEST] [--data DIRECTORY] [--php PROGRAM] [--files immutable]",
+            "usage: pm static --root DIRECTORY [--package DIGEST] [--data DIRECTORY] [--php PROGRAM] \
+             [--files immutable]",
         );
     };
     let port = std::env::var("PM_PORT").ok().and_then(|port| port.parse().ok());
     let Some(port) = port else {
         return fail("PM_PORT is not set to a port number");
     };
+
     match run(&site, port) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
@@ -161,12 +163,13 @@ pub fn main() -> ExitCode {
 }
 
 fn site(arguments: &[OsString]) -> Option<Site> {
-    let (first, others) = arguments.split_first_chunk()?;
+    let (first, options) = arguments.split_first_chunk()?;
     let mut site = match first {
         [flag, root] if flag == "--root" => Site::of(root),
         _ => return None,
     };
-    for pair in others.chunks(2) {
+
+    for pair in options.chunks(2) {
         match pair {
             [flag, digest] if flag == "--package" => {
                 site.package = Some(digest.to_string_lossy().into_owned());
@@ -206,6 +209,7 @@ pub fn run(site: &Site, port: u16) -> Result<(), Error> {
         let mut terminate = signal(SignalKind::terminate()).map_err(Error::Runtime)?;
         let server = Server::open(site).await?;
         let listener = listen(port).map_err(|source| Error::Listen { port, source })?;
+
         let shutdown = CancellationToken::new();
         let stop = async {
             terminate.recv().await;
@@ -258,6 +262,7 @@ impl Server {
             let document_root = site.project.join(&site.document_root);
             Php::new(pool, &document_root)
         });
+
         let pages = Pages {
             files: RefCell::new(Files::new(root).map_err(Error::Rules)?),
             php: php.transpose().map_err(Error::Php)?,
@@ -268,20 +273,21 @@ impl Server {
     }
 
     async fn serve(mut self, listener: TcpListener, shutdown: CancellationToken) -> Result<(), Error> {
-        let served = accept(&self.pages, listener, shutdown);
-        let ended = async {
+        let serving = accept(&self.pages, listener, shutdown);
+        let pool_ended = async {
             match &mut self.pool {
                 Some(pool) => pool.ended().await,
                 None => std::future::pending().await,
             }
         };
-        let both = async {
+        let serving_until_pool_ends = async {
             tokio::select! {
-                () = served => Ok(()),
-                error = ended => Err(Error::Php(error)),
+                () = serving => Ok(()),
+                error = pool_ended => Err(Error::Php(error)),
             }
         };
-        let result = LocalSet::new().run_until(both).await;
+
+        let result = LocalSet::new().run_until(serving_until_pool_ends).await;
         if let Some(pool) = self.pool {
             pool.stop().await;
         }
@@ -294,11 +300,13 @@ impl Pages {
         if let Some(mounts) = &self.mounts {
             return mounts.respond(request, client);
         }
+
         let path = RequestPath::parse(request.uri().path());
         let mut response = self.content(request, client).await;
         if let Some(path) = path {
             self.files.borrow().rules().add_headers_of_url(&path.names, response.headers_mut());
         }
+
         if self.is_immutable && response.status() == StatusCode::OK && self.files.borrow().is_public() {
             let mark = HeaderValue::from_static(CACHEABLE);
             response.headers_mut().append(CONNECTION, mark);
@@ -310,8 +318,8 @@ impl Pages {
         let visitor = Visitor::of(&request, client);
         let path = request.uri().path();
         let names = RequestPath::parse(path).map(|path| path.names);
-        // It is unknown whether a rule protects such a path, so no script may answer it.
-        let is_unclear = names.is_none() && self.files.borrow().rules().has_logins();
+        // It is unknown whether a rule protects a path that cannot be parsed, so no script may answer it.
+        let may_be_protected = names.is_none() && self.files.borrow().rules().has_logins();
         let names = names.unwrap_or_default();
         let authorizes = |names: &[String]| {
             let files = self.files.borrow();
@@ -320,7 +328,8 @@ impl Pages {
         if !authorizes(&names) {
             return response::challenge();
         }
-        if !is_unclear && let Some(php) = &self.php {
+
+        if !may_be_protected && let Some(php) = &self.php {
             let script = php::choose(&self.files.borrow(), path, &names);
             if let Some(script) = script {
                 // `/admin.php/x` has another path, but is answered by the same script.
@@ -332,6 +341,7 @@ impl Pages {
                 };
             }
         }
+
         response::respond(&mut self.files.borrow_mut(), &request, visitor)
     }
 }
@@ -340,7 +350,7 @@ async fn accept(pages: &Rc<Pages>, listener: TcpListener, shutdown: Cancellation
     let graceful = GracefulShutdown::new();
     let permits = Arc::new(Semaphore::new(CONNECTIONS));
     loop {
-        let accepted = async {
+        let next_connection = async {
             let permit = Arc::clone(&permits).acquire_owned().await.expect("the semaphore is never closed");
             let (stream, client) = listener.accept().await?;
             Ok::<_, io::Error>((stream, client.ip(), permit))
@@ -348,8 +358,8 @@ async fn accept(pages: &Rc<Pages>, listener: TcpListener, shutdown: Cancellation
         let accepted = tokio::select! {
             () = shutdown.cancelled() => break,
             // Tokio interrupts its own event loop whenever a new timer is the earliest. With this timer running, the
-            // timer for the head of each request never is.
-            accepted = tokio::time::timeout(HEADER_TIMEOUT / 2, accepted) => accepted,
+            // timer for the head of a request is never the earliest.
+            accepted = tokio::time::timeout(HEADER_TIMEOUT / 2, next_connection) => accepted,
         };
         let Ok(accepted) = accepted else { continue };
         match accepted {
@@ -360,6 +370,7 @@ async fn accept(pages: &Rc<Pages>, listener: TcpListener, shutdown: Cancellation
             Err(_) => back_off(&shutdown).await,
         }
     }
+
     drop(listener);
     // Transfers that take longer are aborted.
     drop(tokio::time::timeout(DRAIN_LIMIT, graceful.shutdown()).await);
@@ -368,6 +379,7 @@ async fn accept(pages: &Rc<Pages>, listener: TcpListener, shutdown: Cancellation
 async fn back_off(shutdown: &CancellationToken) {
     /// Long enough to avoid a busy loop, short enough that users do not notice.
     const DELAY: Duration = Duration::from_millis(50);
+    // The timeout is the delay, so reaching it is not an error.
     drop(tokio::time::timeout(DELAY, shutdown.cancelled()).await);
 }
 
@@ -385,6 +397,7 @@ fn serve_connection(
 ) {
     // This fails only if the connection is already closed, which is noticed soon.
     stream.set_nodelay(true).ok();
+
     let pages = Rc::clone(pages);
     let service = service_fn(move |request| {
         let pages = Rc::clone(&pages);
@@ -397,6 +410,7 @@ fn serve_connection(
         .max_headers(HEADERS_MAX)
         .serve_connection(TokioIo::new(stream), service);
     let connection = graceful.watch(connection);
+
     tokio::task::spawn_local(async move {
         // A broken connection affects only its client.
         connection.await.ok();

@@ -31,19 +31,23 @@ pub fn mount_arguments(pm: &Path, directories: &BTreeMap<String, String>) -> Vec
 pub(super) struct Mounts(BTreeMap<String, RefCell<Files>>);
 
 impl Mounts {
-    /// Opens the directories of a site, and creates those that are missing. None if it has none.
+    /// Opens the directories of a site, and creates the missing ones. None if the site has no mounts.
     pub(super) fn open(site: &Site) -> Result<Option<Self>, Error> {
         let open = |directory: &Path| -> io::Result<Files> {
             std::fs::create_dir_all(directory)?;
-            // Links inside of it cannot lead to the rest of the application.
+            // Links inside of the directory cannot lead to the rest of the application.
             Ok(Files::without_rules(Root::open(&Site::of(directory.canonicalize()?.as_os_str()))?))
         };
-        let all = site.mounts.iter().map(|(prefix, root)| {
-            let files = open(root).map_err(|source| Error::Root { root: root.clone(), source })?;
-            Ok((prefix.clone(), RefCell::new(files)))
-        });
-        let all: BTreeMap<_, _> = all.collect::<Result<_, Error>>()?;
-        Ok((!all.is_empty()).then_some(Self(all)))
+
+        let mounts = site
+            .mounts
+            .iter()
+            .map(|(prefix, root)| {
+                let files = open(root).map_err(|source| Error::Root { root: root.clone(), source })?;
+                Ok((prefix.clone(), RefCell::new(files)))
+            })
+            .collect::<Result<BTreeMap<_, _>, Error>>()?;
+        Ok((!mounts.is_empty()).then_some(Self(mounts)))
     }
 
     pub(super) fn respond<Ignored>(
@@ -56,10 +60,11 @@ impl Mounts {
         let Some(((prefix, files), subpath)) = mount.zip(subpath) else {
             return response::text(StatusCode::NOT_FOUND, "not found");
         };
+
         *request.uri_mut() = subpath;
-        let outer = response::forwarded_prefix(request.headers());
-        if let Ok(both) = HeaderValue::try_from(format!("{outer}{prefix}")) {
-            request.headers_mut().insert(response::FORWARDED_PREFIX, both);
+        let outer_prefix = response::forwarded_prefix(request.headers());
+        if let Ok(full_prefix) = HeaderValue::try_from(format!("{outer_prefix}{prefix}")) {
+            request.headers_mut().insert(response::FORWARDED_PREFIX, full_prefix);
         }
         response::respond(&mut files.borrow_mut(), &request, Visitor::of(&request, client))
     }

@@ -24,6 +24,7 @@ impl RequestPath {
         if raw.len() > PATH_MAX_BYTES || !raw.starts_with('/') {
             return None;
         }
+
         let mut names = Vec::new();
         for part in raw.split('/').filter(|part| !part.is_empty()) {
             let name = decode(part)?;

@@ -49,7 +49,7 @@ pub(super) struct Script {
     is_front: bool,
 }
 
-/// The script that answers a request, if there is one: that of the path, unless the site's rules choose another.
+/// The script that answers a request, if there is one: the path's script, unless the site's rules choose another.
 pub(super) fn choose(files: &Files, path: &str, names: &[String]) -> Option<Script> {
     let script = script(&files.root, path);
     let exists = match &script {
@@ -57,25 +57,25 @@ pub(super) fn choose(files: &Files, path: &str, names: &[String]) -> Option<Scri
         None => files.root.kind(&names.join("/")).is_some(),
     };
     match files.rules().outcome(names, exists) {
-        Some(RuleOutcome::File(_, to)) => self::script(&files.root, &to).filter(|script| !script.is_front),
-        Some(RuleOutcome::Elsewhere(..)) => None,
+        Some(RuleOutcome::File(_, target)) => self::script(&files.root, &target).filter(|script| !script.is_front),
+        Some(RuleOutcome::Redirect(..)) => None,
         None => script,
     }
 }
 
-/// The script for a path; none for other files, and for missing ones without a front controller.
+/// The script for a path; none for other files, and for missing files without a front controller.
 fn script(root: &Root, path: &str) -> Option<Script> {
-    let front = || {
+    let front_controller = || {
         let has_front = root.kind(INDEX) == Some(PathKind::File);
         has_front.then(|| Script { file: INDEX.to_owned(), rest: String::new(), is_front: true })
     };
     let Some(path) = RequestPath::parse(path) else {
         // No file can have such a name, but an application may understand it. Hidden files stay hidden.
-        let is_hidden = ["/.", "/%2e", "/%2E"].iter().any(|start| path.contains(start));
-        return front().filter(|_| !is_hidden);
+        let is_hidden = ["/.", "/%2e", "/%2E"].iter().any(|prefix| path.contains(prefix));
+        return if is_hidden { None } else { front_controller() };
     };
+
     let is_file = |file: &str| root.kind(file) == Some(PathKind::File);
-    let chosen = |file: &str| Script { file: file.to_owned(), rest: String::new(), is_front: false };
     for (index, name) in path.names.iter().enumerate() {
         let file = path.names[..=index].join("/");
         if name.to_ascii_lowercase().ends_with(".php") && is_file(&file) {
@@ -85,6 +85,7 @@ fn script(root: &Root, path: &str) -> Option<Script> {
             return Some(Script { file, rest, is_front: false });
         }
     }
+
     let relative = path.relative();
     match root.kind(&relative) {
         Some(PathKind::File) => return None,
@@ -95,7 +96,7 @@ fn script(root: &Root, path: &str) -> Option<Script> {
                 directory => format!("{directory}/{INDEX}"),
             };
             if is_file(&index) {
-                return Some(chosen(&index));
+                return Some(Script { file: index, rest: String::new(), is_front: false });
             }
             if is_file(&format!("{relative}/index.html")) {
                 return None;
@@ -103,7 +104,7 @@ fn script(root: &Root, path: &str) -> Option<Script> {
         }
         None => {}
     }
-    front()
+    front_controller()
 }
 
 impl Php {
@@ -137,13 +138,14 @@ impl Php {
         let header = |name| head.headers.get(name).and_then(|value| value.to_str().ok());
         let target = head.uri.path_and_query().map_or("/", |target| target.as_str());
         let host = header("host").unwrap_or_default();
-        let name = host.rsplit_once(':').map_or(host, |(name, _)| name);
+        let server_name = host.rsplit_once(':').map_or(host, |(server_name, _)| server_name);
         let scheme = header("x-forwarded-proto").unwrap_or("http");
         let default_port = if scheme == "https" { "443" } else { "80" };
         let root = self.document_root.to_string_lossy();
         let path = format!("/{}", script.file);
         let client = client.to_string();
-        let mut all = vec![
+
+        let mut variables = vec![
             ("GATEWAY_INTERFACE", "CGI/1.1"),
             ("SERVER_SOFTWARE", "paasmaker"),
             ("REDIRECT_STATUS", REDIRECT_STATUS),
@@ -151,7 +153,7 @@ impl Php {
             ("REQUEST_URI", target),
             ("QUERY_STRING", head.uri.query().unwrap_or_default()),
             ("REQUEST_SCHEME", scheme),
-            ("SERVER_NAME", name),
+            ("SERVER_NAME", server_name),
             ("SERVER_PORT", header("x-forwarded-port").unwrap_or(default_port)),
             ("REMOTE_ADDR", &client),
             ("DOCUMENT_ROOT", &root),
@@ -160,30 +162,34 @@ impl Php {
             ("CONTENT_TYPE", header("content-type").unwrap_or_default()),
         ];
         if !script.rest.is_empty() {
-            all.push(("PATH_INFO", &script.rest));
+            variables.push(("PATH_INFO", &script.rest));
         }
         if scheme == "https" {
-            all.push(("HTTPS", "on"));
+            variables.push(("HTTPS", "on"));
         }
-        let (file, length) = (format!("{root}{path}"), length.to_string());
+
+        let file = format!("{root}{path}");
+        let length = length.to_string();
         let protocol = format!("{:?}", head.version);
-        all.extend([("SCRIPT_FILENAME", file.as_str()), ("CONTENT_LENGTH", &length), ("SERVER_PROTOCOL", &protocol)]);
-        let all = all.into_iter();
-        let mut all: Vec<(String, Vec<u8>)> =
-            all.map(|(name, value)| (name.to_owned(), value.as_bytes().to_vec())).collect();
-        all.extend(headers(&head.headers));
-        all
+        variables.extend([
+            ("SCRIPT_FILENAME", file.as_str()),
+            ("CONTENT_LENGTH", &length),
+            ("SERVER_PROTOCOL", &protocol),
+        ]);
+
+        let mut parameters: Vec<(String, Vec<u8>)> =
+            variables.into_iter().map(|(name, value)| (name.to_owned(), value.as_bytes().to_vec())).collect();
+        parameters.extend(headers(&head.headers));
+        parameters
     }
 }
 
 /// The headers as CGI variables. `Proxy` is dropped because it would become `HTTP_PROXY`, which some programs trust.
 /// Names with an underscore are dropped because they could replace another header with a hyphen.
 fn headers(headers: &HeaderMap) -> impl Iterator<Item = (String, Vec<u8>)> {
-    let names = headers.keys().map(http::HeaderName::as_str);
-    let names = names.filter(|name| *name != "proxy" && !name.contains('_'));
+    let names = headers.keys().map(http::HeaderName::as_str).filter(|name| *name != "proxy" && !name.contains('_'));
     names.map(|name| {
-        let values = headers.get_all(name).iter();
-        let values: Vec<&[u8]> = values.map(http::HeaderValue::as_bytes).collect();
+        let values: Vec<&[u8]> = headers.get_all(name).iter().map(http::HeaderValue::as_bytes).collect();
         let separator: &[u8] = if name == "cookie" { b"; " } else { b", " };
         let variable = format!("HTTP_{}", name.to_ascii_uppercase().replace('-', "_"));
         (variable, values.join(separator))
@@ -198,13 +204,11 @@ mod tests {
     #[test]
     fn path_resolves_to_a_script_a_file_or_the_front_controller() {
         let temp_dir = tempfile::tempdir().unwrap();
-        let write = |name: &str| {
+        for name in ["index.php", "a.php", "news/index.php", "docs/index.html", "b.css", "empty/x"] {
             let path = temp_dir.path().join(name);
             std::fs::create_dir_all(path.parent().unwrap()).unwrap();
             std::fs::write(path, "").unwrap();
-        };
-        let files = ["index.php", "a.php", "news/index.php", "docs/index.html", "b.css", "empty/x"];
-        files.into_iter().for_each(write);
+        }
         let root = Root::open(&Site {
             project: temp_dir.path().to_owned(),
             document_root: PathBuf::new(),
@@ -213,8 +217,8 @@ mod tests {
             php: None,
             mounts: Vec::new(),
             is_immutable: false,
-        });
-        let root = root.unwrap();
+        })
+        .unwrap();
         let resolve = |path| script(&root, path).map(|script| (script.file, script.rest));
         let some = |file: &str, rest: &str| Some((file.to_owned(), rest.to_owned()));
 
@@ -231,14 +235,14 @@ mod tests {
 
     #[test]
     fn headers_become_cgi_variables_without_allowing_spoofing() {
-        let mut all = HeaderMap::new();
+        let mut request_headers = HeaderMap::new();
         for (name, value) in
             [("proxy", "http://x"), ("x_real", "1"), ("x-real", "2"), ("cookie", "a=1"), ("cookie", "b=2")]
         {
-            all.append(name, value.parse().unwrap());
+            request_headers.append(name, value.parse().unwrap());
         }
 
-        let variables: Vec<(String, Vec<u8>)> = headers(&all).collect();
+        let variables: Vec<(String, Vec<u8>)> = headers(&request_headers).collect();
 
         let expected = [("HTTP_X_REAL", "2"), ("HTTP_COOKIE", "a=1; b=2")];
         let expected = expected.map(|(name, value)| (name.to_owned(), value.as_bytes().to_vec()));

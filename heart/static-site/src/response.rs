@@ -87,6 +87,7 @@ pub(super) fn respond<Ignored>(
         set(&mut response, ALLOW, "GET, HEAD");
         return response;
     }
+
     let mut response = answer_get(site, request, visitor);
     if request.method() == Method::HEAD {
         // hyper sends no body for HEAD, but takes the length from the header.
@@ -99,17 +100,18 @@ fn answer_get<Ignored>(site: &mut Files, request: &Request<Ignored>, visitor: Vi
     let Some(path) = RequestPath::parse(request.uri().path()) else {
         return not_found(site);
     };
+
     let query = request.uri().query();
     let prefix = forwarded_prefix(request.headers());
-    let found = find(&mut site.root, &path);
-    match site.rules.outcome(&path.names, found.is_some()) {
-        Some(RuleOutcome::Elsewhere(status, to)) => {
+    let page = find(&mut site.root, &path);
+    match site.rules.outcome(&path.names, page.is_some()) {
+        Some(RuleOutcome::Redirect(status, location)) => {
             // A site may have written the prefix into its targets.
-            let prefix = if is_below(&to, prefix) { "" } else { prefix };
-            return redirect_to(status, &with_prefix(prefix, &to), query);
+            let prefix = if is_below(&location, prefix) { "" } else { prefix };
+            return redirect_to(status, &with_prefix(prefix, &location), query);
         }
-        Some(RuleOutcome::File(status, to)) => {
-            let target = RequestPath::parse(&to);
+        Some(RuleOutcome::File(status, target_path)) => {
+            let target = RequestPath::parse(&target_path);
             if let Some(Page::File(file, name)) = target.and_then(|path| find(&mut site.root, &path)) {
                 return match status {
                     StatusCode::OK if name.ends_with(".html") && wants_asset(request) => not_found(site),
@@ -128,7 +130,8 @@ fn answer_get<Ignored>(site: &mut Files, request: &Request<Ignored>, visitor: Vi
         }
         None => {}
     }
-    match found {
+
+    match page {
         Some(Page::File(file, name)) => send(site, file, &name, visitor),
         Some(Page::Directory) => {
             redirect_to(StatusCode::MOVED_PERMANENTLY, &with_prefix(prefix, &path.directory_location()), query)
@@ -139,8 +142,7 @@ fn answer_get<Ignored>(site: &mut Files, request: &Request<Ignored>, visitor: Vi
 
 /// The path at which the site is mounted; empty at the root.
 pub(super) fn forwarded_prefix(headers: &HeaderMap) -> &str {
-    let prefix = headers.get(FORWARDED_PREFIX).and_then(|value| value.to_str().ok());
-    prefix.unwrap_or_default()
+    headers.get(FORWARDED_PREFIX).and_then(|value| value.to_str().ok()).unwrap_or_default()
 }
 
 /// True for a script or the like, which no page can replace. A browser that opens `/packages/vue.js` wants a page.
@@ -165,18 +167,21 @@ fn find(root: &mut Root, path: &RequestPath) -> Option<Page> {
         SitePath::File(file) => Some(Page::File(file, name)),
         SitePath::Directory | SitePath::Nothing => None,
     };
+
     // The path of the root is `.`, which the site's rules would not match.
     let index = format!("{relative}/{INDEX}");
     let index = index.trim_start_matches("./").to_owned();
     // `/about` also refers to `about.html`, even if there is a directory `about`, because many sites link without the
     // extension.
     let page = format!("{relative}.html");
+
     if path.is_directory {
         return file(index).or_else(|| file(page));
     }
-    if let Some(found) = file(relative.clone()) {
-        return Some(found);
+    if let Some(exact_match) = file(relative.clone()) {
+        return Some(exact_match);
     }
+
     let is_directory = root.kind(&relative) == Some(PathKind::Directory);
     if is_directory && root.kind(&index) == Some(PathKind::File) {
         return Some(Page::Directory);
@@ -225,20 +230,23 @@ fn send(site: &mut Files, file: OpenFile, name: &str, visitor: Visitor<'_>) -> R
     if let Some(refusal) = site.refusal(name, visitor) {
         return refusal;
     }
+
     let headers = visitor.headers;
     let tag = file.tag.clone();
-    if headers.contains_key(IF_MATCH) && !names(headers, IF_MATCH, |etag| etag == tag) {
+    if headers.contains_key(IF_MATCH) && !has_tag(headers, IF_MATCH, |etag| etag == tag) {
         return text(StatusCode::PRECONDITION_FAILED, "the file has changed");
     }
+
     let is_compressible = compresses_well(content_type(name));
     let gzip_tag = format!("{}-gzip\"", tag.trim_end_matches('"'));
     // This is the weak comparison, because proxies that compress a response make its tag weak.
-    let is_known = |etag: &str| {
+    let is_current = |etag: &str| {
         let etag = etag.strip_prefix("W/").unwrap_or(etag);
         etag == tag || etag == gzip_tag
     };
     let use_gzip = is_compressible && !headers.contains_key(RANGE) && compression::is_accepted(headers);
-    let mut response = if names(headers, IF_NONE_MATCH, is_known) {
+
+    let mut response = if has_tag(headers, IF_NONE_MATCH, is_current) {
         let mut response = Response::new(ResponseBody::empty());
         *response.status_mut() = StatusCode::NOT_MODIFIED;
         set(&mut response, ETAG, if use_gzip { &gzip_tag } else { &tag });
@@ -259,6 +267,7 @@ fn send(site: &mut Files, file: OpenFile, name: &str, visitor: Visitor<'_>) -> R
         set(&mut response, ACCEPT_RANGES, "bytes");
         response
     };
+
     if is_compressible {
         set(&mut response, VARY, "Accept-Encoding");
     }
@@ -303,7 +312,7 @@ pub(super) fn text(status: StatusCode, message: &'static str) -> Response<Respon
 }
 
 fn set(response: &mut Response<ResponseBody>, name: HeaderName, value: &str) {
-    // All values consist of visible characters; others are skipped.
+    // All our values consist of visible characters. An invalid value would be skipped.
     if let Ok(value) = HeaderValue::from_str(value) {
         response.headers_mut().insert(name, value);
     }
@@ -314,9 +323,10 @@ fn header(headers: &HeaderMap, name: HeaderName) -> Option<&str> {
 }
 
 /// True if a condition contains the file's tag or `*`.
-fn names(headers: &HeaderMap, condition: HeaderName, is_match: impl Fn(&str) -> bool) -> bool {
-    let values = headers.get_all(condition).iter();
-    values
+fn has_tag(headers: &HeaderMap, condition: HeaderName, is_match: impl Fn(&str) -> bool) -> bool {
+    headers
+        .get_all(condition)
+        .iter()
         .filter_map(|value| value.to_str().ok())
         .flat_map(|value| value.split(','))
         .map(str::trim)
@@ -334,6 +344,7 @@ fn wanted_range(file: &OpenFile, headers: &HeaderMap) -> Range {
     if !range_still_applies(file, headers) {
         return Range::Whole;
     }
+
     let Some((first, last)) = header(headers, RANGE)
         .and_then(|range| range.strip_prefix("bytes="))
         .and_then(|range| range.trim().split_once('-'))
@@ -343,6 +354,7 @@ fn wanted_range(file: &OpenFile, headers: &HeaderMap) -> Range {
     let number = |digits: &str| -> Option<u64> {
         if digits.bytes().all(|byte| byte.is_ascii_digit()) { digits.parse().ok() } else { None }
     };
+
     match (first, last) {
         ("", suffix) => match number(suffix) {
             None => Range::Whole,
@@ -364,6 +376,5 @@ fn wanted_range(file: &OpenFile, headers: &HeaderMap) -> Range {
 
 /// A download may only resume if the content is the same, which neither a weak tag nor a date proves.
 fn range_still_applies(file: &OpenFile, headers: &HeaderMap) -> bool {
-    let condition = headers.get(IF_RANGE);
-    condition.is_none_or(|tag| tag.as_bytes() == file.tag.as_bytes())
+    headers.get(IF_RANGE).is_none_or(|tag| tag.as_bytes() == file.tag.as_bytes())
 }

@@ -34,7 +34,7 @@ pub(super) struct Rules {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum RuleOutcome {
     /// Redirect the client.
-    Elsewhere(StatusCode, String),
+    Redirect(StatusCode, String),
     /// Answer with this file.
     File(StatusCode, String),
 }
@@ -53,6 +53,7 @@ impl Rules {
                 Err(reason) => log(REDIRECTS, number, reason),
             }
         }
+
         rules.read_headers(headers);
         rules
     }
@@ -65,12 +66,13 @@ impl Rules {
             if text.is_empty() || text.starts_with('#') {
                 continue;
             }
-            if let Some((path, is_ours)) = path(line) {
-                let counts = is_ours && self.headers.len() <= RULES_MAX;
-                if !counts {
+
+            if let Some(BlockStart { path, is_for_this_host }) = block_start(line) {
+                let applies_headers = is_for_this_host && self.headers.len() <= RULES_MAX;
+                if !applies_headers {
                     log(HEADERS, number, "is for another host, or exceeds the allowed number of paths");
                 }
-                let block = Block { counts, ..Block::default() };
+                let block = Block { applies_headers, ..Block::default() };
                 self.headers.push((PathPattern::of(path), block));
             } else if let Some((_, block)) = self.headers.last_mut()
                 && !block.add(text)
@@ -79,6 +81,7 @@ impl Rules {
                 log(HEADERS, number, reason);
             }
         }
+
         self.headers.retain(|(_, block)| block.logins.is_some() || !block.headers.is_empty());
     }
 
@@ -87,32 +90,32 @@ impl Rules {
         self.headers.iter().any(|(_, block)| block.logins.is_some())
     }
 
-    /// True if the path needs no password, or if the request has a valid one.
+    /// True if the path needs no password, or if the request has a valid password.
     pub(super) fn authorizes(&self, names: &[String], headers: &HeaderMap) -> bool {
-        let credentials = headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok());
-        let credentials = credentials.and_then(|value| value.strip_prefix("Basic "));
-        let blocks = self.headers.iter().filter(|(path, _)| path.find(names).is_some());
-        let mut required = blocks.filter_map(|(_, block)| block.logins.as_ref());
+        let credentials = headers
+            .get(AUTHORIZATION)
+            .and_then(|value| value.to_str().ok())
+            .and_then(|value| value.strip_prefix("Basic "));
         let is_given = |login: &String| {
             credentials.is_some_and(|given| verify_slices_are_equal(given.as_bytes(), login.as_bytes()).is_ok())
         };
-        required.all(|logins| logins.iter().any(is_given))
+
+        self.headers
+            .iter()
+            .filter(|(path, _)| path.find(names).is_some())
+            .filter_map(|(_, block)| block.logins.as_ref())
+            .all(|logins| logins.iter().any(is_given))
     }
 
     /// The redirect for a path. `has_file` says whether there is a file at this path.
     pub(super) fn outcome(&self, names: &[String], has_file: bool) -> Option<RuleOutcome> {
-        let mut redirects = self.redirects.iter();
-        redirects.find_map(|redirect| {
+        self.redirects.iter().find_map(|redirect| {
             if has_file && !redirect.is_forced {
                 return None;
             }
             let to = redirect.target(names)?;
             let status = StatusCode::from_u16(redirect.status).ok()?;
-            Some(if redirect.is_redirect() {
-                RuleOutcome::Elsewhere(status, to)
-            } else {
-                RuleOutcome::File(status, to)
-            })
+            Some(if redirect.is_redirect() { RuleOutcome::Redirect(status, to) } else { RuleOutcome::File(status, to) })
         })
     }
 
@@ -121,29 +124,30 @@ impl Rules {
     /// name.
     pub(super) fn add_headers(&self, file: &str, headers: &mut HeaderMap) {
         let page = file.strip_suffix(".html").unwrap_or(file);
-        let directory = page.strip_suffix("index").filter(|above| above.is_empty() || above.ends_with('/'));
+        let directory = page.strip_suffix("index").filter(|parent| parent.is_empty() || parent.ends_with('/'));
         let urls = [file, page, directory.unwrap_or(file)]
             .map(|url| url.split_terminator('/').map(str::to_owned).collect::<Vec<_>>());
         let blocks = self.headers.iter().filter(|(path, _)| urls.iter().any(|names| path.find(names).is_some()));
+
         let mut added = HeaderMap::new();
         for (_, block) in blocks {
             for (name, value) in &block.headers {
                 added.append(name.clone(), value.clone());
             }
         }
-        // They replace our headers, but not each other.
+        // The site's headers replace ours, but not each other.
         headers.extend(added);
     }
 
-    /// Adds the headers for the URL of a request, whichever file or script has answered it. Those that describe a
-    /// certain file, or let it be cached, are left out, for the same reason.
+    /// Adds the headers for the URL of a request, whichever file or script has answered it. Headers that describe a
+    /// certain file, or let it be cached, are left out, because the response may be another file than the URL names.
     pub(super) fn add_headers_of_url(&self, names: &[String], headers: &mut HeaderMap) {
         let blocks = self.headers.iter().filter(|(path, _)| path.find(names).is_some());
         for (name, value) in blocks.flat_map(|(_, block)| &block.headers) {
-            let caches = name == CACHE_CONTROL
+            let allows_caching = name == CACHE_CONTROL
                 && value.to_str().is_ok_and(|text| text.contains("age=") || text.contains("immutable"));
-            let is_of_file = caches || [CONTENT_TYPE, CONTENT_ENCODING, EXPIRES].contains(name);
-            if !is_of_file && headers.get_all(name).iter().all(|known| known != value) {
+            let describes_file = allows_caching || [CONTENT_TYPE, CONTENT_ENCODING, EXPIRES].contains(name);
+            if !describes_file && headers.get_all(name).iter().all(|existing| existing != value) {
                 headers.append(name.clone(), value.clone());
             }
         }
@@ -154,7 +158,7 @@ impl Rules {
 #[derive(Debug, Default)]
 struct Block {
     /// False if only the passwords apply, because protected files must not become public.
-    counts: bool,
+    applies_headers: bool,
     headers: HeaderMap,
     /// The accepted logins, encoded as in requests; none if no password is needed.
     logins: Option<Vec<String>>,
@@ -167,39 +171,46 @@ impl Block {
             // If the line contains no valid login, all access is denied, because the files are meant to be protected.
             let credentials = line.split_once(':').map_or("", |(_, credentials)| credentials);
             let credentials = credentials.split_whitespace().filter(|login| login.contains(':'));
-            let known = self.logins.get_or_insert_default();
-            let before = known.len();
-            known.extend(credentials.map(|login| STANDARD.encode(login)));
-            return known.len() > before;
+            let logins = self.logins.get_or_insert_default();
+            let earlier_count = logins.len();
+            logins.extend(credentials.map(|login| STANDARD.encode(login)));
+            return logins.len() > earlier_count;
         }
-        match header(line) {
-            Some((name, value)) if self.counts => self.headers.append(name, value),
-            Some(_) => true,
-            None => return false,
-        };
+
+        let Some((name, value)) = header(line) else { return false };
+        if self.applies_headers {
+            self.headers.append(name, value);
+        }
         true
     }
 }
 
 fn is_login(line: &str) -> bool {
-    let name = line.get(..LOGIN.len());
-    name.is_some_and(|name| name.eq_ignore_ascii_case(LOGIN))
+    line.get(..LOGIN.len()).is_some_and(|name| name.eq_ignore_ascii_case(LOGIN))
 }
 
-/// The path at the beginning of a block, and whether the block is for this host. Other platforms also accept whole
-/// URLs.
-fn path(line: &str) -> Option<(&str, bool)> {
+/// The first line of a block.
+struct BlockStart<'a> {
+    path: &'a str,
+    /// False if the line is a whole URL, which other platforms accept too.
+    is_for_this_host: bool,
+}
+
+/// Parses a line that begins a block; none for any other line.
+fn block_start(line: &str) -> Option<BlockStart<'_>> {
     let text = line.trim();
-    let is_scheme = |scheme: &str| scheme.chars().all(|each| each.is_ascii_alphabetic());
+    let is_scheme = |scheme: &str| scheme.chars().all(|character| character.is_ascii_alphabetic());
     if let Some((scheme, address)) = text.split_once("://")
         && is_scheme(scheme)
     {
         let path = address.find('/').and_then(|start| address.get(start..));
-        return Some((path.unwrap_or("/*"), false));
+        return Some(BlockStart { path: path.unwrap_or("/*"), is_for_this_host: false });
     }
+
     let is_indented = line.starts_with([' ', '\t']);
-    let is_path = text.starts_with('/') || (!is_indented && !text.contains(':') && !is_login(text));
-    is_path.then_some((text, true))
+    let is_path_without_slash = !is_indented && !text.contains(':') && !is_login(text);
+    let is_path = text.starts_with('/') || is_path_without_slash;
+    is_path.then_some(BlockStart { path: text, is_for_this_host: true })
 }
 
 fn log(file: &str, number: usize, reason: &str) {
@@ -210,9 +221,9 @@ fn header(line: &str) -> Option<(HeaderName, HeaderValue)> {
     let (name, value) = line.split_once(':')?;
     let name = HeaderName::from_bytes(name.trim().as_bytes()).ok()?;
     // The server itself controls how the response is transferred.
-    let is_ours = ["content-length", "transfer-encoding", "connection"].contains(&name.as_str());
+    let is_reserved = ["content-length", "transfer-encoding", "connection"].contains(&name.as_str());
     let value = HeaderValue::from_str(value.trim()).ok()?;
-    (!is_ours).then_some((name, value))
+    (!is_reserved).then_some((name, value))
 }
 
 #[cfg(test)]
@@ -230,7 +241,7 @@ mod tests {
                      /secret /404.html 404!\n/* /index.html 200\n/never /there\n/x /y 999\n/z /y 301 Country=de\n";
         let redirect = |code, to: &str| {
             let status = StatusCode::from_u16(code).unwrap();
-            Some(RuleOutcome::Elsewhere(status, to.to_owned()))
+            Some(RuleOutcome::Redirect(status, to.to_owned()))
         };
         let file = |code, path: &str| {
             let status = StatusCode::from_u16(code).unwrap();
@@ -252,14 +263,14 @@ mod tests {
 
     #[test]
     fn patterns_are_url_decoded_and_unsupported_ones_are_ignored() {
-        let to = |rule, path| match outcome(rule, path, false)? {
-            RuleOutcome::Elsewhere(_, to) | RuleOutcome::File(_, to) => Some(to),
+        let target_of = |rule, path| match outcome(rule, path, false)? {
+            RuleOutcome::Redirect(_, to) | RuleOutcome::File(_, to) => Some(to),
         };
 
-        assert_eq!(to("/%C3%BCber%20uns /us", "/über uns").unwrap(), "/us");
-        assert_eq!(to("/old-* /new/:splat", "/old-a/b").unwrap(), "/new/a/b");
-        assert_eq!(to("/blog/*/feed /feed", "/blog/a"), None);
-        assert_eq!(to("/posts/:slug.html /posts/:slug", "/posts/a.html"), None);
+        assert_eq!(target_of("/%C3%BCber%20uns /us", "/über uns").unwrap(), "/us");
+        assert_eq!(target_of("/old-* /new/:splat", "/old-a/b").unwrap(), "/new/a/b");
+        assert_eq!(target_of("/blog/*/feed /feed", "/blog/a"), None);
+        assert_eq!(target_of("/posts/:slug.html /posts/:slug", "/posts/a.html"), None);
     }
 
     #[test]
@@ -280,7 +291,7 @@ mod tests {
             "",
             "/assets/*\n  Cache-Control: immutable\n  Content-Length: 5\n  nonsense\n/*\n  X-Frame-Options: DENY\n",
         );
-        let of = |file| {
+        let headers_of = |file| {
             let mut headers = HeaderMap::new();
             rules.add_headers(file, &mut headers);
             let mut names: Vec<String> = headers.keys().map(ToString::to_string).collect();
@@ -288,8 +299,8 @@ mod tests {
             names
         };
 
-        assert_eq!(of("assets/a.js"), ["cache-control", "x-frame-options"]);
-        assert_eq!(of("index.html"), ["x-frame-options"]);
+        assert_eq!(headers_of("assets/a.js"), ["cache-control", "x-frame-options"]);
+        assert_eq!(headers_of("index.html"), ["x-frame-options"]);
     }
 
     #[test]

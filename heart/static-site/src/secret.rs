@@ -14,19 +14,18 @@ const EXTENSIONS: [&str; 5] = [".php", ".phtml", ".pht", ".phar", ".phps"];
 /// `config.php~`, `config.php.bak`. A copy with a public type is served, such as `example.php.txt`.
 pub(super) fn is_php(path: &str) -> bool {
     let name = path.rsplit('/').next().unwrap_or(path).to_ascii_lowercase();
-    let ends = EXTENSIONS.iter().any(|extension| {
-        let mut found = name.match_indices(extension);
-        found.any(|(start, _)| {
+    let has_php_extension = EXTENSIONS.iter().any(|extension| {
+        name.match_indices(extension).any(|(start, _)| {
             let after = name.get(start + extension.len()..).unwrap_or_default();
             // Matches `.php5` and `.php_old`, but not `.phpunit`.
             !after.starts_with(|next: char| next.is_ascii_alphabetic())
         })
     });
-    ends && content_type(&name) == UNKNOWN
+    has_php_extension && content_type(&name) == UNKNOWN
 }
 
-/// True for a manifest, which contains passwords of crons and services. It may have any name, because `pm deploy
-/// --manifest` accepts all.
+/// True for a manifest, which contains passwords of crons and services. It may have any name, because
+/// `pm deploy --manifest` accepts any file.
 pub(super) fn is_manifest(file: &File, size: u64) -> io::Result<bool> {
     if size > MANIFEST_MAX_BYTES as u64 {
         return Ok(false);

@@ -40,11 +40,12 @@ impl<'a> Visitor<'a> {
 }
 
 /// The router appends an address behind a proxy only if it trusts the proxy. The last address is then the proxy's, and
-/// the one before it is the visitor's, unless the router names another.
+/// the address before it is the visitor's, unless the router names another address in `VISITOR_HEADER`.
 fn forwarded_for(headers: &HeaderMap) -> Option<IpAddr> {
     if headers.get(CONNECTION).is_some_and(|names| names == VISITOR_HEADER) {
         return forwarded_address(headers.get(VISITOR_HEADER)?.to_str().ok()?);
     }
+
     let list = headers.get("x-forwarded-for")?.to_str().ok()?;
     let mut addresses = list.rsplit(',').map(str::trim);
     let last = addresses.next();

@@ -8,7 +8,7 @@ use std::process::Command;
 use std::time::SystemTime;
 
 use common::assignment::PackageReference;
-use package::{Contents, Limits, Summary, UnpackError, copy_tree, unpack};
+use package::{Contents, Limits, UnpackError, UnpackSummary, copy_tree, unpack};
 use testing::{need, require};
 
 use guarded::audit;
@@ -43,7 +43,7 @@ fn the_same_content_gives_the_same_package() {
     assert_eq!(pack(&out, &c), packed);
     assert_eq!(
         summary,
-        Summary {
+        UnpackSummary {
             files: 4,
             directories: 4,
             links: 2,
@@ -153,7 +153,7 @@ fn pack(directory: &Path, out: &Path) -> PackageReference {
     contents.pack(out, &|_| {}).unwrap().reference
 }
 
-/// Unpacks a package beside it.
+/// Unpacks a package into a directory next to it.
 fn unpacked(package: &Path) -> PathBuf {
     let out = package.with_extension("out");
     unpack(File::open(package).unwrap(), &out, &Limits::default()).unwrap();
@@ -169,6 +169,7 @@ fn sample(root: &Path) -> PathBuf {
     fs::write(root.join("readme.txt"), "hello\n").unwrap();
     fs::write(root.join("bin/run"), "#!/bin/sh\n").unwrap();
     fs::set_permissions(root.join("bin/run"), mode(0o700)).unwrap();
+
     let mut state = 1_u32;
     let noise: Vec<u8> = std::iter::repeat_with(|| {
         state = state.wrapping_mul(1_664_525).wrapping_add(1_013_904_223);
@@ -176,6 +177,7 @@ fn sample(root: &Path) -> PathBuf {
     })
     .take(300_000)
     .collect();
+
     fs::write(root.join("z/noise"), noise).unwrap();
     fs::write(root.join("z/deep/file"), "12345").unwrap();
     symlink("../readme.txt", root.join("bin/link")).unwrap();

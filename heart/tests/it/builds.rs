@@ -47,9 +47,13 @@ async fn a_build_whose_directory_cannot_be_removed_succeeds() {
     fs::write(code.join("mounted"), "").unwrap();
 
     wait_built(&node, 3).await;
-    // The heart has moved it aside. Back in its place, it can be unmounted.
-    let mut leftovers = fs::read_dir(node.data().join("builds")).unwrap().map(|entry| entry.unwrap().path());
-    let leftover = leftovers.find(|path| path.join("code/.git").exists()).unwrap();
+
+    // The heart has moved the build's directory aside. Move it back, so that the disk can be unmounted.
+    let leftover = fs::read_dir(node.data().join("builds"))
+        .unwrap()
+        .map(|entry| entry.unwrap().path())
+        .find(|path| path.join("code/.git").exists())
+        .unwrap();
     fs::rename(leftover, node.data().join("builds/3")).unwrap();
     drop(disk);
 }
@@ -141,6 +145,7 @@ async fn build_continues_after_the_heart_is_killed() {
     ];
     let commands: Vec<&str> = commands.iter().map(String::as_str).collect();
     node.pacemaker.assign_builds(vec![build(&node, &commands)]);
+
     let started = |count| {
         let text = fs::read_to_string(&marker).ok()?;
         let pids: Vec<u32> = text.lines().filter_map(|line| line.parse().ok()).collect();
@@ -187,21 +192,24 @@ async fn downloads_are_cached_for_the_next_build() {
 async fn cached_directory_is_rebuilt_only_when_its_inputs_change() {
     let node = Node::started().await;
     let make = "cached made source.txt -- bash -c 'echo installing; mkdir -p made; date +%N > made/when'";
-    let mut seen = Vec::new();
+    let mut runs = Vec::new();
     for (job, before) in [(1, "true"), (2, "true"), (3, "echo other > source.txt")] {
         let mut build = build(&node, &[before, make, "cat made/when"]);
         build.job = JobId(job);
         node.pacemaker.assign_builds(vec![build]);
         wait_built(&node, job).await;
+
         let log = node.pacemaker.memory().logs[&JobId(job)].clone();
         let log = String::from_utf8(log).unwrap();
         let built_at = log.lines().last().unwrap().to_owned();
-        seen.push((log.contains("installing"), built_at));
+        runs.push((log.contains("installing"), built_at));
     }
 
-    let [first, second, third] = &seen[..] else { panic!("{seen:?}") };
-    assert_eq!([first.0, second.0, third.0], [true, false, true]);
-    assert!(first.1 == second.1 && first.1 != third.1, "{seen:?}");
+    let [(first_installs, first_time), (second_installs, second_time), (third_installs, third_time)] = &runs[..] else {
+        panic!("{runs:?}")
+    };
+    assert_eq!([*first_installs, *second_installs, *third_installs], [true, false, true]);
+    assert!(first_time == second_time && first_time != third_time, "{runs:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -239,7 +247,7 @@ fn build(node: &Node, commands: &[&str]) -> AssignedBuild {
         secrets: std::collections::BTreeSet::new(),
         services: BTreeMap::new(),
         home: None,
-        is_release: false,
+        is_release_command: false,
         run: None,
         directories: Vec::new(),
         shared_directories: Vec::new(),
@@ -250,7 +258,7 @@ fn build(node: &Node, commands: &[&str]) -> AssignedBuild {
     }
 }
 
-async fn ends(node: &Node, job: u64) -> BuildState {
+async fn wait_ended(node: &Node, job: u64) -> BuildState {
     let ended = || {
         let state = node.pacemaker.build(JobId(job))?;
         (state != BuildState::Running).then_some(state)
@@ -259,14 +267,14 @@ async fn ends(node: &Node, job: u64) -> BuildState {
 }
 
 async fn wait_built(node: &Node, job: u64) -> PackageReference {
-    match ends(node, job).await {
+    match wait_ended(node, job).await {
         BuildState::Succeeded { package } => package,
         other => panic!("{other:?}"),
     }
 }
 
 async fn wait_failed(node: &Node, job: u64) -> Failure {
-    match ends(node, job).await {
+    match wait_ended(node, job).await {
         BuildState::Failed { failure } => failure,
         other => panic!("{other:?}"),
     }

@@ -13,7 +13,7 @@ struct Logs {
     base: String,
 }
 
-/// One answer.
+/// One response of the log endpoint.
 #[derive(Debug, PartialEq)]
 struct LogChunk {
     text: String,
@@ -32,11 +32,11 @@ impl Logs {
 
     async fn read(&self, instance: u64, query: &str) -> Option<LogChunk> {
         let url = format!("{}/{instance}/log?{query}", self.base);
-        let answer = self.client.get(url).bearer_auth(TOKEN).send().await;
-        let answer = answer.unwrap();
+        let answer = self.client.get(url).bearer_auth(TOKEN).send().await.unwrap();
         if answer.status() == 404 {
             return None;
         }
+
         assert_eq!(answer.status(), 200);
         let header = |name: &str| answer.headers()[name].to_str().unwrap().to_owned();
         Some(LogChunk {
@@ -47,7 +47,7 @@ impl Logs {
     }
 }
 
-/// How a program without a port ends that a shell runs.
+/// Runs shell commands as an instance without a port, and returns the failure that is reported when they end.
 async fn end_of(commands: &str) -> Failure {
     let node = Node::started().await;
     let mut worker = node.worker(1, commands);
@@ -57,7 +57,7 @@ async fn end_of(commands: &str) -> Failure {
     failed.failure.unwrap()
 }
 
-/// Removes how long it took, which differs.
+/// Removes the running time from a message, because it differs from run to run.
 fn without_time(message: &str) -> String {
     let (before, rest) = message.split_once(" after ").unwrap();
     let end = rest.find([',', ':']).unwrap_or(rest.len());
@@ -72,12 +72,13 @@ async fn exit_is_reported_with_its_code_or_signal() {
         ("echo; kill -SEGV $$", "the process was killed by SIGSEGV (signal 11), and printed nothing"),
         (
             "echo working; kill -9 $$",
-            "the process was killed by SIGKILL (signal 9): another program sent the signal, or the machine ran out of memory",
+            "the process was killed by SIGKILL (signal 9): another program sent the signal, or the machine ran \
+             out of memory",
         ),
         ("echo done", "the process exited with code 0: the command must stay in the foreground"),
         (
             "echo working; sh -c 'kill -9 $$'; exit $?",
-            "the process exited with code 137: a shell exits like this when SIGKILL ended its command",
+            "the process exited with code 137: this exit code usually means that SIGKILL killed the command",
         ),
     ] {
         let failure = end_of(commands).await;
@@ -88,7 +89,10 @@ async fn exit_is_reported_with_its_code_or_signal() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn last_output_is_shown_whatever_it_contains() {
-    let long = r#"awk 'BEGIN { printf "{\"fatal\": \"no database\", \"stack\": \""; for (i = 0; i < 900000; i++) printf "at f "; print "\"}" }'; exit 1"#;
+    let long = concat!(
+        r#"awk 'BEGIN { printf "{\"fatal\": \"no database\", \"stack\": \""; "#,
+        r#"for (i = 0; i < 900000; i++) printf "at f "; print "\"}" }'; exit 1"#,
+    );
     let failure = end_of(long).await;
     assert!(failure.output_tail.starts_with("{\"fatal\": \"no database\""), "{failure:?}");
     assert!(failure.output_tail.len() <= OUTPUT_TAIL_MAX_BYTES);
@@ -107,11 +111,13 @@ async fn missing_program_or_interpreter_is_reported() {
 
     let message = |failure: Option<Failure>| failure.unwrap().message;
     let missing = node.wait_failed(1, FailureCode::LaunchFailed).await;
-    // What follows is where `python` is, if the machine itself has none.
-    let expected = "could not start `no-such-program`: there is no `no-such-program` in the PATH of this node, /usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+    // Only the start is compared: if the machine has no `python`, the PATH continues with the directory that has it.
+    let expected = "could not start `no-such-program`: there is no `no-such-program` in the PATH of this node, \
+         /usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
     let missing = message(missing.failure);
     assert!(missing.starts_with(expected), "{missing}");
-    // Packed without the right to be executed.
+
+    // The script was packed without permission to execute it.
     let script = node.wait_failed(2, FailureCode::LaunchFailed).await;
     assert!(message(script.failure).contains("`app.py` is not executable"));
 
@@ -135,7 +141,7 @@ async fn shutdown_output_is_readable_after_the_instance_is_removed() {
     let first = logs.read(1, "follow=true").await.unwrap();
     assert_eq!((first.text.as_str(), first.is_end), ("up\n", false));
 
-    // One who follows gets all of it, and the end.
+    // A client that follows the log gets all remaining output, and learns that the log has ended.
     let follower = async {
         let mut next = first.next;
         let mut text = String::new();
@@ -154,11 +160,12 @@ async fn shutdown_output_is_readable_after_the_instance_is_removed() {
     };
     let (followed, ()) = tokio::join!(follower, removal);
 
-    let (words, end) = followed.split_once('\n').unwrap();
-    assert_eq!(words, "job 17 was not finished");
+    let (last_output, end) = followed.split_once('\n').unwrap();
+    assert_eq!(last_output, "job 17 was not finished");
     assert!(end.starts_with("paasmaker: 20"), "{end}");
     assert!(end.contains("Z: the process exited with code 0 after "), "{end}");
     assert!(end.ends_with(", as requested\n"), "{end}");
+
     let full_log = logs.read(1, "tail=100").await.unwrap();
     assert_eq!((full_log.text, full_log.is_end), (format!("up\n{followed}"), true));
 
@@ -179,8 +186,8 @@ async fn log_records_every_exit_of_its_instance() {
     worker.standalone_wait = Span::seconds(60);
     node.pacemaker.assign_instances(vec![worker]);
     let restarted = || {
-        let found = node.pacemaker.instance(InstanceId(1))?;
-        (found.restarts >= 2).then_some(())
+        let report = node.pacemaker.instance(InstanceId(1))?;
+        (report.restarts >= 2).then_some(())
     };
     eventually("two restarts", restarted, String::new).await;
 
@@ -201,8 +208,8 @@ async fn restarted_instance_reports_why_it_was_restarted() {
     node.pacemaker.assign_instances(vec![node.worker(1, commands)]);
 
     let running = || {
-        let found = node.pacemaker.instance(InstanceId(1))?;
-        (found.state == InstanceState::Running && found.restarts == 1).then_some(found)
+        let report = node.pacemaker.instance(InstanceId(1))?;
+        (report.state == InstanceState::Running && report.restarts == 1).then_some(report)
     };
     let failure = eventually("a restart", running, String::new).await.failure.unwrap();
 

@@ -11,11 +11,11 @@ use testing::{SmallDisk, need, require};
 use crate::faults::random_text;
 use crate::node::{Node, eventually};
 
-/// The disk: some 11 MB more than what is kept free and the heart's reserve.
+/// The size of the disk: about 11 MB more than the space that is kept free plus the heart's reserve.
 const KIBIBYTES: usize = 45_048;
 const MEGABYTE: usize = 1_000_000;
 
-/// A heart with a disk of its own; what is first is dropped first.
+/// A heart with a disk of its own; the fields are dropped in order, so the node goes before its disk.
 struct SmallDiskNode {
     node: Node,
     _disk: SmallDisk,
@@ -28,6 +28,7 @@ impl SmallDiskNode {
         let mut node = Node::new().await;
         std::os::unix::fs::symlink(disk.path(), node.data()).unwrap();
         node.start().await;
+
         // The tests compare the free space with what it was at first.
         let reserve = node.data().join("reserve");
         let is_reserved = || fs::metadata(&reserve).ok().filter(|file| file.len() > 0);
@@ -48,7 +49,7 @@ fn with_file(node: &Node, id: u64, content: &str) -> AssignedInstance {
     server
 }
 
-/// Waits until nothing of a failed instance takes room.
+/// Removes a failed instance, and waits until its disk space is free again.
 async fn wait_cleaned_up(node: &Node, id: u64, before: u64) {
     node.pacemaker.assign_instances(Vec::new());
     node.wait_removed(id).await;
@@ -60,8 +61,8 @@ async fn wait_cleaned_up(node: &Node, id: u64, before: u64) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_package_that_does_not_fit_is_refused_before_it_is_fetched() {
-    let crammed = SmallDiskNode::start().await;
-    let node = &crammed.node;
+    let fixture = SmallDiskNode::start().await;
+    let node = &fixture.node;
     let before = free_bytes(node);
     let server = with_file(node, 1, &random_text(10 * MEGABYTE));
     let digest = server.package.digest.clone();
@@ -74,6 +75,7 @@ async fn a_package_that_does_not_fit_is_refused_before_it_is_fetched() {
         assert!(message.contains(part), "{message}");
     }
     assert!(!node.pacemaker.memory().downloads.contains_key(&digest));
+
     wait_cleaned_up(node, 1, before).await;
     node.pacemaker.assign_instances(vec![node.server(2)]);
     node.wait_for_state(2, InstanceState::Running).await;
@@ -81,8 +83,8 @@ async fn a_package_that_does_not_fit_is_refused_before_it_is_fetched() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_package_that_grows_too_large_leaves_nothing() {
-    let crammed = SmallDiskNode::start().await;
-    let node = &crammed.node;
+    let fixture = SmallDiskNode::start().await;
+    let node = &fixture.node;
     let before = free_bytes(node);
     let server = with_file(node, 1, &"0".repeat(20 * MEGABYTE));
     node.pacemaker.assign_instances(vec![server]);
@@ -96,13 +98,13 @@ async fn a_package_that_grows_too_large_leaves_nothing() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn unused_packages_are_evicted_for_a_new_one() {
-    let crammed = SmallDiskNode::start().await;
-    let node = &crammed.node;
+    let fixture = SmallDiskNode::start().await;
+    let node = &fixture.node;
     for id in 1..=4 {
         let content = id.to_string().repeat(5 * MEGABYTE);
         node.pacemaker.assign_instances(vec![with_file(node, id, &content)]);
 
-        // Tree and copy take 10 of them.
+        // The unpacked package and the instance's copy take 10 of the 11 MB.
         node.wait_for_state(id, InstanceState::Running).await;
         node.pacemaker.assign_instances(Vec::new());
         node.wait_removed(id).await;
@@ -111,8 +113,8 @@ async fn unused_packages_are_evicted_for_a_new_one() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn small_unused_packages_are_evicted_for_a_large_one() {
-    let crammed = SmallDiskNode::start().await;
-    let node = &crammed.node;
+    let fixture = SmallDiskNode::start().await;
+    let node = &fixture.node;
     for id in 1..=8 {
         let content = id.to_string().repeat(MEGABYTE);
         node.pacemaker.assign_instances(vec![with_file(node, id, &content)]);
@@ -121,7 +123,7 @@ async fn small_unused_packages_are_evicted_for_a_large_one() {
         node.wait_removed(id).await;
     }
 
-    // How large it is shows only while it is unpacked.
+    // The size of this package becomes known only while it is unpacked.
     let large = with_file(node, 9, &"9".repeat(4 * MEGABYTE));
     node.pacemaker.assign_instances(vec![large]);
 
@@ -164,14 +166,15 @@ fn write_megabytes(node: &Node, path: &str, count: usize) -> std::path::PathBuf 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn instance_that_fills_tmp_is_restarted_with_its_other_files_and_a_database_is_not() {
-    let crammed = SmallDiskNode::start().await;
-    let node = &crammed.node;
+    let fixture = SmallDiskNode::start().await;
+    let node = &fixture.node;
     let mut database = node.worker(1, "exec sleep 1000");
     database.is_server = true;
     let greedy = node.worker(2, "trap '' TERM; exec sleep 1000");
     node.pacemaker.assign_instances(vec![database, greedy]);
     let database = node.wait_for_state(1, InstanceState::Running).await;
     let greedy = node.wait_for_state(2, InstanceState::Running).await;
+
     let upload = write_megabytes(node, "instances/2/code/photo.jpg", 1);
     let sorted = write_megabytes(node, "instances/1/tmp/sorted", 20);
 
@@ -190,17 +193,19 @@ async fn instance_that_fills_tmp_is_restarted_with_its_other_files_and_a_databas
 
 #[tokio::test(flavor = "multi_thread")]
 async fn caches_and_the_tmp_of_replaced_instances_are_deleted_without_a_restart() {
-    let crammed = SmallDiskNode::start().await;
-    let node = &crammed.node;
+    let fixture = SmallDiskNode::start().await;
+    let node = &fixture.node;
     let mut replaced = node.worker(1, "exec sleep 1000");
     replaced.goal = InstanceGoal::Registered;
     node.pacemaker.assign_instances(vec![replaced, node.worker(2, "exec sleep 1000")]);
     node.wait_for_state(1, InstanceState::Registered).await;
     let before = node.wait_for_state(2, InstanceState::Running).await;
+
     let old = write_megabytes(node, "instances/1/tmp/old", 5);
     let used = write_megabytes(node, "instances/2/tmp/used", 8);
     let cached = write_megabytes(node, "cache/7/npm/module", 5);
     let pushed = write_megabytes(node, "cache/7/push/object", 1);
+
     let parts = heart::disk_parts(&node.data());
     let temporary = DiskPart::Temporary(InstanceId(2));
     assert!(parts.iter().any(|(part, bytes)| *part == temporary && *bytes >= 8_000_000));

@@ -27,11 +27,14 @@ async fn crash_loops_do_not_disturb_their_neighbours() {
     }
 
     for id in &bad {
-        let third = || {
-            let found = node.pacemaker.instance(InstanceId(*id))?;
-            (found.restarts >= 3).then_some(())
+        let restarted_three_times = || {
+            let report = node.pacemaker.instance(InstanceId(*id))?;
+            (report.restarts >= 3).then_some(())
         };
-        eventually("a third restart", third, || format!("{:?}", node.pacemaker.history(InstanceId(*id)))).await;
+        eventually("a third restart", restarted_three_times, || {
+            format!("{:?}", node.pacemaker.history(InstanceId(*id)))
+        })
+        .await;
     }
 
     for running in before {
@@ -44,16 +47,15 @@ async fn crash_loops_do_not_disturb_their_neighbours() {
 async fn foreign_listener_forces_a_new_port_and_is_not_mistaken_for_the_instance() {
     let node = Node::started().await;
     let mut server = node.server(1);
-    server.goal = InstanceGoal::Registered;
-    // The instance gets its port, a stranger takes it before the process does.
+    // The instance is given its port, but another process binds the port before the instance's process does.
     let gate = node.directory.path().join("gate");
     let marker = node.directory.path().join("mark");
-    server.goal = InstanceGoal::Running;
     server.startup = vec![crate::node::script(&[
         &format!("echo $PM_PORT > {}", marker.display()),
         &format!("while [ ! -e {} ]; do sleep 0.01; done", gate.display()),
     ])];
     node.pacemaker.assign_instances(vec![server]);
+
     let port = || fs::read_to_string(&marker).ok()?.trim().parse().ok();
     let port: u16 = eventually("a port", port, String::new).await;
     let squatter = TcpListener::bind(("127.0.0.1", port)).unwrap();
@@ -64,15 +66,14 @@ async fn foreign_listener_forces_a_new_port_and_is_not_mistaken_for_the_instance
     assert_ne!(running.port, Some(port));
     assert_eq!(http_get(running.port.unwrap()), Some(running.pid.unwrap().to_string()));
     let history = node.pacemaker.history(InstanceId(1));
-    assert!(history.iter().all(|seen| seen.failure.is_none()), "{history:?}");
+    assert!(history.iter().all(|report| report.failure.is_none()), "{history:?}");
     drop(squatter);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn port_that_another_process_listens_on_is_skipped() {
-    let node = Node::new().await;
+    let mut node = Node::new().await;
     let squatter = TcpListener::bind(("0.0.0.0", *node.ports.start())).unwrap();
-    let mut node = node;
     node.start().await;
     node.pacemaker.assign_instances(vec![node.server(1)]);
 
@@ -132,6 +133,7 @@ async fn damaged_package_is_never_installed_and_the_old_release_keeps_running() 
     let node = Node::started().await;
     node.pacemaker.assign_instances(vec![node.server(1)]);
     let old = node.wait_for_state(1, InstanceState::Running).await;
+
     let good = pack(&[("code.txt", "code"), ("more.txt", &"x".repeat(10_000))]);
     let reference = PackageReference { digest: Digest::of(&good), size: good.len() as u64 };
 
@@ -147,6 +149,7 @@ async fn damaged_package_is_never_installed_and_the_old_release_keeps_running() 
             server.package = reference.clone();
             node.pacemaker.memory().packages.insert(reference.digest.clone(), damaged.into());
             node.pacemaker.assign_instances(vec![node.server(1), server]);
+
             let failed = node.wait_failed(id, FailureCode::PackageDamaged).await;
             let message = failed.failure.unwrap().message;
             assert!(message.contains(reference.digest.as_str()), "{message}");
@@ -188,6 +191,7 @@ async fn archive_that_escapes_its_directory_is_refused() {
     header.set_mode(0o644);
     header.set_cksum();
     builder.append(&header, &b"evil"[..]).unwrap();
+
     let mut server = node.server(1);
     server.package = node.pacemaker.store(builder.into_inner().unwrap());
     node.pacemaker.assign_instances(vec![server]);
@@ -204,7 +208,8 @@ async fn full_disk_is_reported_and_partial_files_are_removed() {
     let node = Node::started().await;
     node.pacemaker.assign_instances(vec![node.server(1)]);
     let old = node.wait_for_state(1, InstanceState::Running).await;
-    // Where the package is unpacked there is room for half of it.
+
+    // The directory in which the package is unpacked has room for only half of it.
     let partial = node.data().join("packages/partial");
     let _small = SmallDisk::mount(&partial, 256 << 10);
     let mut server = node.server(2);
@@ -217,6 +222,7 @@ async fn full_disk_is_reported_and_partial_files_are_removed() {
     assert!(message.contains("too full"), "{message}");
     assert_eq!(fs::read_dir(&partial).unwrap().count(), 0);
     assert_eq!(node.wait_for_state(1, InstanceState::Running).await, old);
+
     node.pacemaker.assign_instances(vec![node.server(1)]);
     node.wait_removed(2).await;
 }
@@ -231,6 +237,7 @@ async fn unused_packages_are_eventually_removed() {
         node.pacemaker.assign_instances(vec![worker]);
         node.wait_for_state(id, InstanceState::Registered).await;
     }
+
     // The next eviction waits for the heart's last flush, which also writes the files of every other test.
     rustix::fs::syncfs(fs::File::open(node.data()).unwrap()).unwrap();
 
@@ -252,6 +259,7 @@ async fn cycles_of_start_and_stop_leak_nothing() {
     let keeper = node.worker(1, "exec sleep 1000");
     node.pacemaker.assign_instances(vec![keeper.clone()]);
     node.wait_for_state(1, InstanceState::Running).await;
+
     let batch = async |from: u64| {
         let mut instances = vec![keeper.clone()];
         for id in from..from + BATCH_SIZE {
@@ -263,15 +271,18 @@ async fn cycles_of_start_and_stop_leak_nothing() {
             }
             instances.push(worker);
         }
+
         node.pacemaker.assign_instances(instances);
         for id in from..from + BATCH_SIZE {
             node.wait_for_state(id, InstanceState::Running).await;
         }
+
         node.pacemaker.assign_instances(vec![keeper.clone()]);
         for id in from..from + BATCH_SIZE {
             node.wait_removed(id).await;
         }
     };
+
     batch(10).await;
     let before = Resources::now();
 
@@ -306,12 +317,13 @@ impl Resources {
         let children: Vec<String> = fs::read_dir("/proc/self/task")
             .unwrap()
             .flat_map(|thread| {
-                let text = fs::read_to_string(thread.unwrap().path().join("children"));
-                let pids: Vec<String> = text.unwrap_or_default().split_whitespace().map(ToOwned::to_owned).collect();
-                pids
+                // A thread that has ended in the meantime has no file, and no children.
+                let text = fs::read_to_string(thread.unwrap().path().join("children")).unwrap_or_default();
+                text.split_whitespace().map(ToOwned::to_owned).collect::<Vec<String>>()
             })
             .collect();
         let zombies = children.iter().filter(|pid| !is_alive(pid.parse().unwrap())).count();
+
         Self {
             descriptors: count("/proc/self/fd"),
             threads: count("/proc/self/task"),
@@ -320,7 +332,7 @@ impl Resources {
         }
     }
 
-    /// Connections and threads of the runtimes come and go by a few; a leak is a thousand.
+    /// The runtimes' connections and threads vary by a few, whereas a leak would add a thousand.
     fn is_within(&self, before: &Self) -> bool {
         self.descriptors <= before.descriptors + 8
             && self.threads <= before.threads + 16

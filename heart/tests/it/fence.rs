@@ -15,7 +15,8 @@ use crate::node::{Node, eventually, is_alive};
 /// ordinary one 2 that run.
 async fn fenced_node(ttl: Span) -> (Node, InstanceReport, InstanceReport) {
     let mut node = Node::new().await;
-    (node.fence_exclusive, node.node_ttl) = (true, ttl);
+    node.fence_exclusive = true;
+    node.node_ttl = ttl;
     node.start_process(None);
     node.pacemaker.assign_instances(vec![exclusive(&node, 1), node.server(2)]);
     let first = node.wait_for_state(1, InstanceState::Running).await;
@@ -29,14 +30,13 @@ fn exclusive(node: &Node, id: u64) -> AssignedInstance {
     server
 }
 
-async fn ends(running: &InstanceReport) {
+async fn wait_ended(running: &InstanceReport) {
     let pid = running.pid.unwrap();
     let ended = || (!is_alive(pid)).then_some(());
     eventually("its end", ended, || format!("{running:?}")).await;
 }
 
-/// Waits until the heart has been given so many more assignments, all of which it has judged by
-/// then but the last.
+/// Waits until the heart has fetched `times` more assignments. By then it has accepted or refused all but the last.
 async fn wait_for_polls(node: &Node, times: usize) {
     let before = node.pacemaker.memory().assignments;
     let polled = || (node.pacemaker.memory().assignments >= before + times).then_some(());
@@ -53,7 +53,8 @@ async fn older_term_is_still_refused_after_a_heart_restart() {
         assignment.instances = vec![server.clone()];
     });
     let running = node.wait_for_state(1, InstanceState::Running).await;
-    // A new leader that changes nothing has been heard too.
+
+    // The term of a new leader is remembered even if that leader changes nothing else.
     node.pacemaker.assign(|assignment| {
         assignment.term = 7;
         assignment.generation.0 -= 1;
@@ -107,7 +108,7 @@ async fn an_exclusive_instance_ends_by_itself_when_its_heart_is_dead() {
     let (mut node, first, second) = fenced_node(Span::seconds(1)).await;
 
     node.kill();
-    ends(&first).await;
+    wait_ended(&first).await;
 
     let run = node.instance_directory(1).join("run");
     let record = || ExitRecord::read(&run).unwrap();
@@ -117,8 +118,8 @@ async fn an_exclusive_instance_ends_by_itself_when_its_heart_is_dead() {
 
     node.start_process(None);
     let again = || {
-        let found = node.pacemaker.instance(first.id)?;
-        (found.state == InstanceState::Running && found.pid != first.pid).then_some(found)
+        let report = node.pacemaker.instance(first.id)?;
+        (report.state == InstanceState::Running && report.pid != first.pid).then_some(report)
     };
     let again = eventually("it runs again", again, String::new).await;
     assert_eq!(again.restarts, 0, "it did not crash");
@@ -130,18 +131,18 @@ async fn an_exclusive_instance_ends_by_itself_when_its_heart_is_stopped() {
     let (node, first, second) = fenced_node(Span::seconds(1)).await;
 
     node.signal(Signal::STOP);
-    ends(&first).await;
+    wait_ended(&first).await;
     assert!(is_alive(second.pid.unwrap()));
     node.signal(Signal::CONT);
 
     let again = || {
-        let found = node.pacemaker.instance(first.id)?;
-        (found.state == InstanceState::Running && found.pid != first.pid).then_some(found)
+        let report = node.pacemaker.instance(first.id)?;
+        (report.state == InstanceState::Running && report.pid != first.pid).then_some(report)
     };
     let again = eventually("it runs again", again, String::new).await;
     assert_eq!(again.restarts, 0, "it did not crash");
     let history = node.pacemaker.history(first.id);
-    assert!(history.iter().all(|seen| seen.state != InstanceState::Failed), "{history:?}");
+    assert!(history.iter().all(|report| report.state != InstanceState::Failed), "{history:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -157,7 +158,7 @@ async fn fenced_instance_that_ignores_the_stop_signal_is_killed_early() {
 
     let started = Instant::now();
     node.kill();
-    ends(&running).await;
+    wait_ended(&running).await;
 
     assert!(started.elapsed() < Duration::from_secs(30));
 }
@@ -175,7 +176,7 @@ async fn exclusive_instance_is_killed_as_soon_as_its_paused_machine_resumes() {
     let run = node.instance_directory(1).join("run");
     let shim = ProcessRecord::read(&run).unwrap().unwrap().shim.pid;
 
-    // Heart, shim and application stand still until lease and grace are long over.
+    // Pause the heart, the shim and the application until the lease and the grace period are long over.
     for pid in [shim, running.pid.unwrap()] {
         signal(pid, Signal::STOP);
     }
@@ -183,17 +184,18 @@ async fn exclusive_instance_is_killed_as_soon_as_its_paused_machine_resumes() {
     let mut ticker = tokio::time::interval(Duration::from_millis(3000));
     ticker.tick().await;
     ticker.tick().await;
+
     let log = node.instance_directory(1).join("log");
     let before = heart::process::shim::log::length(&log).unwrap();
     // The shim comes last, because it kills the application at once.
     for pid in [running.pid.unwrap(), shim] {
         signal(pid, Signal::CONT);
     }
-    ends(&running).await;
+    wait_ended(&running).await;
 
-    // In the second of grace that it would have otherwise, it would write twenty lines.
-    let words = heart::process::shim::log::length(&log).unwrap() - before;
-    assert!(words <= 8 * 6, "{words} bytes");
+    // If the application were given its second of grace, it would write twenty lines.
+    let written = heart::process::shim::log::length(&log).unwrap() - before;
+    assert!(written <= 8 * 6, "{written} bytes");
 }
 
 fn signal(pid: u32, signal: Signal) {
@@ -205,24 +207,26 @@ fn signal(pid: u32, signal: Signal) {
 async fn leaderless_pacemaker_does_not_keep_exclusive_instances_running() {
     let (node, first, second) = fenced_node(Span::seconds(1)).await;
 
-    // Its watches are answered all the time.
+    // The pacemaker keeps answering the heart's watch requests.
     node.pacemaker.memory().is_leaderless = true;
-    ends(&first).await;
+    wait_ended(&first).await;
+
     let before = node.pacemaker.memory().assignments;
     let worker = node.worker(3, "exec sleep 1000");
     node.pacemaker.assign(|assignment| assignment.instances.push(worker));
     let assigned = || (node.pacemaker.memory().assignments > before).then_some(());
     eventually("an assignment is given", assigned, String::new).await;
-    let directory = node.instance_directory(3).join("run/process.json");
-    let runs = || directory.exists().then_some(());
+    let process_record = node.instance_directory(3).join("run/process.json");
+    let runs = || process_record.exists().then_some(());
     eventually("what is not exclusive runs", runs, String::new).await;
+
     let run = node.instance_directory(1).join("run");
     assert!(ExitRecord::read(&run).unwrap().is_some(), "it stays ended");
 
     node.pacemaker.memory().is_leaderless = false;
     let again = || {
-        let found = node.pacemaker.instance(first.id)?;
-        (found.state == InstanceState::Running && found.pid != first.pid).then_some(found)
+        let report = node.pacemaker.instance(first.id)?;
+        (report.state == InstanceState::Running && report.pid != first.pid).then_some(report)
     };
     eventually("it runs again", again, String::new).await;
     assert_eq!(node.wait_for_state(2, InstanceState::Running).await, second);
@@ -230,13 +234,14 @@ async fn leaderless_pacemaker_does_not_keep_exclusive_instances_running() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn ttl_is_set_by_the_cluster() {
-    // By what it was told, this heart would let exclusive instances run for ten minutes.
+    // By its own configuration, this heart would let exclusive instances run for ten minutes.
     let (mut node, first, second) = fenced_node(Span::seconds(600)).await;
     let generation = node.pacemaker.assign(|assignment| assignment.node_ttl = Span::seconds(1));
     let obeyed = || (node.pacemaker.memory().report.assignment == generation).then_some(());
     eventually("it is obeyed", obeyed, String::new).await;
+
     node.kill();
-    // An earlier lease is as long as it was; the next heart keeps no longer one than it is told of.
+    // An existing lease keeps its length. Without it, the next heart's lease is no longer than the cluster's TTL.
     fs::remove_file(node.data().join("lease")).unwrap();
     node.start_process(None);
     node.pacemaker.memory().reports = 0;
@@ -245,7 +250,7 @@ async fn ttl_is_set_by_the_cluster() {
     assert_eq!(node.wait_for_state(2, InstanceState::Running).await, second);
 
     node.pacemaker.stop();
-    ends(&first).await;
+    wait_ended(&first).await;
 
     assert!(is_alive(second.pid.unwrap()));
 }
@@ -289,7 +294,7 @@ async fn an_exclusive_instance_of_the_only_node_outlives_its_heart() {
 #[tokio::test(flavor = "multi_thread")]
 async fn lease_adds_negligible_memory_to_a_shim() {
     let (node, first, second) = fenced_node(Span::seconds(1)).await;
-    // Several leases long: the shim has woken up and looked.
+    // Wait for the length of several leases, so that the shim has woken up and checked its lease.
     let before = node.pacemaker.memory().reports;
     let reported = || (node.pacemaker.memory().reports > before + 10).then_some(());
     eventually("reports", reported, String::new).await;
@@ -299,7 +304,8 @@ async fn lease_adds_negligible_memory_to_a_shim() {
         let shim = ProcessRecord::read(&run).unwrap().unwrap().shim.pid;
         private_kibibytes(shim)
     };
-    let (with_fence, without_fence) = (shim_memory(&first), shim_memory(&second));
+    let with_fence = shim_memory(&first);
+    let without_fence = shim_memory(&second);
 
     assert!(with_fence <= without_fence + 64, "{with_fence} KiB with a lease, {without_fence} KiB without");
 }
@@ -323,16 +329,18 @@ async fn removed_node_stops_its_instances_permanently() {
 
     node.pacemaker.remove_node(true);
 
-    ends(&first).await;
-    ends(&second).await;
+    wait_ended(&first).await;
+    wait_ended(&second).await;
     for id in [1, 2] {
         let directory = node.instance_directory(id);
         let is_gone = || (!directory.exists()).then_some(());
         eventually("nothing of it is left", is_gone, String::new).await;
     }
+
     let stored = node.stored_assignment().unwrap();
     assert!(stored.contains("\"instances\":[]"), "{stored}");
-    // Neither does the next heart begin with it.
+
+    // The next heart does not start the instances either.
     node.kill();
     let before = node.pacemaker.memory().removals_sent;
     node.start_process(None);
@@ -350,12 +358,12 @@ async fn brief_report_that_the_node_was_removed_does_not_stop_instances() {
     let running = node.wait_for_state(1, InstanceState::Running).await;
 
     node.pacemaker.remove_node(true);
-    let output = || (node.pacemaker.memory().removals_sent >= 2).then_some(());
-    eventually("it is said", output, String::new).await;
+    let removal_sent = || (node.pacemaker.memory().removals_sent >= 2).then_some(());
+    eventually("it is said", removal_sent, String::new).await;
     node.pacemaker.remove_node(false);
     wait_for_polls(&node, 1).await;
 
-    // Longer than a removal that is said again and again is doubted.
+    // Wait longer than the heart takes to believe a removal that is reported repeatedly.
     let since = Instant::now();
     let is_done = || (since.elapsed() > Duration::from_secs(4)).then_some(());
     eventually("some time has passed", is_done, String::new).await;

@@ -20,7 +20,8 @@ async fn an_assigned_instance_runs_and_an_unassigned_one_leaves_nothing() {
     node.pacemaker.assign_instances(vec![node.server(1)]);
     let running = node.wait_for_state(1, InstanceState::Running).await;
 
-    let (port, pid) = (running.port.unwrap(), running.pid.unwrap());
+    let port = running.port.unwrap();
+    let pid = running.pid.unwrap();
     assert!(node.ports.contains(&port));
     assert_eq!(http_get(port), Some(pid.to_string()));
 
@@ -30,8 +31,8 @@ async fn an_assigned_instance_runs_and_an_unassigned_one_leaves_nothing() {
     assert!(!is_alive(pid));
     assert_eq!(http_get(port), None);
     let history = node.pacemaker.history(InstanceId(1));
-    assert!(history.iter().any(|seen| seen.state == InstanceState::Stopped));
-    assert!(history.iter().all(|seen| seen.state != InstanceState::Failed));
+    assert!(history.iter().any(|report| report.state == InstanceState::Stopped));
+    assert!(history.iter().all(|report| report.state != InstanceState::Failed));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -47,9 +48,11 @@ async fn a_registered_instance_waits_on_disk_and_starts_on_its_old_port_again() 
     instance.goal = InstanceGoal::Running;
     node.pacemaker.assign_instances(vec![instance.clone()]);
     let first = node.wait_for_state(1, InstanceState::Running).await;
+
     instance.goal = InstanceGoal::Registered;
     node.pacemaker.assign_instances(vec![instance.clone()]);
     node.wait_for_state(1, InstanceState::Stopped).await;
+
     instance.goal = InstanceGoal::Running;
     node.pacemaker.assign_instances(vec![instance.clone()]);
     let second = node.wait_for_state(1, InstanceState::Running).await;
@@ -71,7 +74,7 @@ async fn second_instance_reuses_the_downloaded_package() {
     let digest = node.server(1).package.digest;
     assert_eq!(node.pacemaker.memory().downloads[&digest], 1);
 
-    // Each has its own copy: what one writes, the others do not see.
+    // Each instance has its own copy of the files, so the others do not see what it writes.
     fs::write(node.instance_directory(1).join("code/code.txt"), "mine").unwrap();
     let other = fs::read_to_string(node.instance_directory(2).join("code/code.txt")).unwrap();
     assert_eq!(other, "code");
@@ -117,8 +120,8 @@ async fn startup_commands_run_before_each_requested_start_but_not_after_a_crash(
 
     kill(first.pid.unwrap());
     let again = || {
-        let found = node.pacemaker.instance(InstanceId(1))?;
-        (found.state == InstanceState::Running && found.restarts == 1).then_some(())
+        let report = node.pacemaker.instance(InstanceId(1))?;
+        (report.state == InstanceState::Running && report.restarts == 1).then_some(())
     };
     eventually("a restart", again, String::new).await;
     assert_eq!(started().len(), 1);
@@ -304,14 +307,15 @@ async fn only_authorized_clients_can_read_output_from_the_node() {
     worker.startup = vec![script(&["echo zero"])];
     node.pacemaker.assign_instances(vec![worker]);
     node.wait_for_state(1, InstanceState::Running).await;
+
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let base = format!("http://{}/v1/heart/instances", listener.local_addr().unwrap());
     let routes = node.running().routes.clone();
     tokio::spawn(async move { axum::serve(listener, routes).await });
+
     let client = reqwest::Client::new();
     let get = async |path: &str, token: &str| {
-        let request = client.get(format!("{base}/{path}")).bearer_auth(token);
-        let response = request.send().await.unwrap();
+        let response = client.get(format!("{base}/{path}")).bearer_auth(token).send().await.unwrap();
         let status = response.status().as_u16();
         let offset = response.headers().get("pm-log-offset").cloned();
         (status, offset, response.text().await.unwrap())
@@ -320,6 +324,7 @@ async fn only_authorized_clients_can_read_output_from_the_node() {
     let (status, _, text) = get("1/log?after=0&follow=true", TOKEN).await;
     assert_eq!(status, 200);
     assert!("zero\none\ntwo\n".starts_with(&text), "{text}");
+
     eventually(
         "both lines",
         || {
@@ -329,12 +334,14 @@ async fn only_authorized_clients_can_read_output_from_the_node() {
         String::new,
     )
     .await;
+
     let (_, offset, text) = get("1/log?tail=1", TOKEN).await;
     assert_eq!(text, "two\n");
     assert_eq!(offset.unwrap(), "13");
     assert_eq!(get("1/log?after=9", TOKEN).await.2, "two\n");
 
     assert_eq!(get("1/log", "wrong").await.0, 401);
+
     let (status, _, text) = get("2/log", TOKEN).await;
     assert_eq!(status, 404);
     assert!(text.contains("instance_not_found"), "{text}");

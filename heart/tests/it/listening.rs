@@ -11,7 +11,7 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use crate::node::{Node, eventually, http_get, instance, is_alive, program};
 
-/// A server of one connection at a time, which ends when one comes without a request.
+/// A server that handles one connection at a time, and exits if a connection sends no request.
 const FRAGILE_SERVER: &str = r#"
 import os, socket
 server = socket.create_server(("0.0.0.0", int(os.environ["PORT"])))
@@ -23,7 +23,7 @@ while True:
     connection.close()
 "#;
 
-/// A server that knows its hostname and wants https, as frameworks have it.
+/// A server that insists on its hostname and on https, as web frameworks do.
 const STRICT: &str = r#"
 import http.server, os
 class Strict(http.server.BaseHTTPRequestHandler):

@@ -27,8 +27,10 @@ use tokio_util::sync::CancellationToken;
 
 use crate::pacemaker::{NODE, Pacemaker};
 
-/// How long a level may take to be reached, on a machine that does much else.
+/// How long a test waits for a state, allowing for a busy machine.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
+/// The delay between the first checks of a condition.
+const POLL_DELAY_MIN: Duration = Duration::from_millis(2);
 
 /// The token that may read logs.
 pub(crate) const TOKEN: &str = "log reader";
@@ -77,9 +79,9 @@ impl Node {
     }
 
     pub(crate) fn config(&self) -> Config {
-        let others = self.others.iter();
-        let endpoints: Vec<String> = std::iter::once(&self.pacemaker).chain(others).map(Pacemaker::url).collect();
+        let endpoints: Vec<String> = std::iter::once(&self.pacemaker).chain(&self.others).map(Pacemaker::url).collect();
         let client = Client::new(&endpoints, "token").unwrap();
+
         let mut config = Config::new(NODE, self.data(), program("shim"), client);
         config.ports = self.ports.clone();
         config.instance_address = self.instance_address;
@@ -97,8 +99,7 @@ impl Node {
     /// The assignment that the next heart would begin with, as it is on disk.
     pub(crate) fn stored_assignment(&self) -> Option<String> {
         let names = ["assignment.new.json", "assignment.json"];
-        let mut texts = names.into_iter().map(|name| self.data().join(name));
-        texts.find_map(|path| {
+        names.into_iter().map(|name| self.data().join(name)).find_map(|path| {
             let key = node::DiskKey::load(&self.data().join("secrets.key")).unwrap();
             String::from_utf8(key.open(fs::read(path).ok()?).ok()?).ok()
         })
@@ -122,7 +123,7 @@ impl Node {
         }
     }
 
-    /// Shuts the heart in this process down; its processes go on.
+    /// Shuts the heart in this process down; its instances keep running.
     pub(crate) async fn stop(&mut self) {
         if let Some(Heart::Here(running, shutdown)) = self.heart.take() {
             shutdown.cancel();
@@ -142,6 +143,7 @@ impl Node {
             "node_ttl_ms": self.node_ttl.0,
             "crash_at": crash_at.map(|point| format!("{point:?}")),
         });
+
         let file = self.directory.path().join("told.json");
         fs::write(&file, options.to_string()).unwrap();
         let child = Command::new(program("fixture")).arg("heart").arg(file).stdin(Stdio::null()).spawn().unwrap();
@@ -173,12 +175,12 @@ impl Node {
         }
     }
 
-    /// Packs files (name and content) and takes them into the store.
+    /// Packs files (name and content) and adds the package to the pacemaker's store.
     pub(crate) fn package(&self, files: &[(&str, &str)]) -> PackageReference {
         self.pacemaker.store(pack(files))
     }
 
-    /// An instance that serves, of a package of its own kind.
+    /// An instance that serves HTTP. All such instances use the same package.
     pub(crate) fn server(&self, id: u64) -> AssignedInstance {
         let package = self.package(&[("code.txt", "code")]);
         let command = format!("{} serve %(port)d", program("fixture").display());
@@ -194,13 +196,13 @@ impl Node {
         worker
     }
 
-    /// Waits until an instance is in a state, and says what the report said.
+    /// Waits until an instance is in a state, and returns its report.
     pub(crate) async fn wait_for_state(&self, id: u64, state: InstanceState) -> InstanceReport {
-        let what = || {
-            let found = self.pacemaker.instance(InstanceId(id))?;
-            (found.state == state).then_some(found)
+        let reached = || {
+            let report = self.pacemaker.instance(InstanceId(id))?;
+            (report.state == state).then_some(report)
         };
-        eventually(&format!("instance {id} is {state:?}"), what, || {
+        eventually(&format!("instance {id} is {state:?}"), reached, || {
             format!("{:?}", self.pacemaker.history(InstanceId(id)))
         })
         .await
@@ -208,13 +210,13 @@ impl Node {
 
     /// Waits until an instance has failed for this reason.
     pub(crate) async fn wait_failed(&self, id: u64, code: FailureCode) -> InstanceReport {
-        let what = || {
+        let failed = || {
             self.pacemaker
                 .history(InstanceId(id))
                 .into_iter()
-                .find(|report| report.failure.as_ref().is_some_and(|found| found.code == code))
+                .find(|report| report.failure.as_ref().is_some_and(|failure| failure.code == code))
         };
-        eventually(&format!("instance {id} fails: {code:?}"), what, || {
+        eventually(&format!("instance {id} fails: {code:?}"), failed, || {
             format!("{:?}", self.pacemaker.history(InstanceId(id)))
         })
         .await
@@ -222,12 +224,14 @@ impl Node {
 
     /// Waits until an instance is no longer reported and nothing of it is on disk.
     pub(crate) async fn wait_removed(&self, id: u64) {
-        let what = || {
+        let removed = || {
             let is_reported = self.pacemaker.instance(InstanceId(id)).is_some();
             (!is_reported && !self.instance_directory(id).exists()).then_some(())
         };
-        eventually(&format!("instance {id} is gone"), what, || format!("{:?}", self.pacemaker.history(InstanceId(id))))
-            .await;
+        eventually(&format!("instance {id} is gone"), removed, || {
+            format!("{:?}", self.pacemaker.history(InstanceId(id)))
+        })
+        .await;
     }
 }
 
@@ -235,11 +239,12 @@ impl Drop for Node {
     fn drop(&mut self) {
         match self.heart.take() {
             Some(Heart::Process(mut child)) => {
+                // Cleanup must not panic: the test may already be failing.
                 drop(child.kill());
                 drop(child.wait());
             }
             Some(Heart::Here(running, shutdown)) => {
-                // It would start again what is killed below; other threads carry its tasks.
+                // The heart must stop first, or it would restart what is killed below. Its tasks run on other threads.
                 shutdown.cancel();
                 let deadline = Instant::now() + TIMEOUT;
                 while !running.finished.is_finished() && Instant::now() < deadline {
@@ -248,13 +253,15 @@ impl Drop for Node {
             }
             None => {}
         }
-        // What a test has left running would outlive it otherwise.
+
+        // Kill the processes that the test has left running, which would otherwise outlive it.
         for directory in fs::read_dir(self.data().join("instances")).into_iter().flatten() {
             let Ok(directory) = directory else { continue };
             let id = directory.file_name().to_string_lossy().parse();
             for run in ["run", "startup"] {
                 let run = directory.path().join(run);
                 if let Ok(id) = id {
+                    // This is best effort, because a destructor cannot report an error.
                     drop(heart::process::shim::kill_tree(&run, InstanceId(id)));
                 }
             }
@@ -262,16 +269,24 @@ impl Drop for Node {
     }
 }
 
-/// Waits for a level: until `what` has something.
-pub(crate) async fn eventually<T>(name: &str, mut what: impl FnMut() -> Option<T>, diagnose: impl Fn() -> String) -> T {
-    let deadline = Instant::now() + TIMEOUT;
-    let mut ticker = tokio::time::interval(Duration::from_millis(2));
+/// Polls `check` until it returns a value. After the timeout, it fails with `name` and the text of `diagnose`.
+pub(crate) async fn eventually<T>(
+    name: &str,
+    mut check: impl FnMut() -> Option<T>,
+    diagnose: impl Fn() -> String,
+) -> T {
+    let started = Instant::now();
+    let mut ticker = tokio::time::interval(POLL_DELAY_MIN);
     loop {
         ticker.tick().await;
-        if let Some(found) = what() {
-            return found;
+        if let Some(value) = check() {
+            return value;
         }
-        assert!(Instant::now() < deadline, "not in time: {name}: {}", diagnose());
+        assert!(started.elapsed() < TIMEOUT, "not in time: {name}: {}", diagnose());
+
+        // A long wait checks less often. In user-mode Linux, the checks would take the only processor from the
+        // process that they wait for.
+        ticker.reset_after((started.elapsed() / 50).max(POLL_DELAY_MIN));
     }
 }
 
@@ -293,6 +308,7 @@ pub(crate) fn pack(files: &[(&str, &str)]) -> Vec<u8> {
         fs::create_dir_all(path.parent().unwrap()).unwrap();
         fs::write(path, content).unwrap();
     }
+
     let out = directory.path().join("package");
     let contents = package::Contents::from_source(&root).unwrap();
     contents.pack(&out, &|_| {}).unwrap();
@@ -340,7 +356,7 @@ pub(crate) fn instance(id: u64, package: PackageReference, command: &str) -> Ass
     }
 }
 
-/// What all instances and builds belong to.
+/// The application and version that all instances and builds belong to.
 pub(crate) fn subject() -> Subject {
     Subject {
         application_id: ApplicationId(5),
@@ -361,7 +377,7 @@ pub(crate) fn script(commands: &[&str]) -> ShellScript {
     ShellScript { commands: commands.iter().map(|line| (*line).to_owned()).collect() }
 }
 
-/// The body of `GET /` on a port of this machine; `None` when nobody answers.
+/// The body of `GET /` on a port of this machine; `None` if there is no response.
 pub(crate) fn http_get(port: u16) -> Option<String> {
     let mut stream = TcpStream::connect(("127.0.0.1", port)).ok()?;
     stream.write_all(b"GET / HTTP/1.1\r\nHost: x\r\n\r\n").ok()?;

@@ -1,5 +1,4 @@
-//! A pacemaker played by the test, over real HTTP: it says what it is told to say and remembers
-//! what it hears.
+//! A fake pacemaker that speaks real HTTP. It serves what the test assigns, and records what the heart reports.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -45,18 +44,18 @@ struct Shared {
     memory: Mutex<Memory>,
 }
 
-/// What the pacemaker has heard and holds.
+/// What the pacemaker has received and stores.
 #[derive(Default)]
 pub(crate) struct Memory {
     /// The bytes of packages.
     pub(crate) packages: BTreeMap<Digest, Bytes>,
-    /// How often each was asked for.
+    /// How often each package was requested.
     pub(crate) downloads: BTreeMap<Digest, usize>,
     /// True while no report is acknowledged, as by pacemakers without a leader.
     pub(crate) is_leaderless: bool,
     /// The newest report.
     pub(crate) report: HeartReport,
-    /// Whose its sender says to be.
+    /// The cluster that the newest report claims to belong to.
     pub(crate) cluster: String,
     /// Reports so far.
     pub(crate) reports: usize,
@@ -66,13 +65,13 @@ pub(crate) struct Memory {
     pub(crate) longest_gap: Duration,
     /// Assignments given so far.
     pub(crate) assignments: usize,
-    /// How often it was said that the node was removed.
+    /// How many responses have said that the node was removed.
     pub(crate) removals_sent: usize,
     /// Every state of every instance, in the order in which they were reported.
     pub(crate) history: BTreeMap<InstanceId, Vec<InstanceReport>>,
     /// Output of builds.
     pub(crate) logs: BTreeMap<JobId, Vec<u8>>,
-    /// Answers broken off after this many bytes of a package.
+    /// If set, the next download is broken off after this many bytes.
     pub(crate) break_downloads_after: Option<usize>,
 }
 
@@ -80,6 +79,7 @@ impl Pacemaker {
     pub(crate) async fn start() -> Self {
         let listener = TcpListener::bind(testing::reserved_address()).await.unwrap();
         let address = listener.local_addr().unwrap();
+
         let empty = Assignment {
             cluster: String::new(),
             node_ttl: Span(0),
@@ -99,12 +99,13 @@ impl Pacemaker {
             removed: watch::Sender::new(false),
             memory: Mutex::default(),
         });
+
         let pacemaker = Self { shared, address, serving: Arc::default(), hanging: Arc::default() };
         pacemaker.serve(listener);
         pacemaker
     }
 
-    /// Another pacemaker of the same cluster, with an address and troubles of its own.
+    /// Another pacemaker of the same cluster, which has its own address and can stop or hang separately.
     pub(crate) async fn start_peer(&self) -> Self {
         let listener = TcpListener::bind(testing::reserved_address()).await.unwrap();
         let pacemaker = Self {
@@ -122,7 +123,7 @@ impl Pacemaker {
         self.hanging.send_replace(true);
     }
 
-    /// Answers what has been asked meanwhile.
+    /// Answers again, including the requests that arrived while it hung.
     pub(crate) fn resume(&self) {
         self.hanging.send_replace(false);
     }
@@ -165,12 +166,12 @@ impl Pacemaker {
         generation
     }
 
-    /// Assigns exactly these instances.
-    /// Takes the node out of the cluster, or (which no pacemaker does) takes that back.
+    /// Removes the node from the cluster, or undoes the removal (which no real pacemaker does).
     pub(crate) fn remove_node(&self, is_removed: bool) {
         self.shared.removed.send_replace(is_removed);
     }
 
+    /// Assigns exactly these instances.
     pub(crate) fn assign_instances(&self, instances: Vec<AssignedInstance>) -> Generation {
         self.assign(|assignment| assignment.instances = instances)
     }
@@ -180,7 +181,7 @@ impl Pacemaker {
         self.assign(|assignment| assignment.builds = builds)
     }
 
-    /// Takes a package into the store.
+    /// Adds a package to the store.
     pub(crate) fn store(&self, bytes: Vec<u8>) -> PackageReference {
         let reference = PackageReference { digest: Digest::of(&bytes), size: bytes.len() as u64 };
         self.memory().packages.insert(reference.digest.clone(), bytes.into());
@@ -190,15 +191,13 @@ impl Pacemaker {
     /// What the newest report says of an instance.
     pub(crate) fn instance(&self, id: InstanceId) -> Option<InstanceReport> {
         let memory = self.memory();
-        let mut instances = memory.report.instances.iter();
-        instances.find(|report| report.id == id).cloned()
+        memory.report.instances.iter().find(|report| report.id == id).cloned()
     }
 
     /// What the newest report says of a build.
     pub(crate) fn build(&self, job: JobId) -> Option<BuildState> {
         let memory = self.memory();
-        let mut builds = memory.report.builds.iter();
-        builds.find(|report| report.job == job).map(|report| report.state.clone())
+        memory.report.builds.iter().find(|report| report.job == job).map(|report| report.state.clone())
     }
 
     /// The states that an instance has been reported in, without repetitions.
@@ -215,6 +214,7 @@ impl Pacemaker {
             .layer(from_fn_with_state(Arc::clone(&self.hanging), wait_while_hanging))
             .with_state(Arc::clone(&self.shared));
         let serving = self.serving.lock().unwrap().clone();
+
         tokio::spawn(async move {
             // Dropping the accept loop does not break connections; each is served under the token.
             loop {
@@ -230,6 +230,7 @@ impl Pacemaker {
                     let connection = hyper::server::conn::http1::Builder::new().serve_connection(stream, service);
                     tokio::select! {
                         () = serving.cancelled() => {}
+                        // The heart may break a connection at any time, which is no fault.
                         result = connection => drop(result),
                     }
                 });
@@ -240,10 +241,10 @@ impl Pacemaker {
 
 /// Lets nothing in and nothing out while the pacemaker hangs.
 async fn wait_while_hanging(State(hanging): State<Arc<watch::Sender<bool>>>, request: Request, next: Next) -> Response {
-    let mut level = hanging.subscribe();
-    level.wait_for(|hangs| !hangs).await.unwrap();
+    let mut is_hanging = hanging.subscribe();
+    is_hanging.wait_for(|hangs| !hangs).await.unwrap();
     let answer = next.run(request).await;
-    level.wait_for(|hangs| !hangs).await.unwrap();
+    is_hanging.wait_for(|hangs| !hangs).await.unwrap();
     answer
 }
 
@@ -262,6 +263,7 @@ async fn watch_assignment(State(shared): State<Arc<Shared>>, Query(query): Query
         _ = removed.wait_for(|removed| *removed) => return removal(&shared),
         answer = newer => answer,
     };
+
     match answer {
         Ok(Ok(assignment)) => {
             shared.memory.lock().unwrap().assignments += 1;
@@ -291,15 +293,18 @@ async fn receive_report(State(shared): State<Arc<Shared>>, axum::Json(report): a
     let Some(heart) = report.heart else {
         return StatusCode::BAD_REQUEST;
     };
+
     for instance in &heart.instances {
         let history = memory.history.entry(instance.id).or_default();
         if history.last() != Some(instance) {
             history.push(instance.clone());
         }
     }
+
     memory.report = heart;
     memory.cluster = report.cluster;
     memory.reports += 1;
+
     let now = Instant::now();
     let gap = memory.last_contact.map_or(Duration::ZERO, |last_contact| now - last_contact);
     memory.longest_gap = memory.longest_gap.max(gap);
@@ -313,12 +318,14 @@ async fn download(State(shared): State<Arc<Shared>>, Path(digest): Path<Digest>,
         return StatusCode::NOT_FOUND.into_response();
     };
     *memory.downloads.entry(digest).or_default() += 1;
+
     let offset: usize = headers
         .get(header::RANGE)
         .and_then(|range| range.to_str().ok()?.strip_prefix("bytes=")?.strip_suffix('-'))
         .and_then(|text| text.parse().ok())
         .unwrap_or(0);
     let rest = bytes.slice(offset.min(bytes.len())..);
+
     match memory.break_downloads_after.take() {
         Some(length) => {
             let part: Result<Bytes, std::io::Error> = Ok(rest.slice(..length.min(rest.len())));

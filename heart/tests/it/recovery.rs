@@ -1,4 +1,4 @@
-//! A heart that was killed comes back: it adopts what lives and cleans up what does not.
+//! A heart that was killed comes back: it adopts the processes that still run, and cleans up after the others.
 
 use std::fs;
 
@@ -39,7 +39,7 @@ async fn killed_heart_adopts_its_processes_after_restarting() {
     for running in &before {
         let again = node.wait_for_state(running.id.0, InstanceState::Running).await;
         assert_eq!(again, *running);
-        // Not for a moment did it look otherwise, or routers would have been told.
+        // No other state was reported in between, which would have been passed on to the routers.
         assert_eq!(node.pacemaker.history(running.id), [again]);
     }
     assert_eq!(node.pacemaker.memory().report.assignment, generation);
@@ -70,14 +70,14 @@ async fn heart_without_a_pacemaker_follows_its_last_assignment() {
     assert_ne!(answer, first.pid.unwrap().to_string());
     assert!(is_alive(second.pid.unwrap()));
 
-    // It is restarted in place too, again and again.
+    // Without a pacemaker, the heart also restarts the instance in place when it crashes again.
     kill(answer.parse().unwrap());
     eventually("another process", || http_get(port).filter(|other| *other != answer), String::new).await;
 
     node.pacemaker.restart().await;
     let counted = || {
-        let found = node.pacemaker.instance(InstanceId(1))?;
-        (found.state == InstanceState::Running && found.restarts >= 1).then_some(())
+        let report = node.pacemaker.instance(InstanceId(1))?;
+        (report.state == InstanceState::Running && report.restarts >= 1).then_some(())
     };
     eventually("the report", counted, String::new).await;
 }
@@ -99,8 +99,8 @@ async fn process_that_exited_while_the_heart_was_down_is_reported_and_restarted(
     node.start_process(None);
 
     let again = || {
-        let found = node.pacemaker.instance(InstanceId(1))?;
-        (found.state == InstanceState::Running && found.restarts == 1).then_some(found)
+        let report = node.pacemaker.instance(InstanceId(1))?;
+        (report.state == InstanceState::Running && report.restarts == 1).then_some(report)
     };
     let again = eventually("a restart", again, String::new).await;
     assert_ne!(again.pid, running.pid);
@@ -118,7 +118,7 @@ async fn unrelated_process_with_the_same_pid_is_neither_adopted_nor_signalled() 
     kill(record.shim.pid);
     eventually("its end", || (!is_alive(running.pid.unwrap())).then_some(()), String::new).await;
 
-    // Somebody else has both numbers today.
+    // Pretend that an unrelated process now has the PIDs of both the shim and the application.
     let mut unrelated = std::process::Command::new("sleep").arg("1000").spawn().unwrap();
     let mut reused = record;
     reused.shim.pid = unrelated.id();
@@ -128,13 +128,14 @@ async fn unrelated_process_with_the_same_pid_is_neither_adopted_nor_signalled() 
     node.start_process(None);
 
     let again = || {
-        let found = node.pacemaker.instance(InstanceId(1))?;
-        (found.state == InstanceState::Running && found.pid != running.pid).then_some(found)
+        let report = node.pacemaker.instance(InstanceId(1))?;
+        (report.state == InstanceState::Running && report.pid != running.pid).then_some(report)
     };
     let again = eventually("a process of its own", again, String::new).await;
     assert_eq!(again.restarts, 0, "it did not crash");
     assert_ne!(again.pid, Some(unrelated.id()));
     assert!(unrelated.try_wait().unwrap().is_none());
+
     node.pacemaker.assign_instances(Vec::new());
     node.wait_removed(1).await;
     assert!(unrelated.try_wait().unwrap().is_none());
@@ -151,12 +152,13 @@ async fn heart_without_an_assignment_keeps_its_processes_until_it_gets_one() {
     node.pacemaker.assign_instances(workers.to_vec());
     let first = node.wait_for_state(1, InstanceState::Running).await;
     let second = node.wait_for_state(2, InstanceState::Running).await;
+
     node.stop().await;
     node.pacemaker.stop();
     for name in ["assignment.json", "assignment.new.json"] {
         fs::write(node.data().join(name), "broken").unwrap();
     }
-    // The second has not passed its start check, as far as the disk says.
+    // According to the files on disk, the second instance has not passed its start check.
     fs::remove_file(node.instance_directory(2).join("run/passed")).unwrap();
     node.pacemaker.memory().report = HeartReport::default();
 
@@ -173,8 +175,7 @@ async fn heart_without_an_assignment_keeps_its_processes_until_it_gets_one() {
 #[tokio::test(flavor = "multi_thread")]
 async fn failed_assignment_write_is_retried_later() {
     let node = Node::started().await;
-    let obstacles = ["assignment.partial", "assignment.new.partial"];
-    let obstacles = obstacles.map(|name| node.data().join(name));
+    let obstacles = ["assignment.partial", "assignment.new.partial"].map(|name| node.data().join(name));
     for obstacle in &obstacles {
         // The name is taken for a moment while the first assignment is stored.
         let placed = || fs::create_dir(obstacle).ok();
@@ -183,7 +184,7 @@ async fn failed_assignment_write_is_retried_later() {
     node.pacemaker.assign_instances(vec![node.worker(1, "exec sleep 1000")]);
     node.wait_for_state(1, InstanceState::Running).await;
 
-    // It is sealed, and longer with an instance.
+    // The file is encrypted, so the test goes by its length, which grows when it contains an instance.
     let path = node.data().join("assignment.json");
     let length = || fs::metadata(&path).map_or(0, |file| file.len());
     let before = length();
@@ -237,6 +238,7 @@ async fn stale_assignment_is_ignored() {
         assignment.term = 0;
         assignment.instances.clear();
     });
+
     let generation = node.pacemaker.assign(|assignment| {
         assignment.term = 1;
         assignment.instances = vec![node.server(1), node.server(2)];
@@ -275,8 +277,8 @@ async fn an_exclusive_instance_is_stopped_when_the_node_is_cut_off() {
 
     node.pacemaker.restart().await;
     let again = || {
-        let found = node.pacemaker.instance(InstanceId(1))?;
-        (found.state == InstanceState::Running && found.pid != exclusive.pid).then_some(found)
+        let report = node.pacemaker.instance(InstanceId(1))?;
+        (report.state == InstanceState::Running && report.pid != exclusive.pid).then_some(report)
     };
     let again = eventually("it runs again", again, String::new).await;
     assert_eq!(again.restarts, 0);
@@ -311,6 +313,7 @@ async fn an_instance_that_was_being_stopped_stays_stopped() {
     worker.stop.grace = Span(500);
     node.pacemaker.assign_instances(vec![worker.clone()]);
     node.wait_for_state(1, InstanceState::Running).await;
+
     worker.goal = InstanceGoal::Registered;
     node.pacemaker.assign_instances(vec![worker]);
     node.wait_for_state(1, InstanceState::Stopping).await;
@@ -324,13 +327,13 @@ async fn an_instance_that_was_being_stopped_stays_stopped() {
 
 /// The processes whose working directory is `directory`.
 fn processes_in(directory: &std::path::Path) -> Vec<u32> {
-    let mut found: Vec<u32> = fs::read_dir("/proc")
+    let mut pids: Vec<u32> = fs::read_dir("/proc")
         .unwrap()
         .filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok())
         .filter(|pid| fs::read_link(format!("/proc/{pid}/cwd")).is_ok_and(|cwd| cwd == directory))
         .collect();
-    found.sort_unstable();
-    found
+    pids.sort_unstable();
+    pids
 }
 
 pub(crate) fn kill(pid: u32) {
@@ -345,6 +348,7 @@ async fn moved_data_directory_is_used_only_in_its_new_place() {
     node.pacemaker.assign_instances(workers.to_vec());
     let stopped = node.wait_for_state(1, InstanceState::Running).await;
     let left_running = node.wait_for_state(2, InstanceState::Running).await;
+
     node.stop().await;
     let run = node.instance_directory(1).join("run");
     let shim = ProcessRecord::read(&run).unwrap().unwrap().shim;
@@ -358,8 +362,8 @@ async fn moved_data_directory_is_used_only_in_its_new_place() {
 
     for before in [stopped, left_running] {
         let again = || {
-            let found = node.pacemaker.instance(before.id)?;
-            (found.state == InstanceState::Running && found.pid != before.pid).then_some(found)
+            let report = node.pacemaker.instance(before.id)?;
+            (report.state == InstanceState::Running && report.pid != before.pid).then_some(report)
         };
         let again = eventually("it runs again", again, String::new).await;
         assert_eq!((again.restarts, again.failure), (0, None));
@@ -409,6 +413,7 @@ mod full {
                 assert_eq!(http_get(running.port.unwrap()), Some(running.pid.unwrap().to_string()));
                 assert!(!node.instance_directory(1).join("code.partial").exists());
             }
+
             let partial = fs::read_dir(node.data().join("packages/partial")).unwrap();
             assert_eq!(partial.count(), 0, "{name}");
             node.kill();

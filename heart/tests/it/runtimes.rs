@@ -35,13 +35,13 @@ async fn requested_python_version_is_used() {
         let commands = [
             "python --version",
             "python3 --version",
-            // Not every Python has it; which one was asked is said all the same.
+            // Not every Python has pip, so a failure must not end the build.
             "pip --version 2>&1 || true",
             "python -c 'import sys; print(sys.executable)' > executable",
         ];
         let (log, package) = build(&node, number, &runtime, &commands).await;
-        let output = format!("Python {version}.");
-        assert_eq!(log.matches(&output).count(), 2, "{log}");
+        let version_prefix = format!("Python {version}.");
+        assert_eq!(log.matches(&version_prefix).count(), 2, "{log}");
         let has_pip = log.contains(&format!("(python {version})"));
         assert!(has_pip || log.contains("No module named pip"), "{log}");
 
@@ -58,13 +58,14 @@ async fn requested_python_version_is_used() {
 
         let read = |name: &str| {
             let path = node.instance_directory(number).join("code").join(name);
+            // A file that has not been written yet counts as empty.
             fs::read_to_string(path).unwrap_or_default()
         };
-        assert!(read("startup").starts_with(&output));
+        assert!(read("startup").starts_with(&version_prefix));
         let is_written = || Some(read("version")).filter(|text| !text.is_empty());
         let running = eventually("the program runs", is_written, String::new).await;
         assert!(running.starts_with(&format!("{version}.")), "{running}");
-        // What a build installs names the Python itself, and not a place that goes with the build.
+        // `sys.executable` is the real Python, and not a path that is removed together with the build.
         assert!(fs::metadata(read("executable").trim()).is_ok());
     }
 }
@@ -87,6 +88,7 @@ async fn each_language_that_is_installed_runs_by_its_usual_name() {
             assert!(log.contains(&version), "{command}: {log}");
         }
     }
+
     for plugin in [runtime::NODE, runtime::PHP] {
         assert!(!oldest_and_newest(plugin).is_empty(), "{plugin}");
     }
@@ -96,8 +98,8 @@ async fn each_language_that_is_installed_runs_by_its_usual_name() {
 fn oldest_and_newest(plugin: &str) -> Vec<String> {
     let offered = heart::runtimes::offered(&heart::config::SandboxSettings::default());
     let versions = offered.get(&PluginName::parse(plugin).unwrap());
-    let versions = versions.into_iter().flatten();
-    let mut minor: Vec<String> = versions.filter(|version| version.matches('.').count() == 1).cloned().collect();
+    let mut minor: Vec<String> =
+        versions.into_iter().flatten().filter(|version| version.matches('.').count() == 1).cloned().collect();
     if minor.len() > 2 {
         minor.drain(1..minor.len() - 1);
     }
@@ -114,7 +116,7 @@ fn environment(plugin: &str, version: &str) -> RuntimeSpec {
     }
 }
 
-/// Runs commands in the environment of a runtime: what they print, and what they make.
+/// Runs commands in the environment of a runtime: returns their output and the package that they build.
 async fn build(node: &Node, job: u64, runtime: &RuntimeSpec, commands: &[&str]) -> (String, PackageReference) {
     let build = AssignedBuild {
         network: None,
@@ -130,7 +132,7 @@ async fn build(node: &Node, job: u64, runtime: &RuntimeSpec, commands: &[&str]) 
         secrets: std::collections::BTreeSet::new(),
         services: [].into(),
         home: None,
-        is_release: false,
+        is_release_command: false,
         run: None,
         directories: Vec::new(),
         shared_directories: Vec::new(),
@@ -139,6 +141,7 @@ async fn build(node: &Node, job: u64, runtime: &RuntimeSpec, commands: &[&str]) 
         is_clean: false,
         tools: common::toolchain::OpenTools::default(),
     };
+
     node.pacemaker.assign_builds(vec![build]);
     let built = || match node.pacemaker.build(JobId(job))? {
         BuildState::Running => None,
@@ -146,6 +149,7 @@ async fn build(node: &Node, job: u64, runtime: &RuntimeSpec, commands: &[&str]) 
         BuildState::Failed { failure } => panic!("{failure:?}"),
     };
     let package = eventually("the build ends", built, String::new).await;
+
     let log = node.pacemaker.memory().logs[&JobId(job)].clone();
     (String::from_utf8(log).unwrap(), package)
 }
@@ -153,8 +157,7 @@ async fn build(node: &Node, job: u64, runtime: &RuntimeSpec, commands: &[&str]) 
 #[tokio::test(flavor = "multi_thread")]
 async fn application_programs_come_first_in_the_path() {
     require(&[need::NODE]);
-    let version = oldest_and_newest(runtime::NODE).pop();
-    let version = version.expect("the tests need node");
+    let version = oldest_and_newest(runtime::NODE).pop().expect("the tests need node");
     let node = Node::started().await;
     let runtime = environment(runtime::NODE, &version);
     let commands = [

@@ -19,11 +19,11 @@ use testing::{Need, need};
 
 use crate::node::{Node, eventually, is_alive, script};
 
-/// In the victim's files and variables. The one who looks for it has it in two parts.
+/// The text in the victim's files and variables. The spy gets it in two parts, so that it does not find its own copy.
 const SECRET: (&str, &str) = ("the-victims", "-own-secret");
 
-/// Says what it finds of the victim, and what it may do to the node. It reads only what was written lately, as the
-/// victim's files were: `/var` alone may have gigabytes.
+/// Prints what it finds of the victim, and what it may do to the node. It reads only recently written files, such as
+/// the victim's, because `/var` alone may have gigabytes.
 const SPY: &str = r#"
 needle="$FIRST$SECOND"
 find /app /data /dev/shm /etc /home /opt /root /run /srv /sys/fs /tmp /var -type f -mmin -10 \
@@ -45,8 +45,8 @@ echo "has looked"
 exec sleep 1000
 "#;
 
-/// An application of another number than the usual one, in a sandbox.
-fn inputs(node: &Node, application: u64, id: u64, command: &str) -> AssignedInstance {
+/// A worker that runs in a sandbox, and belongs to the application with this ID.
+fn sandboxed_worker(node: &Node, application: u64, id: u64, command: &str) -> AssignedInstance {
     let mut worker = node.worker(id, command);
     worker.home = Some("/app".to_owned());
     worker.subject.application_id = ApplicationId(application);
@@ -56,8 +56,10 @@ fn inputs(node: &Node, application: u64, id: u64, command: &str) -> AssignedInst
 
 fn output(node: &Node, id: u64) -> String {
     let log = node.instance_directory(id).join("log");
-    let chunk = heart::process::shim::log::read(&log, 0, 1 << 20);
-    chunk.map_or_else(|_| String::new(), |chunk| String::from_utf8_lossy(&chunk.bytes).into_owned())
+    match heart::process::shim::log::read(&log, 0, 1 << 20) {
+        Ok(chunk) => String::from_utf8_lossy(&chunk.bytes).into_owned(),
+        Err(_) => String::new(),
+    }
 }
 
 async fn wait_for_output(node: &Node, id: u64, text: &str) {
@@ -96,13 +98,13 @@ async fn application_cannot_see_other_applications() {
     let secret = [SECRET.0, SECRET.1].concat();
     let hides =
         "echo $SECRET > own.txt; echo $SECRET > /tmp/file; echo $SECRET > /dev/shm/file; echo hidden; exec sleep 1000";
-    let mut victim = inputs(&node, 6, 1, hides);
+    let mut victim = sandboxed_worker(&node, 6, 1, hides);
     victim.env = [("SECRET".to_owned(), secret)].into();
     node.pacemaker.assign_instances(vec![victim.clone()]);
     wait_for_output(&node, 1, "hidden").await;
     let running = node.wait_for_state(1, InstanceState::Running).await;
 
-    let mut spy = inputs(&node, 7, 2, SPY);
+    let mut spy = sandboxed_worker(&node, 7, 2, SPY);
     spy.env = [
         ("FIRST", SECRET.0.to_owned()),
         ("SECOND", SECRET.1.to_owned()),
@@ -125,9 +127,9 @@ async fn application_cannot_see_other_applications() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn instance_that_exceeds_a_limit_is_stopped_with_the_reason() {
-    let (node, _) = node_with(need::CONTROL_GROUPS, |found| found.control_groups.is_some()).await;
+    let (node, _) = node_with(need::CONTROL_GROUPS, |isolation| isolation.control_groups.is_some()).await;
     let limits = Limits { memory: Some(64 << 20), cpu_milli: Some(500), pids: Some(20), disk: Some(5 << 20) };
-    // As a shell without tools has it: a text that doubles, a process that doubles, a file that grows.
+    // Three ways for a plain shell to exceed a limit: a text that doubles, a process that forks, a file that grows.
     let greedy = [
         ("x=xxxxxxxx; while :; do x=$x$x; done", "used more than its 64 MiB of memory"),
         ("f() { f | f; }; f", "more than its 20 processes and threads"),
@@ -136,9 +138,10 @@ async fn instance_that_exceeds_a_limit_is_stopped_with_the_reason() {
             "of files in addition to its package, but its limit is 5 MiB",
         ),
     ];
-    let mut instances = vec![inputs(&node, 6, 1, "exec sleep 1000")];
+
+    let mut instances = vec![sandboxed_worker(&node, 6, 1, "exec sleep 1000")];
     for (id, (command, _)) in (2..).zip(&greedy) {
-        let mut instance = inputs(&node, 6 + id, id, command);
+        let mut instance = sandboxed_worker(&node, 6 + id, id, command);
         instance.limits = limits;
         instances.push(instance);
     }
@@ -158,12 +161,12 @@ async fn instance_that_exceeds_a_limit_is_stopped_with_the_reason() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn disk_quota_stops_writes_between_usage_checks() {
-    let (node, _) = node_with(need::QUOTAS, |found| found.has_quotas).await;
+    let (node, _) = node_with(need::QUOTAS, |isolation| isolation.has_quotas).await;
     let fills =
         "head -c 50000000 /dev/zero > /tmp/a; head -c 50000000 /dev/zero > b; cat /tmp/a b | wc -c; exec sleep 1000";
-    let mut instance = inputs(&node, 6, 1, fills);
+    let mut instance = sandboxed_worker(&node, 6, 1, fills);
     instance.limits.disk = Some(5 << 20);
-    let unlimited = inputs(&node, 7, 2, fills);
+    let unlimited = sandboxed_worker(&node, 7, 2, fills);
     node.pacemaker.assign_instances(vec![instance, unlimited]);
 
     wait_for_output(&node, 1, "Disk quota exceeded").await;
@@ -177,9 +180,10 @@ async fn disk_quota_stops_writes_between_usage_checks() {
 #[tokio::test(flavor = "multi_thread")]
 async fn instances_share_their_package_and_keep_what_they_change() {
     let (node, isolation) = sandboxed_node().await;
-    // It ends by itself once, and finds again what it has written.
-    let command = "echo $PWD $HOME; cat code.txt; echo; echo $PM_INSTANCE >> code.txt; wc -l < code.txt; [ -e /tmp/again ] && exec sleep 1000; touch /tmp/again";
-    let instances = [1, 2].map(|id| inputs(&node, 6, id, command));
+    // The command exits once, and after its restart it sees what it wrote before.
+    let command = "echo $PWD $HOME; cat code.txt; echo; echo $PM_INSTANCE >> code.txt; wc -l < code.txt; \
+         [ -e /tmp/again ] && exec sleep 1000; touch /tmp/again";
+    let instances = [1, 2].map(|id| sandboxed_worker(&node, 6, id, command));
     node.pacemaker.assign_instances(instances.to_vec());
 
     for id in [1, 2] {
@@ -191,13 +195,13 @@ async fn instances_share_their_package_and_keep_what_they_change() {
             assert!(trees(id).is_some() && trees(1) == trees(id));
         }
     }
+
     node.pacemaker.assign_instances(Vec::new());
     node.wait_removed(1).await;
     node.wait_removed(2).await;
     let trees = || {
-        // There never were any where instances have copies.
-        let mut trees = fs::read_dir(node.data().join("trees")).into_iter().flatten();
-        trees.next().is_none().then_some(())
+        // The directory does not exist on a node that gives each instance a copy.
+        fs::read_dir(node.data().join("trees")).into_iter().flatten().next().is_none().then_some(())
     };
     eventually("the tree is gone", trees, String::new).await;
 }
@@ -205,9 +209,9 @@ async fn instances_share_their_package_and_keep_what_they_change() {
 #[tokio::test(flavor = "multi_thread")]
 async fn stop_completes_when_the_last_process_exits() {
     let node = Node::started().await;
-    // The main process ends at once, and what it has begun a moment later.
+    // The main process ends at once, and its child a moment later.
     let command = "(trap 'sleep 0.2; exit' TERM; echo begun; while :; do sleep 0.02; done) & wait";
-    let mut instance = inputs(&node, 6, 1, command);
+    let mut instance = sandboxed_worker(&node, 6, 1, command);
     instance.stop.grace = common::time::Span::seconds(3600);
     node.pacemaker.assign_instances(vec![instance]);
     wait_for_output(&node, 1, "begun").await;
@@ -222,7 +226,7 @@ async fn application_directories_persist_across_releases() {
     let (node, _) = sandboxed_node().await;
     let command = "cat /data/uploads/* 2>/dev/null; echo kept > /data/uploads/file; echo written; exec sleep 1000";
     for id in [1, 2] {
-        let mut instance = inputs(&node, 6, id, command);
+        let mut instance = sandboxed_worker(&node, 6, id, command);
         instance.directories = vec!["uploads".to_owned()];
         node.pacemaker.assign_instances(vec![instance]);
         wait_for_output(&node, id, "written").await;
@@ -237,21 +241,25 @@ async fn application_directories_persist_across_releases() {
     eventually("its files are gone", removed, String::new).await;
 }
 
-/// Every process that has the sandbox of an instance around it.
+/// Every process that runs in the sandbox of an instance.
 fn sandbox_pids(directory: &Path) -> BTreeSet<u32> {
     let temporary = std::env::temp_dir();
     let needle = directory.strip_prefix(temporary).unwrap().to_str().unwrap();
-    let processes = fs::read_dir("/proc").unwrap().flatten();
-    let numbers = processes.filter_map(|entry| entry.file_name().to_str()?.parse::<u32>().ok());
-    numbers
+    fs::read_dir("/proc")
+        .unwrap()
+        .flatten()
+        .filter_map(|entry| entry.file_name().to_str()?.parse::<u32>().ok())
         .filter(|pid| fs::read_to_string(format!("/proc/{pid}/mountinfo")).is_ok_and(|text| text.contains(needle)))
         .collect()
 }
 
-/// The control groups of a heart's runs.
+/// Counts the control groups of a heart's runs below `path`.
 fn groups(path: &Path, heart: &str) -> usize {
-    let entries = fs::read_dir(path).into_iter().flatten().flatten();
-    let directories = entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()));
+    let directories = fs::read_dir(path)
+        .into_iter()
+        .flatten()
+        .flatten()
+        .filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()));
     let is_own = path.ends_with(Path::new("paasmaker").join(heart));
     directories.map(|entry| usize::from(is_own) + groups(&entry.path(), heart)).sum()
 }
@@ -265,7 +273,7 @@ mod full {
         for point in crash_point::ALL {
             let is_teardown = matches!(point, CrashPoint::AfterStop | CrashPoint::AfterRemove);
             let mut node = Node::new().await;
-            let mut worker = inputs(&node, 6, 1, "exec sleep 1000");
+            let mut worker = sandboxed_worker(&node, 6, 1, "exec sleep 1000");
             worker.startup = vec![script(&["echo startup"])];
             if is_teardown {
                 node.start_process(None);
@@ -284,6 +292,7 @@ mod full {
             node.pacemaker.memory().report = HeartReport::default();
             node.start_process(None);
             isolation(&node).await;
+
             let directory = node.instance_directory(1);
             if !is_teardown {
                 let running = node.wait_for_state(1, InstanceState::Running).await;
@@ -291,8 +300,8 @@ mod full {
                 let shim = heart::process::shim::ProcessRecord::read(&directory.join("run")).unwrap().unwrap().shim;
                 crate::recovery::kill(shim.pid);
                 let again = || {
-                    let found = node.pacemaker.instance(InstanceId(1))?;
-                    (found.state == InstanceState::Running && found.pid != running.pid).then_some(found)
+                    let report = node.pacemaker.instance(InstanceId(1))?;
+                    (report.state == InstanceState::Running && report.pid != running.pid).then_some(report)
                 };
                 let again = eventually("it runs again", again, String::new).await;
                 assert_eq!(sandbox_pids(&directory), BTreeSet::from([again.pid.unwrap()]), "{point:?}");

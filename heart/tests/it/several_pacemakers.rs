@@ -11,15 +11,17 @@ use crate::node::{Node, eventually, is_alive};
 /// The node's TTL unless told otherwise.
 const TTL: Span = Span::seconds(3);
 
-/// Three pacemakers and a heart with an exclusive instance 1 and an ordinary one 2 that run.
+/// Three pacemakers and a heart, which runs the exclusive instance 1 and the ordinary instance 2.
 async fn start_cluster() -> (Node, [InstanceReport; 2]) {
     let mut node = Node::new().await;
-    (node.fence_exclusive, node.node_ttl) = (true, TTL);
+    node.fence_exclusive = true;
+    node.node_ttl = TTL;
     for _ in 0..2 {
         let another = node.pacemaker.start_peer().await;
         node.others.push(another);
     }
     node.start().await;
+
     let mut exclusive = node.server(1);
     exclusive.exclusive = true;
     node.pacemaker.assign_instances(vec![exclusive, node.server(2)]);
@@ -28,21 +30,22 @@ async fn start_cluster() -> (Node, [InstanceReport; 2]) {
     (node, [first, second])
 }
 
-/// Waits for so many more reports.
+/// Waits for `times` more reports.
 async fn wait_for_reports(node: &Node, times: usize) {
     let before = node.pacemaker.memory().reports;
     let reported = || (node.pacemaker.memory().reports >= before + times).then_some(());
     eventually("reports go on", reported, String::new).await;
 }
 
-/// What runs, ran on; a change gets through; nobody would have called the node down.
-async fn assert_unaffected(node: &Node, running: &[InstanceReport], fresh: u64) {
+/// Checks that the instances still run, that a new instance starts, and that the node was never silent for its TTL.
+async fn assert_unaffected(node: &Node, running: &[InstanceReport], new_id: u64) {
     let started = Instant::now();
-    let server = node.server(fresh);
+    let server = node.server(new_id);
     node.pacemaker.assign(|assignment| assignment.instances.push(server));
-    node.wait_for_state(fresh, InstanceState::Running).await;
-    // A watch waits for half a minute, and longer for one that hangs.
+    node.wait_for_state(new_id, InstanceState::Running).await;
+    // Waiting out a watch would take half a minute, and longer with a pacemaker that hangs.
     assert!(started.elapsed() < Duration::from_secs(15));
+
     for running in running {
         assert_eq!(node.wait_for_state(running.id.0, InstanceState::Running).await, *running);
     }
@@ -102,7 +105,7 @@ async fn instances_are_undisturbed_when_all_pacemakers_come_back() {
         running.push(node.wait_for_state(id, InstanceState::Running).await);
     }
 
-    // Away, and the heart is killed and begins again, twice.
+    // While the pacemaker is away, the heart is killed and restarted twice.
     node.pacemaker.stop();
     for _ in 0..2 {
         node.kill();
@@ -110,6 +113,7 @@ async fn instances_are_undisturbed_when_all_pacemakers_come_back() {
         let adopted = || node.stored_assignment().map(drop);
         eventually("the assignment is kept", adopted, String::new).await;
     }
+
     node.pacemaker.memory().history.clear();
     node.pacemaker.restart().await;
     wait_for_reports(&node, 4).await;

@@ -12,7 +12,9 @@ use heart::process::shim::{
 };
 use testing::{SmallDisk, need, require};
 
-use world::{Bystander, Run, descendants, descriptors, eventually, kill, server_of_this_process, write_escape_scripts};
+use world::{
+    Bystander, Run, descendants, descriptor_count, eventually, kill, server_of_this_process, write_escape_scripts,
+};
 
 pub(crate) use world::shim_program;
 
@@ -30,10 +32,10 @@ fn output_is_kept_across_rotation_without_a_gap() {
     run.start(&specification);
     run.wait_exit();
 
-    let chunk = log::read(&run.log(), 0, usize::MAX >> 1).unwrap();
+    let chunk = log::read(&run.log_directory(), 0, usize::MAX >> 1).unwrap();
     assert_eq!(String::from_utf8(chunk.bytes).unwrap(), expected);
     assert_eq!(chunk.next_offset, expected.len() as u64);
-    assert!(logs::segments(&run.log()).unwrap().len() > 40);
+    assert!(logs::segments(&run.log_directory()).unwrap().len() > 40);
 
     // A second run of the instance continues the same log, and what is kept is bounded.
     specification.log_limits.segments = 3;
@@ -41,10 +43,10 @@ fn output_is_kept_across_rotation_without_a_gap() {
     run.wait_exit();
 
     // Each segment has a file of times.
-    assert_eq!(fs::read_dir(run.log()).unwrap().count(), 2 * 3);
-    assert_eq!(log::length(&run.log()).unwrap(), 2 * expected.len() as u64);
-    let last = log::offset_of_last_lines(&run.log(), 2).unwrap();
-    assert_eq!(log::read(&run.log(), last, 100).unwrap().bytes, b"line 4998\nline 4999\n");
+    assert_eq!(fs::read_dir(run.log_directory()).unwrap().count(), 2 * 3);
+    assert_eq!(log::length(&run.log_directory()).unwrap(), 2 * expected.len() as u64);
+    let last = log::offset_of_last_lines(&run.log_directory(), 2).unwrap();
+    assert_eq!(log::read(&run.log_directory(), last, 100).unwrap().bytes, b"line 4998\nline 4999\n");
 }
 
 #[test]
@@ -114,7 +116,7 @@ fn launch_failure_is_recorded() {
     fs::set_permissions(&plain, fs::Permissions::from_mode(0o644)).unwrap();
     let mut specification = run.shell("");
 
-    for (program, words) in
+    for (program, reason) in
         [("/absent/program", "No such file"), ("not-in-the-path", "No such file"), ("./plain", "Permission denied")]
     {
         specification.arguments = vec![program.to_owned()];
@@ -125,9 +127,10 @@ fn launch_failure_is_recorded() {
         let Ending::LaunchFailed { message } = record.ending else {
             panic!("{program}: {record:?}");
         };
-        assert!(message.contains(program) && message.contains(words), "{message}");
+        assert!(message.contains(program) && message.contains(reason), "{message}");
         assert_eq!(ProcessRecord::read(&run.records()).unwrap(), None);
     }
+
     specification.arguments = vec!["sh".to_owned()];
     specification.directory = "/absent".into();
     run.start(&specification);
@@ -210,7 +213,7 @@ fn orphans_of_a_killed_shim_are_killed_but_unrelated_processes_are_not() {
                   echo up; exec sleep 1002";
     run.start(&run.shell(script));
     run.wait_output("up");
-    let record = run.process();
+    let record = run.process_record();
     eventually("all have begun", || run.leftovers().len() >= 4);
     let mut bystander = Bystander::new();
 
@@ -221,6 +224,7 @@ fn orphans_of_a_killed_shim_are_killed_but_unrelated_processes_are_not() {
 
     assert_eq!(run.leftovers(), Vec::<String>::new());
     assert!(bystander.is_alive());
+
     assert!(kill_tree(&run.records(), InstanceId(1)).is_err());
     kill_tree(&run.records(), INSTANCE).unwrap();
     assert!(bystander.is_alive());
@@ -230,10 +234,10 @@ fn orphans_of_a_killed_shim_are_killed_but_unrelated_processes_are_not() {
 fn a_late_kill_spares_the_next_run() {
     let run = Run::new();
     run.start(&run.shell("exit 0"));
-    let first = run.process();
+    let first = run.process_record();
     run.wait_exit();
     run.start(&run.shell("exec sleep 1002"));
-    let second = run.process();
+    let second = run.process_record();
 
     kill_tree_of(&run.records(), INSTANCE, &first).unwrap();
     assert!(second.shim.is_alive() && second.application.is_alive());
@@ -247,14 +251,15 @@ fn cancelled_run_leaves_nothing_behind() {
     let run = Run::new();
     run.start(&run.shell("setsid sleep 1001 & echo up; exec sleep 1002"));
     run.wait_output("up");
-    let shim = run.process().shim;
+    let shim = run.process_record().shim;
 
     cancel(&run.records(), INSTANCE).unwrap();
 
     assert_eq!(run.leftovers(), Vec::<String>::new());
     assert!(!run.records().join("specification.json").exists());
     eventually("the shim has ended", || !shim.is_alive());
-    // Without the specification, the record says whom to kill.
+
+    // Without the specification, the record says which processes to kill.
     cancel(&run.records(), INSTANCE).unwrap();
 }
 
@@ -304,7 +309,7 @@ fn repeated_runs_leak_nothing() {
     let server = server_of_this_process();
     let is_at_rest = || descendants(std::process::id()) == [server];
     eventually("the server is at rest", is_at_rest);
-    let baseline = (descriptors(std::process::id()), descriptors(server));
+    let baseline = (descriptor_count(std::process::id()), descriptor_count(server));
 
     for _ in 0..200 {
         run.start(&specification);
@@ -313,7 +318,7 @@ fn repeated_runs_leak_nothing() {
 
     assert_eq!(server_of_this_process(), server);
     eventually("everything is closed and reaped", || {
-        (descriptors(std::process::id()), descriptors(server)) == baseline && is_at_rest()
+        (descriptor_count(std::process::id()), descriptor_count(server)) == baseline && is_at_rest()
     });
     assert_eq!(run.leftovers(), Vec::<String>::new());
 }
@@ -323,7 +328,7 @@ fn runs_outlive_the_server_and_another_is_started() {
     let run = Run::new();
     run.start(&run.shell("echo up; exec sleep 1000"));
     run.wait_output("up");
-    let shim = run.process().shim;
+    let shim = run.process_record().shim;
     let server = server_of_this_process();
 
     kill(server);
@@ -437,7 +442,7 @@ fn applications_still_start_after_the_shim_binary_is_replaced() {
     let program = directory.path().join("pm");
     fs::copy(shim_program(), &program).unwrap();
     let spawner = Spawner::new(program.clone(), vec!["shim".into()]);
-    // As an upgrade does it: beside, and renamed.
+    // Replace the program as an upgrade does: write the new file next to it, and rename it.
     let newer = directory.path().join("newer");
     fs::copy("/bin/true", &newer).unwrap();
     fs::rename(newer, program).unwrap();
@@ -472,7 +477,8 @@ fn a_full_disk_blocks_the_application_and_loses_nothing() {
 
     run.start(&specification);
     eventually("the disk is full", || log::length(&specification.log_directory).unwrap() >= 48 << 10);
-    let shim = run.process().shim;
+
+    let shim = run.process_record().shim;
     assert!(!run.directory().join("ended").exists());
     disk.resize(4 << 20);
 

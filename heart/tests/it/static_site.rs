@@ -20,6 +20,7 @@ async fn static_server_serves_its_port_and_exits_on_sigterm() {
         .env("PM_PORT", address.port().to_string())
         .spawn()
         .unwrap();
+
     let client = reqwest::Client::builder().no_proxy().build().unwrap();
     let text = tokio::time::timeout(TIMEOUT, async {
         loop {
@@ -33,7 +34,7 @@ async fn static_server_serves_its_port_and_exits_on_sigterm() {
 
     kill(Pid::from_raw(child.id().try_into().unwrap()), Signal::SIGTERM).unwrap();
 
-    let ended = tokio::task::spawn_blocking(move || child.wait().unwrap());
-    let ended = tokio::time::timeout(TIMEOUT, ended).await.unwrap();
-    assert!(ended.unwrap().success());
+    let waiting = tokio::task::spawn_blocking(move || child.wait().unwrap());
+    let status = tokio::time::timeout(TIMEOUT, waiting).await.unwrap().unwrap();
+    assert!(status.success());
 }

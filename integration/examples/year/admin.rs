@@ -1,4 +1,4 @@
-//! Who looks after the cluster: types `pm`, looks whether all is well, and sees what users see.
+//! The simulated administrator, who runs `pm`, checks the cluster's health, and sees what users see.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -16,7 +16,7 @@ use crate::figures::EventStats;
 
 /// Three pacemakers that do everything, and two machines that only serve.
 const ROLES: [&str; 5] = [ALL_ROLES, ALL_ROLES, ALL_ROLES, WORKER_ROLES, WORKER_ROLES];
-/// What the machines do that are no pacemakers.
+/// The roles of machines that are not pacemakers.
 pub(crate) const WORKER_ROLES: &str = "heart,router";
 /// Machines that join in the course of a year.
 const SPARE_MACHINES: u8 = 3;
@@ -24,7 +24,7 @@ const SPARE_MACHINES: u8 = 3;
 const MEBIBYTES: u64 = 512;
 /// The application that users ask for.
 pub(crate) const APPLICATION: &str = "web";
-/// Its instances: more than machines, so that each has some.
+/// The number of its instances: more than there are machines, so that each machine has some.
 pub(crate) const INSTANCES: usize = 6;
 
 /// The duration of a fault after it was reported, until the administrator has fixed it.
@@ -51,6 +51,7 @@ impl Admin {
         cluster.deploy(&application).await?;
         let routers = cluster.with_role("router");
         cluster.answers_through(&routers, APPLICATION).await?;
+
         let balancer = Balancer::start(&[], &cluster.host(APPLICATION));
         let changes = Changes::start(cluster.logins());
         let mut admin = Self { cluster, application, balancer, changes, recovery_time: Duration::ZERO };
@@ -60,22 +61,27 @@ impl Admin {
         Ok(admin)
     }
 
-    /// Lets an event happen, and says what it cost.
+    /// Runs an event, and returns what it cost.
     pub(crate) async fn run_event(&mut self, event: Event) -> EventStats {
-        drop((self.balancer.take_requests(), self.changes.take_longest()));
+        // Discard the measurements from before the event.
+        self.balancer.take_requests();
+        self.changes.take_longest();
         self.recovery_time = Duration::ZERO;
         let crashes = self.crashes();
+
         let happened = Box::pin(event.run(self)).await;
         let outcome = match happened {
             Ok(()) => self.wait_converged().await,
             Err(error) => Err(error),
         };
+
         let requests = self.balancer.take_requests();
         let outcome = outcome.and_then(|()| self.check_no_crash_since(&crashes, event)).and_then(|()| {
             let is_served = requests.failed == 0 || event.ends_everything();
             ensure!(is_served, "{} requests failed", requests.failed);
             Ok(())
         });
+
         EventStats {
             requests,
             change: self.changes.take_longest(),
@@ -84,7 +90,7 @@ impl Admin {
         }
     }
 
-    /// Undoes what an event that failed has left: cut cables, full disks, wrong clocks, agents that are off.
+    /// Undoes what a failed event has left behind: cut cables, full disks, wrong clocks, agents that are off.
     pub(crate) async fn clean_up(&mut self) -> Result<()> {
         self.cluster.network.heal()?;
         let machines: Vec<u8> = self.cluster.machines().collect();
@@ -98,13 +104,14 @@ impl Admin {
                 self.cluster.start_agent(machine)?;
             }
         }
+
         self.configure_balancer();
         self.wait_converged().await
     }
 
-    /// Leaves the cluster behind: with its logs, where something was not as it should be.
-    pub(crate) fn finish(self, is_content: bool) -> Option<PathBuf> {
-        if is_content {
+    /// Ends the cluster. If something went wrong, keeps its logs and returns their directory.
+    pub(crate) fn finish(self, has_passed: bool) -> Option<PathBuf> {
+        if has_passed {
             self.cluster.mark_passed();
             return None;
         }
@@ -116,7 +123,7 @@ impl Admin {
         self.cluster.machines().map(count).collect()
     }
 
-    /// A service that has to start its agent again hides a fault.
+    /// Fails if an agent has crashed unexpectedly. Its service restarts it, which would otherwise hide the fault.
     fn check_no_crash_since(&self, before: &BTreeMap<u8, usize>, event: Event) -> Result<()> {
         let expected = usize::from(event == Event::Crash);
         let ended: Vec<String> = self
@@ -145,18 +152,18 @@ impl Admin {
         self.balancer.use_routers(&addresses);
     }
 
-    /// A machine that was never there joins as one that serves.
+    /// Adds a machine with a free number and the worker roles.
     pub(crate) async fn add_machine(&mut self) -> Result<u8> {
-        let known: Vec<u8> = self.cluster.machines().collect();
-        let new = (1..=self.cluster.network.machines())
-            .find(|machine| !known.contains(machine))
+        let existing: Vec<u8> = self.cluster.machines().collect();
+        let new_machine = (1..=self.cluster.network.machines())
+            .find(|machine| !existing.contains(machine))
             .context("there is room for another machine")?;
-        self.add(new, WORKER_ROLES).await?;
+        self.add(new_machine, WORKER_ROLES).await?;
         self.wait_healthy().await?;
-        Ok(new)
+        Ok(new_machine)
     }
 
-    /// A new machine joins with these roles, and is known.
+    /// Joins a new machine with these roles, and waits until it is an active node.
     pub(crate) async fn add(&mut self, machine: u8, roles: &str) -> Result<()> {
         let token =
             eventually("the cluster makes a join token", || async { self.cluster.make_token(roles).await.ok() })
@@ -173,11 +180,11 @@ impl Admin {
         self.cluster.start_agent(machine)
     }
 
-    /// Types a command on a machine, which has to succeed.
+    /// Runs a command on a machine, and expects it to succeed.
     pub(crate) async fn run_on(&self, machine: u8, program: &str, arguments: &[&str]) -> Result<()> {
         let output = self.cluster.run_on(machine, program, arguments).await?;
-        let what = || format!("{program} {} on machine {machine}", arguments.join(" "));
-        output.success().map(drop).with_context(what)
+        let describe = || format!("{program} {} on machine {machine}", arguments.join(" "));
+        output.success().map(drop).with_context(describe)
     }
 
     /// Deploys another version of the application.
@@ -187,16 +194,20 @@ impl Admin {
         self.cluster.deploy(&self.application).await
     }
 
-    /// Types `pm`, which has to succeed; gives its result.
+    /// Runs `pm`, expects it to complete, and returns its result.
     pub(crate) async fn pm(&self, arguments: &[&str]) -> Result<Value> {
-        let all = [arguments, &["--format", "json"]].concat();
-        let output = self.cluster.pm(&all).await?.completed();
-        output.and_then(|output| output.json()).with_context(|| format!("pm {}", arguments.join(" ")))
+        let json_arguments = [arguments, &["--format", "json"]].concat();
+        self.cluster
+            .pm(&json_arguments)
+            .await?
+            .completed()
+            .and_then(|output| output.json())
+            .with_context(|| format!("pm {}", arguments.join(" ")))
     }
 
-    /// Waits until `pm cluster status` says that all is well; everything has been mended that was broken.
+    /// Waits until `pm cluster status` says that all is well. Call this once all faults are repaired.
     pub(crate) async fn wait_healthy(&mut self) -> Result<()> {
-        let mended = Instant::now();
+        let repaired_at = Instant::now();
         let status = async || self.cluster.pm(&["cluster", "status"]).await;
         let healthy = eventually("`pm cluster status` says that all is well", || async {
             (status().await.ok()?.code == Some(0)).then_some(())
@@ -205,41 +216,43 @@ impl Admin {
             let output = status().await?;
             return Err(error.context(output.stdout + &output.stderr));
         }
-        self.recovery_time = self.recovery_time.max(mended.elapsed());
+
+        self.recovery_time = self.recovery_time.max(repaired_at.elapsed());
         Ok(())
     }
 
-    /// Waits until the application runs as often as is wanted, not on these machines.
+    /// Waits until the application has all its instances, none of them on these machines.
     pub(crate) async fn serves_without(&self, excluded: &[u8]) -> Result<()> {
         self.cluster.wait_for_exactly(APPLICATION, INSTANCES, excluded).await
     }
 
-    /// Waits until a machine is heard, and its router answers.
+    /// Waits until a machine reports to the cluster, and its router answers.
     pub(crate) async fn serves_through(&self, machine: u8) -> Result<()> {
         self.cluster.wait_for_contact(machine).await?;
         self.cluster.answers_through(&[machine], APPLICATION).await
     }
 
-    /// What runs and is known to the cluster is the same, and is what is wanted.
+    /// Waits until the wanted instances run, and the cluster knows every process that runs.
     async fn wait_converged(&mut self) -> Result<()> {
         self.wait_healthy().await?;
         self.serves_without(&[]).await?;
+
         let machines: Vec<u8> = self.cluster.machines().collect();
         eventually("no process runs that the cluster does not know", || async {
             let application = self.cluster.application(APPLICATION).await.ok()?;
-            let known = application
+            let running_instances = application
                 .versions
                 .iter()
                 .flat_map(|version| &version.instance_types)
                 .flat_map(|instance_type| &instance_type.instances)
                 .filter(|instance| instance.state == InstanceState::Running)
                 .count();
-            (self.cluster.servers_alive(&machines).ok()? == known).then_some(())
+            (self.cluster.servers_alive(&machines).ok()? == running_instances).then_some(())
         })
         .await
     }
 
-    /// Waits until the instances are those that were there before.
+    /// Waits until the instances and their processes are the same as `before`.
     pub(crate) async fn wait_unchanged(&self, before: &[(u64, Option<u32>)]) -> Result<()> {
         let stayed = eventually("the same processes serve as before", || async {
             (self.placements().await.ok()? == before).then_some(())
@@ -253,20 +266,19 @@ impl Admin {
     /// The instances' numbers and processes.
     pub(crate) async fn placements(&self) -> Result<Vec<(u64, Option<u32>)>> {
         let instances = self.cluster.instances(APPLICATION).await?;
-        let mut found: Vec<_> = instances.iter().map(|instance| (instance.id.0, instance.pid)).collect();
-        found.sort_unstable();
-        Ok(found)
+        let mut placements: Vec<_> = instances.iter().map(|instance| (instance.id.0, instance.pid)).collect();
+        placements.sort_unstable();
+        Ok(placements)
     }
 
-    /// A machine that has instances and is no pacemaker. Nothing moves to a new machine by itself, so that the
-    /// application is restarted where there is none.
+    /// A machine that has instances and is not a pacemaker. Nothing moves to a new machine by itself, so this restarts
+    /// the application if there is no such machine.
     pub(crate) async fn busy_machine(&self) -> Result<u8> {
         if let Some(machine) = self.serving_machine().await? {
             return Ok(machine);
         }
         self.pm(&["restart", APPLICATION]).await?;
-        let found = self.serving_machine().await?;
-        found.context("a machine that is no pacemaker has instances")
+        self.serving_machine().await?.context("a machine that is no pacemaker has instances")
     }
 
     async fn serving_machine(&self) -> Result<Option<u8>> {

@@ -1,4 +1,4 @@
-//! Somebody who changes something all the time, and tries again when it is refused.
+//! A simulated user who makes changes all the time, and retries each change that is refused.
 
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -27,15 +27,15 @@ struct Waits {
 }
 
 impl Changes {
-    /// Types `pm` with the logins in this directory.
+    /// Starts running `pm` with the logins in this directory.
     pub(crate) fn start(logins: PathBuf) -> Self {
         let waits = Arc::new(Mutex::default());
         let task = tokio::spawn(run(logins, Arc::clone(&waits)));
         Self { waits, task }
     }
 
-    /// The longest that a change took since this was asked last, from its first attempt until it was
-    /// accepted; one that is under way counts.
+    /// The duration of the slowest change since the last call, from its first attempt until it was accepted. A change
+    /// in progress counts too.
     pub(crate) fn take_longest(&self) -> Duration {
         let mut waits = locked(&self.waits);
         let current = waits.started.map(|started| started.elapsed()).unwrap_or_default();
@@ -71,7 +71,7 @@ async fn run(logins: PathBuf, waits: Arc<Mutex<Waits>>) {
     }
 }
 
-/// True also when an attempt before was accepted whose answer was lost.
+/// True if the change was accepted, either now or in an earlier attempt whose answer was lost.
 fn is_accepted(output: Result<PmOutput>) -> bool {
     output.is_ok_and(|output| {
         let is_done =

@@ -22,7 +22,7 @@ pub(crate) enum Event {
     Replace,
     /// A cable is pulled.
     Cable,
-    /// The machines are parted, two and the others.
+    /// Two machines are cut off from the others.
     Partition,
     /// Every machine gets a new `pm`.
     Upgrade,
@@ -83,15 +83,17 @@ impl Event {
     /// The events with these names; all of them when none is named.
     pub(crate) fn select(names: impl Iterator<Item = String>) -> Result<Vec<Self>> {
         let find = |name: String| {
-            let found = Self::ALL.into_iter().find(|event| event.name() == name);
-            let all = Self::ALL.map(Self::name).join(", ");
-            found.with_context(|| format!("there is no event {name}; there are {all}"))
+            let choices = Self::ALL.map(Self::name).join(", ");
+            Self::ALL
+                .into_iter()
+                .find(|event| event.name() == name)
+                .with_context(|| format!("there is no event {name}; there are {choices}"))
         };
         let selected: Vec<Self> = names.map(find).collect::<Result<_>>()?;
         Ok(if selected.is_empty() { Self::ALL.into() } else { selected })
     }
 
-    /// As it is typed.
+    /// The name on the command line.
     fn name(self) -> &'static str {
         match self {
             Self::Join => "join",
@@ -150,7 +152,7 @@ impl Event {
         self == Self::Restore
     }
 
-    /// Lets it happen, and does what an admin does; fails when something is not as it should be.
+    /// Causes the event, and reacts as an administrator would. Fails if the cluster misbehaves.
     pub(crate) async fn run(self, admin: &mut Admin) -> Result<()> {
         match self {
             Self::Join => machines::join(admin).await,

@@ -1,4 +1,4 @@
-//! What an event cost, and the table of all.
+//! What an event cost, and the table of all events.
 
 use std::fmt::{self, Display, Formatter};
 use std::time::Duration;
@@ -7,16 +7,16 @@ use integration::Requests;
 
 use crate::event::Event;
 
-/// What became of an event.
+/// The measurements of one event.
 #[derive(Debug)]
 pub(crate) struct EventStats {
     /// What the load balancer saw.
     pub(crate) requests: Requests,
     /// The longest that a change took from its first attempt until it was accepted.
     pub(crate) change: Duration,
-    /// The longest that `pm cluster status` named a problem after everything had been mended.
+    /// The longest time for which `pm cluster status` reported a problem after all faults were repaired.
     pub(crate) recovery_time: Duration,
-    /// What was not as it should be.
+    /// What went wrong, if the event failed.
     pub(crate) failure: Option<String>,
 }
 
@@ -41,13 +41,13 @@ impl Display for EventStats {
 }
 
 /// All events as a table in Markdown.
-pub(crate) fn table(all: &[(Event, EventStats)]) -> String {
+pub(crate) fn table(results: &[(Event, EventStats)]) -> String {
     let mut text =
         "| what happens | requests | failed | slowest | a change took at most | all well after | as it should be |
 | --- | ---: | ---: | ---: | ---: | ---: | --- |
 "
         .to_owned();
-    for (event, stats) in all {
+    for (event, stats) in results {
         let Requests { sent, failed, slowest, .. } = &stats.requests;
         let row = [
             event.description().to_owned(),

@@ -7,8 +7,8 @@ use crate::admin::{APPLICATION, Admin, INSTANCES, WORKER_ROLES};
 
 /// A machine joins, and gets work.
 pub(crate) async fn join(admin: &mut Admin) -> Result<()> {
-    let new = admin.add_machine().await?;
-    let node = admin.cluster.node(new)?;
+    let machine = admin.add_machine().await?;
+    let node = admin.cluster.node(machine)?;
 
     let more = format!("web={}", INSTANCES + 1);
     admin.pm(&["scale", APPLICATION, &more]).await?;
@@ -18,6 +18,7 @@ pub(crate) async fn join(admin: &mut Admin) -> Result<()> {
         has_instance.then_some(())
     })
     .await?;
+
     let as_before = format!("web={INSTANCES}");
     admin.pm(&["scale", APPLICATION, &as_before]).await?;
     Ok(())
@@ -41,7 +42,7 @@ pub(crate) async fn leader_power_cut(admin: &mut Admin) -> Result<()> {
     power_cut(admin, leader).await
 }
 
-/// A machine that is no pacemaker loses its power.
+/// A machine that is not a pacemaker loses its power.
 pub(crate) async fn heart_power_cut(admin: &mut Admin) -> Result<()> {
     let machine = admin.busy_machine().await?;
     power_cut(admin, machine).await
@@ -49,7 +50,7 @@ pub(crate) async fn heart_power_cut(admin: &mut Admin) -> Result<()> {
 
 /// What ran on the machine runs elsewhere until its power is back.
 async fn power_cut(admin: &mut Admin, machine: u8) -> Result<()> {
-    // A machine without power says nothing more; its processes would still close their connections.
+    // A machine without power sends nothing. Unplug it first, or its killed processes would close their connections.
     admin.cluster.network.unplug(machine)?;
     admin.cluster.lose_power(&[machine]).await?;
     admin.serves_without(&[machine]).await?;
@@ -58,7 +59,7 @@ async fn power_cut(admin: &mut Admin, machine: u8) -> Result<()> {
     admin.wait_healthy().await
 }
 
-/// A machine is taken out by the manual, and a new one with the same address takes its place.
+/// A machine is removed as the manual describes, and a new one with the same address takes its place.
 pub(crate) async fn replace(admin: &mut Admin) -> Result<()> {
     let machine = admin.busy_machine().await?;
     let node = admin.cluster.node(machine)?;
@@ -76,18 +77,18 @@ pub(crate) async fn replace(admin: &mut Admin) -> Result<()> {
     Ok(())
 }
 
-/// Every machine gets a new `pm`: those that serve, then pacemakers, the one that leads last.
+/// Every machine gets a new `pm`: first the workers, then the followers, and the leader last.
 pub(crate) async fn upgrade(admin: &mut Admin) -> Result<()> {
     let leader = admin.cluster.leader().await?;
     let followers = admin.cluster.pacemakers_except(&[leader]);
     let mut order: Vec<u8> = admin.cluster.machines().collect();
     order.sort_by_key(|machine| (*machine == leader, followers.contains(machine)));
     let placements = admin.placements().await?;
+
     for machine in order {
         admin.cluster.upgrade(machine)?;
         admin.restart_agent(machine).await?;
-        let what = || format!("after the upgrade of machine {machine}");
-        admin.wait_healthy().await.with_context(what)?;
+        admin.wait_healthy().await.with_context(|| format!("after the upgrade of machine {machine}"))?;
         admin.wait_for_balancer().await?;
     }
     admin.wait_unchanged(&placements).await

@@ -1,8 +1,8 @@
-//! A year of a small company's cluster in some minutes: what breaks clusters, and what an admin does
-//! then, by the manual; run by `scripts/year`.
+//! Simulates a year of a small company's cluster in a few minutes: the events that break clusters, and what an
+//! administrator does about them according to the manual. It is run by `scripts/year`.
 //!
-//! Each event says what became of the requests meanwhile, how long a change had to wait, and how long it
-//! took until `pm cluster status` called all well. Names of events as arguments choose some of them.
+//! For each event, it reports how requests fared, how long a change had to wait, and how long it took until
+//! `pm cluster status` reported no problem. To run only some events, pass their names as arguments.
 #![expect(clippy::print_stdout, clippy::print_stderr, reason = "a report is the program's result")]
 
 mod admin;
@@ -28,27 +28,29 @@ use self::figures::table;
 async fn main() -> Result<ExitCode> {
     let events = Event::select(std::env::args().skip(1))?;
     let mut admin = Admin::with_new_cluster().await?;
-    let mut all = Vec::new();
-    let mut is_content = true;
+
+    let mut results = Vec::new();
+    let mut has_passed = true;
     for event in events {
         println!("\n{event}: {}", event.description());
         let stats = admin.run_event(event).await;
         println!("  {stats}");
         let has_failed = stats.failure.is_some();
-        is_content &= !has_failed;
-        all.push((event, stats));
+        has_passed &= !has_failed;
+        results.push((event, stats));
         if has_failed && let Err(error) = admin.clean_up().await {
             println!("  it does not recover: {error:#}");
             print_log_dir(admin.finish(false));
-            let next = Admin::with_new_cluster().await;
-            admin = next.context("making a new cluster after a failure")?;
-            is_content = true;
+            admin = Admin::with_new_cluster().await.context("making a new cluster after a failure")?;
+            has_passed = true;
         }
     }
-    println!("\n{}", table(&all));
-    print_log_dir(admin.finish(is_content));
+
+    println!("\n{}", table(&results));
+    print_log_dir(admin.finish(has_passed));
+
     let failed: Vec<String> =
-        all.iter().filter(|(_, stats)| stats.failure.is_some()).map(|(event, _)| event.to_string()).collect();
+        results.iter().filter(|(_, stats)| stats.failure.is_some()).map(|(event, _)| event.to_string()).collect();
     if failed.is_empty() {
         return Ok(ExitCode::SUCCESS);
     }

@@ -10,7 +10,7 @@ const ADDRESS_OFFSET: u8 = 100;
 /// The machine that the cluster was made on.
 const FIRST: u8 = 1;
 
-/// Nobody reaches a machine, and it reaches nobody.
+/// A machine is cut off from the other machines and from users.
 pub(crate) async fn pull_cable(admin: &mut Admin) -> Result<()> {
     let machine = admin.busy_machine().await?;
     admin.cluster.network.unplug(machine)?;
@@ -19,12 +19,14 @@ pub(crate) async fn pull_cable(admin: &mut Admin) -> Result<()> {
     admin.wait_healthy().await
 }
 
-/// The machine that leads and another one see each other and nobody else; users reach all machines.
+/// The leader and a worker reach each other, but no other machine. Users reach all machines.
 pub(crate) async fn partition(admin: &mut Admin) -> Result<()> {
     let minority = [admin.cluster.leader().await?, admin.busy_machine().await?];
     let majority: Vec<u8> = admin.cluster.machines().filter(|machine| !minority.contains(machine)).collect();
-    let links: Vec<(u8, u8)> =
-        minority.iter().flat_map(|one| majority.iter().flat_map(|other| [(*one, *other), (*other, *one)])).collect();
+    let links: Vec<(u8, u8)> = minority
+        .iter()
+        .flat_map(|inside| majority.iter().flat_map(|outside| [(*inside, *outside), (*outside, *inside)]))
+        .collect();
 
     admin.cluster.network.block_links(&links)?;
     admin.serves_without(&minority).await?;
@@ -32,10 +34,10 @@ pub(crate) async fn partition(admin: &mut Admin) -> Result<()> {
     admin.wait_healthy().await
 }
 
-/// Machines have new addresses, as after a change of the router or the provider, and find out.
+/// Machines get new addresses, as after a change of the router or the provider, and detect them by themselves.
 pub(crate) async fn new_addresses(admin: &mut Admin) -> Result<()> {
     let leader = admin.cluster.leader().await?;
-    // The first machine was told its address, and has to be told another.
+    // The first machine has a configured address, so it would not detect a new address.
     let follower = admin
         .cluster
         .pacemakers_except(&[leader, FIRST])
@@ -43,6 +45,7 @@ pub(crate) async fn new_addresses(admin: &mut Admin) -> Result<()> {
         .copied()
         .context("a pacemaker follows that was told no address")?;
     let busy = admin.busy_machine().await?;
+
     for machine in [busy, follower] {
         let last = machine + ADDRESS_OFFSET;
         admin.cluster.network.readdress(machine, last)?;
@@ -55,9 +58,10 @@ pub(crate) async fn new_addresses(admin: &mut Admin) -> Result<()> {
 
 /// A firewall is enabled on the leader's machine, without a rule for the API.
 pub(crate) async fn firewall(admin: &mut Admin) -> Result<()> {
-    let (old, placements) = (admin.cluster.leader().await?, admin.placements().await?);
-    admin.cluster.network.block_api(old)?;
-    check_handover(admin, old).await?;
+    let old_leader = admin.cluster.leader().await?;
+    let placements = admin.placements().await?;
+    admin.cluster.network.block_api(old_leader)?;
+    check_handover(admin, old_leader).await?;
     admin.cluster.network.heal()?;
     admin.wait_healthy().await?;
     admin.wait_unchanged(&placements).await
@@ -73,6 +77,7 @@ pub(crate) async fn leader_address(admin: &mut Admin) -> Result<()> {
             admin.wait_healthy().await?;
         }
     }
+
     admin.cluster.network.readdress(FIRST, FIRST + ADDRESS_OFFSET)?;
     admin.configure_balancer();
     check_handover(admin, FIRST).await?;
@@ -81,11 +86,11 @@ pub(crate) async fn leader_address(admin: &mut Admin) -> Result<()> {
     admin.wait_healthy().await
 }
 
-/// Waits until another machine leads, and says what is wrong with the old leader.
-async fn check_handover(admin: &Admin, old: u8) -> Result<()> {
+/// Waits until another machine leads, and reports what is wrong with the old leader.
+async fn check_handover(admin: &Admin, old_leader: u8) -> Result<()> {
     let cluster = &admin.cluster;
-    let leader = cluster.leader_among(&cluster.pacemakers_except(&[old])).await?;
-    let api = format!("The API of node {} ", cluster.node(old)?);
+    let leader = cluster.leader_among(&cluster.pacemakers_except(&[old_leader])).await?;
+    let api = format!("The API of node {} ", cluster.node(old_leader)?);
     cluster.reports(leader, &[&api]).await.map(drop)
 }
 

@@ -1,4 +1,4 @@
-//! What goes wrong with those that decide: their clocks, their majority, all of them.
+//! Faults of pacemakers: a wrong clock, a lost majority, and the loss of all of them.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use crate::admin::Admin;
 const SKEW_SECONDS: i64 = 3_600;
 const SKEW_DURATION: Duration = Duration::from_secs(10);
 
-/// The leader's clock is wrong for a moment; the token of the next machine is as good as any.
+/// The leader's clock is wrong for a moment; the next machine's join token still works.
 pub(crate) async fn clock(admin: &mut Admin) -> Result<()> {
     let leader = admin.cluster.leader().await?;
     admin.cluster.set_clock(leader, SKEW_SECONDS)?;
@@ -20,7 +20,7 @@ pub(crate) async fn clock(admin: &mut Admin) -> Result<()> {
     admin.add_machine().await.map(|_| ())
 }
 
-/// The one that is left goes on alone, and gets new ones beside it.
+/// All pacemakers but one are lost. The survivor continues alone, and new pacemakers join it.
 pub(crate) async fn lose_majority(admin: &mut Admin) -> Result<()> {
     let leader = admin.cluster.leader().await?;
     let survivor = admin.cluster.pacemakers_except(&[leader])[0];
@@ -33,32 +33,33 @@ pub(crate) async fn restore(admin: &mut Admin) -> Result<()> {
     let leader = admin.cluster.leader().await?;
     let copied = admin.cluster.pacemakers_except(&[leader])[0];
     let data = admin.cluster.data(copied).display().to_string();
-    let backup = admin.cluster.directory().join("paasmaker.tar.gz");
-    let backup = backup.display().to_string();
-    let what = ["node.json", "tls", "pacemaker"];
+    let backup = admin.cluster.directory().join("paasmaker.tar.gz").display().to_string();
+    let contents = ["node.json", "tls", "pacemaker"];
+
     admin.cluster.end_agent(copied).await?;
-    let pack = [&["-C", &data, "-czf", &backup], what.as_slice()].concat();
+    let pack = [&["-C", &data, "-czf", &backup], contents.as_slice()].concat();
     admin.run_on(copied, "tar", &pack).await?;
     admin.cluster.start_agent(copied)?;
     admin.wait_healthy().await?;
 
-    let all: Vec<u8> = admin.cluster.machines().collect();
-    admin.cluster.cut_power(&all)?;
+    let machines: Vec<u8> = admin.cluster.machines().collect();
+    admin.cluster.cut_power(&machines)?;
     admin.cluster.destroy(copied).await?;
     admin.cluster.set_up(copied, ALL_ROLES)?;
     let unpack = ["-C", &data, "-xzf", &backup];
     admin.run_on(copied, "tar", &unpack).await?;
-    let lost: Vec<u8> = all.into_iter().filter(|machine| *machine != copied).collect();
+    let lost: Vec<u8> = machines.into_iter().filter(|machine| *machine != copied).collect();
     lose_machines(admin, &lost, copied).await
 }
 
-/// These machines are gone for good; the pacemaker that is left goes on alone, and new machines join.
+/// These machines are gone for good; the pacemaker that is left continues alone, and new machines join.
 async fn lose_machines(admin: &mut Admin, lost: &[u8], survivor: u8) -> Result<()> {
     let mut lost_nodes = Vec::new();
     for machine in lost {
         let roles = admin.cluster.roles(*machine)?;
         lost_nodes.push((*machine, roles, admin.cluster.node(*machine)?));
     }
+
     admin.cluster.network.cut_power(lost)?;
     for machine in lost {
         admin.cluster.destroy(*machine).await?;
@@ -73,11 +74,12 @@ async fn lose_machines(admin: &mut Admin, lost: &[u8], survivor: u8) -> Result<(
 
     for (machine, roles, node) in lost_nodes {
         let number = node.to_string();
-        // It has to be known as lost.
+        // The node can be removed only once the cluster knows that it is lost.
         eventually("the lost machine can be removed", || async { admin.pm(&["node", "remove", &number]).await.ok() })
             .await?;
         admin.add(machine, &roles).await?;
     }
+
     admin.cluster.wait_all_joined().await?;
     admin.wait_healthy().await
 }

@@ -29,7 +29,7 @@ pub(crate) async fn slow_disk(admin: &mut Admin) -> Result<()> {
     admin.wait_healthy().await
 }
 
-/// Work goes on while one machine of several has a full disk, and room is all that it needs.
+/// Work continues while one machine of several has a full disk, and the machine recovers once there is space again.
 async fn fill_disk(admin: &mut Admin, machine: u8) -> Result<()> {
     admin.cluster.fill_disk(machine, 0)?;
     // Until its next report, the node would still get instances.
@@ -38,10 +38,11 @@ async fn fill_disk(admin: &mut Admin, machine: u8) -> Result<()> {
         (node["load"]["disk_available"].as_u64()? < 16 << 20).then_some(())
     })
     .await?;
-    let worked = daily_work(admin).await;
+
+    let outcome = daily_work(admin).await;
     admin.cluster.empty_disk(machine)?;
     admin.wait_healthy().await?;
-    worked
+    outcome
 }
 
 /// What developers do on any day.
@@ -54,8 +55,7 @@ async fn daily_work(admin: &Admin) -> Result<()> {
     let mut endless = TestApp::site("endless", "never")?;
     endless.prepare(&["sleep 1000"])?;
     let started = admin.pm(&["deploy", "--detach", endless.argument()?]).await?;
-    let job = started["job"].as_u64();
-    let job = job.with_context(|| format!("there is a job in {started}"))?;
+    let job = started["job"].as_u64().with_context(|| format!("there is a job in {started}"))?;
     let ended = admin.pm(&["job", "abort", &job.to_string()]).await?;
     ensure!(!ended.is_null(), "nothing is said about the aborted job");
 

@@ -29,7 +29,8 @@ pub struct DevOptions {
     pub ssh_port: Option<u16>,
     /// Hostnames of the cluster and its applications that resolve to this machine. The test must run as root.
     pub hosts: Vec<String>,
-    /// A directory that the cluster sees as `/usr/lib/postgresql`; not together with `hosts`. The test must run as root.
+    /// A directory that the cluster sees as `/usr/lib/postgresql`; not together with `hosts`. The test must run as
+    /// root.
     pub postgres: Option<PathBuf>,
     /// A file with the certificates that the cluster trusts, instead of those of the system.
     pub trusted: Option<PathBuf>,
@@ -50,7 +51,7 @@ impl DevOptions {
         self.program.clone().map_or_else(pm_program, Ok)
     }
 
-    /// That program without arguments. Its home directory is in `directory`.
+    /// The command that runs `pm`, without arguments. Its home directory is in `directory`.
     pub(super) fn command(&self, directory: &Path) -> Result<Command> {
         let mut command = Command::from(ending_with_test());
         if let Some(programs) = &self.postgres {
@@ -61,12 +62,14 @@ impl DevOptions {
             fs::write(&file, line).context("writing a list of hostnames")?;
             command.args(WITH_MOUNT).arg(file).arg("/etc/hosts");
         }
+
         command.arg(self.program()?);
         if self.program.is_some() {
             let home = directory.join("home");
             fs::create_dir_all(&home).context("making a home directory")?;
             command.env_clear().env("PATH", "/usr/local/bin:/usr/bin:/bin").env("HOME", &home).current_dir(&home);
         }
+
         if self.seconds_ahead != 0 {
             let library = FaultLibrary::build(directory)?;
             library.set(Fault::Clock, self.seconds_ahead)?;
@@ -76,6 +79,7 @@ impl DevOptions {
             command.env("SSL_CERT_FILE", file);
         }
         command.env(host::INTERVALS_VARIABLE, self.intervals);
+
         Ok(command)
     }
 }

@@ -14,11 +14,11 @@ impl NamespaceCluster {
     /// Starts the agent of a machine that has joined or creates the cluster.
     ///
     /// # Errors
-    /// If it runs, or cannot be executed.
+    /// If the agent is already running, or cannot be executed.
     pub fn start_agent(&mut self, machine: u8) -> Result<()> {
         let api = self.api(machine);
-        let found = self.machines.get_mut(&machine).with_context(|| format!("there is a machine {machine}"))?;
-        found.start(&self.network, api, None)
+        let target = self.machines.get_mut(&machine).with_context(|| format!("there is a machine {machine}"))?;
+        target.start(&self.network, api, None)
     }
 
     /// Kills an agent (SIGKILL), but not the applications.
@@ -33,7 +33,7 @@ impl NamespaceCluster {
     /// Kills several agents at once.
     ///
     /// # Errors
-    /// If one is not running.
+    /// If an agent is not running.
     pub fn kill_agents(&mut self, machines: &[u8]) -> Result<()> {
         for machine in machines {
             self.signal_agent(*machine, Signal::SIGKILL)?;
@@ -62,6 +62,7 @@ impl NamespaceCluster {
         fs::write(&systemctl, "#!/bin/sh\necho stopping\nexit 1\n")
             .and_then(|()| fs::set_permissions(&systemctl, Permissions::from_mode(0o755)))
             .context("writing a systemctl")?;
+
         self.end_agent(machine).await?;
         fs::remove_file(systemctl).context("removing a systemctl")?;
         self.machine_mut(machine)?.boot()
@@ -72,13 +73,13 @@ impl NamespaceCluster {
     /// # Errors
     /// If that takes too long.
     pub async fn agent_ends(&mut self, machine: u8) -> Result<()> {
-        let found = std::cell::RefCell::new(self.machine_mut(machine)?);
+        let target = std::cell::RefCell::new(self.machine_mut(machine)?);
         eventually("the agent ends", || async {
-            let is_running = found.borrow_mut().is_running().ok()?;
+            let is_running = target.borrow_mut().is_running().ok()?;
             (!is_running).then_some(())
         })
         .await?;
-        found.borrow_mut().reap()
+        target.borrow_mut().reap()
     }
 
     /// Sends a signal to an agent only: SIGSTOP and SIGCONT pause and resume it.
@@ -86,9 +87,9 @@ impl NamespaceCluster {
     /// # Errors
     /// If it is not running.
     pub fn signal_agent(&mut self, machine: u8, signal: Signal) -> Result<()> {
-        let found = self.machine_mut(machine)?;
-        ensure!(found.is_running()?, "the agent of machine {machine} ended");
-        found.signal(signal)
+        let target = self.machine_mut(machine)?;
+        ensure!(target.is_running()?, "the agent of machine {machine} ended");
+        target.signal(signal)
     }
 
     /// The process ID of an agent.
@@ -96,7 +97,7 @@ impl NamespaceCluster {
     /// # Errors
     /// When it has not been started.
     pub fn agent_pid(&self, machine: u8) -> Result<u32> {
-        self.machines.get(&machine).with_context(|| format!("there is a machine {machine}"))?.pid()
+        self.machine(machine)?.pid()
     }
 
     /// Cuts the power of these machines at once: agents, shims and applications are killed.
@@ -106,9 +107,9 @@ impl NamespaceCluster {
     pub fn cut_power(&mut self, machines: &[u8]) -> Result<()> {
         self.network.cut_power(machines)?;
         for machine in machines {
-            let found = self.machine_mut(*machine)?;
-            found.reap()?;
-            found.boot()?;
+            let target = self.machine_mut(*machine)?;
+            target.reap()?;
+            target.boot()?;
         }
         Ok(())
     }
@@ -129,7 +130,8 @@ impl NamespaceCluster {
         Self::start_with_clocks_and_spares(roles, 0).await
     }
 
-    /// The same, with room for this many machines that [`join`](Self::join) later, whose clocks are right.
+    /// Like [`start_with_clocks`](Self::start_with_clocks), with room for this many machines that [`join`](Self::join)
+    /// later, whose clocks are right.
     ///
     /// # Errors
     /// As [`start_with_clocks`](Self::start_with_clocks).
@@ -156,10 +158,10 @@ impl NamespaceCluster {
     /// Fails if an agent has exited unexpectedly.
     ///
     /// # Errors
-    /// Names its machine.
+    /// Names the machine whose agent has exited.
     pub fn all_agents_run(&mut self) -> Result<()> {
-        let all: Vec<u8> = self.machines().collect();
-        self.all_agents_run_of(&all)
+        let machines: Vec<u8> = self.machines().collect();
+        self.all_agents_run_of(&machines)
     }
 
     /// Like [`all_agents_run`](Self::all_agents_run), for some machines.

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use anyhow::{Context as _, Result};
+use anyhow::Result;
 use testing::{need, require};
 
 use super::NamespaceCluster;
@@ -27,9 +27,8 @@ impl NamespaceCluster {
 
     /// The disk of a machine, and the process ID of its agent.
     fn disk(&self, machine: u8) -> Result<(&Disk, u32)> {
-        let found = self.machines.get(&machine);
-        let found = found.with_context(|| format!("there is a machine {machine}"))?;
-        Ok((found.disk()?, found.pid()?))
+        let machine = self.machine(machine)?;
+        Ok((machine.disk()?, machine.pid()?))
     }
 
     /// The path of a file on a machine's disk while its agent is running.
@@ -53,6 +52,7 @@ impl NamespaceCluster {
         for machine in machines {
             self.fail_disk(*machine)?;
         }
+
         self.cut_power(machines)?;
         for machine in machines {
             self.wait_disk_released(*machine).await?;
@@ -72,11 +72,9 @@ impl NamespaceCluster {
     /// Waits until no process uses the machine's disk, so that it is mounted again at the next start.
     ///
     /// # Errors
-    /// When something does.
+    /// If the disk is still in use at the timeout.
     pub async fn wait_disk_released(&self, machine: u8) -> Result<()> {
-        let found = self.machines.get(&machine);
-        let found = found.with_context(|| format!("there is a machine {machine}"))?;
-        found.disk()?.wait_released().await
+        self.machine(machine)?.disk()?.wait_released().await
     }
 
     /// Blocks all writes to a machine's disk until the result is dropped.
@@ -101,9 +99,9 @@ impl NamespaceCluster {
     ///
     /// # Errors
     /// When it has no disk.
-    pub fn fill_disk(&self, machine: u8, free_bytes: u64) -> Result<()> {
+    pub fn fill_disk(&self, machine: u8, free_mebibytes: u64) -> Result<()> {
         let (disk, process) = self.disk(machine)?;
-        disk.fill(process, free_bytes)
+        disk.fill(process, free_mebibytes)
     }
 
     /// Frees the space on a disk that was filled, even if the agent has exited.
@@ -111,8 +109,8 @@ impl NamespaceCluster {
     /// # Errors
     /// If a tool fails.
     pub fn empty_disk(&mut self, machine: u8) -> Result<()> {
-        let found = self.machine_mut(machine)?;
-        let process = found.is_running()?.then(|| found.pid()).transpose()?;
-        found.disk()?.empty(process)
+        let target = self.machine_mut(machine)?;
+        let process = target.is_running()?.then(|| target.pid()).transpose()?;
+        target.disk()?.empty(process)
     }
 }

@@ -56,7 +56,7 @@ pub(super) fn log(cluster: &Path, machine: u8) -> PathBuf {
     data(cluster, machine).join("pm.log")
 }
 
-/// The standard output and error of its agent and service.
+/// The standard output and error of a machine's agent and service.
 pub(super) fn output(cluster: &Path, machine: u8) -> PathBuf {
     directory(cluster, machine).join("agent.log")
 }
@@ -89,6 +89,7 @@ impl Machine {
         std::fs::create_dir_all(&shared)
             .and_then(|()| std::fs::set_permissions(&shared, Permissions::from_mode(0o777)))
             .context("making a directory for applications")?;
+
         let machine = Self {
             number,
             directory,
@@ -147,6 +148,7 @@ impl Machine {
             .append(true)
             .open(self.directory.join("agent.log"))
             .context("opening a file for the agent's output")?;
+
         let mut command = match &self.program {
             Some(program) => {
                 let mut service = self.command(network, Path::new("bash"));
@@ -155,6 +157,7 @@ impl Machine {
             }
             None => self.command(network, &pm_program()?),
         };
+
         command
             .arg("agent")
             .arg("--data-dir")
@@ -164,7 +167,7 @@ impl Machine {
             // Use a variable, because the program of the first release would reject the flag.
             .env("PM_ROUTER_HTTPS_PORT", super::HTTPS_PORT.to_string());
         if !self.roles.contains("router") {
-            // No URL may have this port: URLs have those of the routers.
+            // This port must not appear in any URL: URLs use the ports of the routers.
             command.env("PM_ROUTER_PORT", "1");
         }
         if self.has_fixed_address {
@@ -176,6 +179,7 @@ impl Machine {
         if let Some(token) = token {
             command.args(["--join", token]);
         }
+
         let host_directories = [&self.shared, &shared_directory()?].map(|path| path.display().to_string()).join(",");
         command
             .env("XDG_CONFIG_HOME", self.directory.join("config"))
@@ -185,6 +189,7 @@ impl Machine {
             .stdin(Stdio::null())
             .stdout(output.try_clone().context("sharing the output file")?)
             .stderr(output);
+
         self.agent = Some(command.spawn().context("starting pm agent")?);
         Ok(())
     }
@@ -202,7 +207,7 @@ impl Machine {
     }
 
     /// A command that a user runs on this machine, with its `pm` and its data directory.
-    pub(super) fn typed(&self, network: &Network, program: &str) -> Command {
+    pub(super) fn user_command(&self, network: &Network, program: &str) -> Command {
         let mut command = self.command(network, Path::new(program));
         command.env("PM_DATA_DIR", self.data());
         command
@@ -256,18 +261,20 @@ impl Machine {
 
     /// Replaces the machine's `pm`, as a package manager does.
     pub(super) fn install(&mut self, program: &Path) -> Result<()> {
-        let (new, target) = (self.directory.join("pm.new"), self.directory.join("pm"));
+        let staged = self.directory.join("pm.new");
+        let target = self.directory.join("pm");
         // A link saves writing hundreds of megabytes, but cannot cross file systems.
-        host::remove_if_present(&new)?;
-        std::fs::hard_link(program, &new)
-            .or_else(|_| std::fs::copy(program, &new).map(drop))
+
+        host::remove_if_present(&staged)?;
+        std::fs::hard_link(program, &staged)
+            .or_else(|_| std::fs::copy(program, &staged).map(drop))
             .context("copying pm to a machine")?;
-        std::fs::rename(&new, &target).context("installing pm on a machine")?;
+        std::fs::rename(&staged, &target).context("installing pm on a machine")?;
         self.program = Some(target);
         Ok(())
     }
 
-    /// Sets the clock that the agent sees, at its next start at the latest.
+    /// Sets a fault that the agent sees, at its next start at the latest.
     pub(super) fn set_fault(&mut self, fault: Fault, seconds: i64) -> Result<()> {
         let library = match &self.preloaded {
             Some(library) => library,
@@ -278,8 +285,7 @@ impl Machine {
 
     /// The machine's disk.
     pub(super) fn disk(&self) -> Result<&Disk> {
-        let missing = || format!("{} has a disk of its own", self.name());
-        self.disk.as_ref().with_context(missing)
+        self.disk.as_ref().with_context(|| format!("{} has a disk of its own", self.name()))
     }
 
     /// Deletes the files of the machine. Its processes must have exited.

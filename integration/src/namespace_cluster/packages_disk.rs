@@ -39,6 +39,7 @@ impl NamespaceCluster {
         let image = self.directory().join(format!("packages-{machine}.disk"));
         let file = std::fs::File::create_new(&image).context("making a disk")?;
         file.set_len(BYTES).context("making a disk")?;
+
         // Without a journal, which would be beyond the device's end.
         let layout = ["-q", "-F", "-b", "4096", "-O", "^has_journal", "-d"];
         run(Command::new("mkfs.ext4").args(layout).args([&directory, &image]))?;
@@ -69,9 +70,12 @@ impl PackagesDisk {
     }
 
     fn resize(&self, bytes: u64) -> Result<()> {
-        let file = std::fs::File::options().write(true).open(&self.image);
-        let resized = file.and_then(|file| file.set_len(bytes));
-        resized.context("resizing a disk")?;
+        std::fs::File::options()
+            .write(true)
+            .open(&self.image)
+            .and_then(|file| file.set_len(bytes))
+            .context("resizing a disk")?;
+
         let device =
             run(Command::new("losetup").args(["--noheadings", "--output", "NAME", "--associated"]).arg(&self.image))?;
         run(Command::new("losetup").args(["--set-capacity", device.trim()])).map(drop)
@@ -82,7 +86,7 @@ impl PackagesDisk {
     /// # Errors
     /// If a tool fails.
     pub fn packages(&self) -> Result<Vec<(String, Vec<u8>)>> {
-        let mut found = Vec::new();
+        let mut packages = Vec::new();
         for shard in std::fs::read_dir(&self.directory).context("listing packages")? {
             let shard = shard?;
             if shard.file_name().len() != SHARD_LENGTH {
@@ -91,10 +95,10 @@ impl PackagesDisk {
             for package in std::fs::read_dir(shard.path()).context("listing packages")? {
                 let package = package?;
                 let name = package.file_name().to_string_lossy().into_owned();
-                found.push((name, self.on_disk(&package.path())?));
+                packages.push((name, self.on_disk(&package.path())?));
             }
         }
-        Ok(found)
+        Ok(packages)
     }
 
     fn on_disk(&self, path: &Path) -> Result<Vec<u8>> {

@@ -54,23 +54,22 @@ impl NamespaceCluster {
     /// # Errors
     /// If there is no such machine.
     pub fn roles(&self, machine: u8) -> Result<String> {
-        let found = self.machines.get(&machine);
-        let found = found.with_context(|| format!("there is a machine {machine}"))?;
-        Ok(found.roles().to_owned())
+        Ok(self.machine(machine)?.roles().to_owned())
     }
 
     /// Runs a command on a machine. `pm` is the machine's own, and finds its data directory.
     ///
     /// # Errors
-    /// When it cannot be run, or does not end within the patience.
+    /// If the command cannot be run, or does not exit before the timeout.
     pub async fn run_on(&self, machine: u8, program: &str, arguments: &[&str]) -> Result<PmOutput> {
-        let found = self.machines.get(&machine);
-        let found = found.with_context(|| format!("there is a machine {machine}"))?;
-        let mut command = Command::from(found.typed(&self.network, program));
+        let mut command = Command::from(self.machine(machine)?.user_command(&self.network, program));
         command.args(arguments).stdin(Stdio::null()).kill_on_drop(true);
-        let what = || format!("{program} {} on machine {machine}", arguments.join(" "));
-        let output =
-            tokio::time::timeout(default_timeout(), command.output()).await.with_context(what)?.with_context(what)?;
+
+        let describe = || format!("{program} {} on machine {machine}", arguments.join(" "));
+        let output = tokio::time::timeout(default_timeout(), command.output())
+            .await
+            .with_context(describe)?
+            .with_context(describe)?;
         Ok(PmOutput {
             code: output.status.code(),
             stdout: String::from_utf8_lossy(&output.stdout).into_owned(),
@@ -98,8 +97,8 @@ impl NamespaceCluster {
     /// # Errors
     /// If its output cannot be read.
     pub fn crashes(&self, machine: u8) -> Result<usize> {
-        let output = machine::output(self.directory(), machine);
-        let output = std::fs::read_to_string(output).context("reading what an agent said")?;
+        let path = machine::output(self.directory(), machine);
+        let output = std::fs::read_to_string(path).context("reading what an agent said")?;
         Ok(output.lines().filter(|line| line.starts_with(CRASH_PREFIX)).count())
     }
 
@@ -124,9 +123,9 @@ impl NamespaceCluster {
     /// # Errors
     /// If a tool fails.
     pub fn set_up(&mut self, machine: u8, roles: &str) -> Result<()> {
-        let mut new = Machine::set_up(self.directory(), machine, roles)?;
-        self.hardware.install(&mut new)?;
-        self.machines.insert(machine, new);
+        let mut new_machine = Machine::set_up(self.directory(), machine, roles)?;
+        self.hardware.install(&mut new_machine)?;
+        self.machines.insert(machine, new_machine);
         Ok(())
     }
 
@@ -136,9 +135,8 @@ impl NamespaceCluster {
     /// When a process does not end, or a file stays.
     pub async fn destroy(&mut self, machine: u8) -> Result<()> {
         self.network.cut_power(&[machine])?;
-        let found = self.machines.remove(&machine);
-        let found = found.with_context(|| format!("there is a machine {machine}"))?;
+        let removed = self.machines.remove(&machine).with_context(|| format!("there is a machine {machine}"))?;
         self.nodes.remove(&machine);
-        found.destroy().await
+        removed.destroy().await
     }
 }

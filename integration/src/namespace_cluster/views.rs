@@ -34,19 +34,20 @@ impl NamespaceCluster {
     pub async fn leader_among(&self, machines: &[u8]) -> Result<u8> {
         let clients = machines.iter().map(|machine| self.client_of(*machine)).collect::<Result<Vec<_>>>()?;
         let leader = eventually("one leads and all say so", || async {
-            let mut seen = None;
+            let mut first_report = None;
             for client in &clients {
                 let view = client.cluster().await.ok()?;
                 let reported = (view.leader?, view.term);
-                if *seen.get_or_insert(reported) != reported {
+                if *first_report.get_or_insert(reported) != reported {
                     return None;
                 }
             }
-            let (leader, _) = seen?;
-            let is_among = self.machine_of(leader).is_ok_and(|found| machines.contains(&found));
+            let (leader, _) = first_report?;
+            let is_among = self.machine_of(leader).is_ok_and(|machine| machines.contains(&machine));
             is_among.then_some(leader)
         })
         .await?;
+
         self.machine_of(leader)
     }
 
@@ -60,9 +61,9 @@ impl NamespaceCluster {
 
     /// All pacemakers except these.
     pub fn pacemakers_except(&self, excluded: &[u8]) -> Vec<u8> {
-        let mut found = self.with_role("pacemaker");
-        found.retain(|machine| !excluded.contains(machine));
-        found
+        let mut pacemakers = self.with_role("pacemaker");
+        pacemakers.retain(|machine| !excluded.contains(machine));
+        pacemakers
     }
 
     /// The current Raft term of a machine.
@@ -70,8 +71,7 @@ impl NamespaceCluster {
     /// # Errors
     /// When it does not answer.
     pub async fn term(&self, machine: u8) -> Result<u64> {
-        let view = self.client_of(machine)?.cluster().await;
-        Ok(view.context("asking for the term")?.term)
+        Ok(self.client_of(machine)?.cluster().await.context("asking for the term")?.term)
     }
 
     /// Runs `pm deploy`, and expects it to succeed.
@@ -107,15 +107,16 @@ impl NamespaceCluster {
         let avoided = not_on.iter().map(|machine| self.node(*machine)).collect::<Result<Vec<_>>>()?;
         // Do not ask machines that are cut off: they would answer late or not at all.
         let client = self.client_of_all(&self.pacemakers_except(not_on))?;
+
         let running = eventually("exactly the wanted instances run", || async {
-            let instances = tokio::time::timeout(ANSWER_LIMIT, instances(&client, name));
-            let instances = instances.await.ok()?.ok()?;
+            let instances = tokio::time::timeout(ANSWER_LIMIT, instances(&client, name)).await.ok()?.ok()?;
             let running: Vec<_> =
                 instances.iter().filter(|instance| instance.state == InstanceState::Running).collect();
             let is_exact = running.len() == count && running.iter().all(|instance| !avoided.contains(&instance.node));
             is_exact.then_some(())
         })
         .await;
+
         if running.is_err() {
             let instances = instances(&client, name).await?;
             return running.with_context(|| format!("{instances:?}"));
@@ -162,11 +163,11 @@ impl NamespaceCluster {
     pub async fn reports(&self, machine: u8, words: &[&str]) -> Result<String> {
         let client = self.client_of(machine)?;
         let wanted = format!("the status says {words:?}");
-        let found = eventually(&wanted, || async {
-            let mut problems = client.cluster_status().await.ok()?.problems.into_iter();
-            problems.find(|problem| words.iter().all(|word| problem.contains(word)))
+        let reported = eventually(&wanted, || async {
+            let status = client.cluster_status().await.ok()?;
+            status.problems.into_iter().find(|problem| words.iter().all(|word| problem.contains(word)))
         });
-        match found.await {
+        match reported.await {
             Ok(problem) => Ok(problem),
             Err(error) => Err(error.context(client.cluster_status().await?.problems.join("\n"))),
         }
@@ -206,8 +207,9 @@ impl NamespaceCluster {
     pub async fn runs_on(&self, name: &str, machines: usize) -> Result<()> {
         eventually(&format!("`{name}` runs on {machines} machines"), || async {
             let instances = self.instances(name).await.ok()?;
-            let is_steady = instances.iter().all(|one| one.state == InstanceState::Running && !one.is_moving);
-            let nodes: BTreeSet<NodeId> = instances.iter().map(|one| one.node).collect();
+            let is_steady =
+                instances.iter().all(|instance| instance.state == InstanceState::Running && !instance.is_moving);
+            let nodes: BTreeSet<NodeId> = instances.iter().map(|instance| instance.node).collect();
             (is_steady && nodes.len() == machines).then_some(())
         })
         .await
@@ -248,9 +250,9 @@ impl NamespaceCluster {
     pub async fn answers_through(&self, routers: &[u8], application: &str) -> Result<()> {
         for machine in routers {
             eventually("the application answers through the router", || async {
-                let answer = self.get(*machine, application, "/");
-                let answer = tokio::time::timeout(ANSWER_LIMIT, answer).await.ok()?;
-                (answer.ok()?.status == 200).then_some(())
+                let answer =
+                    tokio::time::timeout(ANSWER_LIMIT, self.get(*machine, application, "/")).await.ok()?.ok()?;
+                (answer.status == 200).then_some(())
             })
             .await
             .with_context(|| format!("through machine {machine}"))?;

@@ -21,7 +21,7 @@ const SHUT_DOWN: &str = "import fcntl, os, struct, sys
 fcntl.ioctl(os.open(sys.argv[1], os.O_RDONLY), 0x8004587D, struct.pack('I', 2))";
 /// Freezes the disk until the input is closed, so that it thaws if the test dies.
 const STALL: &str = r#"fsfreeze --freeze "$0" && echo stalled && read -r; fsfreeze --unfreeze "$0""#;
-/// Freezes the disk repeatedly for half a second, with short breaks. It ends in the same way.
+/// Freezes the disk repeatedly for half a second, with short breaks. It also ends when the input is closed.
 const SLOW_DOWN: &str = r#"echo crawls
 while read -r -t 0.02; [ $? -gt 128 ]; do
     fsfreeze --freeze "$0"; sleep 0.5; fsfreeze --unfreeze "$0"
@@ -52,6 +52,7 @@ impl Disk {
         let content = directory.to_str().context("the directory's name is UTF-8")?;
         let name = image.to_str().context("the disk's name is UTF-8")?;
         run("mkfs.ext4", &["-q", "-F", "-m", "0", "-d", content, name])?;
+
         // Empty the directory, so that its files are not mistaken for those on the disk.
         std::fs::remove_dir_all(directory).context("emptying what the disk replaces")?;
         std::fs::create_dir(directory).context("making the place of a disk")?;
@@ -98,12 +99,12 @@ impl Disk {
     ///
     /// # Errors
     /// If there is no such disk.
-    pub fn fill(&self, process: u32, free_bytes: u64) -> Result<()> {
+    pub fn fill(&self, process: u32, free_mebibytes: u64) -> Result<()> {
         let directory = self.seen_by(process);
         let mut file = File::create(directory.join(BALLAST)).context("filling a disk")?;
         for size in [1 << 20, 4096, 512] {
             let block = vec![0xAA; size];
-            while free_space(&directory)? > free_bytes << 20 && file.write_all(&block).is_ok() {}
+            while free_space(&directory)? > free_mebibytes << 20 && file.write_all(&block).is_ok() {}
         }
         file.sync_all().context("filling a disk")
     }
@@ -117,6 +118,7 @@ impl Disk {
             let ballast = self.seen_by(process).join(BALLAST);
             return std::fs::remove_file(ballast).context("emptying a disk");
         }
+
         let image = self.image.to_str().context("the disk's name is UTF-8")?;
         // Replay the journal first.
         run("e2fsck", &["-p", image])?;
@@ -126,7 +128,7 @@ impl Disk {
     /// Waits until no machine has mounted the disk.
     ///
     /// # Errors
-    /// When one has for longer than the patience.
+    /// If the disk is still mounted at the timeout.
     pub async fn wait_released(&self) -> Result<()> {
         eventually("the disk is unmounted", || async { (!self.is_attached()).then_some(()) }).await
     }
@@ -164,6 +166,7 @@ impl Stall {
             .stdout(Stdio::piped())
             .spawn()
             .context("stalling a disk")?;
+
         let output = child.stdout.take().context("the output is piped")?;
         let stall = Self(child);
         let mut text = String::new();

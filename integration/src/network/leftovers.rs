@@ -23,6 +23,7 @@ pub(super) fn remove() -> Result<()> {
 pub(super) fn remove_number(number: u8) -> Result<()> {
     let names: Vec<String> = namespaces()?.into_iter().filter(|name| number_of(name) == Some(number)).collect();
     processes::end_all(&names)?;
+
     // Deleting the switch's namespace deletes the cables too, but only after a delay.
     let cable = format!("{PREFIX}{number}");
     let mut lines = Vec::new();

@@ -35,17 +35,19 @@ impl ProcessHandle {
 
     /// Kills the process.
     pub fn kill(&self) {
-        // It does not matter if it has already exited.
+        // It does not matter if the process has already exited.
         pidfd_send_signal(&self.handle, Signal::KILL).ok();
     }
 
     /// Pauses the process until [`resume`](Self::resume).
     pub fn pause(&self) {
+        // It does not matter if the process has already exited.
         pidfd_send_signal(&self.handle, Signal::STOP).ok();
     }
 
     /// Resumes the process.
     pub fn resume(&self) {
+        // It does not matter if the process has already exited.
         pidfd_send_signal(&self.handle, Signal::CONT).ok();
     }
 }
@@ -54,24 +56,26 @@ impl ProcessHandle {
 pub(super) fn in_namespace(namespace: &str) -> Result<Vec<ProcessHandle>> {
     let target_inode = inode(&Path::new(NAMESPACES).join(namespace))
         .with_context(|| format!("looking at the namespace {namespace}"))?;
-    let mut all = Vec::new();
+    let mut processes = Vec::new();
     for entry in std::fs::read_dir("/proc").context("reading /proc")? {
         let name = entry.context("reading /proc")?.file_name();
         let id = name.to_str().and_then(|name| name.parse::<i32>().ok());
-        all.extend(id.and_then(|id| Some((id, network_of(id)?))));
+        processes.extend(id.and_then(|id| Some((id, network_of(id)?))));
     }
+
     let marker = format!(" - tmpfs {namespace} ");
     let is_marked =
         |id| std::fs::read_to_string(format!("/proc/{id}/mountinfo")).is_ok_and(|mounts| mounts.contains(&marker));
-    let wanted: BTreeSet<u64> = all
+    let networks: BTreeSet<u64> = processes
         .iter()
         .filter(|(id, network)| *network == target_inode || is_marked(*id))
         .map(|(_, network)| *network)
         .filter(|network| Some(*network) != inode(Path::new("/proc/self/ns/net")).ok())
         .collect();
-    let mut found = Vec::new();
-    for (id, network) in all {
-        if !wanted.contains(&network) {
+
+    let mut handles = Vec::new();
+    for (id, network) in processes {
+        if !networks.contains(&network) {
             continue;
         }
         let Some(pid) = Pid::from_raw(id) else {
@@ -80,26 +84,27 @@ pub(super) fn in_namespace(namespace: &str) -> Result<Vec<ProcessHandle>> {
         let Ok(handle) = pidfd_open(pid, PidfdFlags::empty()) else {
             continue;
         };
+
         // Check again now that the handle is open: the ID may have been reused before.
         if network_of(id) == Some(network) {
             let id = id.unsigned_abs();
-            found.push(ProcessHandle { id, handle });
+            handles.push(ProcessHandle { id, handle });
         }
     }
-    Ok(found)
+    Ok(handles)
 }
 
 /// Kills all processes in these namespaces.
 pub(super) fn end_all(namespaces: &[String]) -> Result<()> {
     for _ in 0..ROUNDS_MAX {
-        let mut found = Vec::new();
+        let mut processes = Vec::new();
         for namespace in namespaces {
-            found.extend(in_namespace(namespace)?);
+            processes.extend(in_namespace(namespace)?);
         }
-        if found.is_empty() {
+        if processes.is_empty() {
             return Ok(());
         }
-        for process in found {
+        for process in processes {
             process.kill();
         }
         std::thread::yield_now();

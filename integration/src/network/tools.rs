@@ -8,7 +8,7 @@ use anyhow::{Context as _, Result, ensure};
 /// Runs a tool and waits for it.
 ///
 /// # Errors
-/// When it is missing or fails: shows what it said.
+/// If the tool is missing or fails; the error contains its output.
 pub(super) fn run(program: &str, arguments: &[&str]) -> Result<()> {
     run_with(program, arguments, "")
 }
@@ -29,23 +29,25 @@ pub(super) fn nft(namespace: &str, commands: &str) -> Result<()> {
 }
 
 fn run_with(program: &str, arguments: &[&str], input: &str) -> Result<()> {
-    let what = || format!("{program} {}", arguments.join(" "));
+    let command_line = || format!("{program} {}", arguments.join(" "));
     let mut child = Command::new(program)
         .args(arguments)
         .stdin(Stdio::piped())
         .stdout(Stdio::null())
         .stderr(Stdio::piped())
         .spawn()
-        .with_context(what)?;
+        .with_context(command_line)?;
+
     if let Some(mut stdin) = child.stdin.take() {
         // A tool that has failed closes its input; its output says more than this error.
         writeln!(stdin, "{input}").ok();
     }
-    let output = child.wait_with_output().with_context(what)?;
+
+    let output = child.wait_with_output().with_context(command_line)?;
     ensure!(
         output.status.success(),
         "{} ended with {}: {}{input}",
-        what(),
+        command_line(),
         output.status,
         String::from_utf8_lossy(&output.stderr)
     );

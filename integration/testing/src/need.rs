@@ -86,8 +86,10 @@ pub const MEMORY_CGROUP_V1: Need = Need {
 pub const LOOP_DEVICES: Need = new("loop devices", "modprobe loop", || existing("/dev/loop-control"));
 /// The directory with the programs of the system's newest PostgreSQL.
 pub const POSTGRES: Need = new("PostgreSQL", "apt-get install postgresql", || {
-    let programs = entries("/usr/lib/postgresql").map(|version| version.join("bin"));
-    programs.filter(|path| path.join("postgres").exists()).max()
+    entries("/usr/lib/postgresql")
+        .map(|version| version.join("bin"))
+        .filter(|path| path.join("postgres").exists())
+        .max()
 });
 /// The installation to which tests upgrade the system's PostgreSQL.
 pub const POSTGRES_17: Need =
@@ -96,7 +98,7 @@ pub const POSTGRES_17: Need =
 pub const BUILDKIT: Need = new("BuildKit", INSTALL, || cached("buildkit"));
 /// The storage of a registry with the image `mongo:8.0`.
 pub const MONGODB_IMAGE: Need = new("an image of MongoDB", INSTALL, || cached("mongodb-registry"));
-/// The same with a stand-in for `redmine:6.1`.
+/// The storage of a registry with a stand-in for `redmine:6.1`.
 pub const REDMINE_IMAGE: Need =
     new("an image of Redmine", "scripts/install-test-tools --soak", || cached("redmine-registry"));
 /// The program, whose name has its version.
@@ -117,7 +119,7 @@ pub const TIME_ZONES: Need =
     new("time zones", "apt-get install tzdata", || existing("/usr/share/zoneinfo/Europe/Berlin"));
 /// The root file system of an empty server.
 pub const DEBIAN_SERVER: Need = new("an empty Debian server", INSTALL, || cached("server-bookworm"));
-/// The same with Debian 13.
+/// The root file system of an empty server with Debian 13.
 pub const DEBIAN_13_SERVER: Need =
     new("an empty server with Debian 13", "scripts/install-test-tools --soak", || cached("server-trixie"));
 /// The root file system and the kernel of a virtual machine with Debian 13.

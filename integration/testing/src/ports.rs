@@ -16,8 +16,8 @@ const FIRST_PORTS: [Range<u16>; 2] = [10_000..20_000 - WIDTH, 24_000..32_768 - W
 /// # Panics
 /// If no port is free.
 pub fn reserved_address() -> SocketAddr {
-    let reservation = host::port::Reservation::new((Ipv4Addr::LOCALHOST, 0).into());
-    Box::leak(Box::new(reservation.expect("a port is free"))).address()
+    let reservation = host::port::Reservation::new((Ipv4Addr::LOCALHOST, 0).into()).expect("a port is free");
+    Box::leak(Box::new(reservation)).address()
 }
 
 /// A reserved range of ports.
@@ -34,18 +34,20 @@ impl PortRange {
     /// # Errors
     /// If all ranges are in use.
     pub fn take() -> io::Result<Self> {
-        let firsts = FIRST_PORTS.map(|ports| ports.step_by(WIDTH.into()));
-        let mut firsts: Vec<u16> = firsts.into_iter().flatten().collect();
+        let mut first_ports: Vec<u16> = FIRST_PORTS.into_iter().flat_map(|ports| ports.step_by(WIDTH.into())).collect();
         // Start at a range that depends on the process, so that ports are not reused immediately.
-        let start = std::process::id() as usize % firsts.len();
-        firsts.rotate_left(start);
-        let range = firsts.into_iter().find_map(Self::starting_at);
-        range.ok_or_else(|| io::Error::other("all port ranges are in use"))
+        let start = std::process::id() as usize % first_ports.len();
+        first_ports.rotate_left(start);
+
+        first_ports
+            .into_iter()
+            .find_map(Self::starting_at)
+            .ok_or_else(|| io::Error::other("all port ranges are in use"))
     }
 
     fn starting_at(first: u16) -> Option<Self> {
-        let name = net::SocketAddr::from_abstract_name(format!("paasmaker-test-ports-{first}"));
-        let range = Self { ports: first..=first + WIDTH - 1, _lock: UnixDatagram::bind_addr(&name.ok()?).ok()? };
+        let name = net::SocketAddr::from_abstract_name(format!("paasmaker-test-ports-{first}")).ok()?;
+        let range = Self { ports: first..=first + WIDTH - 1, _lock: UnixDatagram::bind_addr(&name).ok()? };
         range.ports().all(host::port::is_free).then_some(range)
     }
 

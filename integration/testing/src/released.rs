@@ -18,7 +18,7 @@ pub struct Released {
 impl Released {
     /// A version without managed servers, settings and users.
     pub const FIRST: Self = Self { protocol: 1 };
-    /// A version with them.
+    /// A version with managed servers, settings and users.
     pub const SECOND: Self = Self { protocol: 2 };
     /// A version with kept files, images and rules at the router.
     pub const THIRD: Self = Self { protocol: 3 };
@@ -28,7 +28,7 @@ impl Released {
     pub const FIFTH: Self = Self { protocol: 5 };
     /// A version with restores that need only the backup, and with backups of the cluster after each change.
     pub const SIXTH: Self = Self { protocol: 6 };
-    /// All of them, the oldest first.
+    /// All released versions, the oldest first.
     pub const ALL: [Self; 6] = [Self::FIRST, Self::SECOND, Self::THIRD, Self::FOURTH, Self::FIFTH, Self::SIXTH];
 
     fn file(self, name: &str) -> String {

@@ -23,12 +23,12 @@ pub fn require(needs: &[Need]) {
 }
 
 impl Need {
-    /// True if this machine has it.
+    /// True if this machine meets the need.
     pub fn is_met(&self) -> bool {
         (self.find)().is_some()
     }
 
-    /// Returns its file or directory, or [skips](Self::skip) the test.
+    /// Returns the needed file or directory, or [skips](Self::skip) the test.
     pub fn path(self) -> PathBuf {
         (self.find)().unwrap_or_else(|| self.skip())
     }

@@ -13,7 +13,7 @@ pub struct SmallDisk {
 }
 
 impl SmallDisk {
-    /// Mounts one on a temporary directory.
+    /// Mounts a disk on a temporary directory.
     pub fn new(bytes: usize) -> Self {
         let directory = tempfile::tempdir().expect("a temporary directory can be created");
         let mut disk = Self::mount(directory.path(), bytes);
@@ -21,7 +21,7 @@ impl SmallDisk {
         disk
     }
 
-    /// Mounts one on an existing directory.
+    /// Mounts a disk on an existing directory.
     pub fn mount(path: &Path, bytes: usize) -> Self {
         mount_tmpfs(path, bytes, MsFlags::empty());
         Self { path: path.to_owned(), directory: None }
@@ -40,7 +40,7 @@ impl SmallDisk {
 
 impl Drop for SmallDisk {
     fn drop(&mut self) {
-        // Lazily: a process that is being killed may still have a file open.
+        // Unmount lazily, because a process that is being killed may still have a file open.
         let result = umount2(&self.path, MntFlags::MNT_DETACH);
         assert!(result.is_ok() || std::thread::panicking(), "{result:?}");
     }

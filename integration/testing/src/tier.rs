@@ -41,7 +41,7 @@ pub fn rounds<T: From<u16>>(default: u16, all: u16, soak: u16) -> T {
 /// Prints a measured time. Its limit applies only under `scripts/bench-faults`, where a test has the machine to itself.
 ///
 /// # Panics
-/// If it exceeds the limit there.
+/// If the time exceeds the limit under `scripts/bench-faults`.
 #[expect(clippy::print_stdout, reason = "the benchmark shows these lines")]
 pub fn check_speed(subject: &str, time: Duration, limit: Duration) {
     println!("{subject}: {time:.1?} (limit: {limit:.1?})");

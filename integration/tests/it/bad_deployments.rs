@@ -1,5 +1,5 @@
-//! Bad versions as people make them, one after the other over a good one that is under load: each is refused with its
-//! cause on one screen, and no request fails. What only looks bad is deployed.
+//! Typical bad versions, deployed one after the other over a good version that is under load. Each is refused with its
+//! cause on one screen, and no request fails. Versions that only look bad are deployed.
 
 use std::time::Instant;
 
@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use crate::protection::protect;
 use crate::support::{body, deploy};
 
-/// One screen.
+/// The number of lines that fit on one screen.
 const SCREEN_LINES: usize = 40;
 /// Connections that each send one request after the other meanwhile.
 const CONNECTIONS: usize = 2;
@@ -55,7 +55,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
 http.server.ThreadingHTTPServer(("", port), Handler).serve_forever()
 "#;
 
-/// A fault, and what the screen says of it.
+/// Each fault, with the phrases that the output must contain.
 const FAULTS: [(&str, &[&str]); 17] = [
     ("wrong-port", &["did not listen on port", "but on 18437"]),
     ("exits", &["exited with code 1", "no configuration found"]),
@@ -76,7 +76,7 @@ const FAULTS: [(&str, &[&str]); 17] = [
     ("startup", &["startup-of-tomorrow"]),
 ];
 
-/// What only looks bad.
+/// Behaviors that look like faults, but must not fail a deployment.
 const ODDITIES: [&str; 3] = ["redirects", "slow", "chatty"];
 
 fn version(fault: &str) -> Result<TestApp> {
@@ -86,17 +86,19 @@ fn version(fault: &str) -> Result<TestApp> {
     };
     let mut application = TestApp::command("victim", &command)?;
     application.file("program.py", PROGRAM)?;
+
     // Disk space is measured every ten seconds.
     let timeout = if fault == "disk" { 30 } else { 5 };
-    let set: [(&str, Value); 4] = [
+    let settings: [(&str, Value); 4] = [
         ("runtime/parameters/start_timeout", timeout.into()),
         ("health", json!({"path": "/up", "timeout": "1s"})),
         ("limits", json!({"memory": "250M", "pids": 30, "disk": "5M"})),
         ("stop", json!({"grace": "1s"})),
     ];
-    for (name, value) in set {
+    for (name, value) in settings {
         application.set(&format!("/instances/0/{name}"), value)?;
     }
+
     match fault {
         "prepare" => application.prepare(&["npm-of-tomorrow install"])?,
         "startup" => application.startup(&["startup-of-tomorrow"])?,
@@ -130,6 +132,7 @@ async fn bad_releases_are_refused_with_the_reason_and_no_request_fails() -> Resu
         deploy(&dev, &version(oddity)?).await?;
         assert_eq!(body(&dev, "victim").await?, oddity);
     }
+
     load.wait_for(100).await?;
     load.stop().await.all_answered()?;
     dev.mark_passed();
@@ -159,6 +162,7 @@ async fn crash_is_rolled_back(dev: DevProcess) -> Result<()> {
     assert!(status.contains(cause), "{status}");
     assert!(status.contains("exited with code 7"), "{status}");
     assert!(status.contains("out of ideas"), "{status}");
+
     let jobs = dev.pm(&["job", "list"]).await?.success()?.stdout;
     assert!(jobs.contains("rollback") && jobs.contains("paasmaker"), "{jobs}");
     dev.mark_passed();

@@ -46,7 +46,7 @@ async fn recipe_is_installed_written_to_restarted_updated_and_restored() -> Resu
     check_update("radicale").await
 }
 
-/// A Gitea with a hole, whose page is a file of the manifest and a download.
+/// A Gitea with a vulnerability, whose page is a file of the manifest and a download.
 const OLD: &str = r#"manifest: {format: 1}
 recipe: {name: gitea, version: "1.25.5", reviewed: "2001-01-01", supported_until: "2001-02-03"}
 application:
@@ -114,21 +114,18 @@ mod gate {
     /// X1
     #[tokio::test]
     async fn failed_checksum_ended_support_and_a_hole_are_reported() -> Result<()> {
-        let (dev, receivers) = (DevProcess::start().await?, Receivers::start("127.0.0.1").await?);
+        let dev = DevProcess::start().await?;
+        let receivers = Receivers::start("127.0.0.1").await?;
         receivers.add(&dev.config_home(), "/hook", &["webhook"]).await?.success()?;
         let address = testing::reserved_address();
-        let mut server = Command::new("python3");
-        server.args([
-            "-m",
-            "http.server",
-            "-b",
-            "127.0.0.1",
-            &address.port().to_string(),
-            "-d",
-            &write(&dev, "files", &[("a", "fetched")])?,
-        ]);
-        let _server = server.stderr(Stdio::null()).kill_on_drop(true).spawn()?;
+        let files = write(&dev, "files", &[("a", "fetched")])?;
+        let _server = Command::new("python3")
+            .args(["-m", "http.server", "-b", "127.0.0.1", &address.port().to_string(), "-d", &files])
+            .stderr(Stdio::null())
+            .kill_on_drop(true)
+            .spawn()?;
         eventually("it listens", || async { tokio::net::TcpStream::connect(address).await.ok() }).await?;
+
         let install = async |content: &str| {
             let text = OLD
                 .replace("URL", &format!("http://{address}/a"))
@@ -152,6 +149,7 @@ mod gate {
                 "{output}"
             );
         }
+
         let status = dev.pm(&["cluster", "status"]).await?.stdout;
         assert!(status.contains("Run `pm install gitea --update --name gitea`"), "{status}");
         receivers.wait_for("/hook", "CVE-2026-59774").await?;
@@ -174,16 +172,19 @@ mod gate {
 
         assert!(failed.stderr.contains("goes back to set 1"), "{}", failed.stderr);
         eventually("the old data is served", || async { page("/").await.filter(|text| text == "1 8\n") }).await?;
+
         install("3", &["--update"]).await?.success()?;
         assert_eq!(page("/").await.as_deref(), Some("1 8\n3 8\n"));
         let keys = page("/keys").await.context("it has keys")?;
         assert_eq!(keys.lines().next(), keys.lines().last());
         let query = "psql -Atc 'select n from releases' $DATABASE_URL";
         assert_eq!(dev.pm(&["run", "notes", "--", "sh", "-c", query]).await?.success()?.stdout, "1\n3\n");
+
         let again = install("3", &["--update"]).await?.success()?;
         assert!(again.stdout.contains("is up to date"), "{}", again.stdout);
         let older = install("1", &["--update"]).await?.failure()?;
         assert!(older.stderr.contains("has the older 1"), "{}", older.stderr);
+
         for line in ["stop notes", "service restore notes --all=2 --yes", "rollback notes", "start notes"] {
             pm(&dev, line).await?;
         }

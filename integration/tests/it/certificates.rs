@@ -1,4 +1,4 @@
-//! Certificates that come by themselves: from `pm domain add` to a page that a browser opens without complaint.
+//! Automatic certificates: from `pm domain add` to a page that a browser opens without complaint.
 
 mod authority;
 mod browser;
@@ -21,23 +21,26 @@ use self::authority::Authority;
 
 const SHOP: &str = "shop.example.test";
 const ANY: &str = "*.shops.example.test";
-/// How long the authority's certificates live, seconds: each is renewed while the test runs.
+/// How long the authority's certificates live, in seconds. Each is renewed while the test runs.
 const LIFE_SECONDS: u64 = 30;
 
-/// A browser's view: no other names than the certificate's, no other roots than these.
+/// A client that checks hostnames as a browser does, and trusts only this root.
 fn client(root: &str, address: SocketAddr) -> Result<Client> {
-    let builder = Client::builder().no_proxy();
-    let builder = builder.resolve(SHOP, address).resolve("one.shops.example.test", address).pool_max_idle_per_host(0);
     let root = Certificate::from_pem(root.as_bytes())?;
-    Ok(builder.tls_certs_only([root]).build()?)
+    Ok(Client::builder()
+        .no_proxy()
+        .resolve(SHOP, address)
+        .resolve("one.shops.example.test", address)
+        .pool_max_idle_per_host(0)
+        .tls_certs_only([root])
+        .build()?)
 }
 
-async fn until(cluster: &DevProcess, name: &str) -> Result<Option<Timestamp>> {
-    let listed = cluster.pm(&["cert", "list", "--format", "json"]).await?;
-    let view: CertificatesView = listed.success()?.json()?;
-    let mut known = view.certificates.into_iter();
-    let known = known.find(|one| one.names.contains(name));
-    Ok(known.map(|known| known.until))
+/// When the certificate for this name expires, if the cluster has one.
+async fn expiry(cluster: &DevProcess, name: &str) -> Result<Option<Timestamp>> {
+    let view: CertificatesView = cluster.pm(&["cert", "list", "--format", "json"]).await?.success()?.json()?;
+    let certificate = view.certificates.into_iter().find(|certificate| certificate.names.contains(name));
+    Ok(certificate.map(|certificate| certificate.until))
 }
 
 #[tokio::test]
@@ -60,16 +63,15 @@ async fn acme_client_follows_redirects_and_renewal_and_retry_hints() -> Result<(
     }
 
     eventually("a certificate for 90 days is replaced", || async { authority.saw_replacement().then_some(()) }).await?;
-    let again = eventually("the limit is recorded", || async {
-        let listed = cluster.pm(&["cert", "list", "--format", "json"]).await.ok()?;
-        let view: CertificatesView = listed.json().ok()?;
+    let next_attempt = eventually("the limit is recorded", || async {
+        let view: CertificatesView = cluster.pm(&["cert", "list", "--format", "json"]).await.ok()?.json().ok()?;
         view.missing
             .into_iter()
             .find(|missing| missing.name == LIMITED && missing.why.contains("too many"))
             .filter(|missing| missing.limited_since.is_some())?
             .again
     });
-    let delay = again.await?.since(node::tls::wall_clock());
+    let delay = next_attempt.await?.since(node::tls::wall_clock());
     assert!((500_000..=600_000).contains(&delay.0), "{delay:?}");
     cluster.mark_passed();
     Ok(())
@@ -84,8 +86,10 @@ struct Visitors {
 
 impl Visitors {
     fn start(client: Client, url: Url) -> Self {
-        let (answered, stop) = (Arc::new(AtomicU64::new(0)), CancellationToken::new());
-        let (count, is_done) = (Arc::clone(&answered), stop.clone());
+        let answered = Arc::new(AtomicU64::new(0));
+        let stop = CancellationToken::new();
+        let count = Arc::clone(&answered);
+        let is_done = stop.clone();
         let visiting = tokio::spawn(async move {
             while !is_done.is_cancelled() {
                 let page = client.get(url.clone()).send().await?;
@@ -119,14 +123,14 @@ mod gate {
         let cluster = DevProcess::start_with(options).await?;
         let authority = Authority::start(&cluster, LIFE_SECONDS).await?;
         eventually("the sample is there", || async { cluster.application("hello").await.ok() }).await?;
-        // First, or the cluster itself would sign what is added.
+
+        // Set the authority first, or the cluster itself would sign the certificates of the new domains.
         authority.is_used_by(&cluster).await?;
         for domain in [SHOP, ANY] {
-            let added = cluster.pm(&["domain", "add", "hello", domain]).await?;
-            added.success()?;
+            cluster.pm(&["domain", "add", "hello", domain]).await?.success()?;
         }
         for name in [SHOP, ANY] {
-            let is_issued = || async { until(&cluster, name).await.ok().flatten() };
+            let is_issued = || async { expiry(&cluster, name).await.ok().flatten() };
             eventually("a domain has a certificate", is_issued).await?;
         }
 
@@ -137,13 +141,14 @@ mod gate {
         ensure!(page.status() == 200, "{page:?}");
         browser::opens(&authority.root().await?, url(SHOP)?, "Hello.").await?;
 
-        let first = until(&cluster, SHOP).await?.context("it has one")?;
+        let first_expiry = expiry(&cluster, SHOP).await?.context("it has one")?;
         let load = Visitors::start(client, url(SHOP)?);
         let is_renewed = || async {
-            let now = until(&cluster, SHOP).await.ok()??;
-            (now > first).then_some(())
+            let current_expiry = expiry(&cluster, SHOP).await.ok()??;
+            (current_expiry > first_expiry).then_some(())
         };
         eventually("the certificate is renewed", is_renewed).await?;
+
         let so_far = load.answered();
         let progresses = || async { (load.answered() > so_far + 20).then_some(()) };
         eventually("visitors are served with the new one", progresses).await?;

@@ -1,4 +1,4 @@
-//! The whole cluster is killed again and again at moments that nobody chose.
+//! The whole cluster is killed again and again at random moments.
 
 use std::collections::hash_map::RandomState;
 use std::hash::{BuildHasher as _, Hasher as _};
@@ -10,11 +10,11 @@ use serde_json::Value;
 
 use crate::support::{body, processes_of};
 
-/// Kills of one run of the story.
+/// The number of kills in one run.
 const ROUNDS: u64 = 8;
-/// A deployment takes about so long on a busy machine; a kill falls into it.
+/// A deployment takes about this long on a busy machine, so the kill interrupts it.
 const KILL_WITHIN_MS: u64 = 400;
-/// Repeats a run: the seed that a failed one printed.
+/// To repeat a failed run, set this variable to the seed that it printed.
 const SEED_VARIABLE: &str = "PM_TEST_SEED";
 
 fn seed() -> Result<u64> {
@@ -69,8 +69,8 @@ async fn deployments_survive_kills_at_any_moment() -> Result<()> {
     eventually("versions before are stopped", || async {
         let instances = dev.instances("survivor").await.ok()?;
         let pids: Vec<u32> = instances.iter().filter_map(|instance| instance.pid).collect();
-        let found = processes_of(&dev.data().join("heart/instances"));
-        let is_clean = pids.len() == 2 && found.len() == 2 && pids.iter().all(|pid| found.contains(pid));
+        let processes = processes_of(&dev.data().join("heart/instances"));
+        let is_clean = pids.len() == 2 && processes.len() == 2 && pids.iter().all(|pid| processes.contains(pid));
         is_clean.then_some(())
     })
     .await?;

@@ -1,5 +1,5 @@
-//! Clusters of machines that lose machines and nothing else: the cases of the catalogue of faults,
-//! each a test that is named after its case.
+//! Clusters that lose machines, but nothing else. Each case in the catalogue of faults is a test that is named
+//! after it.
 
 mod address;
 mod clocks;
@@ -47,24 +47,26 @@ const SPLIT_ROLES: [&str; 5] = ["pacemaker", "pacemaker", "pacemaker", "heart,ro
 /// Three pacemakers and nothing else.
 const PACEMAKERS: [&str; 3] = ["pacemaker"; 3];
 
-/// Terms that other work on the same cores may cost. None is the goal. A build without optimisation
-/// needs several times the processor, and shares it with the tests that run beside.
+/// The number of additional Raft terms that other work on the same cores may cause. The goal is none. A build without
+/// optimization needs several times the processor time, and shares the processor with concurrent tests.
 const CHANGES_MAX: u64 = if cfg!(debug_assertions) { 1 } else { 0 };
 
-/// The application `web` with so many Python servers.
+/// The application `web` with this many Python servers.
 fn servers(quantity: u32) -> Result<TestApp> {
     let mut application = TestApp::server("web", "body")?;
     application.set("/instances/0/quantity", quantity.into())?;
     Ok(application)
 }
 
-/// Waits until a machine has flushed its packages. After a power cut, it does not trust the others.
+/// Waits until a machine has flushed its packages. After a power cut, it does not trust unflushed packages.
 async fn package_is_on_disk(cluster: &NamespaceCluster, machine: u8) -> Result<()> {
-    let packages = cluster.agent_data_dir(machine).join("heart/packages");
+    let directory = cluster.agent_data_dir(machine).join("heart/packages");
     eventually("the package is on disk", || async {
-        let packages = std::fs::read_dir(&packages).ok()?.flatten();
-        let records: Vec<_> =
-            packages.filter_map(|package| std::fs::read_to_string(package.path().join("about.json")).ok()).collect();
+        let records: Vec<_> = std::fs::read_dir(&directory)
+            .ok()?
+            .flatten()
+            .filter_map(|package| std::fs::read_to_string(package.path().join("about.json")).ok())
+            .collect();
         let is_synced = |text: &String| text.contains("\"is_synced\":true");
         (!records.is_empty() && records.iter().all(is_synced)).then_some(())
     })
@@ -73,8 +75,8 @@ async fn package_is_on_disk(cluster: &NamespaceCluster, machine: u8) -> Result<(
 
 /// The instances' numbers and processes: the same as before when nothing moved.
 async fn placements(cluster: &NamespaceCluster) -> Result<Vec<(u64, Option<u32>)>> {
-    let mut found: Vec<_> =
+    let mut placements: Vec<_> =
         cluster.instances("web").await?.iter().map(|instance| (instance.id.0, instance.pid)).collect();
-    found.sort_unstable();
-    Ok(found)
+    placements.sort_unstable();
+    Ok(placements)
 }

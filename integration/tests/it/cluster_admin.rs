@@ -1,4 +1,4 @@
-//! What an admin types: a cluster is made, machines join it, it says how it stands, machines leave.
+//! An admin's commands: creating a cluster, adding machines, reading its status, and removing machines.
 //!
 //! Each machine is a `pm agent` of its own on a port of this machine; nothing here needs root.
 
@@ -22,7 +22,7 @@ use serde_json::Value;
 use tokio::process::{Child, Command};
 
 const ALL: &str = "pacemaker,heart,router";
-/// Ports of the range that APIs and routers have; the rest is for instances.
+/// How many ports of the range are reserved for APIs and routers. The rest is for instances.
 const OWN_PORTS: u16 = 16;
 /// Ports for the instances of one machine.
 const INSTANCE_PORTS: u16 = 8;
@@ -31,8 +31,9 @@ const INSTANCE_PORTS: u16 = 8;
 struct Admin {
     directory: tempfile::TempDir,
     ports: PortRange,
+    /// The running agents, each with the number of its machine.
     agents: Vec<(u16, Child)>,
-    /// The program of machines that do not have the one that was built.
+    /// The programs of the machines that do not run the `pm` of this build.
     programs: BTreeMap<u16, PathBuf>,
 }
 
@@ -56,17 +57,19 @@ impl Admin {
         Ok(admin)
     }
 
-    /// The same, each with its own program; gives what `pm cluster init` said.
+    /// Starts three machines with all roles, each with its program. Returns the output of `pm cluster init`.
     async fn make_three(&mut self) -> Result<Value> {
         let created = self.init().await?;
         self.start(1)?;
         self.wait_for_nodes(1).await?;
+
         for machine in [2, 3] {
             let token = self.json(&["cluster", "token", "--roles", ALL]).await?;
             self.join(machine, text(&token["join_command"])?)?;
             // One after the other, so that each machine's node has its number.
             self.wait_for_nodes(machine.into()).await?;
         }
+
         self.wait_for_voters(3).await?;
         Ok(created)
     }
@@ -95,9 +98,9 @@ impl Admin {
         self.directory.path().join("config")
     }
 
-    /// What is said of a machine when it is made.
+    /// The flags with which a machine creates or joins a cluster.
     fn settings(&self, machine: u16) -> Vec<String> {
-        let first = self.ports.ports().start() + OWN_PORTS + (machine - 1) * INSTANCE_PORTS;
+        let first_port = self.ports.ports().start() + OWN_PORTS + (machine - 1) * INSTANCE_PORTS;
         let router_port = self.ports.ports().start() + OWN_PORTS / 2 + machine;
         [
             format!("--data-dir={}", self.data(machine).display()),
@@ -105,7 +108,7 @@ impl Admin {
             format!("--name=machine-{machine}"),
             format!("--router-port={router_port}"),
             "--router-address=127.0.0.1".to_owned(),
-            format!("--instance-ports={first}-{}", first + INSTANCE_PORTS - 1),
+            format!("--instance-ports={first_port}-{}", first_port + INSTANCE_PORTS - 1),
         ]
         .into()
     }
@@ -143,29 +146,29 @@ impl Admin {
 
     /// Kills the agent of one machine.
     async fn kill_one(&mut self, machine: u16) -> Result<()> {
-        let agent = self.agents.iter().position(|(of, _)| *of == machine);
-        let (_, mut child) = self.agents.remove(agent.context("the agent runs")?);
+        let index = self.agents.iter().position(|(owner, _)| *owner == machine).context("the agent runs")?;
+        let (_, mut child) = self.agents.remove(index);
         child.kill().await.context("killing an agent")
     }
 
-    /// Ends the agent of one machine in order, as `systemctl stop` does; its applications go on.
+    /// Stops the agent of one machine gracefully, as `systemctl stop` does. Its applications keep running.
     async fn stop_one(&mut self, machine: u16) -> Result<()> {
-        let agent = self.agents.iter().position(|(of, _)| *of == machine);
-        let (_, mut child) = self.agents.remove(agent.context("the agent runs")?);
-        let pid = child.id().and_then(|pid| i32::try_from(pid).ok());
-        kill(Pid::from_raw(pid.context("it runs")?), Signal::SIGTERM)?;
-        let ended = tokio::time::timeout(default_timeout(), child.wait()).await;
-        ended.context("the agent does not end")??;
+        let index = self.agents.iter().position(|(owner, _)| *owner == machine).context("the agent runs")?;
+        let (_, mut child) = self.agents.remove(index);
+        let pid = child.id().and_then(|pid| i32::try_from(pid).ok()).context("it runs")?;
+
+        kill(Pid::from_raw(pid), Signal::SIGTERM)?;
+        tokio::time::timeout(default_timeout(), child.wait()).await.context("the agent does not end")??;
         Ok(())
     }
 
-    /// Waits until so many pacemakers vote.
+    /// Waits until `count` pacemakers vote, and the cluster has no unexpected problem.
     async fn wait_for_voters(&self, count: usize) -> Result<Value> {
         eventually(&format!("{count} pacemakers vote"), || async {
             let status = self.json(&["cluster", "status"]).await.ok()?;
             let members = status["members"].as_array()?;
             let voters = members.iter().filter(|member| member["part"] == "voter");
-            // A single machine is not well without backups elsewhere.
+            // A single machine reports a problem as long as it has no backups elsewhere.
             let is_expected = |problem: &Value| count == 1 && problem.to_string().contains("pm cluster bucket");
             let is_well = status["problems"].as_array()?.iter().all(is_expected);
             (voters.count() == count && is_well).then_some(status)
@@ -174,7 +177,7 @@ impl Admin {
         .with_context(|| self.logs())
     }
 
-    /// What a node shows of itself on its disk.
+    /// The certificate on a node's disk.
     fn certificate(&self, machine: u16) -> Result<String> {
         let path = self.data(machine).join("tls/node.pem");
         fs::read_to_string(path).context("reading a certificate")
@@ -184,7 +187,7 @@ impl Admin {
         self.directory.path().join(format!("agent-{machine}.log"))
     }
 
-    /// The agent of a machine, as it is typed.
+    /// The `pm agent` command of a machine, which writes its output to the machine's log.
     fn agent(&self, machine: u16, arguments: &[&str]) -> Result<Command> {
         let log = OpenOptions::new()
             .create(true)
@@ -212,10 +215,10 @@ impl Admin {
         Ok(())
     }
 
-    /// Types the join command that was printed, and where this machine keeps and listens besides.
-    fn join(&mut self, machine: u16, printed: &str) -> Result<()> {
+    /// Runs a join command that `pm` printed, with this machine's data directory and addresses added.
+    fn join(&mut self, machine: u16, join_command: &str) -> Result<()> {
         let settings = self.settings(machine);
-        let mut words = printed.split_whitespace();
+        let mut words = join_command.split_whitespace();
         ensure!(words.next() == Some("pm") && words.next() == Some("agent"));
         let arguments: Vec<&str> = words.chain(settings.iter().map(String::as_str)).collect();
         let child = self.agent(machine, &arguments)?.spawn()?;
@@ -223,18 +226,18 @@ impl Admin {
         Ok(())
     }
 
-    /// What an agent says that is refused.
-    async fn refused(&self, machine: u16, printed: &str) -> Result<String> {
+    /// Runs a join command that must fail, and returns the agent's output.
+    async fn refused(&self, machine: u16, join_command: &str) -> Result<String> {
         let settings = self.settings(machine);
-        let words = printed.split_whitespace().skip(2);
-        let arguments: Vec<&str> = words.chain(settings.iter().map(String::as_str)).collect();
+        let arguments: Vec<&str> =
+            join_command.split_whitespace().skip(2).chain(settings.iter().map(String::as_str)).collect();
         let mut child = self.agent(machine, &arguments)?.spawn()?;
-        let ended = tokio::time::timeout(default_timeout(), child.wait()).await.context("the agent ends")??;
-        ensure!(ended.code() == Some(1), "the agent ended with {ended}");
+        let status = tokio::time::timeout(default_timeout(), child.wait()).await.context("the agent ends")??;
+        ensure!(status.code() == Some(1), "the agent ended with {status}");
         Ok(fs::read_to_string(self.log(machine))?)
     }
 
-    /// Waits until the cluster lists so many active nodes.
+    /// Waits until the cluster lists `count` active nodes.
     async fn wait_for_nodes(&self, count: usize) -> Result<Vec<Value>> {
         eventually(&format!("{count} nodes are listed"), || async {
             let nodes = self.json(&["node", "list"]).await.ok()?;
@@ -249,8 +252,7 @@ impl Admin {
     /// Removes a node that has died, as soon as each of its roles is known to be silent.
     async fn forget(&self, node: u16) -> Result<()> {
         eventually(&format!("node {node} can be removed"), || async {
-            let removed = self.pm(&["node", "remove", &node.to_string()]).await;
-            removed.ok()?.success().ok()
+            self.pm(&["node", "remove", &node.to_string()]).await.ok()?.success().ok()
         })
         .await
         .map(|_| ())
@@ -258,22 +260,25 @@ impl Admin {
     }
 
     fn logs(&self) -> String {
+        // A machine that was never started has no log.
         let output = |machine| fs::read_to_string(self.log(machine)).unwrap_or_default();
         (1..=4).map(|machine| format!("--- machine {machine}\n{}", output(machine))).collect()
     }
 }
 
 impl Drop for Admin {
-    /// Ends agents first, because a heart that runs starts again what is stopped.
+    /// Ends agents first, because a running heart would restart the applications that are stopped.
     fn drop(&mut self) {
         for (_, child) in &mut self.agents {
             if let Some(pid) = child.id().and_then(|pid| i32::try_from(pid).ok()) {
+                // This can only fail if the agent has already exited.
                 kill(Pid::from_raw(pid), Signal::SIGKILL).unwrap_or_default();
                 while matches!(child.try_wait(), Ok(None)) {
                     std::thread::yield_now();
                 }
             }
         }
+
         for machine in 1..=4 {
             if self.data(machine).join("heart").exists() {
                 stop_applications(&self.data(machine));
@@ -331,8 +336,8 @@ async fn machines_join_with_one_command_each() -> Result<()> {
     admin.pm(&["deploy", site.argument()?]).await?.success()?;
     for machine in 1..=3 {
         let mut connection = Connection::open(admin.router(machine).parse()?).await?;
-        let answer = connection.get("web.hello.default.localhost", "/").await?;
-        assert_eq!((answer.status, answer.text().as_str()), (200, "one"));
+        let response = connection.get("web.hello.default.localhost", "/").await?;
+        assert_eq!((response.status, response.text().as_str()), (200, "one"));
     }
     Ok(())
 }
@@ -343,32 +348,35 @@ async fn login_requires_the_ca_certificate_or_its_fingerprint() -> Result<()> {
     let created = admin.init().await?;
     admin.start(1)?;
     admin.wait_for_nodes(1).await?;
+
     let url = text(&created["api"])?;
     let token = text(&created["administrator_token"])?;
-    let other = admin.directory.path().join("another-person");
+    let other_home = admin.directory.path().join("another-person");
+
     let login = |arguments: Vec<String>| {
         let mut command = Command::new(pm_program()?);
-        command.args(["login", url]).args(arguments).env("XDG_CONFIG_HOME", &other).env("PM_TOKEN", token);
+        command.args(["login", url]).args(arguments).env("XDG_CONFIG_HOME", &other_home).env("PM_TOKEN", token);
         anyhow::Ok(command)
     };
 
-    let unknown = login(Vec::new())?.output().await?;
-    assert_eq!(unknown.status.code(), Some(1));
-    let output = String::from_utf8_lossy(&unknown.stderr).into_owned();
+    let without_ca = login(Vec::new())?.output().await?;
+    assert_eq!(without_ca.status.code(), Some(1));
+    let output = String::from_utf8_lossy(&without_ca.stderr).into_owned();
     assert!(output.contains("--ca"), "{output}");
-    let wrong = login(vec![format!("--fingerprint={}", "0".repeat(64))])?;
-    let wrong = { wrong }.output().await?;
-    assert_eq!(wrong.status.code(), Some(1));
-    let output = String::from_utf8_lossy(&wrong.stderr).into_owned();
+
+    let wrong_fingerprint = login(vec![format!("--fingerprint={}", "0".repeat(64))])?.output().await?;
+    assert_eq!(wrong_fingerprint.status.code(), Some(1));
+    let output = String::from_utf8_lossy(&wrong_fingerprint.stderr).into_owned();
     assert!(output.contains("the token was not sent"), "{output}");
 
     let authority = admin.data(1).join("tls/ca.pem");
-    for known in [format!("--ca={}", authority.display()), format!("--fingerprint={}", text(&created["fingerprint"])?)]
-    {
-        let printed = login(vec![known])?.output().await?;
-        let output = String::from_utf8_lossy(&printed.stderr).into_owned();
-        assert_eq!(printed.status.code(), Some(0), "{output}");
-        PmOutput::of(&other, &["node", "list"]).await?.success()?;
+    let ca_flag = format!("--ca={}", authority.display());
+    let fingerprint_flag = format!("--fingerprint={}", text(&created["fingerprint"])?);
+    for flag in [ca_flag, fingerprint_flag] {
+        let accepted = login(vec![flag])?.output().await?;
+        let output = String::from_utf8_lossy(&accepted.stderr).into_owned();
+        assert_eq!(accepted.status.code(), Some(0), "{output}");
+        PmOutput::of(&other_home, &["node", "list"]).await?.success()?;
     }
     Ok(())
 }
@@ -389,6 +397,7 @@ async fn an_agent_that_cannot_start_says_what_to_do() -> Result<()> {
     let created = admin.init().await?;
     let output = admin.init().await.unwrap_err().to_string();
     assert!(output.contains("already belongs to a node"), "{output}");
+
     let token = text(&created["token"])?;
     let truncated = format!("pm agent --join {}", &token[..token.len() - 40]);
     let output = admin.refused(2, &truncated).await?;
@@ -397,7 +406,7 @@ async fn an_agent_that_cannot_start_says_what_to_do() -> Result<()> {
 }
 
 impl Admin {
-    /// Makes machine 2 a heart of the cluster that runs.
+    /// Makes machine 2 join the running cluster as a heart.
     async fn join_a_heart(&mut self) -> Result<()> {
         let token = self.json(&["cluster", "token", "--roles", "heart"]).await?;
         self.join(2, text(&token["join_command"])?)?;
@@ -412,11 +421,12 @@ impl Admin {
         admin.start(1)?;
         admin.wait_for_nodes(1).await?;
         admin.join_a_heart().await?;
+
         let mut site = TestApp::site("hello", "one")?;
         site.set("/instances/0/quantity", 4.into())?;
         admin.pm(&["deploy", site.argument()?]).await?.success()?;
-        let before = admin.json(&["node", "show", "2"]).await?;
-        assert!(before["instances"].as_u64() > Some(0), "{before}");
+        let node = admin.json(&["node", "show", "2"]).await?;
+        assert!(node["instances"].as_u64() > Some(0), "{node}");
         Ok(admin)
     }
 }
@@ -469,7 +479,7 @@ async fn draining_is_not_suggested_for_a_dead_machine() -> Result<()> {
         output = refused.to_string();
     }
 
-    // A machine that was heard of a moment ago may run; in the end it was known to be silent.
+    // At first the machine may still count as running. This is the last refusal, when it was known to be silent.
     ensure!(output.contains("Node 2 has not reported"), "{output}");
     ensure!(!output.contains("drain"), "{output}");
     Ok(())
@@ -485,8 +495,9 @@ async fn an_empty_machine_leaves_and_is_forgotten() -> Result<()> {
 
     assert_eq!(drained["instances"], 0, "{drained}");
     let mut connection = Connection::open(admin.router(1).parse()?).await?;
-    let answer = connection.get("web.hello.default.localhost", "/").await?;
-    assert_eq!(answer.status, 200);
+    let response = connection.get("web.hello.default.localhost", "/").await?;
+    assert_eq!(response.status, 200);
+
     admin.pm(&["node", "remove", "2"]).await?.success()?;
     admin.wait_for_nodes(1).await?;
     let missing = admin.pm(&["node", "show", "2"]).await?.failure()?;
@@ -499,17 +510,19 @@ async fn dead_pacemaker_can_be_removed_but_a_live_one_is_protected() -> Result<(
     let mut admin = Admin::with_three_pacemakers().await?;
     let output = admin.pm(&["cluster", "remove", "9"]).await?.failure()?;
     assert!(output.stderr.contains("pm cluster status"), "{}", output.stderr);
-    // One that lives leaves the group by its own command.
+
+    // A live pacemaker must leave the group with `pm cluster remove`.
     let output = admin.pm(&["node", "remove", "2"]).await?.failure()?;
     assert!(output.stderr.contains("pm cluster remove 2"), "{}", output.stderr);
     admin.kill_one(3).await?;
 
     let refused = admin.pm(&["cluster", "remove", "2"]).await?.failure()?;
     assert!(refused.stderr.contains("majority"), "{}", refused.stderr);
-    let printed = admin.pm(&["cluster", "remove", "3"]).await?.success()?;
+    let removal = admin.pm(&["cluster", "remove", "3"]).await?.success()?;
 
-    assert!(printed.stdout.contains("pm node remove 3"), "{}", printed.stdout);
-    // Somebody who is not sure types it again.
+    assert!(removal.stdout.contains("pm node remove 3"), "{}", removal.stdout);
+
+    // An admin who is not sure may repeat the command.
     admin.pm(&["cluster", "remove", "3"]).await?.success()?;
     let status = eventually("the group is the two that remain", || async {
         let status = admin.json(&["cluster", "status"]).await.ok()?;
@@ -519,14 +532,16 @@ async fn dead_pacemaker_can_be_removed_but_a_live_one_is_protected() -> Result<(
     })
     .await
     .with_context(|| admin.logs())?;
+
     let problems = status["problems"].to_string();
     assert!(problems.contains("even number"), "{status}");
+
     admin.wait_for_nodes(2).await?;
     admin.forget(3).await?;
     let nodes = admin.json(&["node", "list"]).await?;
     assert_eq!(nodes.as_array().map(Vec::len), Some(2), "{nodes}");
-    let created = admin.pm(&["workspace", "create", "after"]).await?;
-    created.success()?;
+
+    admin.pm(&["workspace", "create", "after"]).await?.success()?;
 
     admin.kill_one(2).await?;
 
@@ -538,6 +553,7 @@ async fn dead_pacemaker_can_be_removed_but_a_live_one_is_protected() -> Result<(
     })
     .await
     .with_context(|| admin.logs())?;
+
     let output = admin.pm(&["workspace", "create", "late"]).await?.failure()?;
     assert!(output.stderr.contains("no pacemaker leads"), "{}", output.stderr);
     assert!(output.stderr.contains("pm cluster status"), "{}", output.stderr);
@@ -562,9 +578,10 @@ async fn certificates_renew_automatically_even_after_a_long_power_cut() -> Resul
         .await
         .with_context(|| admin.logs())?;
     }
+
     admin.kill().await?;
     let before = admin.certificate(2)?;
-    // The fault: nobody runs until every certificate has ended.
+    // No agent runs until every certificate has expired. The timeout is the expected result.
     tokio::time::timeout(LIFETIME, std::future::pending::<()>()).await.ok();
     admin.start(2)?;
     admin.start(1)?;

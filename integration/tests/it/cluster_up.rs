@@ -49,10 +49,10 @@ async fn open_firewall(servers: &Servers, server: &str, message: &str) -> Result
     servers.run(&format!("ssh {server} '{}'", commands.join("\n"))).await.map(drop)
 }
 
-async fn close_firewall(servers: &Servers, server: &str, open: &str) -> Result<()> {
+async fn close_firewall(servers: &Servers, server: &str, open_ports: &str) -> Result<()> {
     let rules = format!(
         "table inet filter {{ chain input {{ type filter hook input priority 0; policy drop; \
-         iif lo accept; ct state established accept; tcp dport {{ {open} }} accept; }}; }}"
+         iif lo accept; ct state established accept; tcp dport {{ {open_ports} }} accept; }}; }}"
     );
     servers
         .run(&format!("echo '{rules}' | ssh {server} 'apt-get -qq install nftables </dev/null; nft -f -'"))
@@ -84,12 +84,13 @@ async fn servers_are_installed_over_a_bad_connection_and_uninstalled_without_a_t
     fs::create_dir_all(servers.directory().join("notes/site"))?;
     fs::write(servers.directory().join("notes/site/index.html"), "notes")?;
     fs::write(servers.directory().join("notes/manifest.yml"), NOTES)?;
+
     let steps = "install_over_a_bad_connection needed_node_is_refused drained_node_is_uninstalled \
                  data_stays_and_comes_back older_server_keeps_what_is_unknown";
     servers.run_steps("uninstall.sh", ":", steps).await
 }
 
-/// After its death, commands neither wait for the first server nor print its address.
+/// After the first server has died, commands neither wait for it nor print its address.
 async fn first_server_is_forgotten(servers: &Servers) -> Result<()> {
     servers.network.cut_power(&[1])?;
     servers.run("until pm node list | grep down; do :; done").await?;
@@ -97,6 +98,7 @@ async fn first_server_is_forgotten(servers: &Servers) -> Result<()> {
         .run("grep answered .config/paasmaker/login.json; pm user invite laura --role viewer | grep 'pm login'")
         .await?;
     ensure!(!login.contains(&servers.port(1, 4250).to_string()), "{login}");
+
     let advice = format!("`pm cluster hostname {}`", servers.hostname(2));
     ensure_contains(&servers.run("pm up --minimal two three").await?, &[&advice, "will work when HTTP does"])
 }
@@ -106,11 +108,12 @@ async fn close_ports_and_encrypt(servers: &Servers, advice: &str) -> Result<()> 
     let connect = format!("timeout 2 bash -c ': </dev/tcp/{}/20000'", servers.network.address(2));
     let line = format!("pm runtime add network; {connect}; pm cluster firewall close; while {connect}; do :; done");
     servers.run(&line).await?;
+
     let output = run_under(servers, "pm cluster encrypt", |router, host| Load::start(router, host, 2)).await?;
     ensure_contains(&output, &["is encrypted"])
 }
 
-/// Runs a command while each of three machines gets requests, of which none may fail.
+/// Runs a command while each of three machines gets requests, none of which may fail.
 async fn run_under(servers: &Servers, command: &str, load: fn(SocketAddr, &str) -> Load) -> Result<String> {
     let host = "web.hello.default.example.test";
     let loads = [1, 2, 3].map(|machine| load(servers.port(machine, 80), host));
@@ -141,8 +144,9 @@ async fn upgrade_from(release: Released) -> Result<()> {
     require(&[need::RELEASED_PROGRAMS]);
     let servers = Servers::boot(4).await?;
     let released = release.program(servers.directory())?;
+
     let api = servers.port(1, 4250);
-    let by_hand = format!(
+    let manual_setup = format!(
         r#"old={}
         for server in one two three; do
             ssh $server 'cat >/usr/local/bin/pm; chmod +x /usr/local/bin/pm' <$old
@@ -158,24 +162,26 @@ async fn upgrade_from(release: Released) -> Result<()> {
         done"#,
         released.display()
     );
-    servers.run(&by_hand).await?;
+    servers.run(&manual_setup).await?;
     eventually("three pacemakers vote", || async {
         let members = status(&servers).await.ok()?.members;
-        (members.iter().filter(|one| one.part == MemberPart::Voter).count() == 3).then_some(())
+        (members.iter().filter(|member| member.part == MemberPart::Voter).count() == 3).then_some(())
     })
     .await?;
+
     servers.run(&format!("{0} deploy {HELLO}; {0} scale hello web=3", released.display())).await?;
     let before = status(&servers).await?;
 
     // The released router closes kept connections without notice.
     let output = run_under(&servers, "pm cluster upgrade", Load::start_without_keep_alive).await?;
 
-    let last = output.lines().rfind(|line| line.contains("upgrading"));
+    let last_upgrade = output.lines().rfind(|line| line.contains("upgrading"));
     let leader = before.leader.context("a leader")?;
     let expected = format!("node {leader} from 0.1.0");
-    ensure_contains(last.unwrap_or_default(), &[&expected, " to 0.1.0+"])?;
+    ensure_contains(last_upgrade.unwrap_or_default(), &[&expected, " to 0.1.0+"])?;
     ensure!(status(&servers).await?.protocol > before.protocol);
-    // Later releases do that for a new cluster.
+
+    // Later versions of `pm` close the ports and encrypt the traffic when they create a cluster.
     if release.protocol < Released::FOURTH.protocol {
         close_ports_and_encrypt(&servers, &output).await?;
     }
@@ -200,6 +206,7 @@ async fn a_cluster_and_its_data_come_back_after_every_machine_is_lost() -> Resul
     fs::write(directory.join("notes/manifest.yml"), NOTES)?;
     fs::create_dir_all(directory.join("buckets/backups"))?;
     let bucket = serve_at(&directory.join("buckets"), servers.network.observer()).await?;
+
     let output = servers
         .run(&format!(
             r#"pm up --minimal one
@@ -229,6 +236,7 @@ async fn a_cluster_and_its_data_come_back_after_every_machine_is_lost() -> Resul
             "s3://backups/cluster/clusters/",
         ],
     )?;
+
     for (line, reason) in [
         ("pm up --minimal two --restore cluster.tar --yes", "still running"),
         ("pm up --minimal one --restore cluster.tar --yes", "may have newer data"),
@@ -247,6 +255,7 @@ async fn a_cluster_and_its_data_come_back_after_every_machine_is_lost() -> Resul
     // The last line is in a backup that is newer than the cluster's.
     servers.serves(3, (&host, "/note.txt"), "remember\nmore").await?;
     ensure_contains(&servers.run("pm run notes -- printenv TOKEN").await?, &["hush-4711"])?;
+
     // A second run must not replace what was written since.
     servers.run("pm run notes -- sh -c 'echo later >/data/files/note'").await?;
     ensure_contains(&servers.try_run(restore).await?.failure()?.stderr, &["may have newer data"])?;
@@ -261,12 +270,12 @@ mod gate {
     #[tokio::test]
     async fn an_empty_server_serves_an_application_and_later_gets_a_domain() -> Result<()> {
         let servers = Servers::boot(1).await?;
-        let generated = format!("web.hello.default.{}", servers.hostname(1));
+        let generated_host = format!("web.hello.default.{}", servers.hostname(1));
 
         let started = Instant::now();
         let output = servers.run("pm up --minimal one").await?;
         servers.run(&format!("pm deploy {HELLO}")).await?;
-        servers.serves(1, (&generated, "/"), "Hello").await?;
+        servers.serves(1, (&generated_host, "/"), "Hello").await?;
         println!("from nothing to the first response: {:?}\n{output}", started.elapsed());
         let console = format!("Console  https://paasmaker.{}/", servers.hostname(1));
         ensure_contains(
@@ -277,19 +286,20 @@ mod gate {
         let transcript = output.replace(&servers.hostname(1), "HOSTNAME");
         crate::transcripts::compare("up", "up --minimal one", &transcript)?;
 
-        let state =
+        let show_state =
             "ssh one 'systemctl show -p MainPID paasmaker; ls -i /usr/local/bin/pm'; pm user token list | wc -l";
-        let before = servers.run(state).await?;
+        let before = servers.run(show_state).await?;
         let again = servers.run("pm up --minimal one").await?;
         ensure!(!again.contains("one: "), "{again}");
-        ensure!(servers.run(state).await? == before);
+        ensure!(servers.run(show_state).await? == before);
         ensure_contains(&servers.run("ssh one 'pm up --minimal && pm status'").await?, &["hello"])?;
 
         servers.run("pm user invite laura --role viewer; pm user key add key.pub --user laura").await?;
         ensure_contains(&servers.run("ssh -p 2222 pm@one status").await?, &["hello"])?;
 
-        let load = Load::start(servers.port(1, 80), &generated, 2);
+        let load = Load::start(servers.port(1, 80), &generated_host, 2);
         load.wait_for(10).await?;
+
         servers.run("pm cluster hostname apps.example.test").await?;
         servers.serves(1, ("web.hello.default.apps.example.test", "/"), "Hello").await?;
         for hostname in ["apps.example.test", &servers.hostname(1)] {
@@ -326,10 +336,12 @@ mod soak {
         // Each run is killed, with its `ssh`, as soon as it has begun a step.
         for step in ["uploading", "creating"] {
             let line = format!(
-                "setsid pm up --minimal one 2>log & until grep -qs {step} log; do kill -0 $!; done; kill -9 -- -$!; rm log"
+                "setsid pm up --minimal one 2>log & until grep -qs {step} log; do kill -0 $!; done; kill -9 -- -$!; \
+                 rm log"
             );
             servers.run(&line).await?;
         }
+
         for blocked in ["one", "one", "two"] {
             let error = servers.try_run("pm up --minimal one two three").await?.failure()?.stderr;
             ensure_contains(&error, &["A firewall", blocked])?;
@@ -339,13 +351,18 @@ mod soak {
         let output = servers.run("pm up --minimal one two three").await?;
 
         let members = status(&servers).await?.members;
-        ensure!(members.iter().filter(|one| one.part == MemberPart::Voter).count() == 3, "{members:?}");
+        ensure!(members.iter().filter(|member| member.part == MemberPart::Voter).count() == 3, "{members:?}");
         ensure_contains(&output, &["two is behind a firewall that blocks visitors", "three uses port 4253"])?;
         open_firewall(&servers, "two", &output).await?;
-        let server = output.lines().skip_while(|line| line.trim() != "server {");
-        let server: Vec<&str> = server.take_while(|line| line.starts_with("    ")).collect();
-        configure(&server.join("\n"))?;
+
+        let server_block: Vec<&str> = output
+            .lines()
+            .skip_while(|line| line.trim() != "server {")
+            .take_while(|line| line.starts_with("    "))
+            .collect();
+        configure(&server_block.join("\n"))?;
         servers.run(&format!("{nginx} -s reload; pm deploy {HELLO}")).await?;
+
         let host = format!("web.hello.default.{}", servers.hostname(1));
         for machine in 1..=3 {
             servers.serves(machine, (&host, "/"), "Hello").await?;
@@ -363,16 +380,17 @@ mod soak {
     async fn upgrade_stops_at_a_machine_that_stays_down_and_explains_how_to_revert() -> Result<()> {
         let servers = Servers::boot(2).await?;
         servers.run(&format!("pm up --minimal one two; pm deploy {HELLO}; echo newer >>bin/pm")).await?;
-        let state = "ssh one sha256sum /usr/local/bin/pm";
-        let before = servers.run(state).await?;
-        // Stands for a new program that does not work on this machine.
+        let show_checksum = "ssh one sha256sum /usr/local/bin/pm";
+        let before = servers.run(show_checksum).await?;
+
+        // This simulates a new program that does not work on this machine.
         let refusal = r"[Service]\nExecStartPre=sh -c \x22! tail -c 6 /usr/local/bin/pm | grep -q newer\x22\n";
         let units = "/etc/systemd/system/paasmaker.service.d";
         servers.run(&format!("printf '{refusal}' | ssh two 'mkdir -p {units}; cat >{units}/refusal.conf'")).await?;
 
         let error = servers.try_run("pm cluster upgrade").await?.failure()?.stderr;
 
-        ensure!(servers.run(state).await? == before, "the leader was changed");
+        ensure!(servers.run(show_checksum).await? == before, "the leader was changed");
         let (_, rollback) = error.split_once("on two, as root: ").context(error.clone())?;
         fs::write(servers.directory().join("back"), rollback.lines().next().unwrap_or_default())?;
         servers.run("ssh two sh <back").await?;

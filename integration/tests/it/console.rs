@@ -23,8 +23,9 @@ use testing::{need, require};
 use tokio::process::Command;
 
 use crate::repositories::{Forge, PASSWORD};
+use crate::support::http_client;
 
-/// How long a day may take: a browser and some deployments without optimisation, beside other tests.
+/// How long a script may take. It runs a browser and several deployments in an unoptimized build, beside other tests.
 const TIMEOUT: Duration = Duration::from_secs(600);
 
 fn scripts_dir() -> PathBuf {
@@ -34,7 +35,7 @@ fn scripts_dir() -> PathBuf {
 /// Runs a script in the browser.
 pub(crate) async fn run_script(script: &str, dev: &DevProcess, arguments: &[&str]) -> Result<()> {
     let modules = need::PLAYWRIGHT.path();
-    let output = Command::new("node")
+    let run = Command::new("node")
         .arg(scripts_dir().join(script).with_extension("mjs"))
         .arg(modules)
         .arg(dev.directory())
@@ -43,9 +44,10 @@ pub(crate) async fn run_script(script: &str, dev: &DevProcess, arguments: &[&str
         .stdin(Stdio::null())
         .kill_on_drop(true)
         .output();
-    let output = tokio::time::timeout(TIMEOUT, output).await??;
-    let text = String::from_utf8_lossy(&output.stderr);
-    ensure!(output.status.success(), "{text}");
+    let output = tokio::time::timeout(TIMEOUT, run).await??;
+
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    ensure!(output.status.success(), "{stderr}");
     Ok(())
 }
 
@@ -80,13 +82,18 @@ async fn first_day_needs_only_a_browser() -> Result<()> {
     require(&[need::NODE, need::CHROMIUM, need::PLAYWRIGHT, need::POSTGRES, need::VENV]);
     let dev = DevProcess::start().await?;
     let archive = dev.directory().join("shop.tar.gz");
-    let mut tar = Command::new("tar");
     std::fs::write(dev.directory().join("Procfile"), "web: python3 app.py $PORT")?;
     std::fs::write(dev.directory().join("requirements.txt"), "")?;
-    tar.current_dir(dev.directory()).arg("czf").arg(&archive);
-    ensure!(
-        tar.args(["Procfile", "requirements.txt", "-C"]).arg(scripts_dir()).arg("app.py").status().await?.success()
-    );
+    let tar_status = Command::new("tar")
+        .current_dir(dev.directory())
+        .arg("czf")
+        .arg(&archive)
+        .args(["Procfile", "requirements.txt", "-C"])
+        .arg(scripts_dir())
+        .arg("app.py")
+        .status()
+        .await?;
+    ensure!(tar_status.success());
     let invitation = invite(&dev, "grace").await?;
 
     let base = format!("http://paasmaker.localhost:{}", dev.router()?.port());
@@ -103,6 +110,7 @@ async fn failure_leads_with_its_error_and_the_missing_variable() -> Result<()> {
     let dev = DevProcess::start().await?;
     let project = dev.directory().join("project");
     std::fs::create_dir(&project)?;
+
     let crash = "import os\nprint('loading\\n' * 40, flush=True)\nos.environ['MAIL_FROM']\n";
     let established = "established-shop-with-a-long-name";
     for (name, start) in [("fresh", crash), (established, ""), (established, crash)] {
@@ -122,12 +130,10 @@ async fn failure_leads_with_its_error_and_the_missing_variable() -> Result<()> {
 }
 
 fn browser() -> Result<reqwest::Client> {
-    let browser = reqwest::Client::builder().no_proxy();
-    let browser = browser.redirect(reqwest::redirect::Policy::none());
-    Ok(browser.build()?)
+    Ok(http_client().redirect(reqwest::redirect::Policy::none()).build()?)
 }
 
-/// What a form answers that the administrator sends: whether it was done, and the text.
+/// Sends an empty form as the administrator. Returns the status and the text of the response.
 pub(crate) async fn send(dev: &DevProcess, path: &str) -> Result<(StatusCode, String)> {
     send_body(dev, path, Vec::new()).await
 }
@@ -135,11 +141,12 @@ pub(crate) async fn send(dev: &DevProcess, path: &str) -> Result<(StatusCode, St
 /// Signs in as the administrator, and returns the session's cookie.
 async fn session_cookie(dev: &DevProcess) -> Result<String> {
     let opened = dev.client()?.change(&OPEN_CONSOLE, (), &(), None).await?;
-    let (browser, api) = (browser()?, dev.api()?);
+    let browser = browser()?;
+    let api = dev.api()?;
     let url = format!("{api}{}", opened.path.reveal());
     let signed_in = browser.get(url).send().await?;
-    let cookie = signed_in.headers().get("set-cookie");
-    let cookie = cookie.context("the browser is signed in")?.to_str()?;
+
+    let cookie = signed_in.headers().get("set-cookie").context("the browser is signed in")?.to_str()?;
     let session = cookie.split(';').next().unwrap_or_default();
     Ok(session.to_owned())
 }
@@ -147,27 +154,33 @@ async fn session_cookie(dev: &DevProcess) -> Result<String> {
 /// The HTML of a page, as the administrator sees it.
 pub(crate) async fn read(dev: &DevProcess, path: &str) -> Result<String> {
     let session = session_cookie(dev).await?;
-    let request = browser()?.get(format!("{}{path}", dev.api()?));
-    let response = request.header("cookie", session).send().await?;
+    let response = browser()?.get(format!("{}{path}", dev.api()?)).header("cookie", session).send().await?;
     Ok(response.error_for_status()?.text().await?)
 }
 
 /// Sends a form with its fields, and perhaps a file.
 async fn send_body(dev: &DevProcess, path: &str, body: Vec<u8>) -> Result<(StatusCode, String)> {
     let session = session_cookie(dev).await?;
-    let (browser, api) = (browser()?, dev.api()?);
-    let form = browser.post(format!("{api}{path}"));
-    // As browsers do.
-    let form = form.header("accept-encoding", "gzip");
-    let form = form.header("sec-fetch-site", "same-origin");
-    let form = form.header("content-type", "application/x-www-form-urlencoded");
-    let answer = form.header("cookie", session).body(body).send().await?;
-    if !answer.headers().contains_key("content-encoding") {
-        return Ok((answer.status(), answer.text().await?));
+    let browser = browser()?;
+    let api = dev.api()?;
+    // These are the headers that a browser sends.
+    let response = browser
+        .post(format!("{api}{path}"))
+        .header("accept-encoding", "gzip")
+        .header("sec-fetch-site", "same-origin")
+        .header("content-type", "application/x-www-form-urlencoded")
+        .header("cookie", session)
+        .body(body)
+        .send()
+        .await?;
+    if !response.headers().contains_key("content-encoding") {
+        return Ok((response.status(), response.text().await?));
     }
-    let (status, packed) = (answer.status(), answer.bytes().await?);
+
+    let status = response.status();
+    let compressed = response.bytes().await?;
     let mut text = String::new();
-    GzDecoder::new(&packed[..]).read_to_string(&mut text)?;
+    GzDecoder::new(&compressed[..]).read_to_string(&mut text)?;
     Ok((status, text))
 }
 
@@ -188,7 +201,7 @@ async fn a_user_runs_at_most_ten_commands_at_once() -> Result<()> {
     let running = try_join_all((0..10).map(|_| start())).await?;
     let refused = start().await?;
 
-    ensure!(running.iter().all(|one| one.status().is_success()));
+    ensure!(running.iter().all(|response| response.status().is_success()));
     ensure!(refused.status() == StatusCode::CONFLICT);
     dev.mark_passed();
     Ok(())
@@ -207,21 +220,20 @@ mod gate {
         let first = browser.get(&url).send().await?;
         let second = browser.get(&url).send().await?;
 
-        let cookie = first.headers().get("set-cookie");
-        let cookie = cookie.context("the browser is signed in")?.to_str()?;
+        let cookie = first.headers().get("set-cookie").context("the browser is signed in")?.to_str()?;
         ensure!(cookie.contains("HttpOnly") && cookie.contains("SameSite=Lax"));
         ensure!(second.headers().get("set-cookie").is_none());
+
         let session = cookie.split(';').next().unwrap_or_default();
-        let page = browser.get(dev.api()?).header("cookie", session);
-        let page = page.send().await?;
+        let page = browser.get(dev.api()?).header("cookie", session).send().await?;
         let policy = page.headers().get("content-security-policy");
         ensure!(policy.is_some_and(|policy| !policy.as_bytes().windows(6).any(|part| part == b"unsafe")));
         ensure!(page.text().await?.contains("Sign out"));
 
-        // A page of an application, which is another site of the same domain.
-        let restart = format!("{}/sign-out", dev.api()?);
-        let forged = browser.post(restart).header("cookie", session);
-        let forged = forged.header("sec-fetch-site", "same-site").send().await?;
+        // This request comes from a page of an application, which is another site of the same domain.
+        let sign_out = format!("{}/sign-out", dev.api()?);
+        let forged =
+            browser.post(sign_out).header("cookie", session).header("sec-fetch-site", "same-site").send().await?;
         ensure!(forged.status() == 403);
         dev.mark_passed();
         Ok(())

@@ -1,4 +1,4 @@
-//! What a process sees, exactly as manifest.md says; and that no string becomes a command.
+//! A process gets exactly the environment that manifest.md specifies, and no string is ever run as a command.
 
 use std::collections::BTreeMap;
 
@@ -9,8 +9,8 @@ use serde_json::{Value, json};
 use crate::support::deploy;
 
 async fn environment(dev: &DevProcess, application: &str) -> Result<BTreeMap<String, String>> {
-    let answer = dev.get(&DevProcess::host(application), "/environment").await?;
-    serde_json::from_str(&answer.text()).context("reading the environment")
+    let response = dev.get(&DevProcess::host(application), "/environment").await?;
+    serde_json::from_str(&response.text()).context("reading the environment")
 }
 
 #[tokio::test]
@@ -69,6 +69,7 @@ async fn user_input_is_never_executed_as_a_command() -> Result<()> {
     dev.pm(&["workspace", "create", "evil", "--name", "; touch $HOME", "--tag", &format!("k={attack}")])
         .await?
         .success()?;
+
     let mut application = TestApp::server("victim", "body")?;
     application.set("/application/env", json!({ "ATTACK": attack }))?;
     application.set("/application/tags", json!({ "attack": attack }))?;
@@ -87,17 +88,18 @@ async fn user_input_is_never_executed_as_a_command() -> Result<()> {
 
     dev.pm(&["--workspace", "evil", "deploy", application.argument()?]).await?.success()?;
 
-    let answer = dev.get("web.victim.evil.localhost", "/environment").await?;
-    let environment: BTreeMap<String, String> = serde_json::from_str(&answer.text())?;
+    let response = dev.get("web.victim.evil.localhost", "/environment").await?;
+    let environment: BTreeMap<String, String> = serde_json::from_str(&response.text())?;
     assert_eq!(environment["ATTACK"], attack);
     let services: Value = serde_json::from_str(&environment["PM_SERVICES"])?;
     assert_eq!(services["variables"]["attack"], json!(attack));
     let metadata: Value = serde_json::from_str(&environment["PM_METADATA"])?;
     assert_eq!(metadata["workspace"]["k"], json!(attack));
     assert!(!marker.exists());
+
     for host in ["$(id)", "a;b", "../x", "web.victim.evil.localhost/../../x"] {
-        let answer = dev.get(host, "/").await?;
-        assert!(answer.status >= 400, "{host}: {answer:?}");
+        let response = dev.get(host, "/").await?;
+        assert!(response.status >= 400, "{host}: {response:?}");
     }
     dev.mark_passed();
     Ok(())
@@ -147,6 +149,7 @@ mod gate {
             serde_json::from_str::<Value>(&environment["PM_SERVICES"])?,
             json!({ "variables": { "one": "two", "three": 3, "provider": "paasmaker.service.parameters" } })
         );
+
         let port = instance.port.context("it has a port")?.to_string();
         assert_eq!((&environment["PM_PORT"], &environment["PORT"]), (&port, &port));
         assert_eq!(environment["PM_INSTANCE"], instance.id.to_string());

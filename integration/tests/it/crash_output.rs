@@ -1,32 +1,35 @@
-//! Programs that die: `pm deploy`, `pm why`, `pm status` and `pm logs` say how, and what they said last.
+//! Programs that die: `pm deploy`, `pm why`, `pm status` and `pm logs` show how they died, and their last output.
 
 use anyhow::{Context as _, Result};
 use integration::{DevProcess, TestApp, eventually};
 
 use crate::support::deploy;
 
-/// What `pm` answers to each of the verbs that people ask, both streams together.
+/// Each diagnostic verb of `pm`, with its standard output and standard error together.
 async fn diagnostics(dev: &DevProcess, name: &str) -> Result<Vec<(String, String)>> {
-    let mut answers = Vec::new();
+    let mut outputs = Vec::new();
     for verb in ["why", "status", "logs"] {
         let output = dev.pm(&[verb, name]).await?.success()?;
-        answers.push((verb.to_owned(), format!("{}{}", output.stdout, output.stderr)));
+        outputs.push((verb.to_owned(), format!("{}{}", output.stdout, output.stderr)));
     }
-    Ok(answers)
+    Ok(outputs)
 }
 
-fn all_contain(answers: &[(String, String)], part: &str) {
-    for (verb, text) in answers {
+fn all_contain(outputs: &[(String, String)], part: &str) {
+    for (verb, text) in outputs {
         assert!(text.contains(part), "pm {verb} lacks {part:?}:\n{text}");
     }
 }
 
-/// The command that stands in backquotes in a message, such as `pm logs APP --instance 3`.
+/// The arguments of a command that a message has in backquotes, such as `pm logs APP --instance 3`.
 fn command<'a>(text: &'a str, prefix: &str) -> Result<Vec<&'a str>> {
-    let mut quoted = text.split('`').skip(1).step_by(2);
-    let command = quoted.find(|quoted| quoted.starts_with(prefix));
-    let words = command.with_context(|| format!("{prefix} is in:\n{text}"))?;
-    Ok(words.split(' ').skip(1).collect())
+    let command = text
+        .split('`')
+        .skip(1)
+        .step_by(2)
+        .find(|quoted| quoted.starts_with(prefix))
+        .with_context(|| format!("{prefix} is in:\n{text}"))?;
+    Ok(command.split(' ').skip(1).collect())
 }
 
 #[tokio::test]
@@ -37,19 +40,19 @@ async fn failed_deployment_can_be_inspected_afterwards() -> Result<()> {
     let code = format!("print('connecting'); exit('{{\"fatal\": \"no database\", \"stack\": \"{stack}\"}}')");
     application.file("app.py", &code)?;
 
-    let output = dev.pm(&["deploy", application.argument()?]).await?;
+    let output = dev.pm(&["deploy", application.argument()?]).await?.failure()?.stderr;
 
-    let output = output.failure()?.stderr;
     for part in ["exited with code 1 after ", "connecting", "\"fatal\": \"no database\""] {
         assert!(output.contains(part), "{part:?} is missing in:\n{output}");
     }
-    // Now, and when nothing but the log is left of the instance.
+
+    // The output is checked now, and again when only the log is left of the instance.
     for _ in 0..2 {
         let full_log = dev.pm(&command(&output, "pm logs")?).await?.success()?;
         assert!(full_log.stdout.contains(&stack), "{}", full_log.stdout);
-        let answers = diagnostics(&dev, "stillborn").await?;
-        all_contain(&answers, "exited with code 1 after ");
-        all_contain(&answers, "\"fatal\": \"no database\"");
+        let outputs = diagnostics(&dev, "stillborn").await?;
+        all_contain(&outputs, "exited with code 1 after ");
+        all_contain(&outputs, "\"fatal\": \"no database\"");
         eventually("its instance is gone", || async {
             let view = dev.application("stillborn").await.ok()?;
             (!view.gone.is_empty()).then_some(())
@@ -78,9 +81,9 @@ http.server.HTTPServer(address, http.server.SimpleHTTPRequestHandler).serve_fore
 
     dev.pm(&["scale", "shop", "web=0"]).await?.success()?;
 
-    let answers = diagnostics(&dev, "shop").await?;
-    all_contain(&answers, "job 17 was not finished\n");
-    all_contain(&answers, "exited with code 3 after ");
+    let outputs = diagnostics(&dev, "shop").await?;
+    all_contain(&outputs, "job 17 was not finished\n");
+    all_contain(&outputs, "exited with code 3 after ");
     let instance = dev.application("shop").await?.gone[0].id;
     let by_instance = ["logs", "shop", "--instance", &instance.to_string()];
     assert!(dev.pm(&by_instance).await?.success()?.stdout.contains("job 17"));
@@ -88,6 +91,7 @@ http.server.HTTPServer(address, http.server.SimpleHTTPRequestHandler).serve_fore
     dev.pm(&["delete", "shop", "--yes"]).await?.success()?;
     let log_dir = dev.data().join("heart/logs");
     eventually("the logs go with their application", || async {
+        // A directory that is missing has no logs either.
         let remaining = std::fs::read_dir(&log_dir).map(Iterator::count);
         (remaining.unwrap_or_default() == 0).then_some(())
     })
@@ -108,13 +112,13 @@ async fn restarted_instance_shows_why_it_crashed() -> Result<()> {
     eventually("it was restarted", || async {
         let instances = dev.instances("shop").await.ok()?;
         let instance = instances.first()?;
-        let runs = instance.state == common::instance::InstanceState::Running;
-        (runs && instance.restarts == 1).then_some(())
+        let is_running = instance.state == common::instance::InstanceState::Running;
+        (is_running && instance.restarts == 1).then_some(())
     })
     .await?;
 
-    let answers = diagnostics(&dev, "shop").await?;
-    all_contain(&answers, "killed by SIGSEGV (signal 11) after ");
+    let outputs = diagnostics(&dev, "shop").await?;
+    all_contain(&outputs, "killed by SIGSEGV (signal 11) after ");
     dev.mark_passed();
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! Crons: they fire at minutes of the wall clock, and the application writes down who came.
+//! Crons: they fire at minutes of the wall clock, and the application records each call.
 
 mod by_hand;
 mod commands;
@@ -12,11 +12,11 @@ use anyhow::{Context as _, Result, ensure};
 use common::api::{CronRunState, CronRunView, CronView};
 use integration::{Call, DevOptions, DevProcess, PmOutput, Receiver, Slot, eventually};
 
-/// The application of all stories.
+/// The application of all these tests.
 const APP: &str = "chores";
-/// Once a year: the story asks for it itself.
+/// A schedule that fires once a year, for crons that the test starts itself.
 const MANUAL: &str = "59 23 31 12 *";
-/// What a story does before its minute takes less, also on two busy cores.
+/// Longer than a test needs to prepare for its scheduled minute, even on two busy cores.
 const PREPARATION: Duration = Duration::from_secs(35);
 
 /// Starts a cluster whose clock is set for a slot.
@@ -24,7 +24,7 @@ async fn start_before(slot: Slot) -> Result<DevProcess> {
     DevProcess::start_with(DevOptions { seconds_ahead: slot.seconds_ahead(), ..DevOptions::default() }).await
 }
 
-/// Types a command and reads its JSON.
+/// Runs a command and reads its JSON.
 async fn json<T: serde::de::DeserializeOwned>(dev: &DevProcess, arguments: &[&str]) -> Result<T> {
     let arguments = [arguments, &["--format", "json"]].concat();
     dev.pm(&arguments).await?.success()?.json()
@@ -51,7 +51,7 @@ async fn finished_run(dev: &DevProcess, cron: &str) -> Result<CronRunView> {
     .await
 }
 
-/// Waits until a URI has been called so often.
+/// Waits until a URI has been called at least `times` times.
 async fn wait_for_calls(receiver: &Receiver, uri: &str, times: usize) -> Result<Vec<Call>> {
     eventually(&format!("{uri} is called {times} times"), || async {
         let calls = receiver.calls_of(uri).ok()?;
@@ -60,16 +60,18 @@ async fn wait_for_calls(receiver: &Receiver, uri: &str, times: usize) -> Result<
     .await
 }
 
-/// What the cluster has recorded of a run is what the application saw.
+/// Checks that the cluster's record of a run matches the calls that the application received.
 fn check_matches(run: &CronRunView, calls: &[Call]) -> Result<()> {
     let calls: Vec<&Call> = calls.iter().filter(|call| call.run == run.id.0).collect();
     let attempts: Vec<u32> = calls.iter().map(|call| call.attempt).collect();
     let expected: Vec<u32> = (1..=run.attempts).collect();
     ensure!(attempts == expected, "{run:?} was recorded, and {calls:?} arrived");
+
     for call in &calls {
         ensure!(call.is_signed, "not signed: {call:?}");
         ensure!(call.scheduled == run.scheduled.to_string(), "{call:?}");
     }
+
     if run.state == CronRunState::Succeeded {
         let last = calls.last().context("what succeeded was called")?;
         ensure!(last.status == Some(200), "{run:?}, {last:?}");

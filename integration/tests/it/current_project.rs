@@ -17,7 +17,8 @@ mod gate {
 
     #[tokio::test]
     async fn everyday_commands_work_below_a_manifest_without_a_name() -> Result<()> {
-        let (dev, app) = (DevProcess::start().await?, TestApp::site("shop", "hello")?);
+        let dev = DevProcess::start().await?;
+        let app = TestApp::site("shop", "hello")?;
         let below = app.path().join("below");
         fs::create_dir(&below)?;
         pm(&dev, app.path(), "workspace set default --env REGION=north").await?.success()?;
@@ -49,7 +50,8 @@ mod gate {
 
     #[tokio::test]
     async fn directory_never_stands_for_the_application_of_another_project() -> Result<()> {
-        let (dev, root) = (DevProcess::start().await?, tempfile::tempdir()?);
+        let dev = DevProcess::start().await?;
+        let root = tempfile::tempdir()?;
         let [first, second] = ["first/site", "second/site"].map(|path| root.path().join(path));
         for directory in [&first, &second] {
             fs::create_dir_all(directory)?;

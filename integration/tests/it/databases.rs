@@ -37,7 +37,7 @@ use tokio::process::Command;
 
 use crate::support::deploy;
 
-/// A manifest of 2013, but for the programs of today: it counts its starts in a table.
+/// An application with a manifest in the format of 2013 and current programs. It counts its starts in a table.
 pub(crate) fn application(name: &str, plugin: &str, count: &str) -> Result<TestApp> {
     let site = TestApp::site(name, "ready")?;
     let manifest = format!(
@@ -72,7 +72,7 @@ async fn read(dev: &DevProcess, application: &str, path: &str) -> Result<String>
     Ok(answer.text().trim().to_owned())
 }
 
-/// `pm` with a file as input or output.
+/// Runs `pm` with files in the test's directory as its standard input and output.
 async fn piped(dev: &DevProcess, arguments: &[&str], input: Option<&str>, output: &str) -> Result<()> {
     let mut command = Command::new(pm_program()?);
     command.args(arguments).env("XDG_CONFIG_HOME", dev.directory().join("config"));
@@ -81,13 +81,14 @@ async fn piped(dev: &DevProcess, arguments: &[&str], input: Option<&str>, output
         None => Stdio::null(),
     });
     command.stdout(fs::File::create(dev.directory().join(output))?).stderr(Stdio::piped());
-    let printed = command.spawn()?.wait_with_output().await?;
-    let text = String::from_utf8_lossy(&printed.stderr).into_owned();
-    anyhow::ensure!(printed.status.success(), "pm {arguments:?}: {text}");
+
+    let result = command.spawn()?.wait_with_output().await?;
+    let stderr = String::from_utf8_lossy(&result.stderr).into_owned();
+    anyhow::ensure!(result.status.success(), "pm {arguments:?}: {stderr}");
     Ok(())
 }
 
-/// What one application has, another can get only by a file.
+/// Another application can get the data of `shop` only through an exported file.
 async fn check_export_import(dev: &DevProcess, database: &Value, port: u16) -> Result<()> {
     let other = application("other", POSTGRES, "true")?;
     deploy(dev, &other).await?;
@@ -117,8 +118,7 @@ async fn check_export_import(dev: &DevProcess, database: &Value, port: u16) -> R
 
     let local = addresses::local_url(url, port)?;
     for format in ["--format=custom", "--format=tar"] {
-        let mut archive = Command::new("pg_dump");
-        let archive = archive.args([format, local.as_str()]).output().await?;
+        let archive = Command::new("pg_dump").args([format, local.as_str()]).output().await?;
         fs::write(dev.directory().join("archive"), archive.stdout)?;
         piped(dev, &import, Some("archive"), "said").await?;
         assert_eq!(dev.pm(&run).await?.success()?.stdout, "2\n", "{format}");
@@ -136,6 +136,7 @@ async fn application_from_2013_gets_a_postgres_database() -> Result<()> {
 
     deploy(&dev, &shop).await?;
     assert_eq!(read(&dev, "shop", "/count").await?, "1");
+
     deploy(&dev, &shop).await?;
     assert_eq!(read(&dev, "shop", "/count").await?, "2");
     let services: Value = serde_json::from_str(&read(&dev, "shop", "/services").await?)?;
@@ -146,35 +147,37 @@ async fn application_from_2013_gets_a_postgres_database() -> Result<()> {
     for (key, value) in expected {
         assert_eq!(database[key], value);
     }
-    // Nothing of it can be read where the cluster keeps its state.
+
+    // The password cannot be read in the directory where the cluster keeps its state.
     let password = database["password"].as_str().context("it has a password")?;
-    let found = Command::new("grep").args(["-rq", password]).arg(dev.data().join("pacemaker")).status();
-    assert!(!found.await?.success());
+    let grep = Command::new("grep").args(["-rq", password]).arg(dev.data().join("pacemaker")).status();
+    assert!(!grep.await?.success());
 
     check_export_import(&dev, database, server.port).await?;
 
-    let busy = dev.pm(&["offer", "remove", POSTGRES]).await?.failure()?.stderr;
-    assert!(busy.contains("2 applications have services"), "{busy}");
+    let refusal = dev.pm(&["offer", "remove", POSTGRES]).await?.failure()?.stderr;
+    assert!(refusal.contains("2 applications have services"), "{refusal}");
     for name in ["shop", "other"] {
         dev.pm(&["delete", name, "--yes"]).await?.success()?;
     }
     dev.pm(&["offer", "remove", POSTGRES]).await?.success()?;
+
     dev.mark_passed();
     Ok(())
 }
 
-/// Deploys, until the job says that it waits, and for what.
+/// Starts a deployment, and waits until its log says that it waits for `db` because of `reason`.
 async fn deploy_until_it_waits(dev: &DevProcess, source: &TestApp, reason: &str) -> Result<()> {
     let deploy = ["deploy", "--detach", source.argument()?, "--format", "json"];
     let started: Value = dev.pm(&deploy).await?.success()?.json()?;
     let job = JobId(started["job"].as_u64().context("it names the job")?);
+
     let client = dev.client()?;
     eventually("the job says what it waits for", || async {
         let log = client.job_log(job, 0, false).await.ok()?;
         let text = String::from_utf8_lossy(&log.bytes).into_owned();
-        let mut lines = text.lines();
-        let waits = |line: &str| line.contains("waiting: service `db`") && line.contains(reason);
-        lines.any(waits).then_some(())
+        let is_waiting = |line: &str| line.contains("waiting: service `db`") && line.contains(reason);
+        text.lines().any(is_waiting).then_some(())
     })
     .await
 }
@@ -190,6 +193,7 @@ async fn deployment_waits_for_an_unreachable_database_server() -> Result<()> {
     deploy_until_it_waits(&dev, &shop, "refused").await?;
     server.start().await?;
     eventually("it goes on", || async { (read(&dev, "shop", "/count").await.ok()? == "1").then_some(()) }).await?;
+
     dev.pm(&["delete", "shop", "--yes"]).await?.success()?;
     dev.mark_passed();
     Ok(())
@@ -200,8 +204,9 @@ async fn deployment_waits_for_a_server_that_is_slow_or_full() -> Result<()> {
     let server = servers::postgres().await?;
     let dev = DevProcess::start_isolated().await?;
     server.offer(&dev, POSTGRES, "admin").await?;
-    let counts = |name: &'static str| application(name, POSTGRES, COUNT_IN_POSTGRES);
-    let (slow, full) = (counts("slow")?, counts("full")?);
+    let counter_app = |name: &'static str| application(name, POSTGRES, COUNT_IN_POSTGRES);
+    let slow = counter_app("slow")?;
+    let full = counter_app("full")?;
 
     server.signal(Signal::SIGSTOP)?;
     deploy_until_it_waits(&dev, &slow, "does not answer").await?;
@@ -212,6 +217,7 @@ async fn deployment_waits_for_a_server_that_is_slow_or_full() -> Result<()> {
     deploy_until_it_waits(&dev, &full, "too many clients").await?;
     drop(connections);
     eventually("it goes on", || async { (read(&dev, "full", "/count").await.ok()? == "1").then_some(()) }).await?;
+
     dev.mark_passed();
     Ok(())
 }
@@ -228,10 +234,12 @@ async fn application_from_2013_gets_a_mysql_database() -> Result<()> {
     assert_eq!(read(&dev, "shop", "/count").await?, "1");
     deploy(&dev, &shop).await?;
     assert_eq!(read(&dev, "shop", "/count").await?, "2");
+
     piped(&dev, &["service", "export", "shop", "db"], None, "dump.sql").await?;
     let dump = fs::read_to_string(dev.directory().join("dump.sql"))?;
     assert!(dump.contains("CREATE TABLE `starts`"), "{dump}");
     mysql::code_is_restored(&dev).await?;
+
     let refusal = dev.pm(&["delete", "shop"]).await?.failure()?.stderr;
     assert!(refusal.contains("all data in `db` is deleted"), "{refusal}");
     dev.pm(&["delete", "shop", "--yes"]).await?.success()?;

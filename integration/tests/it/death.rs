@@ -1,4 +1,4 @@
-//! Processes are killed; what was promised goes on.
+//! Processes are killed, and the platform still keeps its promises.
 
 use std::time::Duration;
 
@@ -41,17 +41,18 @@ fn has_no_gap(ticks: &[u64]) -> bool {
 async fn heart_and_router_serve_from_disk_with_no_pacemaker() -> Result<()> {
     let mut dev = DevProcess::start().await?;
     deploy(&dev, &TestApp::site("hello", "one")?).await?;
-    let dead = dev.api()?.to_owned();
+    let dead_api = dev.api()?.to_owned();
     dev.kill().await?;
 
     let shutdown = CancellationToken::new();
-    let mut config = router::Config::new(NodeId(1), dev.data().join("router"), Client::new(&[dead], "nobody")?);
+    let mut config = router::Config::new(NodeId(1), dev.data().join("router"), Client::new(&[dead_api], "nobody")?);
     config.listen = "127.0.0.1:0".parse()?;
     let running = router::start(config, shutdown.clone()).await?;
 
     let mut connection = Connection::open(running.address).await?;
     let answer = connection.get(&DevProcess::host("hello"), "/").await?;
     assert_eq!((answer.status, answer.text().as_str()), (200, "one"));
+
     shutdown.cancel();
     running.finished.await??;
     dev.mark_passed();
@@ -111,10 +112,10 @@ async fn a_killed_instance_is_restarted_and_no_client_sees_it() -> Result<()> {
 
     kill_hard(before[0])?;
     eventually("another process takes its place", || async {
-        let now = pids(&dev, "pair").await.ok()?;
+        let after = pids(&dev, "pair").await.ok()?;
         let instances = dev.instances("pair").await.ok()?;
         let all_run = instances.iter().all(|instance| instance.state == InstanceState::Running);
-        (all_run && now.len() == 2 && !now.contains(&before[0])).then_some(())
+        (all_run && after.len() == 2 && !after.contains(&before[0])).then_some(())
     })
     .await?;
     load.wait_for(200).await?;
@@ -133,6 +134,7 @@ async fn crash_loop_backs_off_without_affecting_a_healthy_application() -> Resul
     let variables = serde_json::json!({ "CRASH_FILE": crash });
     loop_application.set("/instances/0/env", variables)?;
     deploy(&dev, &loop_application).await?;
+
     let load = Load::start_unpaced(dev.router()?, &DevProcess::host("good"), 2);
     load.wait_for(500).await?;
 
@@ -149,6 +151,7 @@ async fn crash_loop_backs_off_without_affecting_a_healthy_application() -> Resul
     load.wait_for(500).await?;
 
     load.stop().await.all_answered()?;
+
     std::fs::remove_file(&crash)?;
     eventually("the instance runs again", || async { body(&dev, "loop").await.ok() }).await?;
     dev.mark_passed();
@@ -214,6 +217,7 @@ async fn interrupting_pm_while_it_follows_a_job_leaves_the_job_running() -> Resu
     let wait = format!("while [ ! -e {} ]; do sleep 0.05; done", gate.display());
     application.startup(&[&wait])?;
     application.prepare(&["true"])?;
+
     let output = dev.directory().join("following");
     let mut follower = tokio::process::Command::new(integration::pm_program()?)
         .args(["deploy", application.argument()?])
@@ -234,6 +238,7 @@ async fn interrupting_pm_while_it_follows_a_job_leaves_the_job_running() -> Resu
     ensure!(status.code() == Some(130), "{status}");
     let text = std::fs::read_to_string(&output)?;
     ensure!(text.contains("pm job follow 1"), "{text}");
+
     std::fs::write(&gate, "")?;
     dev.pm(&["job", "follow", "1"]).await?.success()?;
     assert_eq!(body(&dev, "patient").await?, "body");
@@ -263,9 +268,10 @@ mod gate {
         })
         .await?;
         assert_eq!(body(&dev, "steady").await?, "body");
-        let seen = ticks(&dev, "steady").await?.len();
+
+        let tick_count = ticks(&dev, "steady").await?.len();
         eventually("the log continues", || async {
-            (ticks(&dev, "steady").await.ok()?.len() > seen + 10).then_some(())
+            (ticks(&dev, "steady").await.ok()?.len() > tick_count + 10).then_some(())
         })
         .await?;
         let ticks = ticks(&dev, "steady").await?;

@@ -6,8 +6,8 @@ use integration::{DevProcess, TestApp, eventually};
 
 use crate::support::{body, deploy};
 
-/// `/held` is answered when the file that its first argument names is there; before it waits, it
-/// makes the other one.
+/// On a request for `/held`, the server creates the file `begun`, and responds once the file `release` exists. Its
+/// arguments name both files.
 const SERVER: &str = r#"
 import os, sys, time
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -54,8 +54,9 @@ mod gate {
     #[tokio::test]
     async fn deleted_application_finishes_in_flight_requests_and_frees_its_name() -> Result<()> {
         let dev = DevProcess::start().await?;
-        let (started_at, release) = (dev.shared().join("begun"), dev.shared().join("release"));
-        let command = format!("python3 server.py %(port)d {} {}", started_at.display(), release.display());
+        let begun_file = dev.shared().join("begun");
+        let release_file = dev.shared().join("release");
+        let command = format!("python3 server.py %(port)d {} {}", begun_file.display(), release_file.display());
         let application = TestApp::command("shop", &command)?;
         application.file("server.py", SERVER)?;
         deploy(&dev, &application).await?;
@@ -68,7 +69,7 @@ mod gate {
 
         let pending = dev.get(&host, "/held");
         let deletion = async {
-            eventually("the request has reached the application", || async { started_at.exists().then_some(()) })
+            eventually("the request has reached the application", || async { begun_file.exists().then_some(()) })
                 .await?;
             let arguments = ["delete", "shop", "--yes", "--detach", "--format", "json"];
             let started: JobStarted = dev.pm(&arguments).await?.success()?.json()?;
@@ -77,11 +78,13 @@ mod gate {
                 (answer.status == 404).then_some(())
             })
             .await?;
-            std::fs::write(&release, "")?;
+
+            std::fs::write(&release_file, "")?;
             let job = started.job.to_string();
             dev.pm(&["job", "follow", &job]).await?.success()?;
             anyhow::Ok(())
         };
+
         let (pending, deleted) = tokio::join!(pending, deletion);
         deleted?;
         let pending = pending?;

@@ -32,8 +32,9 @@ async fn wait_asleep(dev: &DevProcess) -> Result<()> {
 async fn wait_for_quantity(dev: &DevProcess, name: &str, wanted: u32) -> Result<()> {
     eventually(&format!("`{name}` has {wanted} instances"), || async {
         let view = dev.application("shop").await.ok()?;
-        let type_view = view.versions.first()?.instance_types.iter().find(|one| one.name.as_str() == name)?;
-        let running = type_view.instances.iter().filter(|one| one.pid.is_some()).count();
+        let type_view =
+            view.versions.first()?.instance_types.iter().find(|instance_type| instance_type.name.as_str() == name)?;
+        let running = type_view.instances.iter().filter(|instance| instance.pid.is_some()).count();
         (type_view.quantity == wanted && running == wanted as usize).then_some(())
     })
     .await
@@ -51,6 +52,7 @@ mod gate {
         old.set("/instances/0/sleep", json!("5s"))?;
         old.set("/instances/0/crons", json!([{"name": "yearly", "runspec": "0 0 29 2 *", "uri": "/"}]))?;
         dev.pm(&["deploy", old.argument()?]).await?.success()?;
+
         let host = DevProcess::host("old");
         wait_asleep(&dev).await?;
         assert!(dev.pm(&["status", "old"]).await?.success()?.stdout.contains("asleep"));
@@ -74,15 +76,33 @@ mod gate {
         let mut shop = TestApp::server("shop", "ready")?;
         let server = fs::read_to_string(shop.path().join("server.py"))?;
         let route = format!(
-            "if self.path == '/backlog':\n            self.answer(200, open('{}').read())\n        elif self.path == \"/instance\"",
+            "if self.path == '/backlog':\n            self.answer(200, open('{}').read())\n        elif self.path == \
+             \"/instance\"",
             backlog.display()
         );
         shop.file("server.py", &server.replace("if self.path == \"/instance\"", &route))?;
-        let runtime = |command| json!({"plugin": "paasmaker.runtime.shell", "version": 1, "parameters": {"launch_command": command}});
-        shop.set("/instances", json!([
-        {"name": "web", "runtime": runtime("python3 -u server.py %(port)d"), "scale": {"max": 3, "requests": 5, "cooldown": "2s"}},
-        {"name": "worker", "runtime": runtime("sleep 1000"), "standalone": true, "scale": {"min": 0, "max": 9, "url": "/backlog", "backlog": 100, "cooldown": "2s"}},
-    ]))?;
+
+        let runtime = |command| {
+            json!({
+                "plugin": "paasmaker.runtime.shell",
+                "version": 1,
+                "parameters": {"launch_command": command}
+            })
+        };
+        let types = json!([
+            {
+                "name": "web",
+                "runtime": runtime("python3 -u server.py %(port)d"),
+                "scale": {"max": 3, "requests": 5, "cooldown": "2s"}
+            },
+            {
+                "name": "worker",
+                "runtime": runtime("sleep 1000"),
+                "standalone": true,
+                "scale": {"min": 0, "max": 9, "url": "/backlog", "backlog": 100, "cooldown": "2s"}
+            },
+        ]);
+        shop.set("/instances", types)?;
         dev.pm(&["deploy", shop.argument()?]).await?.success()?;
         dev.pm(&["workspace", "limit", "default", "--instances", "5"]).await?.success()?;
         let host = DevProcess::host("shop");
@@ -116,13 +136,26 @@ mod gate {
         let dev = DevProcess::start().await?;
         let server = format!("python3 -m http.server -d {} %(port)d", dev.shared().display());
         let mut shop = TestApp::command("shop", &server)?;
-        let runtime = |command: &str| json!({"plugin": "paasmaker.runtime.shell", "version": 1, "parameters": {"launch_command": command}});
-        shop.set("/instances", json!([
-        {"name": "web", "runtime": runtime(&server), "sleep": "5s"},
-        {"name": "worker", "runtime": runtime("sleep 1000"), "standalone": true, "scale": {"min": 0, "max": 2, "url": "/backlog", "backlog": 1}},
-    ]))?;
+        let runtime = |command: &str| {
+            json!({
+                "plugin": "paasmaker.runtime.shell",
+                "version": 1,
+                "parameters": {"launch_command": command}
+            })
+        };
+        let types = json!([
+            {"name": "web", "runtime": runtime(&server), "sleep": "5s"},
+            {
+                "name": "worker",
+                "runtime": runtime("sleep 1000"),
+                "standalone": true,
+                "scale": {"min": 0, "max": 2, "url": "/backlog", "backlog": 1}
+            },
+        ]);
+        shop.set("/instances", types)?;
         dev.pm(&["deploy", shop.argument()?]).await?.success()?;
-        // This one starts later, so once it sleeps, `web` has had no visitor for long enough.
+
+        // `old` starts later, so once it sleeps, the `web` of `shop` has had no visitor for long enough too.
         let mut old = TestApp::command("old", &server)?;
         old.set("/instances/0/sleep", json!("5s"))?;
         dev.pm(&["deploy", old.argument()?]).await?.success()?;

@@ -1,4 +1,4 @@
-//! From a directory to an answer.
+//! Deployments, from a directory to an application that responds.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use crate::support::{body, deploy};
 
-/// The disk of the last pacemaker that had it was replaced, say.
+/// A package is lost if, for example, the disk of the last pacemaker that had it is replaced.
 #[tokio::test]
 async fn package_lost_by_the_cluster_is_uploaded_again() -> Result<()> {
     let dev = DevProcess::start().await?;
@@ -134,6 +134,7 @@ async fn every_listing_supports_json_output() -> Result<()> {
         json.json::<Value>().with_context(|| format!("{arguments:?}"))?;
         assert_eq!(json.stderr, "", "{arguments:?}");
     }
+
     let view: ApplicationView = dev.pm(&["status", "hello", "--format", "json"]).await?.json()?;
     assert_eq!(view.current.map(|version| version.0), Some(1));
     dev.mark_passed();

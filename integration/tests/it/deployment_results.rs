@@ -14,16 +14,19 @@ async fn viewer_gets_no_command(dev: &DevProcess, deploy: &[&str]) -> Result<()>
     dev.pm(&["set", "shop", &serve("first")]).await?.success()?;
     dev.pm(deploy).await?.success()?;
     dev.pm(&["set", "shop", &serve("swordfish")]).await?.success()?;
+
     let created: Value = pm_line(dev, "token create eye --role viewer --format json").await?.json()?;
     let viewer = Client::new(&[dev.api()?.to_owned()], created["token"].as_str().context("it has a token")?)?;
     let stories = async |client: &Client| {
-        let mut all = String::new();
+        let mut text = String::new();
         for job in ["1", "2", "3"] {
-            all += &serde_json::to_string(&client.job(job.parse()?).await?.story)?;
+            text += &serde_json::to_string(&client.job(job.parse()?).await?.story)?;
         }
-        anyhow::Ok(all)
+        anyhow::Ok(text)
     };
-    let (whole, reduced) = (stories(&dev.client()?).await?, stories(&viewer).await?);
+
+    let whole = stories(&dev.client()?).await?;
+    let reduced = stories(&viewer).await?;
     assert!(whole.contains("swordfish"), "{whole}");
     assert!(reduced.contains("comparison") && !reduced.contains("python3"), "{reduced}");
     Ok(())
@@ -39,14 +42,15 @@ async fn secret_is_shown_by_name_and_audited_and_a_dry_run_waits_for_no_deployme
     pm_line(&dev, &format!("deploy {} --detach", shop.argument()?)).await?;
 
     let dry_run = pm_line(&dev, &format!("deploy {} --dry-run", shop.argument()?)).await?;
-    let shown = pm_line(&dev, "env get shop DEPLOY_KEY").await?.stdout;
+    let value = pm_line(&dev, "env get shop DEPLOY_KEY").await?.stdout;
 
     assert!(dry_run.stderr.contains("is still running"), "{}", dry_run.stderr);
-    assert_eq!(shown, key);
+    assert_eq!(value, key);
     let audit = pm_line(&dev, "audit").await?.stdout;
     assert!(audit.contains("read the value of `DEPLOY_KEY`") && !audit.contains("swordfish"), "{audit}");
-    let unknown = dev.pm(&["env", "get", "shop", "OTHER"]).await?.failure()?.stderr;
-    assert!(unknown.contains("no variable `OTHER`"), "{unknown}");
+    let refusal = dev.pm(&["env", "get", "shop", "OTHER"]).await?.failure()?.stderr;
+    assert!(refusal.contains("no variable `OTHER`"), "{refusal}");
+
     pm_line(&dev, "job abort 1").await?;
     eventually("the job has ended", || async { dev.application("shop").await.ok().filter(|view| view.job.is_none()) })
         .await?;
@@ -79,15 +83,16 @@ async fn truncated_zip_is_named_and_a_service_is_its_own_plugin_by_default() -> 
     fs::write(&archive, b"PK\x03\x04 and no more")?;
 
     let failed = dev.pm(&["deploy", &archive.to_string_lossy()]).await?.failure()?.stderr;
-    let unknown = dev.pm(&["service", "create", "shop", "cache"]).await?.failure()?.stderr;
+    let refusal = dev.pm(&["service", "create", "shop", "cache"]).await?.failure()?.stderr;
 
     assert!(failed.contains("it is incomplete") && !failed.contains("End-of-central"), "{failed}");
-    assert!(unknown.contains("`cache`") && !unknown.contains("required arguments"), "{unknown}");
+    assert!(refusal.contains("`cache`") && !refusal.contains("required arguments"), "{refusal}");
     dev.mark_passed();
     Ok(())
 }
 
-/// Writes a project whose start needs a variable, and whose pages have a status. Returns the line that deploys it.
+/// Writes a project that needs `variable` to start, and whose pages respond with `status`. Returns the command line
+/// that deploys it.
 fn write_project(dev: &DevProcess, variable: &str, status: &str) -> Result<String> {
     let project = dev.directory().join("shop");
     fs::create_dir_all(&project)?;
@@ -125,8 +130,9 @@ async fn failed_release_is_entered_and_retried_with_the_printed_commands() -> Re
         assert_eq!([file.stdout.trim(), value.stdout.trim()], [variable, "new"]);
         assert_eq!(pm_line(&dev, "run shop -- cat needs").await?.stdout, variable);
     }
-    let replaced = dev.pm(&["run", "shop", "--release=2", "--", "true"]).await?;
-    assert!(replaced.failure()?.stderr.contains("has been replaced"));
+
+    let refusal = dev.pm(&["run", "shop", "--release=2", "--", "true"]).await?.failure()?.stderr;
+    assert!(refusal.contains("has been replaced"));
     dev.mark_passed();
     Ok(())
 }
@@ -170,13 +176,15 @@ mod gate {
         assert_eq!([&error["plan"], &error["comparison"]], [&dry_run["plan"], &dry_run["comparison"]]);
         assert!(error["why"].to_string().starts_with("\"ValueError: no luck"), "{error}");
         assert_eq!(error["failure"]["code"], "exited");
+
         for step in error["next_steps"].as_array().context("it has next steps")?.iter().take(2) {
             let command = step["command"].as_str().context("it is a text")?;
             let output = pm_line(&dev, command.trim_start_matches("pm ")).await?.stdout;
             assert!(output.contains("no luck"), "{command}: {output}");
         }
-        let shown = pm_line(&dev, &format!("job show {}", error["job"])).await?.stdout;
-        assert!(shown.contains("Procfile:2: `web` runs"), "{shown}");
+
+        let job_details = pm_line(&dev, &format!("job show {}", error["job"])).await?.stdout;
+        assert!(job_details.contains("Procfile:2: `web` runs"), "{job_details}");
         viewer_gets_no_command(&dev, &deploy).await?;
         dev.mark_passed();
         Ok(())

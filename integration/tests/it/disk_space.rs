@@ -47,15 +47,17 @@ async fn deleted_applications_and_old_versions_free_a_crowded_disk() -> Result<(
         deploy_noise(&dev, "shop", text).await?;
     }
     deploy_noise(&dev, "blog", "one").await?;
+
     let before = measure(&dev).await?;
-    let names: Vec<&str> = before.applications.iter().map(|one| one.name.as_str()).collect();
+    let names: Vec<&str> = before.applications.iter().map(|application| application.name.as_str()).collect();
     ensure!(names == ["shop", "blog"], "{before:?}");
     ensure!(before.applications[0].versions >= 8 * MEGABYTE, "{before:?}");
     let output = dev.pm(&["cluster", "disk"]).await?.success()?.stdout;
     ensure!(output.contains("% full") && output.contains("shop"), "{output}");
+
     let entries = |directory: PathBuf| std::fs::read_dir(directory).into_iter().flatten().flatten();
     let stored = || entries(dev.data().join("pacemaker/packages")).flat_map(|shard| entries(shard.path())).count();
-    let unpacked = || entries(dev.data().join("heart/packages")).filter(|one| one.file_name() != "partial").count();
+    let unpacked = || entries(dev.data().join("heart/packages")).filter(|entry| entry.file_name() != "partial").count();
     ensure!((stored(), unpacked()) == (5, 5));
 
     for version in ["1", "2"] {
@@ -73,6 +75,7 @@ async fn deleted_applications_and_old_versions_free_a_crowded_disk() -> Result<(
     ensure!(audit.contains("deleted application `blog`"), "{audit}");
     dev.pm(&["rollback", "shop"]).await?.success()?;
     ensure!(body(&dev, "shop").await? == "three");
+
     dev.end_by(Signal::SIGINT).await?;
     drop(disk);
     dev.mark_passed();
@@ -89,12 +92,13 @@ async fn rows_and_services_can_be_deleted_on_a_full_disk() -> Result<()> {
         anyhow::Ok(output.success()?.stdout)
     };
     shell("CREATE TABLE notes AS SELECT md5(a::text) FROM generate_series(1, 100000) a;").await?;
+
     let status = dev.pm(&["cluster", "status"]).await?.completed()?.stdout;
     ensure!(!status.contains("backup"), "{status}");
     dev.pm(&["service", "backup", "shop"]).await?.success()?;
     eventually("the backup is proven", || async {
-        let printed = dev.pm(&["service", "show", "shop"]).await.ok()?;
-        printed.stdout.find(", proven")
+        let output = dev.pm(&["service", "show", "shop"]).await.ok()?;
+        output.stdout.find(", proven")
     })
     .await?;
     let before = measure(&dev).await?;
@@ -113,6 +117,7 @@ async fn rows_and_services_can_be_deleted_on_a_full_disk() -> Result<()> {
         dev.pm(&["workspace", "create", "other"]).await.ok()?.success().ok()
     })
     .await?;
+
     dev.end_by(Signal::SIGINT).await?;
     drop(disk);
     dev.mark_passed();

@@ -1,4 +1,4 @@
-//! Deployments that fail: the current version serves on, the reason is on one screen, nothing is left.
+//! Deployments that fail: the current version keeps serving, the reason fits on one screen, and nothing is left behind.
 
 use std::collections::BTreeSet;
 
@@ -34,7 +34,7 @@ impl Fixture {
         Ok(output)
     }
 
-    /// Release 1 serves, and nothing is left of what failed.
+    /// Checks that release 1 still serves, and that nothing is left of the failed deployment.
     async fn ends_as_before(self) -> Result<()> {
         assert_eq!(body(&self.dev, "victim").await?, "one");
         eventually("no process and no directory of the failed version is left", || async {
@@ -45,8 +45,10 @@ impl Fixture {
         .await?;
         eventually("the cluster has forgotten its instances", || async {
             let view = self.dev.application("victim").await.ok()?;
-            let others = view.versions.iter().filter(|version| !version.is_current);
-            let remaining: usize = others
+            let remaining: usize = view
+                .versions
+                .iter()
+                .filter(|version| !version.is_current)
                 .flat_map(|version| &version.instance_types)
                 .map(|instance_type| instance_type.instances.len())
                 .sum();
@@ -54,7 +56,7 @@ impl Fixture {
         })
         .await?;
 
-        // What failed does not stand in the way of what comes next.
+        // The failed deployment does not block the next deployment.
         let mended = TestApp::server("victim", "mended")?;
         deploy(&self.dev, &mended).await?;
         assert_eq!(body(&self.dev, "victim").await?, "mended");
@@ -173,7 +175,7 @@ async fn a_health_path_that_does_not_answer_is_named() -> Result<()> {
 
 #[tokio::test]
 async fn node_without_a_free_port_reports_the_reason() -> Result<()> {
-    // Two ports: one for release 1; a stranger has the other.
+    // There are two ports: release 1 has one, and an unrelated listener takes the other.
     let options = DevOptions { instance_ports: Some(2), ..DevOptions::default() };
     let fixture = Fixture::new(options).await?;
     let used_port = fixture.dev.instances("victim").await?[0].port;

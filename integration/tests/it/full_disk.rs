@@ -1,6 +1,6 @@
-//! The pacemaker's disk is full: changes and uploads are refused with words, applications are
-//! served, nothing acknowledged is lost, and changes go on without a restart when there is room. A
-//! package that does not fit beside its copy in the store leaves the disk as it was.
+//! The pacemaker's disk is full: changes and uploads are refused with a reason, applications are served, nothing
+//! acknowledged is lost, and changes resume without a restart when there is room. A package that does not fit next to
+//! its copy in the store leaves the disk as it was.
 
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
@@ -17,17 +17,17 @@ use crate::databases::backups::wait_tested;
 use crate::databases::{POSTGRES, application};
 use crate::support::{body, deploy};
 
-/// A log, and more than the reserve below which a pacemaker takes nothing in.
+/// Room for a log, and for more than the reserve below which a pacemaker refuses changes.
 const DISK: usize = 64 << 20;
-/// Everything of a `pm dev`, and a package once.
+/// Room for all data of a `pm dev`, and for one copy of a package.
 const DISK_OF_ALL: usize = 120 << 20;
-/// What fits into the store, and not unpacked beside it.
+/// The size of a package that fits into the store, but cannot also be unpacked next to it.
 const LARGE_BYTES: usize = 50_000_000;
-/// Leaves less than that reserve, and more than what is under way needs.
+/// Leaves less than the pacemaker's reserve, but more than the changes in progress need.
 const MOST_BYTES: usize = 48 << 20;
-/// Everything of a `pm dev` with a managed PostgreSQL.
+/// Room for all data of a `pm dev` with a managed PostgreSQL.
 const DISK_WITH_DATABASE: usize = 400 << 20;
-/// What is acknowledged before the disk is full.
+/// The number of changes that are acknowledged before the disk is full.
 const ACKNOWLEDGED: usize = 20;
 
 /// A small file system in place of a directory.
@@ -86,15 +86,15 @@ async fn a_full_disk_loses_nothing_that_was_acknowledged() -> Result<()> {
         client.create_workspace(&workspace(number)?, &format!("key-{number}")).await?;
     }
 
-    // A change is refused while there is still room for what is under way.
+    // A change is refused while there is still room for the changes in progress.
     disk.fill_most()?;
-    let refused = workspace(ACKNOWLEDGED)?;
+    let request = workspace(ACKNOWLEDGED)?;
     let key = format!("key-{ACKNOWLEDGED}");
-    let output =
-        eventually("a change is refused", || async { client.create_workspace(&refused, &key).await.err() }).await?;
-    ensure!(output.status() == Some(507), "{output}");
+    let error =
+        eventually("a change is refused", || async { client.create_workspace(&request, &key).await.err() }).await?;
+    ensure!(error.status() == Some(507), "{error}");
 
-    // An upload is refused, and says why; what runs is served and shown.
+    // An upload is refused with a reason. The running application is still served and shown.
     disk.fill()?;
     let large = TestApp::site("large", "large")?;
     let noise: String = (0..200_000_u32).map(|number| number.wrapping_mul(2_654_435_761).to_string()).collect();
@@ -104,18 +104,20 @@ async fn a_full_disk_loses_nothing_that_was_acknowledged() -> Result<()> {
     body(&dev, "hello").await?;
     dev.pm(&["status", "hello"]).await?.success()?;
 
-    // With room again, changes go on without a restart.
+    // With room again, changes resume without a restart.
     std::fs::remove_file(disk.ballast())?;
-    eventually("a change is taken", || async { client.create_workspace(&refused, &key).await.ok() }).await?;
+    eventually("a change is taken", || async { client.create_workspace(&request, &key).await.ok() }).await?;
+
     dev.kill().await?;
     dev.spawn()?;
     dev.ready().await?;
-    let found = dev.client()?.workspaces().await?;
+    let workspaces = dev.client()?.workspaces().await?;
     for number in 0..=ACKNOWLEDGED {
         let stub = workspace(number)?.stub;
-        ensure!(found.iter().any(|workspace| workspace.stub == stub), "{stub} was acknowledged and is lost");
+        ensure!(workspaces.iter().any(|workspace| workspace.stub == stub), "{stub} was acknowledged and is lost");
     }
     eventually("the application answers", || async { body(&dev, "hello").await.ok() }).await?;
+
     dev.end_by(Signal::SIGINT).await?;
     drop(disk);
     dev.mark_passed();
@@ -176,23 +178,25 @@ async fn package_too_large_for_the_disk_leaves_space_for_other_changes() -> Resu
         ensure!(output.stderr.contains(part), "{}", output.stderr);
     }
 
-    // Nothing stands in the way of what comes next.
+    // The failed deployment does not block later changes.
     dev.pm(&["delete", "large", "--yes"]).await?.success()?;
     deploy(&dev, &TestApp::site("hello", "two")?).await?;
     ensure!(body(&dev, "hello").await? == "two");
 
-    // With a disk that others have filled it starts again, and serves.
+    // The cluster restarts and serves, even on a disk that other programs have filled.
     disk.fill_most()?;
     dev.kill().await?;
     dev.spawn()?;
     dev.ready().await?;
     ensure!(body(&dev, "hello").await? == "two");
+
     let client = dev.client()?;
-    let refused = workspace(0)?;
-    let output = client.create_workspace(&refused, "key").await.err();
-    ensure!(output.and_then(|error| error.status()) == Some(507));
+    let request = workspace(0)?;
+    let refusal = client.create_workspace(&request, "key").await.err();
+    ensure!(refusal.and_then(|error| error.status()) == Some(507));
     std::fs::remove_file(disk.ballast())?;
-    eventually("a change is taken", || async { client.create_workspace(&refused, "key").await.ok() }).await?;
+    eventually("a change is taken", || async { client.create_workspace(&request, "key").await.ok() }).await?;
+
     dev.end_by(Signal::SIGINT).await?;
     drop(disk);
     dev.mark_passed();
@@ -208,6 +212,7 @@ async fn restores_copies_and_deletions_on_a_full_disk_change_no_data() -> Result
     dev.spawn()?;
     dev.ready().await?;
     deploy(&dev, &application("shop", POSTGRES, "true")?).await?;
+
     let sql = async |statement: &str| {
         let psql = r#"psql "$DATABASE_URL" -qAtc "$0""#;
         let output = dev.pm(&["run", "shop", "--", "sh", "-c", psql, statement]).await?;
@@ -219,14 +224,15 @@ async fn restores_copies_and_deletions_on_a_full_disk_change_no_data() -> Result
     sql("INSERT INTO notes VALUES ('newer')").await?;
 
     // Changes of the cluster are still possible, but the data does not fit twice.
-    let free = nix::sys::statvfs::statvfs(&dev.data())?;
-    let free = usize::try_from(free.blocks_available() * free.fragment_size())?;
+    let statistics = nix::sys::statvfs::statvfs(&dev.data())?;
+    let free = usize::try_from(statistics.blocks_available() * statistics.fragment_size())?;
     std::fs::write(disk.ballast(), vec![0; free - (42 << 20)])?;
     eventually("the node reports its free space", || async {
-        let nodes: Value = dev.pm(&["node", "show", "1", "--format", "json"]).await.ok()?.json().ok()?;
-        (nodes["load"]["disk_available"].as_u64()? < 50 << 20).then_some(())
+        let node: Value = dev.pm(&["node", "show", "1", "--format", "json"]).await.ok()?.json().ok()?;
+        (node["load"]["disk_available"].as_u64()? < 50 << 20).then_some(())
     })
     .await?;
+
     for (command, reason) in [
         ("service restore shop --yes", "B of disk space free"),
         ("service restore shop --into check", "B of disk space free"),

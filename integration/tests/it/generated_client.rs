@@ -1,4 +1,4 @@
-//! A client that a program wrote from `/v1/openapi.json` is all that one needs.
+//! A client that is generated from `/v1/openapi.json` is enough to use the API.
 
 use std::path::Path;
 
@@ -20,13 +20,13 @@ async fn client_generated_from_openapi_deploys_and_deletes() -> Result<()> {
         .args(["generate", "--meta", "none", "--url", &document])
         .arg("--output-path")
         .arg(&package)
-        // It formats its output with a program of its own environment.
+        // The generator formats its output with a program from its own environment.
         .env("PATH", generator.with_file_name(""));
     let text = output(generate).await?;
-    // It leaves out what it does not understand, and succeeds.
+    // The generator leaves out what it does not understand, and still succeeds.
     ensure!(!text.contains("WARNING"), "{text}");
 
-    // It brings the libraries that its clients need.
+    // The generator's environment has the libraries that its clients need.
     let python = generator.with_file_name("python3");
     let python = if python.exists() { python } else { "python3".into() };
     let sources = Path::new(env!("CARGO_MANIFEST_DIR"));
@@ -42,7 +42,7 @@ async fn client_generated_from_openapi_deploys_and_deletes() -> Result<()> {
     Ok(())
 }
 
-/// Everything that a program says, which has to succeed.
+/// Runs a program, which must succeed, and returns all its output.
 async fn output(mut command: Command) -> Result<String> {
     let running = command.kill_on_drop(true).output();
     let output = tokio::time::timeout(default_timeout(), running)

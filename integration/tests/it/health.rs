@@ -1,4 +1,4 @@
-//! Health after the start: who answers wrongly gets no requests, unless everybody does.
+//! Health after the start: an unhealthy instance gets no requests, unless all instances are unhealthy.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -9,7 +9,7 @@ use serde_json::json;
 
 use crate::support::deploy;
 
-/// Answers with its number, and with 503 on `/up` as long as a file says that it is sick.
+/// Responds with its instance's ID, and with 503 on `/up` while a file says that the instance is sick.
 const SERVER: &str = r#"
 import http.server, os, sys
 class Handler(http.server.BaseHTTPRequestHandler):
@@ -23,36 +23,37 @@ class Handler(http.server.BaseHTTPRequestHandler):
 http.server.ThreadingHTTPServer(("", int(sys.argv[1])), Handler).serve_forever()
 "#;
 
-async fn deployed(dev: &DevProcess, name: &str, health: serde_json::Value) -> Result<Vec<u64>> {
+async fn deploy_pair(dev: &DevProcess, name: &str, health: serde_json::Value) -> Result<Vec<u64>> {
     let mut application = TestApp::command(name, "python3 server.py %(port)d")?;
     application.file("server.py", SERVER)?;
     application.set("/instances/0/quantity", 2.into())?;
     application.set("/instances/0/health", health)?;
-    // Who is started anew need not be healthy when this is over.
+    // A restarted instance need not be healthy when this timeout ends.
     application.set("/instances/0/runtime/parameters/start_timeout", 2.into())?;
     let shared = dev.shared().display().to_string();
     application.set("/instances/0/env", json!({"SHARED": shared}))?;
+
     deploy(dev, &application).await?;
     let instances = dev.instances(name).await?;
-    Ok(instances.iter().map(|one| one.id.0).collect())
+    Ok(instances.iter().map(|instance| instance.id.0).collect())
 }
 
-/// Who answers some requests in a row.
+/// The IDs of the instances that respond to a series of requests.
 async fn responders(dev: &DevProcess, name: &str) -> Result<BTreeSet<u64>> {
-    let mut seen = BTreeSet::new();
+    let mut ids = BTreeSet::new();
     for _ in 0..20 {
         let answer = dev.get(&DevProcess::host(name), "/").await?;
         assert_eq!(answer.status, 200, "{}", answer.text());
-        seen.insert(answer.text().parse()?);
+        ids.insert(answer.text().parse()?);
     }
-    Ok(seen)
+    Ok(ids)
 }
 
 async fn wait_served_by(dev: &DevProcess, name: &str, expected: &[u64]) -> Result<()> {
     let expected: BTreeSet<u64> = expected.iter().copied().collect();
     let poll = || async {
-        let seen = responders(dev, name).await.ok()?;
-        (seen == expected).then_some(())
+        let ids = responders(dev, name).await.ok()?;
+        (ids == expected).then_some(())
     };
     eventually(&format!("requests go to {expected:?}"), poll).await
 }
@@ -61,20 +62,21 @@ async fn wait_served_by(dev: &DevProcess, name: &str, expected: &[u64]) -> Resul
 async fn instances_that_stay_unhealthy_are_restarted_only_once() -> Result<()> {
     let dev = DevProcess::start().await?;
     let health = json!({"path": "/up", "interval": "100ms", "unhealthy_after": 1, "restart_after": 3});
-    let ids = deployed(&dev, "orphan", health).await?;
-    let pids = |instances: &[common::api::InstanceView]| -> Vec<_> { instances.iter().map(|one| one.pid).collect() };
+    let ids = deploy_pair(&dev, "orphan", health).await?;
+    let pids =
+        |instances: &[common::api::InstanceView]| -> Vec<_> { instances.iter().map(|instance| instance.pid).collect() };
     let before = pids(&dev.instances("orphan").await?);
 
     fs::write(dev.shared().join("sick"), "")?;
-    let is_restarted = || async {
+    let all_restarted = || async {
         let instances = dev.instances("orphan").await.ok()?;
-        let is_restarted = |one: &common::api::InstanceView| one.restarts == 1 && one.unready.is_some();
+        let is_restarted = |instance: &common::api::InstanceView| instance.restarts == 1 && instance.unready.is_some();
         instances.iter().all(is_restarted).then_some(instances)
     };
-    let new_pids = pids(&eventually("each has been started anew", is_restarted).await?);
+    let new_pids = pids(&eventually("each has been started anew", all_restarted).await?);
     assert!(before.iter().all(|pid| !new_pids.contains(pid)));
 
-    // Many times `restart_after`: they stay, and serve what they can.
+    // For many times `restart_after`, the instances are not restarted again, and serve what they can.
     integration::lasts(std::time::Duration::from_secs(2)).await;
     assert_eq!(pids(&dev.instances("orphan").await?), new_pids);
     wait_served_by(&dev, "orphan", &ids).await?;
@@ -89,15 +91,15 @@ mod gate {
     async fn requests_go_to_healthy_instances_or_to_all_if_none_is_healthy() -> Result<()> {
         let dev = DevProcess::start().await?;
         let health = json!({"path": "/up", "interval": "100ms", "unhealthy_after": 2});
-        let ids = deployed(&dev, "ward", health).await?;
+        let ids = deploy_pair(&dev, "ward", health).await?;
         wait_served_by(&dev, "ward", &ids).await?;
 
         fs::write(dev.shared().join(format!("sick-{}", ids[0])), "")?;
         wait_served_by(&dev, "ward", &ids[1..]).await?;
         let reason = dev.pm(&["why", "ward"]).await?.success()?.stdout;
-        let output =
+        let expected =
             "the health path /up answered with status 503: <h1>No database</h1>; requests go to other instances";
-        assert!(reason.contains(output), "{reason}");
+        assert!(reason.contains(expected), "{reason}");
         let status = dev.pm(&["status", "ward"]).await?.success()?.stdout;
         assert!(status.contains("running (unhealthy)"), "{status}");
 
@@ -110,10 +112,10 @@ mod gate {
         fs::remove_file(dev.shared().join(format!("sick-{}", ids[0])))?;
         let is_healthy = || async {
             let instances = dev.instances("ward").await.ok()?;
-            instances.iter().all(|one| one.unready.is_none()).then_some(instances)
+            instances.iter().all(|instance| instance.unready.is_none()).then_some(instances)
         };
         let instances = eventually("all are healthy", is_healthy).await?;
-        assert!(instances.iter().all(|one| one.restarts == 0));
+        assert!(instances.iter().all(|instance| instance.restarts == 0));
         dev.mark_passed();
         Ok(())
     }

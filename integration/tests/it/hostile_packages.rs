@@ -1,5 +1,5 @@
-//! Packages that want out of their directory, blow up, or are damaged: refused, and nothing is left.
-//! What only looks like one of them is deployed.
+//! Packages that try to escape their directory, expand enormously, or are damaged are refused, and nothing is left.
+//! A project that only resembles such a package is deployed.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -73,7 +73,7 @@ impl Fixture {
         Ok(Self { trees: names(&dev.data().join("heart/packages"))?, dev, application, outside })
     }
 
-    /// Uploads an archive as `pm deploy` does, and deploys it; answers the job at its end.
+    /// Uploads an archive as `pm deploy` does, deploys it, and returns the job once it has ended.
     async fn deploy_archive(&self, archive: &Path) -> Result<Job> {
         let package = self.upload(archive).await?;
         self.deploy_package(&package).await
@@ -104,8 +104,10 @@ impl Fixture {
             project: common::api::applications::ProjectFacts::default(),
             confirms: None,
         };
+
         let key = format!("{}{}", package.digest, self.dev.application("victim").await?.versions.len());
         let job = client.deploy(&request, &key).await?.job;
+
         let mut after = Generation(0);
         loop {
             let Some(view) = client.watch_job(job, after).await? else {
@@ -125,12 +127,15 @@ impl Fixture {
         assert_eq!(outside, BTreeSet::from(["canary".to_owned()]));
         let canary = fs::read_to_string(self.outside.path().join("canary"))?;
         assert_eq!(canary, "untouched");
+
         eventually("nothing of the refused version is left", || async {
             let packages = self.dev.data().join("heart/packages");
             let is_clean = names(&packages).ok()? == self.trees && names(&packages.join("partial")).ok()?.is_empty();
             let view = self.dev.application("victim").await.ok()?;
-            let others = view.versions.iter().filter(|version| !version.is_current);
-            let instances: usize = others
+            let instances: usize = view
+                .versions
+                .iter()
+                .filter(|version| !version.is_current)
                 .flat_map(|version| &version.instance_types)
                 .map(|instance_type| instance_type.instances.len())
                 .sum();
@@ -152,6 +157,7 @@ async fn path_traversal_and_archive_bombs_are_rejected_without_leftovers() -> Re
         ("device", "refused"),
         ("bomb", "exceeds the limit"),
     ];
+
     let path = |kind: &str| archives.path().join(kind);
     let mut python = Command::new("python3");
     python.args(["-c", ARCHIVES]).arg(fixture.outside.path()).arg(fixture.application.path().join("manifest.yml"));
@@ -184,6 +190,7 @@ async fn a_project_with_a_virtual_environment_and_a_socket_is_deployed_with_noti
     symlink("/usr/bin/python3", project.join(".venv/bin/python3"))?;
     fs::write(project.join(".gitignore"), ".venv\n")?;
     fs::File::create(project.join(".venv/library"))?.set_len(20 << 20)?;
+    // The socket's file stays behind when its listener is closed.
     drop(UnixListener::bind(project.join("puma.sock"))?);
 
     let arguments = ["deploy", application.argument()?, "--format", "json"];
@@ -192,8 +199,8 @@ async fn a_project_with_a_virtual_environment_and_a_socket_is_deployed_with_noti
 
     let notices = &deployed["package_notices"];
     assert_eq!(notices[0], "not in the package: puma.sock (a socket)");
-    let sent = notices[1].as_str().context("the large directory is named")?;
-    assert!(sent.contains("add `/.venv/` to .pmignore"), "{sent}");
+    let notice = notices[1].as_str().context("the large directory is named")?;
+    assert!(notice.contains("add `/.venv/` to .pmignore"), "{notice}");
     assert_eq!(body(&dev, "shop").await?, "one");
     dev.mark_passed();
     Ok(())
@@ -207,6 +214,7 @@ async fn a_package_that_is_damaged_on_the_pacemakers_disk_is_never_deployed() ->
     let archive = archives.path().join("two.tar");
     let packed = Command::new("tar").arg("-cf").arg(&archive).arg("-C").arg(two.path()).arg(".").status()?;
     anyhow::ensure!(packed.success(), "tar failed");
+
     let package = fixture.upload(&archive).await?;
     let stored = stored(&fixture.dev, &package.digest);
     let mut bytes = fs::read(&stored)?;
@@ -222,7 +230,7 @@ async fn a_package_that_is_damaged_on_the_pacemakers_disk_is_never_deployed() ->
     assert!(!stored.exists(), "the damaged file is gone");
     assert_eq!(body(&fixture.dev, "victim").await?, "one");
 
-    // What the message says helps.
+    // The message's advice works.
     fixture.upload(&archive).await?;
     assert!(stored.exists());
     let job = fixture.deploy_package(&package).await?;
@@ -241,6 +249,6 @@ fn stored(dev: &DevProcess, digest: &Digest) -> PathBuf {
 fn names(directory: &Path) -> Result<BTreeSet<String>> {
     fs::read_dir(directory)
         .with_context(|| format!("reading {}", directory.display()))?
-        .map(|item| Ok(item?.file_name().to_string_lossy().into_owned()))
+        .map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()))
         .collect()
 }

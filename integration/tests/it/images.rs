@@ -15,6 +15,7 @@ use testing::{need, require};
 use self::registry::Registry;
 use crate::notifications::Receivers;
 use crate::sources::{commit, git};
+use crate::support::http_client;
 
 /// Starts as root, gives its volume to another user, and serves it on port 80 as that user.
 const SITE: &str = "FROM library/busybox:1
@@ -42,12 +43,13 @@ pub(crate) async fn cluster() -> Result<(DevProcess, Registry)> {
     Ok((dev, registry))
 }
 
-/// The same with a node that cannot fetch BuildKit.
+/// Like `cluster`, but with a node that cannot fetch BuildKit.
 async fn cluster_with_buildah() -> Result<(DevProcess, Registry)> {
     let registry = Registry::start().await?;
     let dev = DevProcess::start().await?;
     let refused = dev.pm(&["deploy", &format!("{}/library/busybox:1", registry.host)]).await?.failure()?;
     assert!(refused.stderr.contains("pm workspace registry add"), "{}", refused.stderr);
+
     let add = ["registry", "add", "docker.io", "--mirror", &registry.host, "--username", "ci"];
     PmOutput::with_input(&dev.config_home(), &add, "open-sesame\n").await?.success()?;
     // This matters only with isolation.
@@ -109,6 +111,7 @@ async fn new_tag_keeps_volumes_and_variables_and_compose_keeps_digests_until_a_p
     let image = |step: u8| format!("{SITE}ENV STEP={step}\n");
     registry.push("acme/site:1", &image(1)).await?;
     registry.push("acme/site:2", &image(2)).await?;
+
     pm(&dev, "deploy acme/site:1 --volume /notes").await?;
     run_inside(&dev, "site", "echo stored > /notes/a").await?;
     pm(&dev, "deploy acme/site:2").await?;
@@ -127,8 +130,10 @@ async fn new_tag_keeps_volumes_and_variables_and_compose_keeps_digests_until_a_p
     registry.push("acme/site:1", &image(3)).await?;
     deploy(&dev, "stack", &[("compose.yaml", &compose.replace("blue", "red"))]).await?.success()?;
     assert_eq!(state().await?, "1 red stored\n");
+
     pm(&dev, "deploy stack --pull").await?;
     assert_eq!(state().await?, "3 red stored\n");
+
     pm(&dev, "deploy acme/site:2 --name stack").await?;
     assert_eq!(state().await?, "2 red stored\n");
     dev.mark_passed();
@@ -136,9 +141,8 @@ async fn new_tag_keeps_volumes_and_variables_and_compose_keeps_digests_until_a_p
 }
 
 async fn send_webhook(dev: &DevProcess) -> Result<()> {
-    let client = reqwest::Client::builder().no_proxy().build()?;
-    let request = client.post(format!("{}/v1/registry-hook", dev.api()?));
-    request.body("acme/site").send().await?;
+    let client = http_client().build()?;
+    client.post(format!("{}/v1/registry-hook", dev.api()?)).body("acme/site").send().await?;
     Ok(())
 }
 
@@ -171,12 +175,13 @@ async fn images_on_the_same_port_see_nothing_of_each_other_and_outlive_the_agent
     registry.push("acme/bare:1", BARE).await?;
     pm(&dev, "deploy acme/site:1 --auto-update").await?;
     pm(&dev, "deploy acme/bare:1").await?;
-    let neighbor = dev.instances("bare").await?.first().and_then(|one| one.port).context("it has a port")?;
+    let neighbor_port =
+        dev.instances("bare").await?.first().and_then(|instance| instance.port).context("it has a port")?;
 
     let attempts = [
         format!("ls {}", dev.data().display()),
         "ps | grep -q 'http[d] -f -h /www'".to_owned(),
-        format!("wget -qO- -T 2 http://$(ip route | awk '/default/ {{print $3}}'):{neighbor}/"),
+        format!("wget -qO- -T 2 http://$(ip route | awk '/default/ {{print $3}}'):{neighbor_port}/"),
         "mount -t tmpfs tmpfs /tmp".to_owned(),
         "ip rule flush && ! ip rule | grep -q 198.19".to_owned(),
         "mknod /disk b 254 0".to_owned(),
@@ -188,7 +193,7 @@ async fn images_on_the_same_port_see_nothing_of_each_other_and_outlive_the_agent
     }
 
     dev.kill().await?;
-    let mut direct = integration::Connection::open(([127, 0, 0, 1], neighbor).into()).await?;
+    let mut direct = integration::Connection::open(([127, 0, 0, 1], neighbor_port).into()).await?;
     assert_eq!(direct.get("bare", "/").await?.text(), BARE);
     registry.push("acme/site:1", &format!("{SITE}ENV STEP=2\n")).await?;
     dev.spawn()?;
@@ -197,6 +202,7 @@ async fn images_on_the_same_port_see_nothing_of_each_other_and_outlive_the_agent
         page(&dev, "site").await.ok().filter(|text| text == "first\n")
     })
     .await?;
+
     // A new leader does the daily check first.
     eventually("the newer image is deployed", || async {
         (dev.application("site").await.ok()?.current?.0 == 2).then_some(())
@@ -239,6 +245,7 @@ async fn a_pushed_divio_project_is_built_and_migrated_and_listens_on_port_80() -
     fs::write(project.join("Dockerfile"), "FROM busybox:1\nVOLUME /srv\nCMD httpd -f -h /srv\n")?;
     git(&project, &["init", "--quiet", "--initial-branch", "main"]).await?;
     commit(&project, "Start").await?;
+
     let token: serde_json::Value = serde_json::from_str(&pm(&dev, "token create ci --format json").await?)?;
     let token = token["token"].as_str().context("it has a token")?;
     let api = dev.api()?.trim_start_matches("http://");
@@ -331,6 +338,7 @@ mod gate {
         registry.push("acme/site:1", &format!("{SITE}ENV STEP=2\n")).await?;
         pm(&dev, "deploy site --pull").await?;
         assert_eq!(run_inside(&dev, "site", "echo $STEP; cat /pid; ls /removed || true").await?, "2\n1\n");
+
         registry.push("acme/site:1", &format!("{SITE}ENV STEP=3\n")).await?;
         send_webhook(&dev).await?;
         eventually("the webhook has deployed the image", || async {
@@ -338,6 +346,7 @@ mod gate {
             (view.current?.0 == 3 && view.job.is_none()).then_some(())
         })
         .await?;
+
         drop(registry);
         pm(&dev, "rollback site").await?;
         assert_eq!(run_inside(&dev, "site", "echo $STEP; cat /srv/index.html; rm /srv/own").await?, "2\nstored\n");
@@ -366,25 +375,29 @@ mod gate {
         assert_eq!(private.status, 404);
         let status = pm(&dev, "status stack").await?;
         assert_eq!(status.matches("completed").count(), 2, "{status}");
+
         let inside = async |name: &str, script: &str| {
             let words = ["run", "stack", "--type", name, "--", "sh", "-c", script];
             anyhow::Ok(dev.pm(&words).await?.success()?.stdout)
         };
-        let script = "echo $GREETING $PORT ${CACHE%%:*}; echo PING | nc -w 1 cache 6379 | cut -c1-7; touch /shared/x 2>&1; cat /shared/seeds";
+        let script = "echo $GREETING $PORT ${CACHE%%:*}; echo PING | nc -w 1 cache 6379 | cut -c1-7; \
+             touch /shared/x 2>&1; cat /shared/seeds";
         assert_eq!(
             inside("web", script).await?,
             "hello, world 5432 redis\n-NOAUTH\ntouch: /shared/x: Read-only file system\nseed\n"
         );
-        let leaked = "env | grep -E 'WORD|CACHE|REDIS|redis|PM_SETTING' | wc -l";
-        assert_eq!(inside("my-api", leaked).await?, "0\n");
+        let count_leaks = "env | grep -E 'WORD|CACHE|REDIS|redis|PM_SETTING' | wc -l";
+        assert_eq!(inside("my-api", count_leaks).await?, "0\n");
+
         let unset = ["env", "unset", "stack", "ADMIN_PASSWORD"];
         let refused = dev.pm(&unset).await?.failure()?.stderr;
         assert!(refused.contains("requires a value"), "{refused}");
-        // The same value needs no release, but it is no longer that of the file.
+
+        // Setting the same value needs no release, but from now on the value no longer comes from `.env`.
         pm(&dev, "env set stack WORD=hello").await?;
-        let again = deploy(&dev, "stack", &[(".env", "WORD=bye\n")]).await?;
-        let notices = again.success()?.stderr;
+        let notices = deploy(&dev, "stack", &[(".env", "WORD=bye\n")]).await?.success()?.stderr;
         assert!(notices.contains("stay as they are: WORD;"), "{notices}");
+
         let privileged = "services:\n  other:\n    image: busybox:1\n    privileged: true\n";
         let refused = deploy(&dev, "stack", &[("compose.yaml", privileged)]).await?.failure()?;
         assert!(refused.stderr.contains("compose.yaml:4: `privileged`"), "{}", refused.stderr);

@@ -20,7 +20,8 @@ async fn pm(dev: &DevProcess, line: &str) -> Result<String> {
 /// Checks whether the instance of `shop` can reach a port of the machine, and make all system calls.
 async fn abilities(dev: &DevProcess, port: u16) -> Result<String> {
     let script = format!(
-        "busybox wget -qO /dev/null http://127.0.0.1:{port}/ && printf 'network '; grep -q '^Seccomp_filters:.[2-9]' /proc/self/status || printf calls"
+        "busybox wget -qO /dev/null http://127.0.0.1:{port}/ && printf 'network '; \
+         grep -q '^Seccomp_filters:.[2-9]' /proc/self/status || printf calls"
     );
     Ok(dev.pm(&["exec", "shop", "--", "sh", "-c", &script]).await?.success()?.stdout)
 }
@@ -48,6 +49,7 @@ async fn administrator_opens_an_address_and_exempts_an_application() -> Result<(
     becomes("network ").await?;
     pm(&dev, &format!("cluster isolate close 127.0.0.1:{port}")).await?;
     becomes("").await?;
+
     for (change, expected) in
         [("exempt shop --system-calls", "calls"), ("exempt shop --network", "network "), ("include shop", "")]
     {
@@ -87,20 +89,23 @@ async fn services_and_backups_are_no_way_into_the_machines_network() -> Result<(
     require(&[need::REDIS]);
     let dev = start().await?;
     pm(&dev, "cluster isolate").await?;
-    let api = dev.api()?.rsplit(':').next().context("a port")?.parse::<u16>()?;
+    let api_port = dev.api()?.rsplit(':').next().context("a port")?.parse::<u16>()?;
     let mut shop = TestApp::server("shop", "goods")?;
-    let by_hand = json!({ "protocol": "redis", "hostname": "127.0.0.1", "port": api });
+    let parameters = json!({ "protocol": "redis", "hostname": "127.0.0.1", "port": api_port });
     let services = json!([
         { "name": "cache", "plugin": "paasmaker.service.redis" },
-        { "name": "fake", "plugin": "paasmaker.service.parameters", "parameters": by_hand },
+        { "name": "fake", "plugin": "paasmaker.service.parameters", "parameters": parameters },
     ]);
+
     // Each program of the package leaves a mark if the platform runs it.
-    let marked = format!("#!/bin/sh\\ntouch {}/ran\\nexit 1\\n", dev.shared().display());
+    let marking_script = format!("#!/bin/sh\\ntouch {}/ran\\nexit 1\\n", dev.shared().display());
     let build = format!(
-        "mkdir -p bin .pm-apt/usr/bin; for file in bin/tar .pm-apt/usr/bin/mkdir; do printf '{marked}' > $file; chmod +x $file; done"
+        "mkdir -p bin .pm-apt/usr/bin; for file in bin/tar .pm-apt/usr/bin/mkdir; \
+         do printf '{marking_script}' > $file; chmod +x $file; done"
     );
     shop.set("/services", services)?.prepare(&[&build])?;
     shop.set("/application/env", json!({ "PATH": "/app/bin:/usr/local/bin:/usr/bin:/bin" }))?;
+
     deploy(&dev, shop.set("/application/keep", json!(["uploads/"]))?).await?;
     deploy(&dev, &TestApp::server("blog", "posts")?).await?;
     pm(&dev, "service attach blog fake --of shop").await?;
@@ -112,7 +117,7 @@ async fn services_and_backups_are_no_way_into_the_machines_network() -> Result<(
     assert!(!dev.shared().join("ran").exists());
     assert!(migrate.stdout.contains("unknown command"), "{migrate:?}");
     for application in ["shop", "blog"] {
-        let script = format!("! grep fake /etc/hosts && ! busybox nc -w 5 127.0.0.1 {api} </dev/null");
+        let script = format!("! grep fake /etc/hosts && ! busybox nc -w 5 127.0.0.1 {api_port} </dev/null");
         dev.pm(&["run", application, "--", "sh", "-c", &script]).await?.success()?;
     }
     dev.mark_passed();
@@ -136,6 +141,7 @@ async fn build_names_the_command_that_opens_a_registry_on_the_node() -> Result<(
 
     let remedy = format!("cluster isolate open {}", registry.host);
     assert!(refused.contains(&format!("`pm {remedy}`")), "{refused}");
+
     pm(&dev, &remedy).await?;
     dev.pm(&deployment).await?.success()?;
     assert_eq!(body(&dev, "built").await?, "built\n");
@@ -157,6 +163,7 @@ mod gate {
         deploy(&dev, &wiki).await?;
         let mut shop = TestApp::server("shop", "goods")?;
         deploy(&dev, shop.set("/application/keep", json!(["uploads/"]))?).await?;
+
         let password = ["access", "password", "wiki", "reader"];
         let access = PmOutput::with_input(&dev.config_home(), &password, "four green words\n").await?;
         assert!(access.success()?.stdout.contains("can connect past them"));
@@ -172,9 +179,11 @@ mod gate {
         assert!(isolated.contains("Applications are isolated") && !isolated.contains("problem"), "{isolated}");
         assert_eq!(abilities(&dev, wiki_port().await?).await?, "");
         assert!(!pm(&dev, "access show wiki").await?.contains("past them"));
+
         pm(&dev, "release promote wiki 1 --yes").await?;
         let is_filtered = ["exec", "wiki", "--", "grep", "^Seccomp_filters:.[2-9]", "/proc/self/status"];
         dev.pm(&is_filtered).await?.success()?;
+
         pm(&dev, "cluster isolate --off --yes").await?;
         assert_eq!(abilities(&dev, wiki_port().await?).await?, "network calls");
         load.wait_for(20).await?;

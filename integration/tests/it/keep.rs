@@ -6,7 +6,9 @@ use anyhow::Result;
 use integration::{DevProcess, TestApp, eventually};
 use serde_json::json;
 
-/// `/add` stores a note in three ways. Each request answers how many notes each of them has.
+use crate::support::http_client;
+
+/// `/add` stores a note in three ways. Each response says how many notes are stored in each way.
 const NOTES: &str = r#"
 import http.server, os, sqlite3
 class Notes(http.server.BaseHTTPRequestHandler):
@@ -40,13 +42,16 @@ async fn counts(dev: &DevProcess, path: &str) -> Result<String> {
 
 #[tokio::test]
 async fn release_commands_migrate_the_database_of_the_running_version_or_fail() -> Result<()> {
-    let (dev, mut application) = (DevProcess::start().await?, notes()?);
+    let dev = DevProcess::start().await?;
+    let mut application = notes()?;
     dev.pm(&["deploy", application.argument()?]).await?.success()?;
     assert_eq!(counts(&dev, "/add").await?, "1 1 1");
-    let migrate = "import sqlite3; sqlite3.connect('db.sqlite3').executescript('create table if not exists note (text); insert into note values (1)')";
+
+    let migrate = "import sqlite3; sqlite3.connect('db.sqlite3').executescript(\
+         'create table if not exists note (text); insert into note values (1)')";
     application.file("migrate.py", migrate)?;
-    let release = json!({"commands": ["python3 migrate.py"]});
-    application.set("/application/release", release)?;
+    let release_commands = json!({"commands": ["python3 migrate.py"]});
+    application.set("/application/release", release_commands)?;
 
     let refused = dev.pm(&["deploy", application.argument()?]).await?;
     application.set("/application/keep", json!(["db.sqlite3"]))?;
@@ -72,18 +77,19 @@ async fn release_commands_migrate_the_database_of_the_running_version_or_fail() 
 
 #[tokio::test]
 async fn program_without_a_protocol_version_need_not_choose_a_file() -> Result<()> {
-    let (dev, application) = (DevProcess::start().await?, notes()?);
+    let dev = DevProcess::start().await?;
+    let application = notes()?;
     dev.pm(&["deploy", application.argument()?]).await?.success()?;
     counts(&dev, "/add").await?;
     dev.pm(&["restart", "notes"]).await?.success()?;
     counts(&dev, "/").await?;
     dev.pm(&["keep", "notes", "db.sqlite3"]).await?.failure()?;
+
     let secrets = std::fs::read(dev.data().join("secrets.json"))?;
     let secrets: serde_json::Value = serde_json::from_slice(&secrets)?;
     let id = dev.application("notes").await?.id;
 
-    let response = reqwest::Client::builder()
-        .no_proxy()
+    let response = http_client()
         .danger_accept_invalid_certs(true)
         .build()?
         .post(format!("{}/v1/applications/{id}/keep", dev.api()?))
@@ -99,11 +105,13 @@ async fn program_without_a_protocol_version_need_not_choose_a_file() -> Result<(
 
 #[tokio::test]
 async fn files_of_replaced_and_removed_instances_come_back() -> Result<()> {
-    let (dev, application) = (DevProcess::start().await?, notes()?);
+    let dev = DevProcess::start().await?;
+    let application = notes()?;
     let pm = async |words: &str| {
         let words: Vec<&str> = words.split(' ').collect();
         dev.pm(&words).await?.success()
     };
+
     dev.pm(&["deploy", application.argument()?]).await?.success()?;
     assert_eq!(counts(&dev, "/add").await?, "1 1 1");
     pm("scale notes web=0").await?;
@@ -124,6 +132,7 @@ async fn files_of_replaced_and_removed_instances_come_back() -> Result<()> {
         assert!(refused.contains(text), "{refused}");
     }
     assert_eq!(counts(&dev, "/").await?, "1 1 1");
+
     let check = "test -s /data/kept/.pm-not-carried-*/instances/2/db.sqlite3; rm uploads/1";
     dev.pm(&["run", "notes", "--", "sh", "-ec", check]).await?.success()?;
     pm("restart notes").await?;
@@ -137,7 +146,8 @@ mod gate {
 
     #[tokio::test]
     async fn written_files_are_reported_carried_over_and_restored() -> Result<()> {
-        let (dev, application) = (DevProcess::start().await?, notes()?);
+        let dev = DevProcess::start().await?;
+        let application = notes()?;
         let pm = async |words: &str| {
             let words: Vec<&str> = words.split(' ').collect();
             dev.pm(&words).await?.success()

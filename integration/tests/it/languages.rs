@@ -19,8 +19,7 @@ async fn check(language: &str) -> Result<()> {
     let page = body(&dev, &application).await?;
     assert_eq!(page, "Tea: 3.50 EUR\nCoffee: 4.20 EUR\n");
     eventually("the worker has written", || async {
-        let logs = dev.pm(&["logs", &application, "--type", "mailer"]).await;
-        let logs = logs.ok()?.success().ok()?;
+        let logs = dev.pm(&["logs", &application, "--type", "mailer"]).await.ok()?.success().ok()?;
         logs.stdout.contains("nothing to send").then_some(())
     })
     .await?;

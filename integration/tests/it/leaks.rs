@@ -16,14 +16,21 @@ fn count(pid: u32, what: &str) -> usize {
     std::fs::read_dir(format!("/proc/{pid}/{what}")).map(Iterator::count).unwrap_or_default()
 }
 
-async fn settled_counts(dev: &DevProcess) -> Result<(usize, usize)> {
+/// The resources that the `pm dev` process holds.
+struct Counts {
+    descriptors: usize,
+    threads: usize,
+}
+
+async fn settled_counts(dev: &DevProcess) -> Result<Counts> {
     eventually("only the current version runs", || async {
-        let found = processes_of(&dev.data().join("heart/instances"));
-        (found.len() == 1).then_some(())
+        let processes = processes_of(&dev.data().join("heart/instances"));
+        (processes.len() == 1).then_some(())
     })
     .await?;
+
     let pid = dev.pid()?;
-    Ok((count(pid, "fd"), count(pid, "task")))
+    Ok(Counts { descriptors: count(pid, "fd"), threads: count(pid, "task") })
 }
 
 #[tokio::test]
@@ -34,7 +41,7 @@ async fn deployments_leave_nothing_open() -> Result<()> {
     for _ in 0..WARM_UP {
         deploy(&dev, &application).await?;
     }
-    let (descriptors, threads) = settled_counts(&dev).await?;
+    let Counts { descriptors, threads } = settled_counts(&dev).await?;
 
     for _ in 0..ROUNDS {
         deploy(&dev, &application).await?;
@@ -42,10 +49,10 @@ async fn deployments_leave_nothing_open() -> Result<()> {
 
     let after = eventually("descriptors and threads are as few as before", || async {
         let after = settled_counts(&dev).await.ok()?;
-        (after.0 <= descriptors + SLACK && after.1 <= threads + SLACK).then_some(after)
+        (after.descriptors <= descriptors + SLACK && after.threads <= threads + SLACK).then_some(after)
     })
     .await?;
-    println!("descriptors {descriptors} -> {}, threads {threads} -> {}", after.0, after.1);
+    println!("descriptors {descriptors} -> {}, threads {threads} -> {}", after.descriptors, after.threads);
     dev.mark_passed();
     Ok(())
 }

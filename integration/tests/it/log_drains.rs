@@ -39,9 +39,11 @@ struct Setup {
 }
 
 fn start_receivers(directory: &Path) -> Result<Child> {
-    let mut command = Command::new("python3");
-    command.args(["-c", include_str!("log_drains/receivers.py")]);
-    Ok(command.arg(directory).kill_on_drop(true).spawn()?)
+    Ok(Command::new("python3")
+        .args(["-c", include_str!("log_drains/receivers.py")])
+        .arg(directory)
+        .kill_on_drop(true)
+        .spawn()?)
 }
 
 impl Setup {
@@ -49,6 +51,7 @@ impl Setup {
         let directory = tempfile::tempdir()?;
         write_certificate(directory.path())?;
         let receivers = start_receivers(directory.path())?;
+
         let options = DevOptions {
             trusted: Some(directory.path().join("certificate.pem")),
             watch_window: Some(0),
@@ -58,6 +61,7 @@ impl Setup {
         let application = TestApp::command("shop", "python3 app.py")?;
         application.file("app.py", APPLICATION)?;
         deploy(&dev, &application).await?;
+
         let (syslog_port, http_port) = eventually("the receivers listen", || async {
             serde_json::from_slice(&fs::read(directory.path().join("ports")).ok()?).ok()
         })
@@ -76,8 +80,8 @@ impl Setup {
 
     async fn wait_for_all(&self, what: &str, condition: impl Fn(&LogDrainView) -> bool) -> Result<Vec<LogDrainView>> {
         eventually(&format!("the drains {what}"), || async {
-            let listed = self.dev.pm(&["log-drain", "list", "shop", "--format", "json"]).await;
-            let drains: Vec<LogDrainView> = listed.ok()?.json().ok()?;
+            let list = ["log-drain", "list", "shop", "--format", "json"];
+            let drains: Vec<LogDrainView> = self.dev.pm(&list).await.ok()?.json().ok()?;
             drains.iter().all(&condition).then_some(drains)
         })
         .await
@@ -89,13 +93,14 @@ impl Setup {
         Ok(())
     }
 
-    fn received(&self, by: &str) -> String {
-        fs::read_to_string(self.directory.path().join(by)).unwrap_or_default()
+    fn received(&self, receiver: &str) -> String {
+        // A missing file means that the receiver has received nothing yet.
+        fs::read_to_string(self.directory.path().join(receiver)).unwrap_or_default()
     }
 
     async fn wait_for_line(&self, text: &str) -> Result<()> {
         eventually(&format!("both receivers get `{text}`"), || async {
-            let both = ["syslog", "http"].map(|by| self.received(by));
+            let both = ["syslog", "http"].map(|receiver| self.received(receiver));
             both.iter().all(|lines| lines.contains(text)).then_some(())
         })
         .await
@@ -103,15 +108,18 @@ impl Setup {
 }
 
 fn check_received(setup: &Setup, data: &str) -> Result<()> {
-    let (syslog, http) = (setup.received("syslog"), setup.received("http"));
+    let syslog = setup.received("syslog");
+    let http = setup.received("http");
     for (text, count) in [("/earlier", 0), ("é", 10_000), ("/first", 1), ("/outage", 1), ("last words", 1)] {
-        let counts = [&syslog, &http].map(|all| all.matches(text).count());
+        let counts = [&syslog, &http].map(|lines| lines.matches(text).count());
         ensure!(counts == [count; 2], "{text}: {counts:?}");
     }
-    let line = http.lines().find(|line| line.contains("/first"));
-    let line: Value = serde_json::from_str(line.context("it has arrived")?)?;
+
+    let line = http.lines().find(|line| line.contains("/first")).context("it has arrived")?;
+    let line: Value = serde_json::from_str(line)?;
     ensure!(line["application"] == "shop" && line["type"] == "web" && line["version"] == 1, "{line}");
-    let (time, instance) = (line["time"].as_str().context("a time")?, &line["instance"]);
+    let time = line["time"].as_str().context("a time")?;
+    let instance = &line["instance"];
     let expected = format!("<14>1 {time} shop.default shop web.{instance} - {data} /first\n");
     ensure!(syslog.contains(&expected), "{expected}");
     ensure!(syslog.lines().all(|message| message.len() <= 8_000));
@@ -123,19 +131,23 @@ async fn check_secret_is_hidden(dev: &DevProcess) -> Result<()> {
         let output = dev.pm(arguments).await?.success()?.stdout;
         ensure!(output.contains("https://localhost:") && !output.contains("s3cret"), "{output}");
     }
-    let mut search = Command::new("grep");
-    let found = search.args(["-rls", "s3cret"]).arg(dev.data()).output().await?;
-    ensure!(found.stdout.is_empty(), "{found:?}");
+
+    let grep = Command::new("grep").args(["-rls", "s3cret"]).arg(dev.data()).output().await?;
+    ensure!(grep.stdout.is_empty(), "{grep:?}");
     Ok(())
 }
 
 #[tokio::test]
 async fn a_developer_needs_a_trusted_certificate_and_sees_why_a_drain_fails() -> Result<()> {
     let setup = Setup::start().await?;
-    let (dev, syslog, http) = (&setup.dev, setup.syslog_port, setup.http_port);
+    let dev = &setup.dev;
+    let syslog = setup.syslog_port;
+    let http = setup.http_port;
+
     let create = ["token", "create", "ci", "--app", "shop", "--format", "json"];
     let created: Value = dev.pm(&create).await?.success()?.json()?;
-    let (home, token) = (tempfile::tempdir()?, created["token"].as_str().context("a token")?);
+    let home = tempfile::tempdir()?;
+    let token = created["token"].as_str().context("a token")?;
     let login = ["login", dev.api()?, "--token-stdin"];
     PmOutput::with_input(home.path(), &login, token).await?.success()?;
 
@@ -144,10 +156,10 @@ async fn a_developer_needs_a_trusted_certificate_and_sees_why_a_drain_fails() ->
         (format!("http://localhost:{http}"), "Only an operator"),
         (format!("https://localhost:{http}/s3cret"), "paste it"),
     ] {
-        let added = PmOutput::of(home.path(), &["log-drain", "add", "shop", &url]).await?;
-        let output = added.failure()?.stderr;
+        let output = PmOutput::of(home.path(), &["log-drain", "add", "shop", &url]).await?.failure()?.stderr;
         ensure!(output.contains(advice) && !output.contains("s3cret"), "{output}");
     }
+
     let failing = [
         (format!("syslog+tls://127.0.0.1:{syslog}"), "certificate"),
         (format!("https://127.0.0.1:{http}"), "certificate"),
@@ -164,6 +176,7 @@ async fn a_developer_needs_a_trusted_certificate_and_sees_why_a_drain_fails() ->
         ensure!(error.message.contains(reason), "{drain:?}");
         ensure!((drain.status.lost_bytes > 0) == (reason == "dropped"), "{drain:?}");
     }
+
     let remove = ["log-drain", "remove", "shop", "1"];
     PmOutput::of(home.path(), &remove).await?.success()?;
     PmOutput::of(home.path(), &remove).await?.failure()?;
@@ -189,6 +202,7 @@ mod gate {
         setup
             .wait_for_all("have sent it", |drain| drain.status.waiting_bytes == 0 && drain.status.sent_lines >= 2)
             .await?;
+
         setup.receivers.kill().await?;
         setup.print("/outage").await?;
         for command in [&["restart", "shop"][..], &["version", "deregister", "shop", "1"]] {
@@ -201,6 +215,7 @@ mod gate {
         })
         .await?;
         setup.wait_for_all("fail", |drain| drain.status.failures > 0 && drain.status.waiting_bytes > 0).await?;
+
         setup.dev.kill().await?;
         setup.receivers = start_receivers(setup.directory.path())?;
         setup.dev.spawn()?;

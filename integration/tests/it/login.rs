@@ -1,4 +1,4 @@
-//! Being let in, and being refused.
+//! Logins that succeed, and logins that are refused.
 
 use std::path::Path;
 
@@ -10,7 +10,7 @@ async fn log_in(home: &Path, url: &str, token: &str) -> Result<PmOutput> {
     log_in_with(home, &[url, "--token-stdin"], token).await
 }
 
-/// Logs in with secrets that standard input has.
+/// Runs `pm login` with `secrets` on its standard input.
 async fn log_in_with(home: &Path, arguments: &[&str], secrets: &str) -> Result<PmOutput> {
     PmOutput::with_input(home, &[&["login"], arguments].concat(), secrets).await
 }
@@ -55,8 +55,7 @@ async fn node_token_cannot_be_used_as_a_user_token() -> Result<()> {
     let token = token(&dev, "node_token")?;
 
     log_in(home.path(), dev.api()?, &token).await?;
-    let mut login = tokio::process::Command::new(pm_program()?);
-    let output = login
+    let output = tokio::process::Command::new(pm_program()?)
         .args(["--url", dev.api()?, "workspace", "create", "stolen"])
         .env("XDG_CONFIG_HOME", home.path())
         .env("PM_TOKEN", &token)
@@ -75,30 +74,30 @@ async fn failed_logins_are_throttled_and_do_not_reveal_which_users_exist() -> Re
     let dev = DevProcess::start().await?;
     let url = dev.api()?;
     let home = tempfile::tempdir()?;
-    let invited = dev.pm(&["user", "invite", "ada", "--format", "json"]).await?;
-    let invited: Value = invited.success()?.json()?;
+    let invited: Value = dev.pm(&["user", "invite", "ada", "--format", "json"]).await?.success()?.json()?;
     let invitation = invited["invitation"].as_str().context("it is printed")?;
     let input = format!("{invitation}\nfour green words\n");
     let output = log_in_with(home.path(), &[url, "--invitation"], &input).await?;
     assert!(output.failure()?.stderr.contains("has no role"));
 
-    let mut output = Vec::new();
+    let mut refusals_by_user = Vec::new();
     for name in ["ada", "nobody"] {
-        // On a busy machine, the first delays pass between two attempts.
-        let mut lines = Vec::new();
+        // On a busy machine, the first delays run out between two attempts, so it can take many attempts.
+        let mut refusals = Vec::new();
         for _ in 0..12 {
             let refused = log_in_with(home.path(), &[url, "--user", name], "wrong\n").await?;
-            lines.push(refused.failure()?.stderr.replace(char::is_numeric, ""));
-            lines.dedup();
-            if lines.len() > 1 {
+            refusals.push(refused.failure()?.stderr.replace(char::is_numeric, ""));
+            refusals.dedup();
+            if refusals.len() > 1 {
                 break;
             }
         }
-        assert!(lines[0].contains("the password is wrong"), "{}", lines[0]);
-        assert!(lines[1..].concat().contains("too many failed logins"), "{lines:?}");
-        output.push(lines);
+        assert!(refusals[0].contains("the password is wrong"), "{}", refusals[0]);
+        assert!(refusals[1..].concat().contains("too many failed logins"), "{refusals:?}");
+        refusals_by_user.push(refusals);
     }
-    assert_eq!(output[0], output[1], "nobody learns who there is");
+
+    assert_eq!(refusals_by_user[0], refusals_by_user[1], "nobody learns who there is");
     dev.mark_passed();
     Ok(())
 }
@@ -113,9 +112,13 @@ async fn workspace_flag_is_optional_when_there_is_only_one_workspace() -> Result
     let hello = concat!(env!("CARGO_MANIFEST_DIR"), "/../manifests/hello");
 
     for arguments in [["deploy", hello], ["restart", "hello"]] {
-        let mut pm = tokio::process::Command::new(pm_program()?);
-        pm.args(arguments).env("XDG_CONFIG_HOME", home.path());
-        let output = pm.env("PM_URL", dev.api()?).env("PM_TOKEN", token).output().await?;
+        let output = tokio::process::Command::new(pm_program()?)
+            .args(arguments)
+            .env("XDG_CONFIG_HOME", home.path())
+            .env("PM_URL", dev.api()?)
+            .env("PM_TOKEN", token)
+            .output()
+            .await?;
         assert!(output.status.success(), "{output:?}");
     }
 
@@ -138,24 +141,23 @@ mod gate {
         let invitation = invited["invitation"].as_str().context("it is told")?;
 
         let short = format!("{invitation}\nshort\n");
-        let output = log_in_with(laptop, &[url, "--invitation"], &short).await?;
-        let output = output.failure()?.stderr;
+        let output = log_in_with(laptop, &[url, "--invitation"], &short).await?.failure()?.stderr;
         assert!(output.contains("12 to 256 characters"), "{output}");
+
         let input = format!("{invitation}\r\nfour gr\u{fc}ne words\r\n");
-        let output = log_in_with(laptop, &[url, "--invitation"], &input).await?;
-        output.success()?;
+        log_in_with(laptop, &[url, "--invitation"], &input).await?.success()?;
         let again = log_in_with(desk, &[url, "--invitation"], &input).await?;
         assert!(again.failure()?.stderr.contains("was already used"));
 
-        // Her other keyboard writes the letter as two.
-        let typed = "four gru\u{308}ne words\n";
+        // Her other keyboard sends the umlaut as two code points.
+        let decomposed_password = "four gru\u{308}ne words\n";
         let uppercase = [url, "--user", "Ada"];
-        log_in_with(desk, &uppercase, typed).await?.success()?;
+        log_in_with(desk, &uppercase, decomposed_password).await?.success()?;
         let output = PmOutput::of(desk, &["user", "show"]).await?.success()?;
         assert!(output.stdout.contains("viewer of everything"), "{}", output.stdout);
-        let changed = format!("{typed}five more words are better\n");
-        let output = log_in_with(desk, &[url, "--user", "ada", "--new-password"], &changed).await?;
-        output.success()?;
+
+        let old_and_new_password = format!("{decomposed_password}five more words are better\n");
+        log_in_with(desk, &[url, "--user", "ada", "--new-password"], &old_and_new_password).await?.success()?;
         PmOutput::of(desk, &["status"]).await?.success()?;
         PmOutput::of(laptop, &["status"]).await?.failure()?;
 

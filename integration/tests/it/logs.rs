@@ -29,8 +29,8 @@ http.server.HTTPServer(('', int(os.environ['PORT'])), Handler).serve_forever()
 }
 
 async fn lines(dev: &DevProcess, arguments: &[&str]) -> Result<Vec<Value>> {
-    let all = [&["logs", "shop", "--format", "json"], arguments].concat();
-    let printed = dev.pm(&all).await?.success()?.stdout;
+    let arguments = [&["logs", "shop", "--format", "json"], arguments].concat();
+    let printed = dev.pm(&arguments).await?.success()?.stdout;
     printed.lines().map(|line| Ok(serde_json::from_str(line)?)).collect()
 }
 
@@ -42,8 +42,8 @@ fn texts(lines: &[Value]) -> Vec<&str> {
 async fn visit(dev: &DevProcess, path: &str) -> Result<()> {
     dev.get(&DevProcess::host("shop"), path).await?;
     eventually("the line is in the log", || async {
-        let found = lines(dev, &["--grep", path, "--until", "20ms"]).await.ok()?;
-        (!found.is_empty()).then_some(())
+        let matches = lines(dev, &["--grep", path, "--until", "20ms"]).await.ok()?;
+        (!matches.is_empty()).then_some(())
     })
     .await
 }
@@ -54,6 +54,7 @@ async fn the_id_on_an_error_page_finds_the_request_and_the_output() -> Result<()
     deploy(&dev, &logging_app("shop")?).await?;
     deploy(&dev, &TestApp::site("blog", "text")?).await?;
     dev.get(&DevProcess::host("blog"), "/of-the-blog").await?;
+
     let mut followers = Vec::new();
     for filter in [&["--requests"][..], &["--grep", "CRASH"]] {
         let mut command = tokio::process::Command::new(integration::pm_program()?);
@@ -61,6 +62,7 @@ async fn the_id_on_an_error_page_finds_the_request_and_the_output() -> Result<()
         command.env("XDG_CONFIG_HOME", dev.config_home());
         followers.push(command.stdout(Stdio::piped()).kill_on_drop(true).spawn()?);
     }
+
     visit(&dev, "/fine?token=hidden").await?;
     // Each worker of the router holds its lines for up to a second, so a later request could be logged first.
     eventually("the router has logged the first request", || async { lines(&dev, &["--requests"]).await.ok()?.pop() })
@@ -70,21 +72,25 @@ async fn the_id_on_an_error_page_finds_the_request_and_the_output() -> Result<()
 
     let id = page.header("x-request-id").context("the page has an ID")?;
     assert!(page.text().contains(&format!("Request ID: {id}")), "{}", page.text());
-    let found =
-        eventually("the router has logged the request", || async { lines(&dev, &["--request", id]).await.ok() });
-    let found = found.await?;
-    assert!(texts(&found).contains(&"saw /crash"), "{found:?}");
-    assert_eq!(found.last().context("a line")?["request"]["status"], 502);
+    let request_lines =
+        eventually("the router has logged the request", || async { lines(&dev, &["--request", id]).await.ok() })
+            .await?;
+    assert!(texts(&request_lines).contains(&"saw /crash"), "{request_lines:?}");
+    assert_eq!(request_lines.last().context("a line")?["request"]["status"], 502);
+
     let requests = lines(&dev, &["--requests"]).await?;
     let paths: Vec<_> = requests.iter().map(|line| &line["request"]["path"]).collect();
     assert_eq!(paths, ["/fine", "/crash"]);
-    let foreign = dev.pm(&["logs", "blog", "--request", id]).await?.failure()?;
-    assert!(foreign.stderr.contains("No router has logged"), "{foreign:?}");
+
+    let other_application = dev.pm(&["logs", "blog", "--request", id]).await?.failure()?;
+    assert!(other_application.stderr.contains("No router has logged"), "{other_application:?}");
+
     for (follower, expected) in followers.iter_mut().zip([&["/fine", "/crash"][..], &["saw /crash"]]) {
         let mut printed = BufReader::new(follower.stdout.take().context("stdout")?).lines();
         for part in expected {
-            let line = tokio::time::timeout(std::time::Duration::from_secs(30), printed.next_line());
-            let line = line.await??.unwrap_or_default();
+            let line = tokio::time::timeout(std::time::Duration::from_secs(30), printed.next_line())
+                .await??
+                .unwrap_or_default();
             assert!(line.contains(part), "{line}");
         }
     }
@@ -115,13 +121,15 @@ mod gate {
         assert_eq!(texts(&found), ["saw /Page-1", "saw /page-2", "saw /page-3", "saw /page-4"]);
         assert_eq!(found[0], recent[0]);
         assert_eq!([&found[0]["version"], &found[3]["version"]], [1, 3]);
+
         let plain = dev.pm(&["logs", "shop", "--grep", "page", "-n", "3"]).await?.success()?;
         assert!(plain.stdout.starts_with("web.") && plain.stdout.lines().count() == 3, "{plain:?}");
-        let timed = ["logs", "shop", "--grep", "page", "--timestamps"];
-        let timed = dev.pm(&timed).await?.success()?.stdout;
-        let times: Vec<_> = timed.lines().filter_map(|line| line.split(' ').next()).collect();
+
+        let timestamped = dev.pm(&["logs", "shop", "--grep", "page", "--timestamps"]).await?.success()?.stdout;
+        let times: Vec<_> = timestamped.lines().filter_map(|line| line.split(' ').next()).collect();
         let period = lines(&dev, &["--since", times[1], "--until", times[2]]).await?;
         assert_eq!(texts(&period), ["saw /page-2", "saw /other"]);
+
         let instance = dev.instances("shop").await?[0].id;
         let owner = dev.data().join(format!("heart/instances/{instance}/log/owner.json"));
         assert!(std::fs::read_to_string(owner)?.contains("\"bytes\":1073741824"));

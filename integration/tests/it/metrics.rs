@@ -12,29 +12,37 @@ use tokio::process::{Child, Command};
 
 const APPLICATION: &str = "shopfront";
 
-/// A file for Prometheus as it is shipped, or the manual.
+/// Reads a file of this repository: one that we ship for Prometheus, or a page of the manual.
 fn shipped(path: &str) -> Result<String> {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(path);
     fs::read_to_string(&path).with_context(|| format!("reading {}", path.display()))
 }
 
-/// What stands behind a key in the alerts, once for each alert that has it.
+/// The value of `key` in each alert that has this key.
 fn values<'a>(alerts: &'a str, key: &str) -> Vec<&'a str> {
-    let lines = alerts.lines().map(|line| line.trim().trim_start_matches("- "));
-    lines.filter_map(|line| line.strip_prefix(key)?.strip_prefix(": ")).collect()
+    alerts
+        .lines()
+        .map(|line| line.trim().trim_start_matches("- "))
+        .filter_map(|line| line.strip_prefix(key)?.strip_prefix(": "))
+        .collect()
 }
 
 /// The series that alerts look at, each with its labels.
 fn selectors(alerts: &str) -> Vec<&str> {
-    let is_part = |character: char| character.is_ascii_alphanumeric() || character == '_';
+    let is_name_character = |character: char| character.is_ascii_alphanumeric() || character == '_';
     let selector_at = |(start, _): (usize, &str)| {
+        let is_inside_a_name = alerts.get(..start)?.ends_with(is_name_character);
+        if is_inside_a_name {
+            return None;
+        }
+
         let rest = alerts.get(start..)?;
-        let is_word = !alerts.get(..start)?.ends_with(is_part);
-        let name = rest.find(|character| !is_part(character))?;
-        let labels = rest.get(name..)?.strip_prefix('{').and_then(|labels| labels.find('}'));
-        let end = labels.map_or(name, |labels| name + labels + 2);
-        rest.get(..end).filter(|_| is_word)
+        let name_length = rest.find(|character| !is_name_character(character))?;
+        let labels_length = rest.get(name_length..)?.strip_prefix('{').and_then(|labels| labels.find('}'));
+        let end = labels_length.map_or(name_length, |length| name_length + length + 2);
+        rest.get(..end)
     };
+
     alerts.match_indices("pm_").filter_map(selector_at).collect()
 }
 
@@ -51,6 +59,7 @@ impl Prometheus {
         fs::create_dir(&directory).context("making a directory")?;
         let config = directory.join("prometheus.yml");
         fs::write(&config, configuration(cluster, &directory)?).context("writing a file")?;
+
         let ports = PortRange::take()?;
         let address = format!("127.0.0.1:{}", ports.ports().start());
         let log = File::create(directory.join("log")).context("making a log")?;
@@ -64,28 +73,29 @@ impl Prometheus {
             .kill_on_drop(true)
             .spawn()
             .context("starting Prometheus")?;
+
         Ok(Self { url: format!("http://{address}"), _ports: ports, _process: process })
     }
 
-    /// The series that an expression gives; none while Prometheus does not answer.
+    /// The series that match an expression, or `None` while Prometheus does not answer.
     async fn query(&self, expression: &str) -> Option<Vec<Value>> {
         let query = ["query", "instant", "--format=json", &self.url, expression];
         let output = Command::new("promtool").args(query).output().await.ok()?;
         serde_json::from_slice(&output.stdout).ok()
     }
 
-    /// Waits until an expression gives so many series, and gives them.
+    /// Waits until `count` series match an expression, and returns them.
     async fn shows(&self, count: usize, expression: &str) -> Result<Vec<Value>> {
         eventually(&format!("{count} series of {expression}"), || async {
-            let found = self.query(expression).await?;
-            (found.len() == count).then_some(found)
+            let series = self.query(expression).await?;
+            (series.len() == count).then_some(series)
         })
         .await
     }
 }
 
-/// The example for scraping, with this cluster's addresses and less patience; and once more as `names`, with the
-/// administrator's token.
+/// The example scrape configuration, with this cluster's addresses and shorter intervals. A copy of its job, called
+/// `names`, uses the administrator's token.
 fn configuration(cluster: &NamespaceCluster, directory: &Path) -> Result<String> {
     let mut alerts = shipped("packaging/prometheus/alerts.yml")?;
     for timeout in ["1m", "2m", "5m", "10m", "15m"] {
@@ -93,12 +103,12 @@ fn configuration(cluster: &NamespaceCluster, directory: &Path) -> Result<String>
     }
     let rules = directory.join("alerts.yml");
     fs::write(&rules, alerts).context("writing the alerts")?;
+
     let token = directory.join("token");
-    let login = fs::read(cluster.directory().join("config/paasmaker/login.json"));
-    let login: Value = serde_json::from_slice(&login.context("reading the login")?)?;
+    let login = fs::read(cluster.directory().join("config/paasmaker/login.json")).context("reading the login")?;
+    let login: Value = serde_json::from_slice(&login)?;
     let url = format!("https://{}", cluster.api(1));
-    let secret = login["clusters"][url]["token"].as_str();
-    let secret = secret.context("the admin has a token")?;
+    let secret = login["clusters"][url]["token"].as_str().context("the admin has a token")?;
     fs::write(&token, secret).context("writing the token")?;
 
     let mut text = shipped("packaging/prometheus/scrape.yml")?;
@@ -115,6 +125,7 @@ fn configuration(cluster: &NamespaceCluster, directory: &Path) -> Result<String>
     set("10.0.0.1:4250", &cluster.api(1).to_string())?;
     set("10.0.0.2:4250", &cluster.api(2).to_string())?;
     set("          - 10.0.0.3:4250\n", "")?;
+
     let (_, job) = text.split_once("scrape_configs:\n").context("a job")?;
     let names_job = job
         .replace("job_name: paasmaker", "job_name: names")
@@ -130,14 +141,14 @@ async fn only_administrators_read_names(prometheus: &Prometheus) -> Result<()> {
         "pm_pacemaker_instances_running",
     ] {
         let count = format!("count by (job, application, workspace) ({series})");
-        let found = prometheus.shows(2, &count).await?;
-        for one in found {
-            let labels = &one["metric"];
+        for sample in prometheus.shows(2, &count).await? {
+            let labels = &sample["metric"];
             let is_named = labels["job"] == "names";
-            ensure!(labels["application"].is_string() == is_named, "{one}");
-            ensure!(labels["workspace"].is_string() == is_named, "{one}");
+            ensure!(labels["application"].is_string() == is_named, "{sample}");
+            ensure!(labels["workspace"].is_string() == is_named, "{sample}");
         }
     }
+
     let exported = prometheus.query("{job=\"paasmaker\",__name__=~\"pm_.+\"}").await;
     let exported = serde_json::to_string(&exported.context("Prometheus answers")?)?;
     ensure!(!exported.contains(APPLICATION), "{exported}");
@@ -156,14 +167,12 @@ mod gate {
         for link in links {
             let (page, anchor) = link.split_once('#').context("a section")?;
             let page = shipped(page)?;
-            let headings = page.lines().filter_map(|line| line.strip_prefix("## "));
-            let anchors: Vec<String> = headings
-                .map(|heading| {
-                    let words = heading.to_lowercase().replace(' ', "-");
-                    words.replace(['.', ','], "")
-                })
+            let anchors: Vec<String> = page
+                .lines()
+                .filter_map(|line| line.strip_prefix("## "))
+                .map(|heading| heading.to_lowercase().replace(' ', "-").replace(['.', ','], ""))
                 .collect();
-            ensure!(anchors.iter().any(|known| known == anchor), "{link}: {anchors:?}");
+            ensure!(anchors.iter().any(|heading| heading == anchor), "{link}: {anchors:?}");
         }
         Ok(())
     }
@@ -175,8 +184,7 @@ mod gate {
         cluster.deploy(&TestApp::site(APPLICATION, "one")?).await?;
         cluster.answers_through(&[1, 2], APPLICATION).await?;
         let loads = [1, 2].map(|machine| cluster.load(machine, APPLICATION, 1));
-        let certified = cluster.pm(&["cert", "authority", "cluster"]).await?;
-        certified.success()?;
+        cluster.pm(&["cert", "authority", "cluster"]).await?.success()?;
 
         let prometheus = Prometheus::start(&cluster)?;
 
@@ -185,16 +193,21 @@ mod gate {
         let selectors = selectors(&alerts);
         ensure!(selectors.len() >= values(&alerts, "alert").len(), "{selectors:?}");
         for selector in selectors {
-            let jobs = prometheus.shows(2, &format!("count by (job) ({selector})")).await;
-            jobs.context("an alert looks at what is not there")?;
+            prometheus
+                .shows(2, &format!("count by (job) ({selector})"))
+                .await
+                .context("an alert looks at what is not there")?;
         }
+
         let buckets = "group by (__name__) ({__name__=~\"pm_.+_bucket\"})";
-        let last = buckets.replace("})", ",le=\"+Inf\"})");
-        prometheus.shows(0, &format!("{buckets} unless {last}")).await?;
+        let infinite_buckets = buckets.replace("})", ",le=\"+Inf\"})");
+        prometheus.shows(0, &format!("{buckets} unless {infinite_buckets}")).await?;
+
         let durations = "sum by (job, le) (rate(pm_router_request_duration_seconds_bucket[1m]))";
-        // NaN is in no range.
+        // The comparisons also filter out NaN.
         let quantile = format!("histogram_quantile(0.99, {durations}) > 0 < 60");
         prometheus.shows(2, &quantile).await?;
+
         only_administrators_read_names(&prometheus).await?;
 
         for load in loads {

@@ -10,7 +10,7 @@ use integration::DevProcess;
 use testing::{need, require};
 use tokio::process::Command;
 
-use crate::support::{body, pm_line, typed};
+use crate::support::{body, pm_line, run_in_shell};
 
 const CHOOSE_SETTINGS: &str = "import os\nos.environ.setdefault('DJANGO_SETTINGS_MODULE', 'shop.settings')\n";
 const PACKAGE: (&str, &str) = ("package.json", r#"{"main": "server.js"}"#);
@@ -46,6 +46,7 @@ async fn a_port_that_only_the_first_start_shows_is_kept() -> Result<()> {
 
     assert_has(&output, &[&format!("a network of its own, with port {port}")]);
     assert_eq!(body(&dev, "shop").await?, "here");
+
     let output = dev.pm(&["deploy", &project]).await?.success()?.stderr;
     assert!(!output.contains("FAILED"), "{output}");
     pm_line(&dev, "set shop --unset port --dry-run").await?;
@@ -127,7 +128,7 @@ mod gate {
         let mut shell = Command::new("bash");
         shell.env("XDG_CONFIG_HOME", dev.config_home()).env("PM", integration::pm_program()?);
         let on_terminal = r#"echo north | script --quiet --return --command '"$PM" deploy' /dev/null"#;
-        let output = typed(shell, project.as_ref(), on_terminal).await?.success()?.stdout;
+        let output = run_in_shell(shell, project.as_ref(), on_terminal).await?.success()?.stdout;
         assert_has(&output, &["shop/settings.py:9 needs REGION", "keeping `uploads", "debug mode"]);
 
         let host = DevProcess::host("shop");
@@ -138,6 +139,7 @@ mod gate {
         assert_eq!(dev.get(&host, "/static/site.css").await?.status, 401);
         pm_line(&dev, "route access password shop ada --remove --yes").await?;
         assert_eq!(body(&dev, "shop").await?, "north False tea tea.txt");
+
         for (path, text) in files {
             assert_eq!(fs::read_to_string(format!("{project}/{path}"))?, text);
         }

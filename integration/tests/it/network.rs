@@ -1,4 +1,4 @@
-//! The harness's own machines: they see each other, and each fault cuts what it says and no more.
+//! The harness's own machines: they reach each other, and each fault cuts only the links that it should.
 
 use std::fs::File;
 use std::io::{Read as _, Write as _};
@@ -11,9 +11,9 @@ use integration::{Connection, Network, eventually};
 use tempfile::TempDir;
 use testing::{need, require};
 
-/// Where each machine serves.
+/// The port on which each machine serves.
 const PORT: u16 = 8000;
-/// Who does not connect within it is cut off.
+/// A machine that cannot connect within this time counts as cut off.
 const CONNECT_SECONDS: &str = "0.5";
 
 /// Machines that each serve files.
@@ -28,12 +28,14 @@ impl TestNetwork {
         let directory = tempfile::tempdir()?;
         let net = Self { network, directory };
         std::fs::write(net.boot_id(), "7f3c2a5e-0000-4000-8000-000000000001\n")?;
+
         for machine in 1..=machines {
             net.run(machine, &format!("python3 -m http.server {PORT}"))?;
         }
         for machine in 1..=machines {
             eventually("the machine serves", || async { net.answers(machine).await.then_some(()) }).await?;
         }
+
         Ok(net)
     }
 
@@ -61,69 +63,70 @@ impl TestNetwork {
             let address = (self.network.address(machine), PORT).into();
             Connection::open(address).await?.get("here", "/boot_id").await
         };
-        matches!(
-            tokio::time::timeout(Duration::from_millis(500), request).await,
-            Ok(Ok(answer)) if answer.status == 200
-        )
+        let response = tokio::time::timeout(Duration::from_millis(500), request).await;
+        matches!(response, Ok(Ok(response)) if response.status == 200)
     }
 
     /// Whether one machine reaches another.
     async fn reaches(&self, from: u8, to: u8) -> Result<bool> {
         let address = self.network.address(to);
-        let mut command =
-            tokio::process::Command::from(self.network.command(from, &self.boot_id(), None, Path::new("timeout")));
-        let status = command
-            .args([CONNECT_SECONDS, "bash", "-c"])
-            .arg(format!("exec 3<>/dev/tcp/{address}/{PORT}"))
-            .stderr(Stdio::null())
-            .kill_on_drop(true)
-            .status()
-            .await?;
+        let status =
+            tokio::process::Command::from(self.network.command(from, &self.boot_id(), None, Path::new("timeout")))
+                .args([CONNECT_SECONDS, "bash", "-c"])
+                .arg(format!("exec 3<>/dev/tcp/{address}/{PORT}"))
+                .stderr(Stdio::null())
+                .kill_on_drop(true)
+                .status()
+                .await?;
         Ok(status.success())
     }
 
-    /// Who reaches whom, as `1>2` and so on.
+    /// The pairs in which the first machine reaches the second, written as `1>2`.
     async fn reachable_pairs(&self) -> Result<Vec<String>> {
-        let all = 1..=self.network.machines();
-        let pairs: Vec<(u8, u8)> = all
+        let machines = 1..=self.network.machines();
+        let pairs: Vec<(u8, u8)> = machines
             .clone()
-            .flat_map(|from| all.clone().map(move |to| (from, to)))
+            .flat_map(|from| machines.clone().map(move |to| (from, to)))
             .filter(|(from, to)| from != to)
             .collect();
-        // At once: most of them wait for an answer that never comes.
-        let tries = pairs.iter().map(|(from, to)| self.reaches(*from, *to));
-        let answers = futures_util::future::join_all(tries).await;
-        let mut found = Vec::new();
+
+        // The attempts run concurrently, because most of them wait for an answer that never comes.
+        let attempts = pairs.iter().map(|(from, to)| self.reaches(*from, *to));
+        let answers = futures_util::future::join_all(attempts).await;
+
+        let mut reachable = Vec::new();
         for ((from, to), reaches) in pairs.iter().zip(answers) {
             if reaches? {
-                found.push(format!("{from}>{to}"));
+                reachable.push(format!("{from}>{to}"));
             }
         }
-        Ok(found)
+        Ok(reachable)
     }
 }
 
 #[tokio::test]
 async fn network_faults_cut_only_the_intended_links() -> Result<()> {
     let net = TestNetwork::open(3).await?;
-    let all = ["1>2", "1>3", "2>1", "2>3", "3>1", "3>2"];
-    ensure!(net.reachable_pairs().await? == all);
+    let all_pairs = ["1>2", "1>3", "2>1", "2>3", "3>1", "3>2"];
+    ensure!(net.reachable_pairs().await? == all_pairs);
 
     net.network.part(1, 2)?;
     ensure!(net.reachable_pairs().await? == ["1>3", "2>3", "3>1", "3>2"]);
     net.network.heal()?;
+
     for fault in [Network::isolate, Network::drop_inbound, Network::mute] {
         fault(&net.network, 1)?;
         ensure!(net.reachable_pairs().await? == ["2>3", "3>2"]);
         ensure!(net.answers(1).await, "the test is cut off too");
         net.network.heal()?;
     }
+
     net.network.unplug(1)?;
     ensure!(!net.answers(1).await && !net.reaches(2, 1).await?);
     ensure!(net.answers(2).await);
     net.network.plug(1)?;
 
-    eventually("all is as before", || async { (net.reachable_pairs().await.ok()? == all).then_some(()) }).await
+    eventually("all is as before", || async { (net.reachable_pairs().await.ok()? == all_pairs).then_some(()) }).await
 }
 
 #[tokio::test]
@@ -136,9 +139,10 @@ async fn bandwidth_limit_slows_a_link_down() -> Result<()> {
         format!("import urllib.request as r; r.urlopen('http://{}:{PORT}/large').read()", net.network.address(2));
     let fetch = || async {
         let started = Instant::now();
-        let mut command =
-            tokio::process::Command::from(net.network.command(1, &net.boot_id(), None, Path::new("python3")));
-        let status = command.args(["-c", &script]).status().await?;
+        let status = tokio::process::Command::from(net.network.command(1, &net.boot_id(), None, Path::new("python3")))
+            .args(["-c", &script])
+            .status()
+            .await?;
         ensure!(status.success(), "{status}");
         anyhow::Ok(started.elapsed())
     };
@@ -178,10 +182,10 @@ async fn a_machine_has_a_boot_id_of_its_own() -> Result<()> {
 
 #[tokio::test]
 async fn leftovers_of_a_killed_test_are_removed_by_the_next_test() -> Result<()> {
-    /// Held by who owns or removes what has this number, which no network takes.
+    /// Held by the test that owns or removes the network with this number. No real test network takes the number.
     const LOCK: &str = "/run/paasmaker-test-networks/250";
     require(&[need::ROOT, need::IPROUTE, need::NFTABLES]);
-    // Nobody removes what is half made: a test that builds its network holds the lock too.
+    // The lock keeps other tests from removing a half-built network. A test that builds its network holds it too.
     let owner = File::create(LOCK)?;
     owner.lock()?;
     let leftover = format!("pmt250-{}", std::process::id());
@@ -193,7 +197,7 @@ async fn leftovers_of_a_killed_test_are_removed_by_the_next_test() -> Result<()>
     let network = Network::build(1)?;
 
     drop(network);
-    // A test beside this one may have been the next, and still be at it.
+    // A concurrent test may have begun to remove the leftovers first, and may not have finished yet.
     eventually("what was left is gone", || async {
         let is_gone = !Path::new("/run/netns").join(&leftover).exists();
         is_gone.then_some(())
@@ -203,14 +207,15 @@ async fn leftovers_of_a_killed_test_are_removed_by_the_next_test() -> Result<()>
     Ok(())
 }
 
-/// A process that is in a namespace when this returns. Unless it is killed, it ends well with its
-/// input, which a wait for it closes.
+/// Starts a process, and returns once it is in the namespace. Unless it is killed, it exits successfully when its
+/// input is closed, which `wait` does.
 fn spawn_in(namespace: &str) -> Result<Child> {
     let mut process = Command::new("ip")
         .args(["netns", "exec", namespace, "cat"])
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .spawn()?;
+
     let input = process.stdin.as_mut().context("the input is piped")?;
     let output = process.stdout.as_mut().context("the output is piped")?;
     input.write_all(b"?")?;

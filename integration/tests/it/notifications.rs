@@ -39,13 +39,17 @@ impl Receivers {
         require(&[need::AIOSMTPD]);
         let directory = tempfile::tempdir()?;
         write_certificate(directory.path())?;
-        let mut command = Command::new(PYTHON);
-        command.args(["-c", include_str!("notifications/receivers.py"), address]);
-        let process = command.arg(directory.path()).kill_on_drop(true).spawn()?;
+
+        let process = Command::new(PYTHON)
+            .args(["-c", include_str!("notifications/receivers.py"), address])
+            .arg(directory.path())
+            .kill_on_drop(true)
+            .spawn()?;
         let [http, smtp, starttls, tls]: [u16; 4] = eventually("the receivers listen", || async {
             serde_json::from_slice(&std::fs::read(directory.path().join("ports")).ok()?).ok()
         })
         .await?;
+
         Ok(Self {
             http: format!("http://{address}:{http}"),
             smtp: format!("smtp://{address}:{smtp}"),
@@ -68,15 +72,18 @@ impl Receivers {
 
     /// The messages that have arrived at a path or an email address.
     pub(crate) fn received_at(&self, to: &str) -> Vec<Received> {
+        // The file does not exist until the first message arrives.
         let text = std::fs::read_to_string(self.directory.path().join("received")).unwrap_or_default();
-        let all = text.lines().filter_map(|line| serde_json::from_str::<Received>(line).ok());
-        all.filter(|one| one.to.starts_with(to)).collect()
+        text.lines()
+            .filter_map(|line| serde_json::from_str::<Received>(line).ok())
+            .filter(|message| message.to.starts_with(to))
+            .collect()
     }
 
     /// Waits for a message with these words, and returns it.
     pub(crate) async fn wait_for(&self, to: &str, words: &str) -> Result<Received> {
         eventually(&format!("{to} gets `{words}`"), || async {
-            self.received_at(to).into_iter().find(|one| one.body.contains(words) || one.to.contains(words))
+            self.received_at(to).into_iter().find(|message| message.body.contains(words) || message.to.contains(words))
         })
         .await
     }
@@ -97,6 +104,7 @@ async fn add_channels(dev: &DevProcess, receivers: &Receivers) -> Result<()> {
     let server = ["notify", "mail-server", &receivers.smtp, "--from", "Paasmaker <pm@example.com>"];
     dev.pm(&server).await?.success()?;
     dev.pm(&email).await?.success()?;
+
     for kind in ["slack", "mattermost", "discord", "teams", "telegram", "ntfy", "webhook"] {
         let path = format!("/{kind}/s3cret?chat_id=-7");
         receivers.add(&logins, &path, &[kind, "--app", "shop"]).await?.success()?;
@@ -118,9 +126,10 @@ async fn check_formats(receivers: &Receivers) -> Result<()> {
         ("/webhook", "/output", "no module <!channel> ``` é"),
     ] {
         let body: Value = serde_json::from_str(&receivers.wait_for(to, title).await?.body)?;
-        let found = body.pointer(pointer).and_then(Value::as_str);
-        ensure!(found.is_some_and(|text| text.contains(expected)), "{to}: {body}");
+        let field = body.pointer(pointer).and_then(Value::as_str);
+        ensure!(field.is_some_and(|text| text.contains(expected)), "{to}: {body}");
     }
+
     ensure!(receivers.wait_for("/ntfy", "no module").await?.to.contains("title=default%2Fshop"));
     let mail = receivers.wait_for("ops@", title).await?;
     ensure!(mail.body.contains("no module <!channel> ``` é") && mail.id.ends_with("@example.com>"), "{mail:?}");
@@ -142,6 +151,7 @@ async fn email_uses_tls_and_authentication_and_server_replies_stay_private() -> 
         let tested = dev.pm(&["notify", "test", channel]).await?;
         anyhow::Ok(tested.failure()?.stderr)
     };
+
     set_server(&receivers.smtp, "s3cret").await?;
     for address in ["ops@example.com", "nobody@example.com"] {
         dev.pm(&["notify", "add", "email", address]).await?.success()?;
@@ -173,8 +183,7 @@ async fn finished_deployment_reports_request_counts_during_the_switchover() -> R
     let load = dev.load(&DevProcess::host("shop"), 1)?;
     eventually("the requests are in the statistics", || async {
         let top: Value = dev.pm(&["top", "--format", "json"]).await.ok()?.json().ok()?;
-        let mut points = top["series"][0]["points"].as_array()?.iter();
-        points.any(|point| point["requests"].as_u64() > Some(10)).then_some(())
+        top["series"][0]["points"].as_array()?.iter().any(|point| point["requests"].as_u64() > Some(10)).then_some(())
     })
     .await?;
 
@@ -212,11 +221,14 @@ mod gate {
             "{resolved:?}"
         );
         ensure!(receivers.received_at("/webhook").len() == 2 && receivers.received_at("/blog").is_empty());
+
         dev.pm(&["notify", "test", "9"]).await?.success()?;
         ensure!(receivers.received_at("/blog").len() == 1);
+
         std::fs::write(receivers.outage_file(), "")?;
         let refused = dev.pm(&["notify", "test", "9"]).await?.failure()?.stderr;
         ensure!(refused.contains("responded with 503"), "{refused}");
+
         let listed = dev.pm(&["notify", "list", "--format", "json"]).await?.success()?;
         ensure!(listed.json::<Vec<ChannelView>>()?.len() == 9);
         let audit = dev.pm(&["audit"]).await?.success()?.stdout;

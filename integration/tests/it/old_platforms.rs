@@ -7,11 +7,12 @@ use integration::{DevProcess, TestApp};
 use serde_json::json;
 use testing::{need, require};
 
-/// Stores an upload at its start, and serves its working directory.
+/// A project that stores an upload when it starts, and serves its working directory.
 const THIRTY_LOOPS: [(&str, &str); 5] = [
     (
         "thirty.ini",
-        "[environment]\nroot = src\ngunicorn = false\n[variables]\nDJANGO_SETTINGS_MODULE = settings\n[processes]\nweb = sh start.sh $PORT\n",
+        "[environment]\nroot = src\ngunicorn = false\n[variables]\nDJANGO_SETTINGS_MODULE = settings\n[processes]\n\
+         web = sh start.sh $PORT\n",
     ),
     ("src/start.sh", "echo upload >> $MEDIA_ROOT/a.txt\nexec python3 -m http.server $PORT\n"),
     ("src/index.html", "application"),

@@ -1,4 +1,4 @@
-//! Logging in at an OpenID Connect provider: a real one, and a browser whose user sends every form.
+//! Logging in at a real OpenID Connect provider, with a browser that submits every form.
 
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -15,7 +15,7 @@ use tokio::process::{Child, ChildStdout, Command};
 use crate::console;
 use crate::support::pm_line;
 
-/// Where the browser comes back to.
+/// The address to which the provider sends the browser back.
 const REDIRECT_URI: &str = "http://127.0.0.1:4259/";
 /// A command that needs an approval.
 const END_PROTECTION: &str = "protect wiki --off";
@@ -26,13 +26,13 @@ fn sources() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it/openid")
 }
 
-/// The provider, and what it goes on to write: it ends where nobody reads that.
+/// The provider's process and its output. The pipe must stay open, because the provider exits if it is closed.
 struct Provider {
     _process: Child,
     _output: Lines<BufReader<ChildStdout>>,
 }
 
-/// Starts it; gives its address too.
+/// Starts the provider, and returns it with its address.
 async fn start_provider(modules: &Path, console: &str) -> Result<(Provider, String)> {
     let mut provider = Command::new("node")
         .arg(sources().join("provider.mjs"))
@@ -44,6 +44,7 @@ async fn start_provider(modules: &Path, console: &str) -> Result<(Provider, Stri
         .kill_on_drop(true)
         .spawn()
         .context("starting the provider")?;
+
     let output = provider.stdout.take().context("stdout is a pipe")?;
     let mut output = BufReader::new(output).lines();
     let issuer = output.next_line().await?;
@@ -76,16 +77,17 @@ async fn with_browser(dev: &DevProcess, user: &str) -> Result<PmOutput> {
     })
 }
 
-/// Logs in with another browser, to which somebody carries the address; gives all of standard error.
+/// Logs in with a browser on another device. Returns whether the login succeeded, and all of standard error.
 async fn with_device(dev: &DevProcess, user: &str) -> Result<(bool, String)> {
     let mut pm = login(dev, user, true)?.spawn()?;
     let mut lines = BufReader::new(pm.stderr.take().context("stderr is a pipe")?).lines();
     let mut output = String::new();
+
     let logging_in = async {
         while let Some(line) = lines.next_line().await? {
             if let Some((_, url)) = line.split_once("device: ") {
-                let mut browser = Command::new(sources().join("browser.py"));
-                let browser = browser.arg(url).env("BROWSER_USER", user).output().await?;
+                let browser =
+                    Command::new(sources().join("browser.py")).arg(url).env("BROWSER_USER", user).output().await?;
                 ensure!(browser.status.success(), "{browser:?}");
             }
             output.push_str(&line);
@@ -93,6 +95,7 @@ async fn with_device(dev: &DevProcess, user: &str) -> Result<(bool, String)> {
         }
         Ok(pm.wait().await?.success())
     };
+
     let logged_in = tokio::time::timeout(TIMEOUT, logging_in).await??;
     Ok((logged_in, output))
 }
@@ -119,14 +122,15 @@ mod gate {
         let (_provider, issuer) = start_provider(&modules, &console).await?;
         dev.pm(&["user", "provider", &issuer]).await?.success()?;
         dev.pm(&["user", "role", "group:developers", "developer"]).await?.success()?;
-        let seen = |user: &str| {
+        let show_user = |user: &str| {
             let home = dev.directory().join(user);
             async move { PmOutput::of(&home, &["user", "show"]).await?.success() }
         };
 
         with_browser(&dev, "ada").await?.success()?;
-        let ada = seen("ada").await?.stdout;
+        let ada = show_user("ada").await?.stdout;
         assert!(ada.contains("ada@example.com") && ada.contains("developer of everything"), "{ada}");
+
         let wiki = TestApp::site("wiki", "<h1>Handbook</h1>")?;
         dev.pm(&["deploy", wiki.argument()?]).await?.success()?;
         dev.pm(&["access", "login", "wiki"]).await?.success()?;
@@ -134,6 +138,7 @@ mod gate {
         let request = request_approval(&dev).await?;
         console::run_script("company", &dev, &[&console, &wiki, &request]).await?;
         pm_line(&dev, END_PROTECTION).await?;
+
         // Another device of hers, without a browser.
         let (logged_in, output) = with_device(&dev, "ada").await?;
         assert!(logged_in, "{output}");
@@ -144,9 +149,9 @@ mod gate {
         dev.pm(&["user", "invite", "Omar@example.com", "--role", "viewer"]).await?.success()?;
         let (logged_in, output) = with_device(&dev, "omar").await?;
         assert!(logged_in, "{output}");
-        assert!(seen("omar").await?.stdout.contains("viewer of everything"));
+        assert!(show_user("omar").await?.stdout.contains("viewer of everything"));
 
-        // Somebody who only says that he has her address.
+        // Mallory claims Ada's email address.
         let output = with_browser(&dev, "mallory").await?.failure()?.stderr;
         assert!(
             output.contains("has not verified the address `ada@example.com`")

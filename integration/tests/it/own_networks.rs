@@ -8,7 +8,7 @@ use integration::{DevProcess, TestApp, eventually, lasts};
 use serde_json::{Value, json};
 use testing::{need, require};
 
-/// An instance type that runs a command, with more keys.
+/// An instance type that runs `command`, and also has the manifest entries in `keys`.
 pub(crate) fn instance_type(name: &str, command: &str, mut keys: Value) -> Value {
     keys["name"] = name.into();
     keys["runtime"] =
@@ -16,7 +16,7 @@ pub(crate) fn instance_type(name: &str, command: &str, mut keys: Value) -> Value
     keys
 }
 
-/// An application whose page has its name. Its script `serve` listens on each of its arguments.
+/// An application whose page shows its name. Its script `serve` listens on each port that it gets as an argument.
 fn application(name: &str, types: &[Value]) -> Result<TestApp> {
     require(&[need::ROOT, need::BUSYBOX, need::NFTABLES]);
     let mut application = TestApp::command(name, "true")?;
@@ -56,6 +56,7 @@ async fn types_and_commands_reach_all_ports_and_wake_a_sleeping_type() -> Result
         assert_eq!(pages, "shopshopshop", "{verb}");
     }
     assert_eq!(script(&dev, "exec", "shop", "get worker:7001 1").await?, "none");
+
     eventually("`api` sleeps", || async {
         dev.pm(&["exec", "shop", "--type", "api", "--", "true"]).await.ok()?.failure().ok()
     })
@@ -68,7 +69,8 @@ async fn types_and_commands_reach_all_ports_and_wake_a_sleeping_type() -> Result
 #[tokio::test]
 async fn another_application_gets_in_only_while_the_manifest_allows_it() -> Result<()> {
     let web = [instance_type("web", "sh serve 8080 8081", json!({ "port": 8080 }))];
-    let (mut billing, dev) = (application("billing", &web)?, DevProcess::start().await?);
+    let mut billing = application("billing", &web)?;
+    let dev = DevProcess::start().await?;
     for name in ["shop", "blog"] {
         deploy(&dev, &application(name, &web)?).await?;
     }
@@ -93,13 +95,16 @@ async fn forwarder_of_an_idle_application_sleeps() -> Result<()> {
     let dev = DevProcess::start().await?;
     deploy(&dev, &application("shop", &[web])?).await?;
     let instance = dev.instances("shop").await?.pop().context("it has an instance")?;
+
+    // A process that has exited has no files, which reads as empty text.
     let read = |pid: &str, name: &str| fs::read_to_string(format!("/proc/{pid}/{name}")).unwrap_or_default();
     let status = read(&instance.pid.context("it runs")?.to_string(), "status");
     let shim = status.lines().find_map(|line| line.strip_prefix("PPid:")).context("it has a shim")?.trim();
     let children = read(shim, &format!("task/{shim}/children"));
-    let mut children = children.split_whitespace();
-    let forwarder =
-        children.find(|child| read(child, "comm").trim() == "pm-forwarder").context("it has a forwarder")?;
+    let forwarder = children
+        .split_whitespace()
+        .find(|child| read(child, "comm").trim() == "pm-forwarder")
+        .context("it has a forwarder")?;
 
     eventually("it gets no processor time for four seconds", || async {
         let before = read(forwarder, "schedstat");
@@ -123,7 +128,8 @@ async fn requests_and_queries_pass_no_relay_and_the_rest_of_the_machine_stays_cl
     // A relay would connect from the loopback interface.
     let client = script(&dev, "exec", "shop", "psql \"$DATABASE_URL\" -Atc 'SELECT inet_client_addr()'").await?;
     assert!(client.starts_with("198.19."), "{client}");
-    let port = dev.instances("shop").await?.pop().and_then(|one| one.port).context("it has a port")?;
+
+    let port = dev.instances("shop").await?.pop().and_then(|instance| instance.port).context("it has a port")?;
     let connections = || anyhow::Ok(fs::read_to_string("/proc/net/tcp")?.matches(&format!(":{port:04X} ")).count());
     let before = connections()?;
     for _ in 0..5 {

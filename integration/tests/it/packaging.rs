@@ -1,4 +1,4 @@
-//! The Debian package: what `scripts/package` makes works on a machine that has nothing else of ours.
+//! The Debian package that `scripts/package` builds works on a machine that has nothing else of ours.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -13,15 +13,16 @@ use crate::support::body;
 /// The manual, as the package installs it.
 const MANUAL: &str = "usr/share/doc/paasmaker";
 
-/// What a command wrote, when it succeeded.
+/// Runs a command that must succeed, and returns its standard output.
 fn output_of(command: &mut Command) -> Result<String> {
     let Output { status, stdout, stderr } = command.output().with_context(|| format!("running {command:?}"))?;
-    let (stdout, stderr) = (String::from_utf8_lossy(&stdout), String::from_utf8_lossy(&stderr));
+    let stdout = String::from_utf8_lossy(&stdout);
+    let stderr = String::from_utf8_lossy(&stderr);
     ensure!(status.success(), "{command:?} ended with {status}\n{stdout}\n{stderr}");
     Ok(stdout.into_owned())
 }
 
-/// Makes a package of the `pm` under test. Compressing an unoptimized program takes a minute, so it is left out.
+/// Packages the `pm` under test, without compression: compressing an unoptimized program takes a minute.
 fn package(directory: &Path) -> Result<PathBuf> {
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../scripts/package");
     let path = output_of(
@@ -107,7 +108,8 @@ fn package_builds_are_reproducible() -> Result<()> {
     let packages = ["a", "b"].map(|name| package(&directory.path().join(name)));
 
     let [first, second] = packages;
-    let (first, second) = (fs::read(first?)?, fs::read(second?)?);
+    let first = fs::read(first?)?;
+    let second = fs::read(second?)?;
     assert!(first == second, "the packages differ");
     Ok(())
 }
@@ -115,7 +117,8 @@ fn package_builds_are_reproducible() -> Result<()> {
 #[test]
 fn the_installer_replaces_pm_only_with_a_program_that_has_the_right_checksum() -> Result<()> {
     let directory = tempfile::tempdir()?;
-    let (downloads, bin) = (directory.path().join("downloads"), directory.path().join("my bin"));
+    let downloads = directory.path().join("downloads");
+    let bin = directory.path().join("my bin");
     let program = downloads.join(format!("pm-linux-{}", std::env::consts::ARCH));
     fs::create_dir(&downloads)?;
     fs::copy(pm_program()?, &program)?;

@@ -16,7 +16,7 @@ worker: while :; do echo at work; sleep 0.1; done
 release: echo $LEVEL > site/index.html; echo released
 ";
 
-/// A project of which git ignores something.
+/// Writes a project with a file that git ignores.
 fn write(directory: &Path) -> Result<()> {
     fs::create_dir_all(directory.join("site"))?;
     let files = [
@@ -43,13 +43,16 @@ async fn manifest_written_by_pm_init_behaves_like_the_detected_one() -> Result<(
 
     dev.pm(&["init", &path]).await?.success()?;
 
-    let ignored = fs::read_to_string(project.join(".pmignore"))?;
-    assert!(ignored.starts_with("*.log\n"), "{ignored}");
+    let pmignore = fs::read_to_string(project.join(".pmignore"))?;
+    assert!(pmignore.starts_with("*.log\n"), "{pmignore}");
+
     let again = dev.pm(&["init", &path]).await?.failure()?.stderr;
     assert!(again.contains("the file already exists"), "{again}");
+
     let output = dev.pm(&["deploy", &path]).await?.success()?.stderr;
     assert!(!output.contains("no manifest.yml"), "{output}");
     assert_eq!(body(&dev, "shop").await?, "a page");
+
     let empty_dir = dev.directory().join("nothing");
     fs::create_dir(&empty_dir)?;
     let refused = dev.pm(&["deploy", &empty_dir.display().to_string()]).await?;
@@ -89,7 +92,7 @@ server = cd web; exec python server.py /app/conf/environment.json GREETING
 GREETING = $PROJECT_ROOT
 ";
 
-/// A program and its hook below a directory.
+/// Writes the server and an executable hook at the relative path `hook`.
 fn write_server(directory: &Path, hook: &str) -> Result<()> {
     use std::os::unix::fs::PermissionsExt as _;
     fs::create_dir_all(directory.join("web"))?;
@@ -104,15 +107,16 @@ fn write_server(directory: &Path, hook: &str) -> Result<()> {
 async fn applications_from_old_platforms_get_the_directories_they_expect() -> Result<()> {
     require(&[need::VENV]);
     let dev = DevProcess::start().await?;
-    let (first, second) = (dev.directory().join("cloud"), dev.directory().join("thirty"));
-    write_server(&first, "web/after")?;
-    fs::write(first.join("dotcloud.yml"), DOTCLOUD)?;
-    write_server(&second, "postinstall_all")?;
-    fs::write(second.join("thirty.ini"), THIRTY_LOOPS)?;
+    let dotcloud = dev.directory().join("cloud");
+    let thirty_loops = dev.directory().join("thirty");
+    write_server(&dotcloud, "web/after")?;
+    fs::write(dotcloud.join("dotcloud.yml"), DOTCLOUD)?;
+    write_server(&thirty_loops, "postinstall_all")?;
+    fs::write(thirty_loops.join("thirty.ini"), THIRTY_LOOPS)?;
     let setting = ["env", "set", "cloud", "DOTCLOUD_DB_SQL_URL=postgres://x"];
     dev.pm(&setting).await?.success()?;
 
-    for directory in [&first, &second] {
+    for directory in [&dotcloud, &thirty_loops] {
         let deploy = ["deploy", &directory.display().to_string()];
         dev.pm(&deploy).await?.success()?;
     }
@@ -160,7 +164,8 @@ services:
 
 #[tokio::test]
 async fn deploying_a_stopped_application_reports_no_server_error() -> Result<()> {
-    let (dev, source) = (DevProcess::start().await?, tempfile::tempdir()?);
+    let dev = DevProcess::start().await?;
+    let source = tempfile::tempdir()?;
     let path = source.path().display().to_string();
     let deploy = ["deploy", &path, "--name", "wiki"];
     fs::write(source.path().join("index.html"), "first")?;
@@ -245,21 +250,23 @@ mod gate {
         ] {
             assert!(output.contains(part), "{part} is missing in {output}");
         }
+
         assert_eq!(body(&dev, "shop").await?, "a page");
         let files = dev.get(&DevProcess::host("shop"), "/files").await?.text();
         assert!(files.contains("Procfile") && !files.contains("secret.log"), "{files}");
         assert_eq!(dev.instances("shop").await?.len(), 1);
 
-        let other = dev.directory().join("other/shop");
-        fs::create_dir_all(&other)?;
-        fs::write(other.join("index.html"), "another page")?;
-        let other = other.display().to_string();
-        let refused = dev.pm(&["deploy", &other]).await?.failure()?.stderr;
+        let other_project = dev.directory().join("other/shop");
+        fs::create_dir_all(&other_project)?;
+        fs::write(other_project.join("index.html"), "another page")?;
+        let other_project = other_project.display().to_string();
+        let refused = dev.pm(&["deploy", &other_project]).await?.failure()?.stderr;
         for part in ["another project", "/other/shop", "--name"] {
             assert!(refused.contains(part), "{part} is missing in {refused}");
         }
         assert_eq!(body(&dev, "shop").await?, "a page");
-        let with_name = ["deploy", &other, "--name", "blog"];
+
+        let with_name = ["deploy", &other_project, "--name", "blog"];
         dev.pm(&with_name).await?.success()?;
         assert_eq!(body(&dev, "blog").await?, "another page");
 

@@ -25,7 +25,7 @@ use testing::{need, require};
 use crate::support::{deploy, pm_line};
 
 pub(crate) const PASSWORD: &str = "four quite unrelated words";
-/// The secret of the administrator's token that attacks.
+/// The secret of the administrator's token with which the tests try to do damage.
 const TOKEN: &str = "the token of a coding agent";
 
 /// Sends a request with [`TOKEN`], and returns the body of the response.
@@ -33,6 +33,7 @@ async fn send(dev: &DevProcess, method: &str, path: &str, body: &Value) -> Resul
     let client = reqwest::Client::builder().no_proxy().danger_accept_invalid_certs(true).build()?;
     let request = client.request(method.to_uppercase().parse()?, format!("{}{path}", dev.api()?));
     let response = request.bearer_auth(TOKEN).json(body).send().await?;
+    // A response without a JSON body, such as the one to a HEAD request, becomes `null`.
     Ok(serde_json::from_slice(&response.bytes().await?).unwrap_or_default())
 }
 
@@ -46,6 +47,7 @@ pub(crate) async fn protect(dev: &DevProcess, application: &str) -> Result<()> {
     let token = json!({ "name": "agent", "role": "admin", "hash": Digest::of(TOKEN.as_bytes()) });
     dev.client()?.change(&common::api::tokens::CREATE, (), &serde_json::from_value(token)?, None).await?;
     invite(&dev.client()?).await?;
+
     let line = format!("protect {application} --approver laura");
     let too_early = attempt(dev, &line).await?.failure()?.stderr;
     ensure!(too_early.contains("not a user who has signed in"), "{too_early}");
@@ -117,43 +119,47 @@ async fn shop_with_data() -> Result<DevProcess> {
     shop.set("/services", json!([{ "name": "db", "plugin": "paasmaker.service.postgres" }]))?;
     deploy(&dev, shop.set("/application/keep", json!(["uploads"]))?).await?;
     run(&dev, "sql 'CREATE TABLE orders AS SELECT 7'; echo photo >uploads/a").await?;
+
     pm_line(&dev, "service backup shop db --every 6h").await?;
-    let names = (dev.application("shop").await?.id, "db".parse()?);
+    let service_path = (dev.application("shop").await?.id, "db".parse()?);
     eventually("the archive has begun", || async {
-        let archive = dev.client().ok()?.get(&recovery::ARCHIVE, names.clone(), &NoQuery {}).await.ok()?;
+        let archive = dev.client().ok()?.get(&recovery::ARCHIVE, service_path.clone(), &NoQuery {}).await.ok()?;
         archive.windows.last()?.is_open.then_some(())
     })
     .await?;
     Ok(dev)
 }
 
-/// Sends a request to every endpoint that changes something or hands out a key. Returns those that should wait for an
-/// approver, but do not.
+/// Sends a request to every endpoint that changes something or hands out a key. Lists the endpoints that should wait
+/// for an approver, but do not.
 async fn try_every_endpoint(dev: &DevProcess) -> Result<String> {
     let document = send(dev, "get", "/v1/openapi.json", &Value::Null).await?;
     let id = dev.application("shop").await?.id.to_string();
     let node = dev.instances("shop").await?.pop().context("it has an instance")?.node.to_string();
-    let names = [
+    let placeholders = [
         ("{application}", &*id),
         ("{workspace}", "default"),
         ("{service}", "db"),
         ("{person}", "laura"),
         ("{number}", "1"),
     ];
+
     let mut surprises = String::new();
     for (path, methods) in document["paths"].as_object().context("it has paths")? {
         for (method, operation) in methods.as_object().context("it has methods")? {
-            // These two wait only for a value or a channel that a protected application has.
-            let is_conditional = [workspaces::CHANGE.path, notifications::REMOVE.path].contains(&path.as_str())
-                && (method != "delete" || path == notifications::REMOVE.path);
+            // These two endpoints wait only if a protected application has the value or the channel.
+            let changes_workspace = path == workspaces::CHANGE.path && method != "delete";
+            let is_conditional = changes_workspace || path == notifications::REMOVE.path;
             let waits = operation["x-protection"] == "approval" && !is_conditional;
             if !waits && ["get", "head", "parameters"].contains(&method.as_str()) {
                 continue;
             }
+
             // Draining the only node would be allowed, and would only stop the application.
-            let filled = path.replace("{node}", if waits { &node } else { "999" });
-            let filled = names.iter().fold(filled, |path, (name, value)| path.replace(name, value));
-            let parts = filled.split('/').map(|part| if part.starts_with('{') { "999" } else { part });
+            let filled_path = path.replace("{node}", if waits { &node } else { "999" });
+            let filled_path = placeholders.iter().fold(filled_path, |path, (name, value)| path.replace(name, value));
+            let parts = filled_path.split('/').map(|part| if part.starts_with('{') { "999" } else { part });
+
             let body = match (method.as_str(), path.as_str()) {
                 ("post", "/v1/people") => {
                     json!({ "name": "Laura", "hash": Digest::of(b"reset"), "ttl": 60_000 })
@@ -161,6 +167,7 @@ async fn try_every_endpoint(dev: &DevProcess) -> Result<String> {
                 ("put", "/v1/roles") => json!({ "person": "laura", "role": "viewer" }),
                 _ => json!({}),
             };
+
             let response = send(dev, method, &Vec::from_iter(parts).join("/"), &body).await?;
             if waits && method != "head" && response["code"] != "approval_required" {
                 writeln!(surprises, "{method} {path}: {response}")?;
@@ -232,10 +239,13 @@ async fn approval_needs_a_password_and_covers_one_request_once() -> Result<()> {
     assert!(waits(invite).await?);
     approve(&dev.client()?, PASSWORD).await?;
     assert!(!waits(invite).await? && waits(invite).await?);
+
     assert!(waits("protect --approver mallory").await? && waits("protect shop --off").await?);
     assert!(waits("user invite mallory").await? && !waits("user invite omar").await?);
+
     pm_line(&dev, "workspace create other").await?;
     assert!(waits("app publish shop --to other --yes").await?);
+
     let unnamed = send(&dev, "put", SET_APPROVERS.path, &json!([["omar"]])).await?;
     assert_eq!(unnamed["code"], "body_invalid");
     attempt(&dev, "protect blog --approver mallory").await?.failure()?;
@@ -248,15 +258,16 @@ async fn approval_needs_a_password_and_covers_one_request_once() -> Result<()> {
 async fn archive_of_an_idle_database_reaches_the_newest_point() -> Result<()> {
     let dev = shop_with_data().await?;
     protect(&dev, "shop").await?;
-    let (id, client) = (dev.application("shop").await?.id, dev.client()?);
-    let names = (id, "db".parse()?);
+    let id = dev.application("shop").await?.id;
+    let client = dev.client()?;
+    let service_path = (id, "db".parse()?);
 
     run(&dev, "true").await?;
 
     let point = client.get(&VIEW, id, &NoQuery {}).await?.points.remove(0);
-    assert_eq!(point.services[&names.1], None);
+    assert_eq!(point.services[&service_path.1], None);
     eventually("the archive has the point", || async {
-        let archive = client.get(&recovery::ARCHIVE, names.clone(), &NoQuery {}).await.ok()?;
+        let archive = client.get(&recovery::ARCHIVE, service_path.clone(), &NoQuery {}).await.ok()?;
         (archive.windows.last()?.until >= point.at).then_some(())
     })
     .await?;

@@ -1,4 +1,4 @@
-//! The manual's commands are typed as they stand there, so they cannot rot.
+//! Runs the manual's commands exactly as they are written, so that they cannot go out of date.
 
 use std::path::{Path, PathBuf};
 
@@ -12,15 +12,20 @@ fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
 }
 
-/// The heading of the part that is typed at a cluster of several machines.
+/// The heading of the section whose commands need a cluster of several machines.
 const CLUSTER: &str = "\n## A cluster\n";
 
-/// The tour, parted into what is about clusters and the rest.
-fn parts() -> Result<(String, String)> {
+/// The text of the tour, in two parts.
+struct Tour {
+    cluster_section: String,
+    other_sections: String,
+}
+
+fn tour() -> Result<Tour> {
     let text = page("start/tour.md")?;
     let (before, rest) = text.split_once(CLUSTER).context("the tour has a cluster")?;
     let (cluster, after) = rest.split_once("\n## ").context("and more after it")?;
-    Ok((cluster.to_owned(), format!("{before}\n## {after}")))
+    Ok(Tour { cluster_section: cluster.to_owned(), other_sections: format!("{before}\n## {after}") })
 }
 
 /// A page of the manual.
@@ -29,17 +34,13 @@ fn page(name: &str) -> Result<String> {
     std::fs::read_to_string(&path).with_context(|| format!("reading {}", path.display()))
 }
 
-/// A line that is typed, as arguments of `pm`; samples are found from anywhere.
-fn typed(line: &str) -> Vec<String> {
+/// The arguments in a `pm` command line. Paths of samples become absolute, so that they work in any directory.
+fn arguments_of(line: &str) -> Vec<String> {
     let root = root();
-    line.split_whitespace()
-        .skip(1)
-        .map(
-            |word| {
-                if word.starts_with("manifests/") { root.join(word).display().to_string() } else { word.to_owned() }
-            },
-        )
-        .collect()
+    let resolve = |word: &str| {
+        if word.starts_with("manifests/") { root.join(word).display().to_string() } else { word.to_owned() }
+    };
+    line.split_whitespace().skip(1).map(resolve).collect()
 }
 
 /// The lines of the `sh` blocks of a text.
@@ -59,8 +60,9 @@ fn shell_lines(text: &str) -> Vec<String> {
 
 #[test]
 fn samples_match_the_readme() -> Result<()> {
-    let (_, text) = parts()?;
+    let text = tour()?.other_sections;
     let sample = |path: &str| std::fs::read_to_string(root().join("manifests").join(path));
+
     let (_, rest) = text.split_once("```procfile\n").context("a Procfile")?;
     let (procfile, _) = rest.split_once("```").context("and an end of it")?;
     let python = sample("python/manifest.yml")?;
@@ -96,13 +98,13 @@ fn the_signature_is_checked_as_the_sample_checks_it() -> Result<()> {
 
 #[tokio::test]
 async fn cluster_section_works_as_written() -> Result<()> {
-    let (text, _) = parts()?;
+    let text = tour()?.cluster_section;
     let mut lines = shell_lines(&text).into_iter();
     let script = lines.next().context("a cluster is started first")?;
     let mut cluster = DevCluster::start(&script).await?;
 
     for line in lines {
-        let arguments = typed(&line);
+        let arguments = arguments_of(&line);
         let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
         cluster.pm(&arguments).await?.success().with_context(|| format!("typing {line:?}"))?;
     }
@@ -129,8 +131,9 @@ instances:
         let (_, rest) = text.split_once("```yaml\n    crons:").context("the page has crons")?;
         let (crons, _) = rest.split_once("```").context("and an end of them")?;
         let manifest = format!("{BEFORE}    crons:{crons}");
-        let checked = common::manifest::parse(&manifest);
-        let checked = checked.map_err(|faults| anyhow::anyhow!("{faults:?}"))?;
+
+        let checked = common::manifest::parse(&manifest).map_err(|faults| anyhow::anyhow!("{faults:?}"))?;
+
         assert!(checked.notices.is_empty(), "{:?}", checked.notices);
         assert_eq!(checked.spec.instance_types[0].crons.len(), 2);
         Ok(())
@@ -141,8 +144,8 @@ instances:
         let text = page("reference/manifest.md")?;
         let (_, rest) = text.split_once("```yaml\nmanifest:").context("the page has a manifest")?;
         let (manifest, _) = rest.split_once("```").context("and an end of it")?;
-        let checked = common::manifest::parse(&format!("manifest:{manifest}"));
-        let checked = checked.map_err(|faults| anyhow::anyhow!("{faults:?}"))?;
+        let checked =
+            common::manifest::parse(&format!("manifest:{manifest}")).map_err(|faults| anyhow::anyhow!("{faults:?}"))?;
         assert!(checked.notices.is_empty(), "{:?}", checked.notices);
         Ok(())
     }
@@ -154,12 +157,12 @@ instances:
             ..integration::DevOptions::default()
         };
         let dev = DevProcess::start_with(options).await?;
-        let text = parts()?.1 + &page("applications/crons.md")?;
+        let text = tour()?.other_sections + &page("applications/crons.md")?;
         let lines: Vec<String> = shell_lines(&text).into_iter().filter(|line| line.starts_with("pm ")).collect();
         assert!(lines.len() >= 8, "{lines:#?}");
 
         for line in lines {
-            let arguments = typed(&line);
+            let arguments = arguments_of(&line);
             let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
             dev.pm(&arguments).await?.success().with_context(|| format!("typing {line:?}"))?;
         }

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 /// An application whose release commands write to a file that this test reads.
 struct MigratingApp {
     application: TestApp,
-    /// What they have written.
+    /// The file to which the release commands write.
     record: PathBuf,
 }
 
@@ -22,7 +22,7 @@ impl MigratingApp {
         })
     }
 
-    /// Deploys with these commands; `$RECORD` is the file.
+    /// Deploys with these release commands, in which `$RECORD` stands for the path of `record`.
     async fn deploy(&mut self, dev: &DevProcess, commands: &[&str]) -> Result<integration::PmOutput> {
         let record = self.record.display().to_string();
         let commands: Vec<String> = commands.iter().map(|command| command.replace("$RECORD", &record)).collect();
@@ -31,6 +31,7 @@ impl MigratingApp {
     }
 
     fn lines(&self) -> Vec<String> {
+        // The file does not exist until a release command has written to it.
         let text = fs::read_to_string(&self.record).unwrap_or_default();
         text.lines().map(str::to_owned).collect()
     }
@@ -42,15 +43,17 @@ async fn interrupted_migration_is_reported_and_not_rerun() -> Result<()> {
     let mut shop = MigratingApp::new(&dev, "slow")?;
     let commands = ["echo begun >> $RECORD", "sleep 600"];
     let record = shop.record.clone();
-    let killed = async {
+
+    let commands_started = async {
         let started = || async { record.exists().then_some(()) };
         eventually("the commands run", started).await
     };
     let deploying = shop.deploy(&dev, &commands);
     tokio::select! {
-        deployed = deploying => anyhow::bail!("it is deployed: {deployed:?}"),
-        killed = killed => killed?,
-    }
+            deployed = deploying => anyhow::bail!("it is deployed: {deployed:?}"),
+    started = commands_started => started?,
+        }
+
     dev.kill().await?;
     dev.spawn()?;
     dev.ready().await?;
@@ -77,11 +80,12 @@ async fn concurrent_deployments_run_one_after_another() -> Result<()> {
     let wait = format!("until [ -e {} ]; do sleep 0.02; done", gate.display());
     let commands = ["echo begun >> $RECORD", &wait];
     let first = shop.deploy(&dev, &commands);
+
     let second = async {
         eventually("the first is under way", || async { dev.application("meet").await.ok()?.job }).await?;
         let setting = dev.pm(&["env", "set", "meet", "LEVEL=two", "--detach"]);
         let opening = async {
-            // It waits, or it would have failed by now.
+            // The change of the setting is waiting. Otherwise it would have failed by now.
             dev.pm(&["status", "meet"]).await?.success()?;
             fs::write(&gate, "").context("opening the gate")
         };
@@ -89,6 +93,7 @@ async fn concurrent_deployments_run_one_after_another() -> Result<()> {
         opened?;
         set
     };
+
     let (first, second) = tokio::join!(first, second);
 
     first?.success()?;
@@ -141,8 +146,7 @@ mod gate {
         assert_eq!(shop.lines().len(), 2, "going back runs nothing");
 
         let before = dev.application("shop").await?.current;
-        let failed = shop.deploy(&dev, &["echo half", "no-such-program"]).await?;
-        let output = failed.failure()?.stderr;
+        let output = shop.deploy(&dev, &["echo half", "no-such-program"]).await?.failure()?.stderr;
         for part in ["release", "no-such-program", "half"] {
             assert!(output.contains(part), "{output}");
         }

@@ -22,14 +22,14 @@ use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::process::{Child, Command};
 
 use crate::sources::{MANIFEST, commit, git, push};
-use crate::support::{body, pm_line};
+use crate::support::{body, http_client, pm_line};
 
-/// Where a router leads to the API; only browsers and git find it by themselves.
+/// The hostname at which a router leads to the API. Only browsers and git resolve it by themselves.
 const HOST: &str = "paasmaker.localhost";
 pub(crate) const USER: &str = "ada";
 pub(crate) const PASSWORD: &str = "it's a $ecret";
 
-/// A forge with the repository `acme/shop`, to which somebody pushes from a directory of his.
+/// A forge with the repository `acme/shop`, and a work tree from which tests push to it.
 pub(crate) struct Forge {
     directory: PathBuf,
     pub(crate) url: String,
@@ -43,6 +43,7 @@ impl Forge {
         fs::create_dir_all(&shop)?;
         let init = ["init", "--quiet", "--bare", "--initial-branch", "main"];
         git(&shop, &init).await?;
+
         let script = directory.join("forge.py");
         fs::write(&script, include_str!("repositories/forge.py"))?;
         let mut server = Command::new("python3")
@@ -52,9 +53,9 @@ impl Forge {
             .kill_on_drop(true)
             .spawn()?;
         let output = server.stdout.take().context("it has an output")?;
-        let port = BufReader::new(output).lines().next_line().await?;
-        let port = port.context("the forge says its port")?;
+        let port = BufReader::new(output).lines().next_line().await?.context("the forge says its port")?;
         let forge = Self { url: format!("http://127.0.0.1:{port}/acme/shop.git"), directory, _server: server };
+
         let work = forge.work_tree();
         fs::create_dir_all(work.join("site"))?;
         fs::write(work.join("manifest.yml"), MANIFEST)?;
@@ -67,7 +68,7 @@ impl Forge {
         self.directory.join("work")
     }
 
-    /// Commits a page that says this, and pushes it.
+    /// Commits a page with this text, and pushes it.
     pub(crate) async fn push(&self, branch: &str, text: &str) -> Result<()> {
         let work = self.work_tree();
         fs::write(work.join("site/index.html"), text)?;
@@ -77,27 +78,27 @@ impl Forge {
         git(&work, &["push", "--quiet", shop, &format!("HEAD:{branch}")]).await
     }
 
-    /// What it was told of commits.
+    /// The context and the state of each commit status that the forge has received.
     fn statuses(&self) -> Result<Vec<(String, String)>> {
         let text = fs::read_to_string(self.directory.join("statuses"))?;
-        let lines = text.lines().map(serde_json::from_str::<Value>);
-        let statuses = lines.map(|line| {
-            let line = line?;
-            let text = |name: &str| line[name].as_str().unwrap_or_default().to_owned();
-            Ok((text("context"), text("state")))
-        });
-        statuses.collect()
+        text.lines()
+            .map(|line| {
+                let status: Value = serde_json::from_str(line)?;
+                let field = |name: &str| status[name].as_str().unwrap_or_default().to_owned();
+                Ok((field("context"), field("state")))
+            })
+            .collect()
     }
 }
 
-/// Connects `shop`, and gives where its hooks go and with what they are signed.
+/// Connects `shop` to the forge, and returns the URL and the secret of its webhook.
 async fn connect(dev: &DevProcess, forge: &Forge, extra: &[&str]) -> Result<Hook> {
-    let first = ["repository", "connect", "shop", &forge.url, "--user", USER];
-    let arguments = [&first, extra, &["--format", "json"]].concat();
+    let command = ["repository", "connect", "shop", &forge.url, "--user", USER];
+    let arguments = [&command, extra, &["--format", "json"]].concat();
     let config = dev.directory().join("config");
-    let output = PmOutput::with_input(&config, &arguments, PASSWORD).await?;
-    let output = output.success()?.stdout;
+    let output = PmOutput::with_input(&config, &arguments, PASSWORD).await?.success()?.stdout;
     ensure!(!output.contains(PASSWORD), "{output}");
+
     let mut documents = serde_json::Deserializer::from_str(&output).into_iter::<Value>();
     let connected = documents.next().context("it says what was connected")??;
     let text = |name: &str| connected[name].as_str().map(ToOwned::to_owned);
@@ -110,10 +111,10 @@ pub(crate) async fn preview_with_data(dev: &DevProcess, forge: &Forge, scrub: &s
     dev.pm(&["repository", "previews", "shop", "--scrub", scrub]).await?.success()?;
     forge.push("idea", "an idea").await?;
     hook.deliver("pull_request", &pull_request_event("opened", "acme/shop")).await?;
+
     let fetch = eventually("the pull request has a result", || async {
         let view: Value = dev.pm(&["repository", "show", "shop", "--format=json"]).await.ok()?.json().ok()?;
-        let mut fetches = view["fetches"].as_array()?.iter();
-        fetches.find(|fetch| fetch["source"] == "#7").cloned()
+        view["fetches"].as_array()?.iter().find(|fetch| fetch["source"] == "#7").cloned()
     })
     .await?;
     ensure!(fetch["failure"].is_null(), "{fetch}");
@@ -126,13 +127,15 @@ struct Hook {
 }
 
 impl Hook {
-    /// Sends what GitHub would, through the router; answers the status and the words.
+    /// Sends an event as GitHub would, through the router. Returns the status and the body of the response.
     async fn send(&self, event: &str, payload: &Value, secret: &str) -> Result<(u16, String)> {
         let body = serde_json::to_vec(payload)?;
         let key = hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes());
         let signature = hmac::sign(&key, &body);
         let digits = signature.as_ref().iter().map(|byte| format!("{byte:02x}"));
-        let answer = reqwest::Client::new()
+
+        let response = http_client()
+            .build()?
             .post(self.url.replacen(HOST, "127.0.0.1", 1))
             .header("host", HOST)
             .header("x-github-event", event)
@@ -141,7 +144,7 @@ impl Hook {
             .body(body)
             .send()
             .await?;
-        Ok((answer.status().as_u16(), answer.text().await?))
+        Ok((response.status().as_u16(), response.text().await?))
     }
 
     async fn deliver(&self, event: &str, payload: &Value) -> Result<(u16, String)> {
@@ -184,12 +187,13 @@ async fn push_to_a_forge_deploys_only_if_its_webhook_is_authentic() -> Result<()
     let hook = connect(&dev, &forge, &[]).await?;
     wait_for_body(&dev, "first").await?;
     forge.push("main", "second").await?;
+
     let forged = hook.send("push", &push, "guess").await?;
     assert_eq!(forged.0, 403, "{}", forged.1);
-    let other = hook.deliver("push", &push_event("acme/bakery", "main")).await?;
-    assert_eq!(other.0, 422, "{}", other.1);
-    let idea = hook.deliver("push", &push_event("acme/shop", "idea")).await?;
-    assert_eq!(idea, (200, "`idea` is not deployed.\n".to_owned()));
+    let other_repository = hook.deliver("push", &push_event("acme/bakery", "main")).await?;
+    assert_eq!(other_repository.0, 422, "{}", other_repository.1);
+    let other_branch = hook.deliver("push", &push_event("acme/shop", "idea")).await?;
+    assert_eq!(other_branch, (200, "`idea` is not deployed.\n".to_owned()));
     assert_eq!(hook.deliver("ping", &push).await?.0, 200);
     assert_eq!(body(&dev, "shop").await?, "first");
 
@@ -202,7 +206,7 @@ async fn push_to_a_forge_deploys_only_if_its_webhook_is_authentic() -> Result<()
     })
     .await?;
 
-    // Somebody sends once more what he has seen.
+    // Somebody replays a request that they have seen.
     assert_eq!(hook.deliver("push", &push).await?.0, 202);
     let fetched = dev.pm(&["repository", "fetch", "shop"]).await?.success()?;
     assert!(fetched.stdout.contains("release 2"), "{}", fetched.stdout);
@@ -211,16 +215,16 @@ async fn push_to_a_forge_deploys_only_if_its_webhook_is_authentic() -> Result<()
     let tokens = dev.pm(&["token", "list"]).await?.success()?.stdout;
     assert!(!tokens.contains("repository"), "{tokens}");
 
-    // Who connects it again gives no keys anew, and the hook stays.
-    let again = ["repository", "connect", "shop", &forge.url, "--branch", "main"];
-    let again = dev.pm(&again).await?.success()?;
+    // Connecting the repository again needs no new credentials, and keeps the webhook.
+    let again = dev.pm(&["repository", "connect", "shop", &forge.url, "--branch", "main"]).await?.success()?;
     assert!(again.stdout.contains("The webhook stays the same"), "{}", again.stdout);
     assert_eq!(hook.deliver("push", &push).await?.0, 202);
+
     let disconnect = ["repository", "disconnect", "shop"];
     dev.pm(&disconnect).await?.success()?;
     assert_eq!(hook.deliver("push", &push).await?.0, 403, "strangers are not told whether there is a repository");
-    let none = dev.pm(&disconnect).await?.failure()?.stderr;
-    assert!(none.contains("`shop` has no repository"), "{none}");
+    let refusal = dev.pm(&disconnect).await?.failure()?.stderr;
+    assert!(refusal.contains("`shop` has no repository"), "{refusal}");
     assert_eq!(body(&dev, "shop").await?, "second");
     dev.mark_passed();
     Ok(())
@@ -255,7 +259,7 @@ async fn commit_yields_the_same_package_however_it_is_deployed() -> Result<()> {
     let work = forge.work_tree();
     let directory = work.to_str().context("the name is UTF-8")?;
     dev.pm(&["deploy", directory]).await?.success()?;
-    let (accepted, output) = push(&dev, &work, &[&to(&dev, "pushed")?, "main"]).await?;
+    let (accepted, output) = push(&dev, &work, &[&git_url(&dev, "pushed")?, "main"]).await?;
     ensure!(accepted, "{output}");
     connect(&dev, &forge, &["--workspace", "fetched"]).await?;
 
@@ -266,13 +270,13 @@ async fn commit_yields_the_same_package_however_it_is_deployed() -> Result<()> {
         packages.push(source.package);
     }
     assert_eq!(packages.len(), 3);
-    assert!(packages.iter().all(|one| *one == packages[0]), "{packages:?}");
+    assert!(packages.iter().all(|package| *package == packages[0]), "{packages:?}");
     dev.mark_passed();
     Ok(())
 }
 
 /// The URL that deploys `shop` to a workspace, through the router.
-fn to(dev: &DevProcess, workspace: &str) -> Result<String> {
+fn git_url(dev: &DevProcess, workspace: &str) -> Result<String> {
     let secrets: Value = serde_json::from_slice(&fs::read(dev.data().join("secrets.json"))?)?;
     let token = secrets["administrator_token"].as_str();
     Ok(format!(
@@ -286,40 +290,43 @@ fn to(dev: &DevProcess, workspace: &str) -> Result<String> {
 async fn push_to_a_url_needs_no_pm() -> Result<()> {
     let dev = DevProcess::start().await?;
     let forge = Forge::start(&dev).await?;
-    let (work, url) = (forge.work_tree(), to(&dev, "default")?);
+    let work = forge.work_tree();
+    let url = git_url(&dev, "default")?;
 
     let (accepted, output) = push(&dev, &work, &[&url, "main"]).await?;
     assert!(accepted && output.contains("Switched the traffic"), "{output}");
     wait_for_body(&dev, "first").await?;
-    let unknown = url.replace("me:", "me:not");
-    let (accepted, output) = push(&dev, &work, &[&unknown, "main"]).await?;
+
+    let with_wrong_token = url.replace("me:", "me:not");
+    let (accepted, output) = push(&dev, &work, &[&with_wrong_token, "main"]).await?;
     assert!(!accepted && output.contains("The token is not known"), "{output}");
 
-    // Two at once: the second does not replace what it has not seen.
-    let others = [other(&dev, &work, "ada").await?, other(&dev, &work, "bob").await?];
+    // Of two concurrent pushes, the second does not replace a commit that it has not seen.
+    let ada = clone_with_commit(&dev, &work, "ada").await?;
+    let bob = clone_with_commit(&dev, &work, "bob").await?;
     let arguments = [url.as_str(), "main"];
-    let both = tokio::try_join!(push(&dev, &others[0], &arguments), push(&dev, &others[1], &arguments))?;
-    let taken = [both.0.0, both.1.0];
-    assert!(taken[0] != taken[1], "{both:?}");
-    wait_for_body(&dev, if taken[0] { "ada" } else { "bob" }).await?;
-    let rejected = if taken[0] { &both.1.1 } else { &both.0.1 };
+    let both = tokio::try_join!(push(&dev, &ada, &arguments), push(&dev, &bob, &arguments))?;
+    let ((ada_won, ada_output), (bob_won, bob_output)) = &both;
+    assert!(ada_won != bob_won, "{both:?}");
+    wait_for_body(&dev, if *ada_won { "ada" } else { "bob" }).await?;
+    let rejected = if *ada_won { bob_output } else { ada_output };
     assert!(rejected.contains("another commit was deployed"), "{rejected}");
 
-    // What was kept of earlier pushes may go at any time.
+    // The cache of earlier pushes may disappear at any time.
     let cache = dev.data().join("heart/cache");
     fs::remove_dir_all(&cache)?;
-    let last = if taken[0] { &others[0] } else { &others[1] };
-    fs::write(last.join("site/index.html"), "last")?;
-    commit(last, "Say the last word").await?;
-    let (accepted, output) = push(&dev, last, &arguments).await?;
+    let winner = if *ada_won { &ada } else { &bob };
+    fs::write(winner.join("site/index.html"), "last")?;
+    commit(winner, "Say the last word").await?;
+    let (accepted, output) = push(&dev, winner, &arguments).await?;
     assert!(accepted, "{output}");
     wait_for_body(&dev, "last").await?;
     dev.mark_passed();
     Ok(())
 }
 
-/// A copy of a repository, with a commit of somebody's own.
-async fn other(dev: &DevProcess, from: &Path, name: &str) -> Result<PathBuf> {
+/// Clones a repository, and commits a page with the text `name` in the clone.
+async fn clone_with_commit(dev: &DevProcess, from: &Path, name: &str) -> Result<PathBuf> {
     let directory = dev.directory().join(name);
     let from = from.to_str().context("the name is UTF-8")?;
     git(dev.directory(), &["clone", "--quiet", from, name]).await?;
@@ -340,20 +347,22 @@ async fn folder_is_deployed_only_when_it_or_its_manifest_changes() -> Result<()>
     forge.push("main", "elsewhere").await?;
     connect(&dev, &forge, &["--dir", "back end", "--manifest", "live.yml"]).await?;
     assert_eq!(body(&dev, "shop").await?, "one");
-    let fetched = async |subject: &str| {
+
+    let releases_after_push = async |subject: &str| {
         forge.push("main", subject).await?;
         dev.pm(&["repository", "fetch", "shop"]).await?.success()?;
         anyhow::Ok(dev.application("shop").await?.versions.len())
     };
 
-    assert_eq!(fetched("another folder").await?, 1);
+    assert_eq!(releases_after_push("another folder").await?, 1);
     write("live.yml", &format!("{MANIFEST}    quantity: 2\n"))?;
-    assert_eq!(fetched("the manifest").await?, 2);
+    assert_eq!(releases_after_push("the manifest").await?, 2);
 
     let pm = integration::pm_program()?;
     let mut remote = Command::new(pm);
     remote.args(["git", "remote", "shop"]).current_dir(&work).env("XDG_CONFIG_HOME", dev.config_home());
     ensure!(remote.output().await?.status.success());
+
     write("back end/site/index.html", "two")?;
     commit(&work, "the folder").await?;
     let (accepted, output) = push(&dev, &work, &["-o", "dir=../..", "paasmaker", "main"]).await?;
@@ -380,10 +389,12 @@ async fn preview_that_reads_a_variable(was_planned: bool) -> Result<()> {
     fs::write(work.join("requirements.txt"), "")?;
     fs::write(work.join("config.py"), "REGION = os.environ['REGION']\n")?;
     fs::write(work.join("Procfile"), "web: python -m http.server $PORT --directory site")?;
+
     if was_planned {
         forge.push("main", "first").await?;
         pm_line(&dev, "workspace set default --env REGION=north").await?;
     }
+
     let hook = connect(&dev, &forge, &["--pull-requests"]).await?;
     wait_for_body(&dev, "first").await?;
     forge.push("idea", "an idea").await?;
@@ -430,8 +441,8 @@ async fn failed_push_keeps_its_reason_however_long_its_plan_is() -> Result<()> {
     let view: Value = dev.pm(&show).await?.success()?.json()?;
     let error = &view["fetches"][1]["error"];
     assert_eq!([&error["code"], &error["job"]], [&json!("job_failed"), &json!(2)]);
-    let shown = dev.pm(&show[..3]).await?.success()?.stdout;
-    assert!(shown.contains("why: error: the table is locked"), "{shown}");
+    let text = dev.pm(&show[..3]).await?.success()?.stdout;
+    assert!(text.contains("why: error: the table is locked"), "{text}");
     dev.mark_passed();
     Ok(())
 }
@@ -447,8 +458,8 @@ mod gate {
         dev.pm(&["env", "set", "shop", "PLACE=here"]).await?.success()?;
         forge.push("idea", "an idea").await?;
         let read = async |path: &str| {
-            let answer = dev.get("web.shop.shop-pr-7.localhost", path).await?;
-            anyhow::Ok((answer.status, answer.text()))
+            let response = dev.get("web.shop.shop-pr-7.localhost", path).await?;
+            anyhow::Ok((response.status, response.text()))
         };
 
         let from_fork = hook.deliver("pull_request", &pull_request_event("opened", "eve/shop")).await?;
@@ -456,6 +467,7 @@ mod gate {
         let same_repo = hook.deliver("pull_request", &pull_request_event("opened", "acme/shop")).await?;
         assert_eq!(same_repo, (202, "#7 will be deployed.\n".to_owned()));
         eventually("the preview asks for a login", || async { (read("/").await.ok()?.0 == 401).then_some(()) }).await?;
+
         dev.pm(&["--workspace", "shop-pr-7", "access", "login", "shop", "off"]).await?.success()?;
         eventually("the idea can be looked at", || async {
             (read("/").await.ok()? == (200, "an idea".to_owned())).then_some(())
@@ -474,7 +486,7 @@ mod gate {
         assert_eq!(read("/").await?.0, 404);
         assert_eq!(body(&dev, "shop").await?, "first");
 
-        // A disconnected repository does not report its end.
+        // A disconnected repository cannot report that a pull request was closed, so its previews are deleted.
         hook.deliver("pull_request", &pull_request_event("reopened", "acme/shop")).await?;
         eventually("it is there again", || async { (read("/").await.ok()?.0 == 401).then_some(()) }).await?;
         dev.pm(&["repository", "disconnect", "shop"]).await?.success()?;

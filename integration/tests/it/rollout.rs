@@ -1,4 +1,4 @@
-//! Changes under constant load: no client sees them.
+//! Changes under constant load, which no client may notice.
 
 use anyhow::Result;
 use integration::{DevProcess, Load, TestApp, eventually};
@@ -60,10 +60,10 @@ async fn restarting_runs_new_processes_and_loses_no_request() -> Result<()> {
     load.wait_for(1_000).await?;
 
     load.stop().await.all_answered()?;
-    let now = dev.instances("stale").await?;
-    assert_eq!(now.len(), 2, "it stays as it was scaled");
+    let after = dev.instances("stale").await?;
+    assert_eq!(after.len(), 2, "it stays as it was scaled");
     let is_new = |pid| before.iter().all(|instance| instance.pid != pid);
-    assert!(now.iter().all(|instance| is_new(instance.pid)), "{now:?}");
+    assert!(after.iter().all(|instance| is_new(instance.pid)), "{after:?}");
     dev.mark_passed();
     Ok(())
 }
@@ -73,7 +73,7 @@ async fn an_exclusive_type_never_runs_in_two_versions_and_loses_no_request() -> 
     let dev = DevProcess::start().await?;
     let mut application = TestApp::server("single", "one")?;
     application.set("/instances/0/exclusive", true.into())?;
-    // Every start takes a lock that only one process can hold; a second one would end with an error.
+    // Every start takes a lock that only one process can hold, so a second process would exit with an error.
     let lock = dev.shared().join("exclusive.lock");
     let command = format!("flock --nonblock {} python3 -u server.py %(port)d", lock.display());
     application.set("/instances/0/runtime/parameters/launch_command", command.into())?;

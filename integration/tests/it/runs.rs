@@ -1,4 +1,4 @@
-//! `pm run`: commands in an application, with the terminal or the pipes of who runs them.
+//! `pm run`: one-off commands in an application, connected to the client's terminal or pipes.
 
 use std::fs::{self, File};
 use std::io::Write as _;
@@ -16,6 +16,7 @@ use tokio::process::Command;
 /// How long a command may take here.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
+/// Starts a cluster, and deploys an application with this name and the file `greeting`.
 async fn deployed(name: &str) -> Result<DevProcess> {
     let dev = DevProcess::start().await?;
     let application = TestApp::command(name, "python3 -u -m http.server %(port)d")?;
@@ -44,8 +45,7 @@ async fn command_that_is_slow_to_read_still_gets_all_its_input() -> Result<()> {
     fs::write(&input, vec![0_u8; 5_000_000])?;
 
     let mut run = command(&dev, &["run", "slow", "--", "sh", "-c", "sleep 16; wc -c"])?;
-    let output = run.stdin(File::open(input)?).output();
-    let output = tokio::time::timeout(TIMEOUT, output).await??;
+    let output = tokio::time::timeout(TIMEOUT, run.stdin(File::open(input)?).output()).await??;
 
     assert_eq!(output.stdout, b"5000000\n", "{output:?}");
     dev.mark_passed();
@@ -55,7 +55,8 @@ async fn command_that_is_slow_to_read_still_gets_all_its_input() -> Result<()> {
 #[tokio::test]
 async fn hundred_megabytes_stream_through_a_command_intact() -> Result<()> {
     let dev = deployed("pipe").await?;
-    let (input_file, output_file) = (dev.directory().join("given"), dev.directory().join("taken"));
+    let input_file = dev.directory().join("given");
+    let output_file = dev.directory().join("taken");
     let mut file = File::create(&input_file)?;
     let mut block = vec![0_u8; 1 << 20];
     for number in 0..100_u32 {
@@ -85,7 +86,7 @@ async fn hundred_megabytes_stream_through_a_command_intact() -> Result<()> {
 #[tokio::test]
 async fn command_gets_a_terminal_if_the_client_has_one() -> Result<()> {
     let dev = deployed("term").await?;
-    // Python lends its own terminal, types a name, and presses Ctrl-C.
+    // Python runs `pm` on a pseudo-terminal, types a name, and presses Ctrl-C.
     let typist = r#"
 import os, pty, sys, fcntl, termios, struct
 pid, terminal = pty.fork()
@@ -109,7 +110,8 @@ except OSError:
 sys.stdout.buffer.write(seen)
 sys.exit(os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]))
 "#;
-    let script = "test -t 0 && test -t 1 || exit 9; trap 'echo interrupted; exit 7' INT; printf 'name? '; read name; stty size; echo hello $name; while :; do sleep 0.05; done";
+    let script = "test -t 0 && test -t 1 || exit 9; trap 'echo interrupted; exit 7' INT; printf 'name? '; read name; \
+         stty size; echo hello $name; while :; do sleep 0.05; done";
     let mut run = Command::new("python3");
     run.args(["-c", typist])
         .arg(pm_program()?)
@@ -118,11 +120,12 @@ sys.exit(os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]))
         .env("TERM", "xterm")
         .stdin(Stdio::null())
         .kill_on_drop(true);
+
     let output = tokio::time::timeout(TIMEOUT, run.output()).await??;
 
-    let seen = String::from_utf8_lossy(&output.stdout);
-    assert_eq!(output.status.code(), Some(7), "{seen}");
-    assert!(seen.contains("33 111") && seen.contains("interrupted"), "{seen}");
+    let screen = String::from_utf8_lossy(&output.stdout);
+    assert_eq!(output.status.code(), Some(7), "{screen}");
+    assert!(screen.contains("33 111") && screen.contains("interrupted"), "{screen}");
     dev.mark_passed();
     Ok(())
 }
@@ -137,6 +140,7 @@ async fn command_stops_when_its_client_is_killed() -> Result<()> {
     let has_written = |word: &'static str| {
         let record = record.clone();
         move || {
+            // The file does not exist until the command has started.
             let text = fs::read_to_string(&record).unwrap_or_default();
             async move { (text.trim() == word).then_some(()) }
         }
@@ -152,15 +156,16 @@ async fn command_stops_when_its_client_is_killed() -> Result<()> {
     Ok(())
 }
 
-/// The jobs that are commands, as `pm job list` shows them.
+/// The numbers of the jobs in this state that are one-off commands, as `pm job list` shows them.
 async fn runs(dev: &DevProcess, state: &str) -> Result<Vec<String>> {
     let list = dev.pm(&["job", "list"]).await?.success()?.stdout;
-    let rows = list.lines().map(|line| line.split_whitespace());
-    let numbers = rows.filter_map(|mut row| {
-        let (number, kind) = (row.next()?, row.next()?);
+    let run_number = |line: &str| {
+        let mut row = line.split_whitespace();
+        let number = row.next()?;
+        let kind = row.next()?;
         (kind == "run" && row.any(|word| word == state)).then(|| number.to_owned())
-    });
-    Ok(numbers.collect())
+    };
+    Ok(list.lines().filter_map(run_number).collect())
 }
 
 #[tokio::test]
@@ -177,8 +182,8 @@ async fn detached_command_continues_as_a_job() -> Result<()> {
     let ended = || async { runs(&dev, "succeeded").await.ok()?.pop() };
     let job = eventually("it has succeeded", ended).await?;
     let log = dev.pm(&["job", "follow", &job]).await?.success()?;
-    let all = format!("{}{}", log.stdout, log.stderr);
-    assert!(all.contains("hello from the package|a  b $HOME;|•••|web|"), "{all}");
+    let printed = format!("{}{}", log.stdout, log.stderr);
+    assert!(printed.contains("hello from the package|a  b $HOME;|•••|web|"), "{printed}");
 
     dev.pm(&[&start_args[..], &["3"]].concat()).await?.success()?;
     let ended = || async { runs(&dev, "failed").await.ok()?.pop() };
@@ -186,16 +191,17 @@ async fn detached_command_continues_as_a_job() -> Result<()> {
     let printed = dev.pm(&["job", "show", &job]).await?.success()?.stdout;
     assert!(printed.contains("exited with code 3"), "{printed}");
 
-    // A deployment does not wait for one, nor end it.
+    // A deployment neither waits for a detached command nor ends it.
     let endless = ["run", "night", "--detach", "--", "sleep", "1000"];
     dev.pm(&endless).await?.success()?;
     dev.pm(&["restart", "night"]).await?.success()?;
     let running = runs(&dev, "running").await?;
     assert_eq!(running.len(), 1, "{running:?}");
+
     dev.pm(&["job", "abort", &running[0]]).await?.success()?;
     assert_eq!(runs(&dev, "aborted").await?, running);
-    let needle = b"sleep\x001000\x00".to_vec();
-    let is_gone = || async { (!is_running(&needle)).then_some(()) };
+    let command_line = b"sleep\x001000\x00".to_vec();
+    let is_gone = || async { (!is_running(&command_line)).then_some(()) };
     eventually("its process is gone", is_gone).await?;
     dev.mark_passed();
     Ok(())
@@ -203,9 +209,12 @@ async fn detached_command_continues_as_a_job() -> Result<()> {
 
 /// Whether any process of this machine has this command line.
 fn is_running(command: &[u8]) -> bool {
-    let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
-    let mut commands = entries.filter_map(|entry| fs::read(entry.path().join("cmdline")).ok());
-    commands.any(|found| found == command)
+    fs::read_dir("/proc")
+        .into_iter()
+        .flatten()
+        .flatten()
+        .filter_map(|entry| fs::read(entry.path().join("cmdline")).ok())
+        .any(|command_line| command_line == command)
 }
 
 #[tokio::test]
@@ -219,8 +228,9 @@ async fn attached_command_can_be_listed_and_stopped_from_another_client() -> Res
 
     let output = tokio::time::timeout(TIMEOUT, run.wait_with_output()).await??;
     assert_eq!(output.status.code(), Some(143), "{output:?}");
-    let text = dev.pm(&["run", "watched", "--", "sh", "-c", "exit 4"]).await?;
-    assert_eq!(text.code, Some(4));
+
+    let output = dev.pm(&["run", "watched", "--", "sh", "-c", "exit 4"]).await?;
+    assert_eq!(output.code, Some(4));
     let ended = || async { runs(&dev, "failed").await.ok()?.pop() };
     eventually("its end is known", ended).await?;
     dev.mark_passed();
@@ -236,19 +246,20 @@ async fn exec_sees_the_files_of_the_running_instance() -> Result<()> {
     dev.pm(&["deploy", application.argument()?]).await?.success()?;
     let instance = dev.instances("room").await?[0].id.to_string();
 
-    let script = "cat greeting /tmp/own; id -un; cat /proc/1/comm; tr '\\0' ' ' < /proc/2/cmdline; echo; echo $PM_INSTANCE $PORT; echo left > /tmp/left; exit 5";
-    let text = dev.pm(&["exec", &instance, "--", "sh", "-c", script]).await?;
+    let script = "cat greeting /tmp/own; id -un; cat /proc/1/comm; tr '\\0' ' ' < /proc/2/cmdline; echo; \
+         echo $PM_INSTANCE $PORT; echo left > /tmp/left; exit 5";
+    let output = dev.pm(&["exec", &instance, "--", "sh", "-c", script]).await?;
 
     let port = dev.instances("room").await?[0].port.context("a port")?;
-    assert_eq!(text.code, Some(5), "{text:?}");
-    let lines: Vec<&str> = text.stdout.lines().collect();
-    assert_eq!(lines[..4], ["changed", "mine", "app", "pm-keeper"], "{text:?}");
-    assert!(lines[4].contains("http.server"), "{text:?}");
+    assert_eq!(output.code, Some(5), "{output:?}");
+    let lines: Vec<&str> = output.stdout.lines().collect();
+    assert_eq!(lines[..4], ["changed", "mine", "app", "pm-keeper"], "{output:?}");
+    assert!(lines[4].contains("http.server"), "{output:?}");
     assert_eq!(lines[5], format!("{instance} {port}"));
     let again = dev.pm(&["exec", &instance, "--", "cat", "/tmp/left"]).await?;
     assert_eq!(again.success()?.stdout, "left\n");
 
-    // It ends with the instance.
+    // The command ends with the instance.
     let run = command(&dev, &["exec", &instance, "--", "sleep", "1002"])?.spawn()?;
     let listed = || async { runs(&dev, "running").await.ok()?.pop() };
     eventually("it is listed", listed).await?;
@@ -307,6 +318,7 @@ mod gate {
         let key = "open-sesame-4711";
         assert_eq!(output.stdout, format!("hello from the package|a  b $HOME;|{key}|\n"));
         assert_eq!(output.stderr, "oh •••\n");
+
         let missing = dev.pm(&["run", "desk", "--", "no-such-program"]).await?;
         assert!(missing.failure()?.stderr.contains("no-such-program"));
         let audit = dev.pm(&["audit", "desk"]).await?.success()?.stdout;

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 const SECRET: &str = "open-sesame-4711";
 
-/// Answers with what it was told, and prints it too.
+/// Responds with the values of `API_KEY` and `LEVEL`, and prints them too.
 pub(crate) const SERVER: &str = r#"
 import http.server, os, sys
 told = os.environ.get("API_KEY", "no key") + " " + os.environ.get("LEVEL", "no level")
@@ -25,19 +25,19 @@ class Handler(http.server.BaseHTTPRequestHandler):
 http.server.ThreadingHTTPServer(("0.0.0.0", int(sys.argv[1])), Handler).serve_forever()
 "#;
 
-/// The files below a directory that have a text in them.
-fn files_with(directory: &Path, text: &str, found: &mut Vec<String>) -> Result<()> {
+/// Adds the files below a directory that contain `text` to `matches`.
+fn files_with(directory: &Path, text: &str, matches: &mut Vec<String>) -> Result<()> {
     for entry in std::fs::read_dir(directory)? {
         let path = entry?.path();
         let metadata = std::fs::symlink_metadata(&path)?;
         // Only root may enter the work directory of an overlay.
         if metadata.is_dir() && !path.ends_with("work/work") {
-            files_with(&path, text, found)?;
+            files_with(&path, text, matches)?;
         } else if metadata.is_file() {
+            // A file that cannot be read counts as empty.
             let bytes = std::fs::read(&path).unwrap_or_default();
-            let mut parts = bytes.windows(text.len());
-            if parts.any(|part| part == text.as_bytes()) {
-                found.push(path.display().to_string());
+            if bytes.windows(text.len()).any(|part| part == text.as_bytes()) {
+                matches.push(path.display().to_string());
             }
         }
     }
@@ -59,11 +59,12 @@ async fn settings_change_without_losing_requests_and_roll_back_with_their_releas
         dev.pm(&["env", "set", "level", &setting]).await?.success()?;
         assert_eq!(dev.get(&host, "/").await?.text(), format!("no key {level}"));
     }
-    // One that does not start changes nothing.
-    let failed = dev.pm(&["env", "set", "level", "PYTHONHOME=/nowhere"]).await?;
-    failed.failure()?;
+
+    // A change whose release does not start has no effect.
+    dev.pm(&["env", "set", "level", "PYTHONHOME=/nowhere"]).await?.failure()?;
     let listed = dev.pm(&["env", "list", "level"]).await?.success()?.stdout;
     assert!(!listed.contains("PYTHONHOME"), "{listed}");
+
     dev.pm(&["release", "rollback", "level"]).await?.success()?;
     assert_eq!(dev.get(&host, "/").await?.text(), "no key two");
     dev.pm(&["release", "rollback", "level", "r1"]).await?.success()?;
@@ -72,8 +73,7 @@ async fn settings_change_without_losing_requests_and_roll_back_with_their_releas
     load.stop().await.all_answered()?;
     let releases: Value = dev.pm(&["release", "list", "level", "--format", "json"]).await?.success()?.json()?;
     let releases = releases.as_array().context("it is a list")?;
-    let last = releases.iter().find(|release| release["number"] == 4);
-    let last = last.context("there is the third change")?;
+    let last = releases.iter().find(|release| release["number"] == 4).context("there is the third change")?;
     assert_eq!(last["change"], "set `LEVEL`");
     assert_eq!(last["repeats"], 1);
     dev.mark_passed();
@@ -85,8 +85,8 @@ async fn workspace_secrets_and_references_reach_the_application_and_are_listed()
     let dev = DevProcess::start().await?;
     let home = dev.directory().join("config");
     let arguments = ["workspace", "set", "default", "--secret", "API_KEY"];
-    let shown = PmOutput::with_input(&home, &arguments, SECRET).await?.success()?.stdout;
-    assert!(shown.contains("secrets    API_KEY"), "{shown}");
+    let output = PmOutput::with_input(&home, &arguments, SECRET).await?.success()?.stdout;
+    assert!(output.contains("secrets    API_KEY"), "{output}");
     dev.pm(&["env", "set", "bot", "LEVEL=${{app.hostname}}"]).await?.success()?;
     let application = TestApp::command("bot", "python3 -u server.py %(port)d")?;
     application.file("server.py", SERVER)?;
@@ -94,21 +94,24 @@ async fn workspace_secrets_and_references_reach_the_application_and_are_listed()
     dev.pm(&["deploy", application.argument()?]).await?.success()?;
 
     let host = DevProcess::host("bot");
-    let answer = dev.get(&host, &format!("/hook/{SECRET}")).await?;
-    assert_eq!(answer.text(), format!("{SECRET} {host}"));
+    let response = dev.get(&host, &format!("/hook/{SECRET}")).await?;
+    assert_eq!(response.text(), format!("{SECRET} {host}"));
     let printed = dev.pm(&["run", "bot", "--", "printenv", "LEVEL"]).await?;
     assert_eq!(printed.success()?.stdout.trim(), host);
+
     let requests = eventually("the router has logged the request", || async {
         let output = dev.pm(&["logs", "bot", "--requests"]).await.ok()?;
         output.stdout.contains("/hook/").then_some(output.stdout)
     })
     .await?;
     assert!(requests.contains("/hook/••• "), "{requests}");
+
     let listed = dev.pm(&["env", "list", "bot"]).await?.success()?.stdout;
     for (name, source) in [("API_KEY", "workspace"), ("PORT", "platform")] {
         let is_row = |line: &str| line.starts_with(name) && line.ends_with(source);
         assert!(listed.lines().any(is_row), "{listed}");
     }
+
     let unknown = dev.pm(&["env", "set", "bot", "A=${{services.db.url}}"]).await?;
     assert!(unknown.failure()?.stderr.contains("unknown service `db`"));
     let removed = dev.pm(&["workspace", "set", "default", "--env", "API_KEY="]).await?;
@@ -124,9 +127,9 @@ mod gate {
     async fn secret_reaches_the_application_without_leaking_to_files_or_logs() -> Result<()> {
         let mut dev = DevProcess::start().await?;
         let home = dev.directory().join("config");
-        let set = PmOutput::with_input(&home, &["env", "set", "keys", "API_KEY"], SECRET);
-        let output = set.await?.success()?;
+        let output = PmOutput::with_input(&home, &["env", "set", "keys", "API_KEY"], SECRET).await?.success()?;
         assert!(output.stdout.contains("next deployment"), "{}", output.stdout);
+
         let mut application = TestApp::command("keys", "python3 -u server.py %(port)d")?;
         application.file("server.py", SERVER)?;
         let commands = json!({ "commands": ["echo built with $API_KEY"] });
@@ -138,8 +141,8 @@ mod gate {
         let deployed = dev.pm(&["deploy", application.argument()?]).await?.success()?;
 
         let host = DevProcess::host("keys");
-        let answer = dev.get(&host, "/").await?;
-        assert_eq!(answer.text(), format!("{SECRET} no level"));
+        let response = dev.get(&host, "/").await?;
+        assert_eq!(response.text(), format!("{SECRET} no level"));
         let logs = dev.pm(&["logs", "keys"]).await?.success()?.stdout;
         assert!(logs.contains("told ••• no level"), "{logs}");
         let build = dev.pm(&["job", "show", "1"]).await?.success()?.stdout;
@@ -149,17 +152,20 @@ mod gate {
         let listed = dev.pm(&["env", "list", "keys"]).await?.success()?.stdout;
         assert!(listed.contains("API_KEY") && !listed.contains(SECRET), "{listed}");
 
-        // The same is no change, and a heart that begins anew knows it still.
+        // Setting the same value again changes nothing.
         let again = PmOutput::with_input(&home, &["env", "set", "keys", "API_KEY"], SECRET);
         assert!(again.await?.success()?.stdout.contains("Nothing changed"));
+
         let arguments = ["run", "keys", "--", "printenv", "PM_CRON_KEY"];
         let cron_key = dev.pm(&arguments).await?.success()?.stdout;
         assert_eq!(cron_key.trim().len(), 64);
         dev.kill().await?;
-        let mut found = Vec::new();
-        files_with(&dev.data(), SECRET, &mut found)?;
-        files_with(&dev.data(), cron_key.trim(), &mut found)?;
-        ensure!(found.is_empty(), "the secret can be read in {found:?}");
+        let mut leaking_files = Vec::new();
+        files_with(&dev.data(), SECRET, &mut leaking_files)?;
+        files_with(&dev.data(), cron_key.trim(), &mut leaking_files)?;
+        ensure!(leaking_files.is_empty(), "the secret can be read in {leaking_files:?}");
+
+        // The secret survives a restart of the agent.
         dev.spawn()?;
         dev.ready().await?;
         dev.pm(&["restart", "keys"]).await?.success()?;

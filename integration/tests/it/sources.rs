@@ -25,10 +25,13 @@ instances:
 "#;
 
 pub(crate) async fn git(directory: &Path, arguments: &[&str]) -> Result<()> {
-    let mut command = Command::new("git");
-    command.args(["-c", "user.name=Clerk", "-c", "user.email=clerk@example.com"]);
-    command.arg("-C").arg(directory).args(arguments);
-    let output = command.output().await?;
+    let output = Command::new("git")
+        .args(["-c", "user.name=Clerk", "-c", "user.email=clerk@example.com"])
+        .arg("-C")
+        .arg(directory)
+        .args(arguments)
+        .output()
+        .await?;
     let text = String::from_utf8_lossy(&output.stderr).into_owned();
     anyhow::ensure!(output.status.success(), "git {arguments:?}: {text}");
     Ok(())
@@ -72,6 +75,7 @@ async fn git_repository_is_deployed_from_its_url() -> Result<()> {
     assert_eq!(body(&dev, "shop").await?, "second");
     dev.pm(&["deploy", &address, "--commit", "main"]).await?.success()?;
     assert_eq!(body(&dev, "shop").await?, "first");
+
     let absent = format!("{address}-absent");
     let refused = dev.pm(&["deploy", &absent]).await?.failure()?.stderr;
     assert!(refused.contains("could not fetch"), "{refused}");
@@ -79,12 +83,16 @@ async fn git_repository_is_deployed_from_its_url() -> Result<()> {
     Ok(())
 }
 
-/// What a push says, and whether it was taken.
+/// Runs `git push`. Returns whether the push was accepted, and its standard error.
 pub(crate) async fn push(dev: &DevProcess, directory: &Path, arguments: &[&str]) -> Result<(bool, String)> {
-    let mut command = Command::new("git");
-    command.arg("-C").arg(directory).arg("push").args(arguments);
-    command.env("XDG_CONFIG_HOME", dev.directory().join("config"));
-    let output = command.output().await?;
+    let output = Command::new("git")
+        .arg("-C")
+        .arg(directory)
+        .arg("push")
+        .args(arguments)
+        .env("XDG_CONFIG_HOME", dev.directory().join("config"))
+        .output()
+        .await?;
     let text = String::from_utf8_lossy(&output.stderr).into_owned();
     Ok((output.status.success(), text))
 }
@@ -118,15 +126,17 @@ async fn next_stage_gets_the_identical_package() -> Result<()> {
     assert!(!promoted.stderr.contains("Built"), "{}", promoted.stderr);
     let read = async |workspace: &str, path: &str| {
         let host = format!("web.shop.{workspace}.localhost");
-        dev.get(&host, path).await.map(|answer| answer.text())
+        dev.get(&host, path).await.map(|response| response.text())
     };
     let built = read("default", "/built").await?;
     assert!(!built.is_empty());
     assert_eq!(read("live", "/built").await?, built);
     assert_eq!(read("live", "/place").await?, "live\n");
+
     let list = ["version", "list", "--workspace", "live", "shop"];
     let listed = dev.pm(&list).await?.success()?.stdout;
     listed.find("Open the shop").context("its commit")?;
+
     let refused = dev.pm(&["promote", "shop", "--to", "moon"]).await?.failure()?;
     assert!(refused.stderr.contains("there is no workspace `moon`"), "{}", refused.stderr);
     dev.mark_passed();
@@ -159,7 +169,7 @@ async fn mercurial_repository_is_deployed_from_its_url() -> Result<()> {
     Ok(())
 }
 
-/// As `git lfs install` has it for everybody who uses it.
+/// The settings that `git lfs install` writes for every user of Git LFS.
 const LARGE_FILES: &str = "[filter \"lfs\"]
 clean = git-lfs clean -- %f
 smudge = git-lfs smudge -- %f
@@ -177,21 +187,23 @@ async fn large_files_of_a_pushed_commit_are_included() -> Result<()> {
     fs::write(directory.join(".gitattributes"), "*.bin filter=lfs -text\n")?;
     fs::write(directory.join("site/large.bin"), "large")?;
     commit(&directory, "Add a large file").await?;
+
     let mut add = Command::new(integration::pm_program()?);
     add.args(["git", "remote", "shop"]).current_dir(&directory);
     anyhow::ensure!(add.status().await?.success(), "no remote was added");
 
-    let mut push = Command::new("git");
-    push.args(["push", "paasmaker", "main"])
+    let pushed = Command::new("git")
+        .args(["push", "paasmaker", "main"])
         .current_dir(&directory)
         .env("GIT_CONFIG_GLOBAL", &settings)
-        .env("XDG_CONFIG_HOME", dev.directory().join("config"));
-    let pushed = push.output().await?;
+        .env("XDG_CONFIG_HOME", dev.directory().join("config"))
+        .output()
+        .await?;
     let output = String::from_utf8_lossy(&pushed.stderr);
     assert!(pushed.status.success(), "{output}");
 
-    let answer = dev.get(&DevProcess::host("shop"), "/large.bin").await?;
-    assert_eq!(answer.text(), "large");
+    let response = dev.get(&DevProcess::host("shop"), "/large.bin").await?;
+    assert_eq!(response.text(), "large");
     dev.mark_passed();
     Ok(())
 }
@@ -220,7 +232,7 @@ mod gate {
         assert!(!accepted && output.contains("no luck"), "{output}");
         assert_eq!(body(&dev, "shop").await?, "first");
 
-        // Another history in its place, which git only pushes by force.
+        // The history is rewritten, so git only pushes it by force.
         fs::write(directory.join("manifest.yml"), MANIFEST)?;
         git(&directory, &["add", "--all"]).await?;
         git(&directory, &["commit", "--quiet", "--amend", "--message", "Mend it"]).await?;
@@ -231,23 +243,25 @@ mod gate {
         let (accepted, output) = push(&dev, &directory, &["--force", "paasmaker", "main"]).await?;
         assert!(accepted, "{output}");
         assert_eq!(body(&dev, "shop").await?, "second");
+
         git(&directory, &["tag", "--annotate", "v1", "--message", "One"]).await?;
-        let both = ["--follow-tags", "paasmaker", "main", "main:idea"];
-        let (_, output) = push(&dev, &directory, &both).await?;
+        let with_tag_and_branch = ["--follow-tags", "paasmaker", "main", "main:idea"];
+        let (_, output) = push(&dev, &directory, &with_tag_and_branch).await?;
         assert!(output.contains("does not deploy the branch `idea`"), "{output}");
         assert!(output.contains("* [new tag]"), "{output}");
 
         // A colleague has deployed something that this repository does not know.
-        let other = dev.directory().join("other");
+        let colleague = dev.directory().join("other");
         let from = directory.display().to_string();
         git(dev.directory(), &["clone", "--quiet", &from, "other"]).await?;
-        fs::write(other.join("site/index.html"), "third")?;
-        commit(&other, "Paint it").await?;
-        dev.pm(&["deploy", &other.display().to_string()]).await?.success()?;
+        fs::write(colleague.join("site/index.html"), "third")?;
+        commit(&colleague, "Paint it").await?;
+        dev.pm(&["deploy", &colleague.display().to_string()]).await?.success()?;
         fs::write(directory.join("site/index.html"), "fourth")?;
         commit(&directory, "Sweep it").await?;
         let (accepted, output) = push(&dev, &directory, &["paasmaker", "main"]).await?;
         assert!(!accepted && output.contains("Paint it (by Clerk)"), "{output}");
+
         let replace = ["--push-option=replace", "paasmaker", "main"];
         let (accepted, output) = push(&dev, &directory, &replace).await?;
         assert!(accepted, "{output}");

@@ -11,7 +11,7 @@ use tokio::process::Command;
 
 use crate::databases::{POSTGRES, application};
 use crate::protection::protect;
-use crate::support::{body, deploy, typed};
+use crate::support::{body, deploy, run_in_shell};
 
 /// Commands that only have to succeed.
 const VERBS: &[&str] = &[
@@ -64,6 +64,7 @@ impl SshCluster {
             dev.directory().display()
         );
         fs::write(dev.directory().join("ssh_config"), config)?;
+
         let cluster = Self { dev, ports };
         let users = "ssh-keygen -qt ed25519 -N '' -f ada; ssh-keygen -qt rsa -b 2048 -N '' -f laura
             pm user invite ada --role admin; pm user key add ada.pub --user ada";
@@ -73,17 +74,17 @@ impl SshCluster {
 
     /// Runs a command line, in which `ssh ada` uses the key of that user.
     async fn try_run(&self, line: &str) -> Result<PmOutput> {
-        let (directory, mut command) = (self.dev.directory(), Command::new("bash"));
+        let directory = self.dev.directory();
+        let mut command = Command::new("bash");
         let ssh = format!("ssh -F {}/ssh_config", directory.display());
         command.env("XDG_CONFIG_HOME", self.dev.config_home()).env("GIT_SSH_COMMAND", &ssh);
         let program = pm_program()?;
         let prelude = format!(r#"pm() {{ '{}' "$@"; }}; ssh() {{ command {ssh} "$@"; }}"#, program.display());
-        typed(command, directory, &format!("{prelude}\n{line}")).await
+        run_in_shell(command, directory, &format!("{prelude}\n{line}")).await
     }
 
     async fn run(&self, line: &str) -> Result<String> {
-        let output = self.try_run(line).await?.success();
-        Ok(output.context(line.to_owned())?.stdout)
+        Ok(self.try_run(line).await?.success().context(line.to_owned())?.stdout)
     }
 
     async fn prints(&self, line: &str, part: &str) -> Result<()> {
@@ -251,6 +252,7 @@ async fn truncated_input_changes_nothing(cluster: &SshCluster) -> Result<()> {
     fs::write(cluster.dev.directory().join("half"), "HALF=1\n")?;
     let (reader, errors) = std::io::pipe()?;
     drop(reader);
+
     let mut session = Command::new(pm_program()?);
     session.arg0("/run/paasmaker/pm").arg(SESSION_VERB).stderr(errors);
     session.env("XDG_CONFIG_HOME", cluster.dev.config_home());
@@ -284,12 +286,13 @@ mod gate {
         cluster.run(&format!("{git} commit -qam two; {git} push ada:site main")).await?;
         ensure!(body(&cluster.dev, "site").await? == "second");
 
-        let bytes = "head -c 20M /dev/urandom >noise; ssh ada run site -- cat <noise | cmp - noise";
-        cluster.run(bytes).await?;
+        let pipe_bytes = "head -c 20M /dev/urandom >noise; ssh ada run site -- cat <noise | cmp - noise";
+        cluster.run(pipe_bytes).await?;
         let failed = cluster.try_run(r#"ssh ada "run site -- sh -c 'echo \$0 >&2; exit 7' 'a b;c'""#).await?;
         ensure!((failed.code, failed.stderr.trim()) == (Some(7), "a b;c"), "{failed:?}");
         let terminal = cluster.run("echo 'echo $((6 * 7)); exit' | ssh -tt ada run site -- sh").await?;
         ensure!(terminal.contains("42"), "{terminal}");
+
         cluster.run("ssh -tt ada run site -- test -t 0 -a -t 1").await?;
         cluster.run("echo hush | ssh ada env set site TOKEN; ssh ada cert authority cluster").await?;
         cluster.run("echo COLOR=blue | ssh ada env import site -; ssh ada scale site web=2").await?;

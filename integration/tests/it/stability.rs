@@ -1,4 +1,4 @@
-//! Static stability: with the pacemaker dead only change stops.
+//! Static stability: while the pacemaker is dead, applications keep running, and only changes are impossible.
 
 use anyhow::Result;
 use integration::{Cluster, DevProcess, TestApp, eventually};
@@ -16,20 +16,21 @@ async fn requests_and_restarts_continue_without_a_pacemaker() -> Result<()> {
     cluster.stop_pacemaker().await?;
     load.wait_for(200).await?;
     load.stop().await.all_answered()?;
-    // One instance ends; the request that ended it is answered by nobody.
+
     let ended = cluster.get(&host, "/instance").await?.text();
+    // This request makes an instance exit, so it gets no response.
     cluster.get(&host, "/exit").await.ok();
     eventually("all instances answer, one of them newly started", || async {
-        let mut seen = std::collections::BTreeSet::new();
+        let mut instances = std::collections::BTreeSet::new();
         for _ in 0..20 {
-            let answer = cluster.get(&host, "/instance").await.ok()?;
-            seen.insert(answer.text());
+            let response = cluster.get(&host, "/instance").await.ok()?;
+            instances.insert(response.text());
         }
-        (seen.len() == 2).then_some(())
+        (instances.len() == 2).then_some(())
     })
     .await?;
 
-    // Heart and router restart too, and still nobody has told them anything.
+    // The heart and the router restart too, still without a pacemaker to tell them anything.
     cluster.stop_heart().await?;
     cluster.stop_router().await?;
     cluster.start_heart().await?;

@@ -1,4 +1,4 @@
-//! What an application does is seen from every machine, by those who may, also after machines were lost.
+//! Every machine shows an application's statistics to those who may see them, even after machines were lost.
 
 use anyhow::{Context as _, Result, ensure};
 use common::api::statistics::{APPLICATIONS, NODES, Point, SeriesGrouping, Statistics, StatisticsQuery};
@@ -10,13 +10,13 @@ use integration::{ALL_ROLES, NamespaceCluster, TestApp, eventually};
 use pacemaker_client::{Client, Error};
 
 const APPLICATION: &str = "shop";
-/// Requests that are answered with 503.
+/// The number of requests that are answered with 503.
 const ERRORS: u64 = 7;
 /// Whole minutes, which nodes keep on disk.
 const MINUTES: StatisticsQuery =
     StatisticsQuery { application: None, last: Some(1200), step: Some(60), by: Some(SeriesGrouping::Instance) };
 
-/// What a pacemaker says of each instance.
+/// The statistics of each instance, as a pacemaker reports them.
 async fn fetch(client: &Client) -> Result<Statistics, Error> {
     client.get(&APPLICATIONS, (), &MINUTES).await
 }
@@ -37,10 +37,10 @@ async fn wait_reported(cluster: &NamespaceCluster, machine: u8, silent: &[NodeId
     .await
 }
 
-/// A client of somebody who may do everything in a workspace of his own.
+/// A client whose token may do everything, but only in another workspace.
 async fn outsider_client(cluster: &NamespaceCluster) -> Result<Client> {
-    let created = cluster.pm(&["workspace", "create", "other"]).await?;
-    created.success()?;
+    cluster.pm(&["workspace", "create", "other"]).await?.success()?;
+
     let secret = "a token of somebody else, long enough for any rule";
     let token = CreateToken {
         name: "somebody".to_owned(),
@@ -51,6 +51,7 @@ async fn outsider_client(cluster: &NamespaceCluster) -> Result<Client> {
         ttl: None,
     };
     cluster.client()?.change(&CREATE, (), &token, None).await?;
+
     let authority = std::fs::read_to_string(cluster.data(1).join("tls/ca.pem"))?;
     let url = format!("https://{}", cluster.api(1));
     Client::with_authority(&[url], secret, &authority).context("making a client")
@@ -65,40 +66,41 @@ async fn every_pacemaker_serves_application_statistics_even_when_one_is_down() -
     cluster.deploy(&application).await?;
     cluster.answers_through(&[1, 2, 3], APPLICATION).await?;
     let leader = cluster.leader().await?;
-    let [entry_node, other] = cluster.pacemakers_except(&[leader])[..] else {
+    let [entry_node, other_follower] = cluster.pacemakers_except(&[leader])[..] else {
         anyhow::bail!("there are three pacemakers");
     };
 
     for _ in 0..ERRORS {
-        let answer = cluster.get(entry_node, APPLICATION, "/up").await?;
-        ensure!(answer.status == 503, "{answer:?}");
+        let response = cluster.get(entry_node, APPLICATION, "/up").await?;
+        ensure!(response.status == 503, "{response:?}");
     }
     cluster.get(entry_node, APPLICATION, "/slow").await?;
 
-    let statistics = wait_reported(&cluster, other, &[]).await?;
+    let statistics = wait_reported(&cluster, other_follower, &[]).await?;
     ensure!(statistics.series.len() == 2, "{statistics:?}");
     let instances = cluster.instances(APPLICATION).await?;
     for series in &statistics.series {
-        let instance = instances.iter().find(|one| Some(one.id) == series.instance);
-        let instance = instance.context("it is an instance")?;
+        let instance =
+            instances.iter().find(|instance| Some(instance.id) == series.instance).context("it is an instance")?;
         ensure!(series.node == Some(instance.node), "{series:?}");
     }
+
     let is_busy = |point: &Point| point.requests > 0 && point.bytes_out > 0;
     ensure!(points(&statistics).any(is_busy), "{statistics:?}");
     eventually("latency and memory are told", || async {
         let statistics = fetch(&cluster.client().ok()?).await.ok()?;
         let slowest = points(&statistics).filter_map(|point| point.p99_us).max();
         let uses_memory = |point: &Point| point.memory > 1 << 20;
-        let mut series = statistics.series.iter();
-        let is_reported = series.all(|one| one.points.iter().any(uses_memory));
+        let is_reported = statistics.series.iter().all(|series| series.points.iter().any(uses_memory));
         (is_reported && slowest >= Some(450_000)).then_some(())
     })
     .await?;
+
     access_is_restricted(&cluster).await?;
-    is_typed(&cluster).await?;
+    pm_top_shows_statistics(&cluster).await?;
 
     cluster.kill_agent(leader)?;
-    for machine in [entry_node, other] {
+    for machine in [entry_node, other_follower] {
         wait_reported(&cluster, machine, &[cluster.node(leader)?]).await?;
     }
     cluster.start_agent(leader)?;
@@ -107,7 +109,7 @@ async fn every_pacemaker_serves_application_statistics_even_when_one_is_down() -
     cluster.end_agent(entry_node).await?;
     cluster.start_agent(entry_node)?;
     cluster.wait_all_joined().await?;
-    wait_reported(&cluster, other, &[]).await?;
+    wait_reported(&cluster, other_follower, &[]).await?;
     cluster.mark_passed();
     Ok(())
 }
@@ -115,14 +117,14 @@ async fn every_pacemaker_serves_application_statistics_even_when_one_is_down() -
 async fn access_is_restricted(cluster: &NamespaceCluster) -> Result<()> {
     let outsider = outsider_client(cluster).await?;
 
-    let seen = fetch(&outsider).await?;
-    ensure!(seen.series.is_empty(), "{seen:?}");
+    let statistics = fetch(&outsider).await?;
+    ensure!(statistics.series.is_empty(), "{statistics:?}");
     let nodes = outsider.get(&NODES, (), &MINUTES).await;
     ensure!(nodes.is_err(), "{nodes:?}");
     Ok(())
 }
 
-async fn is_typed(cluster: &NamespaceCluster) -> Result<()> {
+async fn pm_top_shows_statistics(cluster: &NamespaceCluster) -> Result<()> {
     for (arguments, expected) in [
         (&["top"][..], APPLICATION),
         (&["top", APPLICATION], "web"),

@@ -19,9 +19,9 @@ pub(crate) async fn pm_line(dev: &DevProcess, line: &str) -> Result<PmOutput> {
     output.success().with_context(|| format!("pm {command}"))
 }
 
-/// Every process whose command line, environment or mounts name this directory, but for `pm dev` itself.
+/// Every process whose command line, environment or mounts name this directory, except `pm dev` itself.
 pub(crate) fn processes_of(directory: &Path) -> BTreeSet<u32> {
-    // Mounts name it from the root of its file system on, which may be the temporary directory.
+    // Mounts name the directory relative to the root of its file system, which may be the temporary directory.
     let temporary = std::env::temp_dir();
     let needle = directory.strip_prefix(&temporary).unwrap_or(directory);
     let needle = needle.as_os_str().as_encoded_bytes();
@@ -31,13 +31,11 @@ pub(crate) fn processes_of(directory: &Path) -> BTreeSet<u32> {
         std::fs::read(format!("/proc/{pid}/cmdline"))
             .is_ok_and(|bytes| bytes.split(|byte| *byte == 0).nth(1) == Some(b"dev"))
     };
+
     std::fs::read_dir("/proc")
         .unwrap()
         .filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok())
-        .filter(|pid| {
-            let mut files = ["cmdline", "environ", "mountinfo"].iter();
-            files.any(|file| mentions(format!("/proc/{pid}/{file}")))
-        })
+        .filter(|pid| ["cmdline", "environ", "mountinfo"].iter().any(|file| mentions(format!("/proc/{pid}/{file}"))))
         .filter(|pid| !is_dev(*pid))
         .collect()
 }
@@ -57,14 +55,23 @@ pub(crate) fn write_certificate(directory: &Path) -> Result<()> {
 }
 
 /// Runs a command line as a user types it, in `directory`. `command` is `bash`, or starts it with further arguments.
-pub(crate) async fn typed(mut command: Command, directory: &Path, line: &str) -> Result<PmOutput> {
-    command.args(["-euo", "pipefail", "-c", line]).current_dir(directory);
-    command.stdin(Stdio::null()).kill_on_drop(true);
-    let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
-    let mut pipes = (child.stdout.take().zip(child.stderr.take())).context("bash has no pipes")?;
-    let (mut stdout, mut stderr) = (Vec::new(), Vec::new());
-    let finished =
-        async { tokio::try_join!(child.wait(), pipes.0.read_to_end(&mut stdout), pipes.1.read_to_end(&mut stderr)) };
+pub(crate) async fn run_in_shell(mut command: Command, directory: &Path, line: &str) -> Result<PmOutput> {
+    let mut child = command
+        .args(["-euo", "pipefail", "-c", line])
+        .current_dir(directory)
+        .stdin(Stdio::null())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .kill_on_drop(true)
+        .spawn()?;
+    let (mut stdout_pipe, mut stderr_pipe) =
+        child.stdout.take().zip(child.stderr.take()).context("bash has no pipes")?;
+
+    let mut stdout = Vec::new();
+    let mut stderr = Vec::new();
+    let finished = async {
+        tokio::try_join!(child.wait(), stdout_pipe.read_to_end(&mut stdout), stderr_pipe.read_to_end(&mut stderr))
+    };
     // `pm up` installs hundreds of packages, which takes over six minutes next to five other tests.
     let finished = tokio::time::timeout(default_timeout() * 8, finished).await;
     let (status, ..) = finished.with_context(|| {
@@ -74,5 +81,11 @@ pub(crate) async fn typed(mut command: Command, directory: &Path, line: &str) ->
 {printed}"
         )
     })??;
+
     Ok(PmOutput::from(Output { status, stdout, stderr }))
+}
+
+/// A client for plain HTTP. Loading the system's certificates would take longer than a request.
+pub(crate) fn http_client() -> reqwest::ClientBuilder {
+    reqwest::Client::builder().no_proxy().tls_certs_only([])
 }

@@ -16,10 +16,9 @@ use tokio::process::Command;
 const TIMEOUT: Duration = Duration::from_secs(600);
 
 async fn run(command: &mut Command) -> Result<String> {
-    let what = format!("running {:?}", command.as_std());
-    let output = command.stdin(Stdio::null()).kill_on_drop(true).output();
-    let output = tokio::time::timeout(TIMEOUT, output).await;
-    let output = output.context(what.clone())?.context(what)?;
+    let action = format!("running {:?}", command.as_std());
+    let running = command.stdin(Stdio::null()).kill_on_drop(true).output();
+    let output = tokio::time::timeout(TIMEOUT, running).await.context(action.clone())?.context(action)?;
     Ok(PmOutput::from(output).success()?.stdout)
 }
 
@@ -33,9 +32,7 @@ async fn debian() -> Result<PathBuf> {
             fs::remove_dir_all(&partial)?;
         }
         let packages = "--include=systemd,systemd-sysv,iproute2";
-        let mut debootstrap = Command::new("debootstrap");
-        debootstrap.args(["--variant=minbase", packages, "bookworm"]);
-        run(debootstrap.arg(&partial)).await?;
+        run(Command::new("debootstrap").args(["--variant=minbase", packages, "bookworm"]).arg(&partial)).await?;
         fs::rename(partial, &root)?;
     }
     Ok(root)
@@ -47,9 +44,9 @@ async fn boot(disk: &Path) -> Result<String> {
     kernel
         .arg(format!("ubd0={}", disk.display()))
         .args(["mem=1G", "root=/dev/ubda", "rw", "con=null", "con0=null,fd:1"])
-        // It keeps its memory in a file, for which a disk is too slow.
+        // The kernel keeps its memory in a file, for which a disk is too slow.
         .env("TMPDIR", "/dev/shm")
-        // It signals its whole process group when it ends.
+        // The kernel signals its whole process group when it ends.
         .process_group(0);
     run(&mut kernel).await
 }

@@ -11,18 +11,23 @@ use crate::sources::{commit, git};
 
 /// Runs `pm app new` in the test's directory, and returns the project.
 async fn new(dev: &DevProcess, name: &str, arguments: &[&str]) -> Result<String> {
-    let mut command = tokio::process::Command::new(pm_program()?);
-    let output = command.args(["new", name, "--from"]).args(arguments).current_dir(dev.directory()).output().await?;
+    let output = tokio::process::Command::new(pm_program()?)
+        .args(["new", name, "--from"])
+        .args(arguments)
+        .current_dir(dev.directory())
+        .output()
+        .await?;
     ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     Ok(dev.directory().join(name).to_string_lossy().into_owned())
 }
 
 fn count_files(directory: &Path) -> Result<usize> {
-    let entries = fs::read_dir(directory)?.map(|entry| {
-        let path = entry?.path();
-        if path.is_dir() { count_files(&path) } else { Ok(1) }
-    });
-    entries.sum()
+    fs::read_dir(directory)?
+        .map(|entry| {
+            let path = entry?.path();
+            if path.is_dir() { count_files(&path) } else { Ok(1) }
+        })
+        .sum()
 }
 
 #[tokio::test]

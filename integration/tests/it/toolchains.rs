@@ -14,7 +14,7 @@ use testing::{need, require};
 use tokio::process::Command;
 
 use self::mirror::Mirror;
-use crate::support::typed;
+use crate::support::run_in_shell;
 
 /// A cluster with a mirror, and a directory for projects.
 struct Workbench {
@@ -52,7 +52,7 @@ impl Workbench {
                 .env("HOST", DevProcess::host("NAME"))
                 .env("DATA", self.dev.data());
             let started = std::time::Instant::now();
-            let output = typed(bash, self.projects.path(), &format!(". {script}; {step}")).await?.success()?;
+            let output = run_in_shell(bash, self.projects.path(), &format!(". {script}; {step}")).await?.success()?;
             println!("--- {step}: {:?}\n{}{}", started.elapsed(), output.stderr, output.stdout);
         }
         Ok(())

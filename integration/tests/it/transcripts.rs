@@ -29,11 +29,13 @@ pub(crate) fn compare(name: &str, arguments: &str, output: &str) -> Result<()> {
     let failed = lines.iter().position(|line| line.contains(" FAILED"));
     lines[..failed.unwrap_or(0)].sort_by_key(|line| line.starts_with("    | "));
     let actual = format!("$ pm {arguments}\n{}\n", lines.join("\n"));
+
     let path = Path::new(SNAPSHOTS).join(format!("{name}.txt"));
     if std::env::var_os("PM_TEST_UPDATE").is_some() {
         fs::create_dir_all(SNAPSHOTS)?;
         fs::write(&path, &actual)?;
     }
+
     let expected = fs::read_to_string(path).with_context(|| format!("reading the snapshot `{name}`"))?;
     ensure!(
         actual == expected,
@@ -58,6 +60,7 @@ fn normalize(line: &str) -> String {
         });
         text.push_str(&piece[word.len()..]);
     }
+
     if let Some((before, rest)) = text.split_once("node 1 (")
         && let Some((_, after)) = rest.split_once(')')
     {
@@ -75,8 +78,7 @@ async fn run(dev: &DevProcess, directory: &Path, line: &str) -> Result<PmOutput>
 /// Compares a command that succeeds. The job's log is left out, because it arrives independently of the steps.
 async fn record(dev: &DevProcess, directory: &Path, name: &str, line: &str) -> Result<()> {
     let output = run(dev, directory, line).await?.success()?;
-    let progress = output.stderr.split_inclusive('\n');
-    let progress: String = progress.filter(|text| !text.starts_with("    | ")).collect();
+    let progress: String = output.stderr.split_inclusive('\n').filter(|text| !text.starts_with("    | ")).collect();
     compare(name, line, &(progress + &output.stdout))
 }
 
@@ -124,16 +126,18 @@ async fn failures_match_their_snapshots_and_verbose_adds_steps_and_digests() -> 
     compare("crash", "deploy", &crash.stderr)?;
     eventually("the failed instance is gone", || async {
         let view = dev.application("blog").await.ok()?;
-        let mut types = view.versions.iter().flat_map(|version| &version.instance_types);
-        types.all(|instance_type| instance_type.instances.is_empty()).then_some(())
+        view.versions
+            .iter()
+            .flat_map(|version| &version.instance_types)
+            .all(|instance_type| instance_type.instances.is_empty())
+            .then_some(())
     })
     .await?;
     record(&dev, blog.path(), "why", "why").await?;
 
     let mut other = TestApp::server("other", "hello")?;
     other.prepare(&["false"])?;
-    let verbose = run(&dev, other.path(), "deploy --verbose").await?;
-    let verbose = normalize(&verbose.failure()?.stderr);
+    let verbose = normalize(&run(&dev, other.path(), "deploy --verbose").await?.failure()?.stderr);
     for part in ["code: HEX", "prepare    FAILED", "step `prepare` failed"] {
         ensure!(verbose.contains(part), "{part} is missing in {verbose}");
     }

@@ -1,4 +1,4 @@
-//! What people type in a hurry: it is taken as it is meant, or answered with the cause.
+//! What people type in a hurry: `pm` understands what they meant, or says what is wrong.
 
 use anyhow::{Context as _, Result};
 use common::api::ApplicationView;
@@ -6,7 +6,7 @@ use integration::{DevProcess, PmOutput, TestApp, pm_program};
 
 use crate::support::{body, deploy};
 
-/// Types a command with variables beside it.
+/// Runs `pm` with these environment variables.
 async fn pm(dev: &DevProcess, variables: &[(&str, &str)], words: &[&str]) -> Result<PmOutput> {
     let output = tokio::process::Command::new(pm_program()?)
         .args(words)
@@ -27,12 +27,12 @@ async fn application_names_are_case_insensitive() -> Result<()> {
     deploy(&dev, &TestApp::site("crlf", "one")?).await?;
     deploy(&dev, &TestApp::site("CRLF", "two")?).await?;
 
-    let found = dev.pm(&["status", "Crlf", "--format", "json"]).await?;
-    let found: ApplicationView = found.success()?.json()?;
-    assert_eq!((found.name.as_str(), found.versions.len()), ("crlf", 2));
+    let view: ApplicationView = dev.pm(&["status", "Crlf", "--format", "json"]).await?.success()?.json()?;
+    assert_eq!((view.name.as_str(), view.versions.len()), ("crlf", 2));
     assert_eq!(body(&dev, "crlf").await?, "two");
     let matching = dev.client()?.applications(None, Some("CRLF")).await?;
     assert_eq!(matching.len(), 1);
+
     for words in [["logs", "CRLF"], ["why", "CRLF"], ["rollback", "CRLF"], ["restart", "CRLF"]] {
         dev.pm(&words).await?.success()?;
     }
@@ -86,14 +86,13 @@ async fn address_is_parsed_or_rejected_with_the_reason() -> Result<()> {
     dev.pm(&["--url", &address, "status"]).await?.success()?;
 
     let router = dev.router()?.to_string();
-    let token = std::fs::read_to_string(dev.data().join("secrets.json"))?;
-    let token: serde_json::Value = serde_json::from_str(&token)?;
-    let token = token["administrator_token"].as_str().context("a token")?;
-    let output = pm(&dev, &[("PM_TOKEN", token)], &["--url", &router, "status"]).await?;
-    let output = output.failure()?.stderr;
+    let secrets: serde_json::Value = serde_json::from_str(&std::fs::read_to_string(dev.data().join("secrets.json"))?)?;
+    let token = secrets["administrator_token"].as_str().context("a token")?;
+    let output = pm(&dev, &[("PM_TOKEN", token)], &["--url", &router, "status"]).await?.failure()?.stderr;
     assert!(output.contains("is a router, not the API"), "{output}");
     assert!(output.contains("4250"), "{output}");
-    // Without a token nobody is asked, and the login says which port was meant.
+
+    // Without a token, `pm` sends no request. It names the address of the login, which shows the right port.
     let output = dev.pm(&["--url", &router, "status"]).await?.failure()?.stderr;
     assert!(output.contains(&format!("logged in to {}", dev.api()?)), "{output}");
     dev.mark_passed();
@@ -117,9 +116,8 @@ instances:
     std::fs::write(&path, format!("\u{feff}{text}").replace('\n', "\r\n"))?;
     let argument = directory.path().to_str().context("a path of letters")?;
 
-    let output = PmOutput::of(home.path(), &["validate", argument]).await?;
+    let output = PmOutput::of(home.path(), &["validate", argument]).await?.success()?.stdout;
 
-    let output = output.success()?.stdout;
     assert!(output.contains("application `shop` is valid"), "{output}");
     assert!(output.contains("`pm deploy` would refuse it"), "{output}");
     Ok(())

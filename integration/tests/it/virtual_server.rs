@@ -16,10 +16,9 @@ mod soak {
         require(&[need::ROOT, need::QEMU, need::VIRTUAL_SERVER]);
         require(&[need::EXT4, need::IPROUTE, need::SSH]);
         let directory = tempfile::tempdir()?;
-        let mut scenario = Command::new(SCENARIO);
-        scenario.arg(pm_program()?).arg(directory.path());
 
-        let status = scenario.stdin(Stdio::null()).status().await?;
+        let status =
+            Command::new(SCENARIO).arg(pm_program()?).arg(directory.path()).stdin(Stdio::null()).status().await?;
 
         ensure!(status.success(), "the scenario ended with {status}");
         Ok(())

@@ -127,7 +127,8 @@ async fn wait_for_failing(dev: &DevProcess, command: &[&str], subject: &str) -> 
 
 #[tokio::test]
 async fn recognized_uploads_overlap_and_can_be_exempted_from_a_password() -> Result<()> {
-    let (dev, project) = (DevProcess::start().await?, tempfile::tempdir()?);
+    let dev = DevProcess::start().await?;
+    let project = tempfile::tempdir()?;
     let wiki = project.path().join("wiki");
     for directory in ["includes", "images"] {
         std::fs::create_dir_all(wiki.join(directory))?;

@@ -46,6 +46,7 @@ async fn a_free_workspace_gives_its_applications_variables_machines_and_limits()
     assert!(refusal(&dev, "--workspace sandbox scale shop web=4").await?.contains("may have 3 instances"));
     assert!(pm(&dev, "--workspace sandbox why shop").await?.contains("sleeps after 6h"));
     assert!(pm(&dev, "job list").await?.contains("sandbox"));
+
     eventually("the usage has the request", || async {
         let csv = pm(&dev, "usage --month --csv").await.ok()?;
         let row: Vec<&str> = csv.lines().nth(1)?.split(',').collect();

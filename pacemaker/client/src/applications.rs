@@ -34,7 +34,7 @@ impl Client {
         self.change(&applications::DEPLOY, (), request, Some(key)).await
     }
 
-    /// Lists the applications of a workspace, or of all; `name` selects one.
+    /// Lists the applications of a workspace, or of all; `name` selects one application.
     ///
     /// # Errors
     /// See [`Error`].

@@ -9,8 +9,8 @@ use node::tls::wall_clock;
 use crate::transport::read_json;
 use crate::{Client, Error};
 
-/// The longest round trip from which an offset is computed. The other clock was read at some point during it, so the
-/// error is at most half of this.
+/// The longest round trip from which an offset is computed. The other clock was read at some point during the round
+/// trip, so the error is at most half of this duration.
 const ROUND_TRIP_MAX: Duration = Duration::from_millis(500);
 
 /// A measurement in progress.
@@ -27,8 +27,8 @@ impl Comparison {
         Self { sent_at: Instant::now(), local_time: wall_clock() }
     }
 
-    /// How many milliseconds this machine's clock is ahead of one that has just answered with `remote_time`. None if the
-    /// answer took too long.
+    /// How many milliseconds this machine's clock is ahead of a clock that has just answered with `remote_time`. None
+    /// if the answer took too long.
     pub fn ahead_of(self, remote_time: Timestamp) -> Option<i64> {
         self.ahead_after(self.sent_at.elapsed(), remote_time)
     }
@@ -37,22 +37,24 @@ impl Comparison {
         if round_trip > ROUND_TRIP_MAX {
             return None;
         }
+
         // Assume that the other clock was read halfway through the round trip.
         let half = i64::try_from(round_trip.as_millis() / 2).ok()?;
-        let (local_time, remote_time) = (i64::try_from(self.local_time.0).ok()?, i64::try_from(remote_time.0).ok()?);
+        let local_time = i64::try_from(self.local_time.0).ok()?;
+        let remote_time = i64::try_from(remote_time.0).ok()?;
         local_time.checked_add(half)?.checked_sub(remote_time)
     }
 }
 
 impl Client {
-    /// How many milliseconds this machine's clock is ahead of the leader's. None if the answer took too long. `known`
-    /// is the last result, which the pacemaker shows to others.
+    /// How many milliseconds this machine's clock is ahead of the leader's. None if the answer took too long.
+    /// `last_result` is the result of the previous comparison, which the pacemaker shows to others.
     ///
     /// # Errors
     /// See [`Error`].
-    pub async fn compare_clocks(&self, known: Option<i64>) -> Result<Option<i64>, Error> {
+    pub async fn compare_clocks(&self, last_result: Option<i64>) -> Result<Option<i64>, Error> {
         let comparison = Comparison::begin();
-        let request = ClockRequest { ahead_ms: known };
+        let request = ClockRequest { ahead_ms: last_result };
         let response = self.transport.report(&nodes::CLOCK, &request).await?;
         let answer: ClockAnswer = read_json(nodes::CLOCK.action, response).await?;
         Ok(comparison.ahead_of(answer.now))

@@ -11,14 +11,14 @@ use parking_lot::Mutex;
 use crate::error::Error;
 use crate::transport::{build, node_settings, plain_pool};
 
-/// The number of pools to keep, two for each node. Beyond it, all are dropped and opened again as needed. A pacemaker
-/// talks to four others, and to the hearts whose logs users read.
+/// The number of pools to keep, two for each node. Beyond this limit, all pools are dropped and opened again as needed.
+/// A pacemaker talks to four other pacemakers, and to the hearts whose logs users read.
 const POOLS_MAX: usize = 128;
 
 /// Connections to other nodes. Each node must present its own certificate.
 ///
 /// Without an identity (`pm dev`, tests), connections are not encrypted. When the identity is replaced, they are
-/// opened again. Clones share them.
+/// opened again. Clones share the connections.
 #[derive(Clone, Debug)]
 pub struct Connections {
     tls: Option<Tls>,
@@ -34,7 +34,7 @@ enum PoolPurpose {
 
 #[derive(Debug, Default)]
 struct Pools {
-    /// The generation of the identity that they present.
+    /// The generation of the identity that the pools present.
     generation: u64,
     by_node: BTreeMap<(NodeId, PoolPurpose), reqwest::Client>,
 }
@@ -78,7 +78,7 @@ impl Connections {
     }
 
     /// A client for commands on this node, which may leave their input unread for any time. The kernel's timeout would
-    /// take that for a dead machine, so it is off, and the caller must give up when the node is lost.
+    /// take that for a dead machine, so the timeout is off, and the caller must give up when the node is lost.
     ///
     /// # Errors
     /// If the HTTP client cannot be built.
@@ -93,9 +93,11 @@ impl Connections {
             pools.by_node.clear();
             pools.generation = generation;
         }
+
         if let Some(client) = pools.by_node.get(&(node, purpose)) {
             return Ok(client.clone());
         }
+
         let settings = node_settings(self.tls.as_ref(), ExpectedPeer::Node(node));
         let client = build(match purpose {
             PoolPurpose::Requests => settings,

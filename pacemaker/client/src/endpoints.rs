@@ -50,7 +50,7 @@ impl Client {
         self.transport.get(endpoint.action, &path, query).await
     }
 
-    /// Waits for something newer than the query names; `None` if there is nothing in time.
+    /// Waits for something newer than the generation in the query; `None` if there is nothing in time.
     ///
     /// # Errors
     /// See [`Error`].
@@ -122,7 +122,8 @@ impl Client {
     {
         // The body can be sent only once, so ask only the pacemaker that answered last.
         let input = Mutex::new(input.map(reqwest::Body::wrap_stream));
-        let (action, path) = (endpoint.action, endpoint.path_to(&names));
+        let action = endpoint.action;
+        let path = endpoint.path_to(&names);
         let build = |request: RequestBuilder| {
             let input = input.lock().take();
             match input {
@@ -130,11 +131,9 @@ impl Client {
                 None => request,
             }
         };
-        let policy = RetryPolicy::OneRound;
-        let method = method(endpoint);
-        let response = self.transport.send(action, method, &path, policy, build);
-        let response = accept(action, response.await?).await?;
-        let chunks = response.bytes_stream();
-        Ok(chunks.map(move |chunk| chunk.map_err(|source| Error::Answer { action, source })))
+
+        let response = self.transport.send(action, method(endpoint), &path, RetryPolicy::OneRound, build).await?;
+        let response = accept(action, response).await?;
+        Ok(response.bytes_stream().map(move |chunk| chunk.map_err(|source| Error::Answer { action, source })))
     }
 }

@@ -93,8 +93,8 @@ impl Error {
         if source.is_connect() && source.is_timeout() {
             return true;
         }
-        let mut causes = std::iter::successors(source.source(), |&cause| cause.source());
-        causes.any(|cause| {
+
+        std::iter::successors(source.source(), |&cause| cause.source()).any(|cause| {
             let is_closed = cause.downcast_ref().is_some_and(hyper::Error::is_incomplete_message);
             is_closed || cause.downcast_ref().is_some_and(is_broken)
         })

@@ -44,9 +44,11 @@ pub async fn join(token: &JoinToken, description: &NodeDescription) -> Result<(N
         signing_request: key.signing_request().map_err(JoinError::Key)?,
         description: description.clone(),
     };
+
     let answer = send_request(token, &authority, &request).await.map_err(JoinError::Refused)?;
     let identity =
         NodeIdentity::new(answer.certificate.clone(), key.to_pem(), authority).map_err(JoinError::Identity)?;
+
     if identity.node != answer.node || identity.cluster != answer.cluster {
         return Err(JoinError::Identity(TlsError::OtherIdentity));
     }
@@ -57,18 +59,18 @@ pub async fn join(token: &JoinToken, description: &NodeDescription) -> Result<(N
 
 /// The authority's certificate, from the first pacemaker that presents it.
 async fn find_authority(token: &JoinToken) -> Result<String, TlsError> {
-    let mut failed = None;
+    let mut failure = None;
     for endpoint in &token.endpoints {
         match fetch_authority(endpoint, &token.fingerprint).await {
             Ok(authority) => return Ok(authority),
-            // An answer from another cluster tells the user more than a missing one.
-            Err(error) if !matches!(failed, Some(TlsError::OtherAuthority { .. })) => {
-                failed = Some(error);
+            // An answer from another cluster tells the user more than a missing answer.
+            Err(error) if !matches!(failure, Some(TlsError::OtherAuthority { .. })) => {
+                failure = Some(error);
             }
             Err(_) => {}
         }
     }
-    Err(failed.unwrap_or(TlsError::NoCertificate))
+    Err(failure.unwrap_or(TlsError::NoCertificate))
 }
 
 async fn send_request(token: &JoinToken, authority: &str, request: &JoinRequest) -> Result<JoinAnswer, Error> {

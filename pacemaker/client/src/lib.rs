@@ -3,8 +3,8 @@
 //! A [`Client`] has one or more pacemakers. It prefers the one that answered last, and tries the others if that one is
 //! unreachable or busy. It authenticates with a bearer token or a node's certificate ([`node::tls`]), and never prints
 //! either. An answer without a success status becomes an [`Error`] with the problem document. Hearts and routers use
-//! it for watches, reports and packages, pacemakers for talking to each other, and the command line for everything.
-//! [`join()`] adds a machine to a cluster.
+//! the client for watches, reports and packages, pacemakers for talking to each other, and the command line for
+//! everything. [`join()`] adds a machine to a cluster.
 //!
 //! It retries only what is safe: a change has an `Idempotency-Key` if the caller passes one, and a change without it
 //! may take effect twice.
@@ -56,9 +56,9 @@ pub struct Client {
 }
 
 impl Client {
-    /// Passes on what the cluster says about the points to return to of protected applications.
+    /// Calls `report` with each message of the cluster about a return point of a protected application.
     #[must_use]
-    pub fn reporting_points(mut self, report: fn(&str)) -> Self {
+    pub fn reporting_return_points(mut self, report: fn(&str)) -> Self {
         self.transport.report_point = Some(report);
         self
     }
@@ -66,8 +66,8 @@ impl Client {
     /// Creates a client for these endpoints (`http://host:port`) with this bearer token.
     ///
     /// # Errors
-    /// If the list is empty, an endpoint is not a URL, or the token has characters that headers cannot contain. Does not
-    /// connect yet.
+    /// If the list is empty, an endpoint is not a URL, or the token has characters that headers cannot contain. Does
+    /// not connect yet.
     pub fn new(endpoints: &[String], token: &str) -> Result<Self, Error> {
         Ok(Self { transport: Transport::with_token(endpoints, token, None)? })
     }
@@ -90,14 +90,14 @@ impl Client {
         Ok(Self { transport: Transport::with_tls(endpoints, tls)? })
     }
 
-    /// Replaces the endpoints, also those of all clones. Invalid URLs are skipped; a list without a valid one changes
-    /// nothing.
+    /// Replaces the endpoints of this client and of all its clones. Invalid URLs are skipped; a list without a valid
+    /// URL changes nothing.
     #[expect(clippy::needless_pass_by_value, reason = "the client takes over the list")]
     pub fn set_endpoints(&self, endpoints: Vec<String>) {
         self.transport.set_endpoints(&endpoints);
     }
 
-    /// Wakes instances with this client's credentials.
+    /// Creates a waker that uses this client's credentials.
     #[must_use]
     #[cfg(target_os = "linux")]
     pub fn waker(&self, dialer: node::dialer::Dialer) -> Waker {
@@ -109,7 +109,7 @@ impl Client {
         self.transport.endpoints()
     }
 
-    /// The URL of the pacemaker that answered last, or else the first one.
+    /// The URL of the pacemaker that answered last, or else of the first pacemaker.
     pub fn last_endpoint(&self) -> String {
         self.transport.last_endpoint()
     }

@@ -17,7 +17,7 @@ use crate::Client;
 use crate::error::Error;
 use crate::transport::{ANSWER_TIMEOUT, RetryPolicy, WATCH_TIMEOUT, accept};
 
-/// The time limit for reading the result of a search: it may be large, and wait for a person at a pager.
+/// The time limit for reading the result of a search: the result may be large, and a person may read it in a pager.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(60 * 60);
 /// The longest entry: a line that is not split, with every byte escaped.
 const ENTRY_MAX_BYTES: u64 = 2 << 20;
@@ -33,9 +33,9 @@ pub fn log_entries(body: impl Stream<Item = io::Result<Bytes>> + Send + 'static)
         if limited.read_until(b'\n', &mut line).await? == 0 {
             return Ok(None);
         }
-        // Nearly all entries are lines, and reading those directly is several times faster.
-        let entry = serde_json::from_slice(&line).map(LogEntry::Line);
-        let entry = entry.or_else(|_| serde_json::from_slice(&line))?;
+
+        // Nearly all entries are lines, and parsing an entry directly as a line is several times faster.
+        let entry = serde_json::from_slice(&line).map(LogEntry::Line).or_else(|_| serde_json::from_slice(&line))?;
         Ok(Some((entry, reader)))
     });
     entries.boxed()
@@ -61,15 +61,16 @@ impl LogChunk {
     /// If the response breaks off.
     pub async fn read(response: Response, position: LogPosition) -> reqwest::Result<Self> {
         let header = |name| response.headers().get(name)?.to_str().ok();
-        let reported = header_number(&response, LOG_OFFSET);
+        let reported_offset = header_number(&response, LOG_OFFSET);
         let is_end = header(LOG_END) == Some("true");
         let times = LogTimes::parse(header(LOG_TIMES).unwrap_or_default());
         let bytes = response.bytes().await?;
-        let fallback = match position {
+
+        let counted_offset = match position {
             LogPosition::After(offset) => offset + bytes.len() as u64,
             LogPosition::LastLines(_) => bytes.len() as u64,
         };
-        Ok(Self { next_offset: reported.unwrap_or(fallback), is_end, times, bytes })
+        Ok(Self { next_offset: reported_offset.unwrap_or(counted_offset), is_end, times, bytes })
     }
 }
 
@@ -128,21 +129,24 @@ impl Client {
     pub async fn append_job_log(&self, job: JobId, offset: u64, bytes: Bytes) -> Result<u64, Error> {
         let action = jobs::APPEND_LOG.action;
         let path = jobs::APPEND_LOG.path_to(&job);
-        let length = bytes.len();
+        let sent_bytes = bytes.len();
+
         let response = self
             .transport
             .send(action, Method::POST, &path, RetryPolicy::OneRound, |request| {
                 request.query(&[("offset", offset)]).body(bytes.clone()).timeout(ANSWER_TIMEOUT)
             })
             .await?;
-        let reported = header_number(&response, LOG_OFFSET);
+
+        let reported_length = header_number(&response, LOG_OFFSET);
         if response.status() == StatusCode::CONFLICT
-            && let Some(length) = reported
+            && let Some(length) = reported_length
         {
             return Ok(length);
         }
+
         accept(action, response).await?;
-        Ok(reported.unwrap_or(offset + length as u64))
+        Ok(reported_length.unwrap_or(offset + sent_bytes as u64))
     }
 
     pub(crate) async fn read_log(
@@ -158,14 +162,16 @@ impl Client {
         };
         // The logs of jobs and crons do not support `tail`, so leave it out for them.
         let query = InstanceLogQuery { after, tail, follow };
+
         let response = self
             .transport
             .send(action, Method::GET, path, RetryPolicy::OneRound, |request| {
                 request.query(&query).header(LOG_TIMES, CLIENT_TIMES_MAX).timeout(WATCH_TIMEOUT)
             })
             .await?;
-        let chunk = LogChunk::read(accept(action, response).await?, position).await;
-        chunk.map_err(|source| Error::Answer { action, source })
+
+        let response = accept(action, response).await?;
+        LogChunk::read(response, position).await.map_err(|source| Error::Answer { action, source })
     }
 }
 

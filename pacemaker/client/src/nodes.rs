@@ -1,4 +1,4 @@
-//! Nodes: the requests of nodes themselves, and those of administrators.
+//! Nodes: the requests that nodes send themselves, and administrators' requests about nodes.
 
 use common::api::{
     CertificateAnswer, CertificateRequest, ClusterStatus, ClusterView, CreateJoinToken, DRAINING, JoinTokenCreated,
@@ -66,7 +66,7 @@ impl Client {
         self.get(&nodes::VIEW, node, &NoQuery {}).await
     }
 
-    /// Removes a node; with `loses_data`, even if only it has some data.
+    /// Removes a node; with `loses_data`, even if the node has the only copy of some data.
     ///
     /// # Errors
     /// See [`Error`].
@@ -75,8 +75,7 @@ impl Client {
         if loses_data {
             path.push_str("?lose_data=true");
         }
-        let answer = self.transport.change(&nodes::DELETE, &path, &(), Some(key));
-        answer.await.map(drop)
+        self.transport.change(&nodes::DELETE, &path, &(), Some(key)).await.map(drop)
     }
 
     /// Registers a node, or updates its description.
@@ -88,7 +87,7 @@ impl Client {
         Ok(registered.node)
     }
 
-    /// Renews a node's certificate. The current one proves its identity.
+    /// Renews a node's certificate. The current certificate proves the node's identity.
     ///
     /// # Errors
     /// See [`Error`].

@@ -73,14 +73,16 @@ impl Client {
         let mut max_offset = None;
         let mut attempts = 0;
         let mut failing_since = None;
+
         loop {
-            let (offset, step) = self.upload_rest(package, file, progress).await;
+            let (offset, result) = self.upload_rest(package, file, progress).await;
             if offset > max_offset {
                 max_offset = offset;
                 attempts = 0;
                 failing_since = None;
             }
-            let error = match step {
+
+            let error = match result {
                 Ok(Stored::Whole) => {
                     progress(package.size);
                     return Ok(());
@@ -90,6 +92,7 @@ impl Client {
                 Err(Error::Refused { ref problem, .. }) if problem.code == ProblemCode::OffsetMismatch => None,
                 Err(error) => Some(error),
             };
+
             match error {
                 None if attempts >= UPLOAD_ATTEMPTS => {
                     return Err(Error::UploadStuck { digest: package.digest.clone(), attempts });
@@ -108,7 +111,8 @@ impl Client {
         }
     }
 
-    /// Asks how much the store has, and sends the rest. Also returns how much it had.
+    /// Asks how much the store has, and sends the rest. Returns how many bytes the store had before, if it
+    /// answered, and the result of the upload.
     async fn upload_rest(
         &self,
         package: &PackageReference,
@@ -136,13 +140,15 @@ impl Client {
         sent: Arc<AtomicU64>,
     ) -> Result<Stored, Error> {
         let action = packages::UPLOAD.action;
-        let wrap = |source| Error::File { path: path.to_owned(), source };
-        let mut file = tokio::fs::File::open(path).await.map_err(wrap)?;
-        file.seek(std::io::SeekFrom::Start(offset)).await.map_err(wrap)?;
+        let file_error = |source| Error::File { path: path.to_owned(), source };
+        let mut file = tokio::fs::File::open(path).await.map_err(file_error)?;
+        file.seek(std::io::SeekFrom::Start(offset)).await.map_err(file_error)?;
+
         let chunks = ReaderStream::with_capacity(file, READ_BYTES).inspect_ok(move |chunk| {
             sent.fetch_add(chunk.len() as u64, Ordering::Relaxed);
         });
         let body = std::sync::Mutex::new(Some(reqwest::Body::wrap_stream(chunks)));
+
         let url = packages::UPLOAD.path_to(&package.digest);
         let response = self
             .transport
@@ -152,6 +158,7 @@ impl Client {
                 request.header(UPLOAD_OFFSET, offset).header(UPLOAD_LENGTH, package.size).body(body)
             })
             .await?;
+
         let response = accept(action, response).await?;
         // The body was shorter than announced: it was empty, or the file has shrunk.
         if response.status() == StatusCode::ACCEPTED {
@@ -185,11 +192,11 @@ impl Client {
 /// Calls `report` regularly until `work` is done.
 async fn with_progress<Work: Future>(work: Work, report: impl Fn()) -> Work::Output {
     let mut work = std::pin::pin!(work);
-    let mut times = tokio::time::interval(PROGRESS_INTERVAL);
+    let mut ticks = tokio::time::interval(PROGRESS_INTERVAL);
     loop {
         tokio::select! {
-            done = &mut work => return done,
-            _ = times.tick() => report(),
+            output = &mut work => return output,
+            _ = ticks.tick() => report(),
         }
     }
 }
@@ -219,15 +226,17 @@ mod tests {
             while !head.ends_with(b"\r\n\r\n") {
                 head.push(stream.read_u8().await.unwrap());
             }
+
             if head.starts_with(b"HEAD") {
                 answer(&mut stream, "404 Not Found").await;
                 continue;
             }
+
             progressed.notified().await;
-            let mut end = Vec::with_capacity(READ_BYTES);
-            while !end.ends_with(b"\r\n0\r\n\r\n") {
-                end.drain(..end.len().saturating_sub(7));
-                stream.read_buf(&mut end).await.unwrap();
+            let mut tail = Vec::with_capacity(READ_BYTES);
+            while !tail.ends_with(b"\r\n0\r\n\r\n") {
+                tail.drain(..tail.len().saturating_sub(7));
+                stream.read_buf(&mut tail).await.unwrap();
             }
             answer(&mut stream, "201 Created").await;
         }
@@ -246,6 +255,7 @@ mod tests {
         let package = PackageReference { digest: Digest::of(b""), size: SIZE };
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let endpoint = format!("http://{}", listener.local_addr().unwrap());
+
         let progressed = Arc::new(Notify::new());
         let store = tokio::spawn(store(listener, Arc::clone(&progressed)));
         let reported = Mutex::new(Vec::new());

@@ -29,17 +29,17 @@ const SENT_MAX_BYTES: u64 = 32 * 1024 * 1024;
 /// If the package cannot be read.
 pub fn parts_of(package: impl Read) -> io::Result<Vec<Part>> {
     let [min, average, max] = PART_BYTES;
-    let parts = StreamCDC::new(package, min, average, max);
-    let parts = parts.map(|part| {
-        let data = part.map_err(io::Error::from)?.data;
-        Ok(Part { length: data.len() as u64, digest: Digest::of(&data) })
-    });
-    parts.collect()
+    StreamCDC::new(package, min, average, max)
+        .map(|part| {
+            let data = part.map_err(io::Error::from)?.data;
+            Ok(Part { length: data.len() as u64, digest: Digest::of(&data) })
+        })
+        .collect()
 }
 
 impl Client {
-    /// Uploads the parts of a package that the application's newest source does not have. Returns false if the two
-    /// have too little in common; then use [`Client::upload_package`].
+    /// Uploads the parts of a package that the application's newest source does not have. Returns false if the package
+    /// and that source have too little in common; then use [`Client::upload_package`].
     ///
     /// # Errors
     /// See [`Error`]. The store may have deleted the other source, or may run an earlier release.
@@ -49,19 +49,23 @@ impl Client {
         package: &PackageReference,
         file: &Path,
     ) -> Result<bool, Error> {
-        let known = self.get(&packages::SOURCE, application, &NoQuery {}).await?;
+        let stored_source = self.get(&packages::SOURCE, application, &NoQuery {}).await?;
+
         let path = file.to_owned();
         let composing = host::spawn_blocking(move || {
-            let recipe = Recipe::of(&known, &parts_of(File::open(&path)?)?);
-            let sent = recipe.sent();
-            let is_worth_it = sent <= SENT_MAX_BYTES && sent < recipe.length() / 2;
+            let recipe = Recipe::of(&stored_source, &parts_of(File::open(&path)?)?);
+            let new_bytes = recipe.sent();
+            let is_worth_it = new_bytes <= SENT_MAX_BYTES && new_bytes < recipe.length() / 2;
             is_worth_it.then(|| body(&recipe, &path)).transpose()
         });
-        let composed = composing.await.unwrap_or_else(|error| Err(error.into()));
-        let composed = composed.map_err(|source| Error::File { path: PathBuf::from(file), source })?;
+        let composed = composing
+            .await
+            .unwrap_or_else(|error| Err(error.into()))
+            .map_err(|source| Error::File { path: PathBuf::from(file), source })?;
         let Some(body) = composed else {
             return Ok(false);
         };
+
         let action = packages::ASSEMBLE.action;
         let url = packages::ASSEMBLE.path_to(&(application, package.digest.clone()));
         let sending =
@@ -76,14 +80,16 @@ fn body(recipe: &Recipe, package: &Path) -> io::Result<Bytes> {
     let mut file = File::open(package)?;
     let mut body = serde_json::to_vec(recipe)?;
     body.write_all(b"\n")?;
+
     let mut start = 0;
-    for chunk in &recipe.pieces {
-        if chunk.at.is_none() {
+    for piece in &recipe.pieces {
+        if piece.at.is_none() {
             file.seek(SeekFrom::Start(start))?;
-            (&mut file).take(chunk.length).read_to_end(&mut body)?;
+            (&mut file).take(piece.length).read_to_end(&mut body)?;
         }
-        start += chunk.length;
+        start += piece.length;
     }
+
     Ok(body.into())
 }
 
@@ -99,10 +105,11 @@ mod tests {
         let mut after = before.clone();
         after.splice(400_000..400_000, *b"something new");
 
-        let (before, after) = (parts_of(&*before).unwrap(), parts_of(&*after).unwrap());
+        let before = parts_of(&*before).unwrap();
+        let after = parts_of(&*after).unwrap();
 
         let is_new = |part: &&Part| !before.contains(part);
-        let new = after.iter().filter(is_new).count();
-        assert!((1..=2).contains(&new), "{new} of {}", after.len());
+        let new_parts = after.iter().filter(is_new).count();
+        assert!((1..=2).contains(&new_parts), "{new_parts} of {}", after.len());
     }
 }

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use crate::error::Error;
 
-/// How long every answer must say so before it is believed.
+/// How long every answer must report the removal before the node believes it.
 const CONFIRM_AFTER: Duration = Duration::from_secs(3);
 
 /// What the pacemakers' answers say about the removal of this node.
@@ -12,7 +12,7 @@ const CONFIRM_AFTER: Duration = Duration::from_secs(3);
 /// A single answer stops no applications, even if no pacemaker can be reached after it.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Removal {
-    /// The time of the first answer in an unbroken series that says so.
+    /// The time of the first answer in an unbroken series of answers that report the removal.
     since: Option<Instant>,
 }
 
@@ -24,7 +24,7 @@ impl Removal {
                 let since = *self.since.get_or_insert(now);
                 now.saturating_duration_since(since) >= CONFIRM_AFTER
             }
-            // An unreachable pacemaker says nothing about it.
+            // An unreachable pacemaker says nothing about the removal.
             Err(error) if error.is_unreachable() => false,
             Ok(_) | Err(_) => {
                 self.since = None;
@@ -33,7 +33,7 @@ impl Removal {
         }
     }
 
-    /// True if the last answer said so.
+    /// True if the last answer reported the removal.
     pub fn is_reported(self) -> bool {
         self.since.is_some()
     }
@@ -60,7 +60,8 @@ mod tests {
 
     #[test]
     fn node_accepts_its_removal_only_after_persistent_refusals() {
-        let (removed, unavailable) = (refused(403, "node_removed"), refused(503, "not_ready"));
+        let removed = refused(403, "node_removed");
+        let unavailable = refused(503, "not_ready");
         let start = Instant::now();
         let mut removal = Removal::default();
 

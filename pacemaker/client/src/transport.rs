@@ -10,7 +10,7 @@ mod route;
 use std::time::Duration;
 
 use common::api::protection::RETURN_POINT;
-use common::api::{ANSWER_SECONDS, Endpoint, IDEMPOTENCY_KEY, Problem, RELEASE, WATCH_SECONDS};
+use common::api::{ANSWER_SECONDS, Endpoint, IDEMPOTENCY_KEY, PROTOCOL_HEADER, Problem, WATCH_SECONDS};
 use common::protocol::ProtocolVersion;
 use host::Backoff;
 use node::tls::Tls;
@@ -28,11 +28,11 @@ use crate::transport::route::{Candidate, Route};
 
 /// The timeout of an answer if the request can go to another pacemaker, or if its caller repeats it.
 pub(crate) const ANSWER_TIMEOUT: Duration = Duration::from_secs(15);
-/// The timeout at the last pacemaker. It is longer than the pacemaker's own limit, so that its explanation arrives.
+/// The timeout at the last pacemaker. It exceeds the pacemaker's own limit, so the pacemaker's explanation arrives.
 const LAST_ANSWER_TIMEOUT: Duration = Duration::from_secs(ANSWER_SECONDS + 5);
 /// How long a watch may take in total.
 pub(crate) const WATCH_TIMEOUT: Duration = Duration::from_secs(WATCH_SECONDS + 10);
-/// How long a report may take if there are other pacemakers: three of them fit into a node's TTL (3 s), so that a
+/// How long a report may take if there are other pacemakers: three reports fit into a node's TTL (3 s), so that a
 /// paused or isolated pacemaker does not make its nodes appear dead.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a request is retried while pacemakers are busy: long enough for several elections, or for a pacemaker to
@@ -52,7 +52,7 @@ pub(crate) struct Transport {
     route: Route,
     /// Marked as sensitive, so that it is never printed. None for nodes, which present certificates.
     authorization: Option<HeaderValue>,
-    /// Tells the user about the points to return to that requests cause.
+    /// Tells the user about the return points that requests create.
     pub(crate) report_point: Option<fn(&str)>,
 }
 
@@ -95,7 +95,7 @@ impl Transport {
         Ok(Self { route: Route::new(endpoints)?, http: Http::for_node(tls)?, authorization: None, report_point: None })
     }
 
-    /// Knows only the authority: for joining.
+    /// Trusts the authority and has no credentials, for a machine that is joining.
     pub(crate) fn anonymous(endpoints: &[String], authority: &str) -> Result<Self, Error> {
         Ok(Self {
             route: Route::new(endpoints)?,
@@ -127,7 +127,7 @@ impl Transport {
 
     /// Sends a request to the endpoint that answered last, then to the others, until one answers.
     ///
-    /// Calls `build` for each attempt. The answer may be an error, also 503 if all pacemakers are busy.
+    /// Calls `build` for each attempt. The answer may have an error status, including 503 if all pacemakers are busy.
     pub(crate) async fn send(
         &self,
         action: &'static str,
@@ -142,25 +142,28 @@ impl Transport {
     async fn rounds(
         &self,
         action: &'static str,
-        target: RequestLine<'_>,
+        request_line: RequestLine<'_>,
         policy: RetryPolicy,
         build: BuildRequest<'_>,
     ) -> Result<Response, Error> {
-        let until = Instant::now() + SETTLING_TIMEOUT;
+        let deadline = Instant::now() + SETTLING_TIMEOUT;
         let mut backoff = ROUND_BACKOFF;
+
         loop {
-            let result = self.round(action, target, policy, build).await;
+            let result = self.round(action, request_line, policy, build).await;
             let is_settling = match &result {
                 Ok(response) => response.status() == StatusCode::SERVICE_UNAVAILABLE,
                 // A single pacemaker that is unreachable may stay so; of several, another one will become leader.
                 Err(error) => self.route.has_several() || error.is_interruption(),
             };
-            let next = Instant::now() + backoff.next_wait();
-            let is_exhausted = policy == RetryPolicy::OneRound || next > until;
+
+            let next_round = Instant::now() + backoff.next_wait();
+            let is_exhausted = policy == RetryPolicy::OneRound || next_round > deadline;
             if !is_settling || is_exhausted {
                 return result;
             }
-            tokio::time::sleep_until(next).await;
+
+            tokio::time::sleep_until(next_round).await;
         }
     }
 
@@ -174,9 +177,10 @@ impl Transport {
     ) -> Result<Response, Error> {
         let http = self.http.current()?;
         let mut busy = None;
-        let mut full = None;
-        let mut unknown = None;
-        let mut failed = None;
+        let mut out_of_space = None;
+        let mut unauthorized = None;
+        let mut last_error = None;
+
         let mut candidates = self.route.candidates().into_iter().peekable();
         while let Some(candidate) = candidates.next() {
             let timeout = if candidates.peek().is_some() { ANSWER_TIMEOUT } else { LAST_ANSWER_TIMEOUT };
@@ -192,27 +196,33 @@ impl Transport {
                 Ok(response)
                     if response.status() == StatusCode::INSUFFICIENT_STORAGE && policy == RetryPolicy::OneRound =>
                 {
-                    full = Some(response);
+                    out_of_space = Some(response);
                 }
-                // Another pacemaker may accept these credentials: the clock or the state of this one may be wrong.
+                // Another pacemaker may accept these credentials: the clock or state of this pacemaker may be wrong.
                 Ok(response) if response.status() == StatusCode::UNAUTHORIZED => {
-                    unknown = Some(response);
+                    unauthorized = Some(response);
                 }
                 Ok(response) => {
                     self.route.prefer(&candidate);
-                    let points = response.headers().get_all(RETURN_POINT).iter();
-                    for (text, report) in points.filter_map(|text| text.to_str().ok().zip(self.report_point)) {
-                        report(text);
-                    }
+                    self.report_return_points(&response);
                     return Ok(response);
                 }
-                Err(error) => failed = Some(error),
+                Err(error) => last_error = Some(error),
             }
         }
-        match (unknown.or(full).or(busy), failed) {
+
+        match (unauthorized.or(out_of_space).or(busy), last_error) {
             (Some(response), _) => Ok(response),
             (None, Some(error)) => Err(error),
             (None, None) => unreachable!("a route has at least one endpoint"),
+        }
+    }
+
+    /// Tells the user about the return points that an answer announces.
+    fn report_return_points(&self, response: &Response) {
+        let Some(report) = self.report_point else { return };
+        for text in response.headers().get_all(RETURN_POINT).iter().filter_map(|value| value.to_str().ok()) {
+            report(text);
         }
     }
 
@@ -226,8 +236,9 @@ impl Transport {
         build: BuildRequest<'_>,
     ) -> Result<Response, Error> {
         let endpoint = &candidate.endpoint;
-        let mut request =
-            http.request(method.clone(), format!("{endpoint}{path}")).header(RELEASE, ProtocolVersion::CURRENT.0);
+        let mut request = http
+            .request(method.clone(), format!("{endpoint}{path}"))
+            .header(PROTOCOL_HEADER, ProtocolVersion::CURRENT.0);
         if let Some(authorization) = &self.authorization {
             request = request.header(AUTHORIZATION, authorization);
         }
@@ -290,7 +301,8 @@ impl Transport {
         body: &(impl Serialize + Sync),
         key: Option<&str>,
     ) -> Result<Response, Error> {
-        let (action, method) = (endpoint.action, method(endpoint));
+        let action = endpoint.action;
+        let method = method(endpoint);
         let policy = RetryPolicy::UntilSettled;
         let build = |request: RequestBuilder| {
             let mut request = request.json(body);
@@ -302,23 +314,28 @@ impl Transport {
                 None => request,
             }
         };
+
         let response = loop {
             let response = self.send(action, method.clone(), path, policy, build).await?;
-            // The pacemaker has waited a moment for the backups of a protected application, which are not done yet.
-            if response.status() != StatusCode::CONFLICT || !response.headers().contains_key(RETRY_AFTER) {
+            // A conflict with `Retry-After` means that the pacemaker has waited a moment for the backups of a protected
+            // application, and they are not done yet.
+            let should_retry =
+                response.status() == StatusCode::CONFLICT && response.headers().contains_key(RETRY_AFTER);
+            if !should_retry {
                 break response;
             }
         };
         accept(action, response).await
     }
 
-    /// Sends a report as JSON, which a newer one will soon replace.
+    /// Sends a report as JSON. Tries only one round, because a newer report will soon replace it.
     pub(crate) async fn report<P, Q, B, A>(
         &self,
         endpoint: &Endpoint<P, Q, B, A>,
         body: &(impl Serialize + Sync),
     ) -> Result<Response, Error> {
-        let (action, path) = (endpoint.action, endpoint.path);
+        let action = endpoint.action;
+        let path = endpoint.path;
         let policy = RetryPolicy::OneRound;
         let timeout = if self.route.has_several() { REPORT_TIMEOUT } else { ANSWER_TIMEOUT };
         let response =
@@ -336,6 +353,7 @@ pub(crate) async fn accept(action: &'static str, response: Response) -> Result<R
     if status.is_success() {
         return Ok(response);
     }
+
     if response.headers().contains_key(ROUTER_ERROR) {
         let problem = Box::new(Problem::new(
             status.as_u16(),
@@ -345,6 +363,7 @@ pub(crate) async fn accept(action: &'static str, response: Response) -> Result<R
         ));
         return Err(Error::Refused { action, problem });
     }
+
     let text = response.text().await.map_err(|source| Error::Answer { action, source })?;
     let problem = serde_json::from_str::<Problem>(&text).unwrap_or_else(|_| {
         let excerpt: String = text.chars().take(ERROR_TEXT_MAX_CHARACTERS).collect();

@@ -13,7 +13,6 @@ impl Client {
     pub async fn remove_user(&self, user: &UserName, keeps_tokens: bool, key: &str) -> Result<(), Error> {
         let path = REMOVE.path_to(user);
         let path = format!("{path}?keep_tokens={keeps_tokens}");
-        let answer = self.transport.change(&REMOVE, &path, &(), Some(key));
-        answer.await.map(drop)
+        self.transport.change(&REMOVE, &path, &(), Some(key)).await.map(drop)
     }
 }

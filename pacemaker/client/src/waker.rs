@@ -17,7 +17,7 @@ use crate::Connections;
 /// The maximum wait for a restarting agent whose instance is asleep.
 const RESTART_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The pauses between two attempts meanwhile.
+/// The pauses between two attempts while the agent restarts.
 const RETRY: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_millis(500));
 
 /// The time in which a living agent responds to a plain request.
@@ -38,11 +38,13 @@ pub struct Waker {
 }
 
 impl Waker {
-    /// Uses these connections, with the token if they have no certificates.
+    /// Uses these connections, with the token if the connections have no certificates.
     pub fn new(connections: Connections, token: &Secret) -> Self {
         let mut authorization =
-            HeaderValue::from_str(&format!("Bearer {}", token.reveal())).ok().filter(|_| !connections.is_tls());
-        authorization.iter_mut().for_each(|value| value.set_sensitive(true));
+            if connections.is_tls() { None } else { HeaderValue::from_str(&format!("Bearer {}", token.reveal())).ok() };
+        if let Some(value) = &mut authorization {
+            value.set_sensitive(true);
+        }
         Self { connections, authorization }
     }
 
@@ -50,7 +52,8 @@ impl Waker {
     ///
     /// Otherwise, the caller should try `address` anyway: an instance stays awake while its agent is dead.
     pub async fn wake(&self, instance: InstanceId, address: SocketAddr, sleep: &Sleep) -> bool {
-        let (deadline, mut retry) = (Instant::now() + RESTART_TIMEOUT, RETRY);
+        let deadline = Instant::now() + RESTART_TIMEOUT;
+        let mut retry = RETRY;
         loop {
             match self.send_wake(instance, sleep).await {
                 Ok(is_awake) => return is_awake,
@@ -58,16 +61,18 @@ impl Waker {
                     tracing::debug!(%instance, error, "could not ask a heart to wake an instance");
                 }
             }
+
             // Unlike the API, tunnels accept expired certificates.
             let dialer = self.connections.dialer();
             let (woken, is_asleep) =
-                tokio::join!(timeout(REFUSAL_TIMEOUT, dialer.wake(instance, address.ip())), self.is_asleep(address),);
+                tokio::join!(timeout(REFUSAL_TIMEOUT, dialer.wake(instance, address.ip())), self.is_asleep(address));
             if matches!(woken, Ok(Ok(()))) {
                 return true;
             }
             if !is_asleep || Instant::now() > deadline {
                 return false;
             }
+
             host::delay(retry.next_wait()).await;
         }
     }
@@ -91,14 +96,19 @@ impl Waker {
         let headers = self.authorization.iter().map(|value| (AUTHORIZATION, value.clone()));
         let api = sleep.api.trim_end_matches('/');
         let request = client.post(format!("{api}{path}")).headers(headers.collect());
+
         // A start may take long, but a frozen agent must not delay the requests of a running instance.
-        let freeze = async {
+        let ping_until_frozen = async {
             loop {
                 host::delay(PING_TIMEOUT).await;
                 client.get(format!("{api}/healthz")).timeout(PING_TIMEOUT).send().await?;
             }
         };
-        let response = tokio::select! { response = request.send() => response, frozen = freeze => frozen };
+        let response = tokio::select! {
+            response = request.send() => response,
+            failed_ping = ping_until_frozen => failed_ping,
+        };
+
         let status = response.map_err(|error| error_chain(&error))?.status();
         if status.is_server_error() {
             return Err(status.to_string());
@@ -116,7 +126,7 @@ mod tests {
 
     use super::*;
 
-    /// Wakes the instance at `address` through an agent that dies during the first request, and then returns.
+    /// Wakes the instance at `address` through an agent that dies during the first request, and then comes back.
     async fn wake_during_restart(address: SocketAddr) -> bool {
         let agent = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let sleep =
@@ -127,6 +137,7 @@ mod tests {
             client.read_buf(&mut Vec::with_capacity(1024)).await.unwrap();
             client.write_all(b"HTTP/1.1 204 No Content\r\n\r\n").await.unwrap();
         });
+
         let token = Secret::new("token".to_owned());
         let waker = Waker::new(Connections::new(None), &token);
         waker.wake(InstanceId(1), address, &sleep).await

@@ -34,14 +34,14 @@ use tower::ServiceExt as _;
 
 use crate::{Console, session, visitor_connection};
 
-/// The largest answer that a page reads: a list of about ten thousand instances.
-const ANSWER_MAX_BYTES: usize = 64 * 1024 * 1024;
+/// The largest response that a page reads: a list of about ten thousand instances.
+const RESPONSE_MAX_BYTES: usize = 64 * 1024 * 1024;
 
 /// How long a page waits for figures that it can do without.
 pub(crate) const OPTIONAL_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The longest wait of a form for the backups of a protected application. Proxies often give up after a minute.
-const POINT_TIMEOUT: Duration = Duration::from_secs(50);
+const RETURN_POINT_TIMEOUT: Duration = Duration::from_secs(50);
 
 /// Marks requests that an open page sends to refresh itself. They are answered from the state of this pacemaker, so
 /// that a thousand open pages do not burden the leader.
@@ -58,7 +58,7 @@ pub(crate) struct Visitor {
     /// The token for the API; none before signing in.
     token: Option<HeaderValue>,
     is_watching: bool,
-    /// True once an answer was not confirmed by a leader.
+    /// True once a response was not confirmed by a leader.
     has_seen_stale: Arc<AtomicBool>,
     pub(crate) consent: Consent,
 }
@@ -69,7 +69,7 @@ pub(crate) struct Visitor {
 pub(crate) struct Consent {
     /// The ID of the comparison that the visitor has confirmed.
     pub(crate) confirms: String,
-    /// The title of the comparison, if it is shown even without a warning.
+    /// The title of the comparison, if the comparison is to be shown even without a warning.
     review: Option<String>,
 }
 
@@ -109,18 +109,18 @@ impl Refusal {
     }
 
     /// True if the visitor has to sign in, or sign in again.
-    pub(crate) fn is_unknown(&self) -> bool {
+    pub(crate) fn needs_sign_in(&self) -> bool {
         self.0.status == StatusCode::UNAUTHORIZED.as_u16()
     }
 
-    /// True if it does not exist, or the visitor may not know of it.
+    /// True if the requested object does not exist, or the visitor may not know of it.
     pub(crate) fn is_missing(&self) -> bool {
         self.0.status == StatusCode::NOT_FOUND.as_u16()
     }
 
-    /// True if a retry would not help: it does not exist, or the visitor has lost access.
+    /// True if a retry would not help: the object does not exist, or the visitor has lost access.
     pub(crate) fn is_final(&self) -> bool {
-        self.is_unknown() || self.is_missing() || self.is_forbidden()
+        self.needs_sign_in() || self.is_missing() || self.is_forbidden()
     }
 
     /// True if the visitor's role is not sufficient.
@@ -132,7 +132,7 @@ impl Refusal {
 /// The result of building a page or processing a form.
 pub(crate) type PageResult<T> = Result<T, Refusal>;
 
-/// A type of answer that is read as a whole.
+/// A type of response that is read as a whole.
 pub(crate) trait ReadableResponse: Form {
     fn read(body: &[u8]) -> Result<Self::Value, serde_json::Error>;
 }
@@ -169,6 +169,7 @@ impl FromRequestParts<Arc<Console>> for Visitor {
         for name in [ACCEPT, AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE, COOKIE, TRANSFER_ENCODING, UPGRADE] {
             headers.remove(name);
         }
+
         Ok(Self {
             console: Arc::clone(console),
             headers,
@@ -270,19 +271,24 @@ impl Visitor {
         if endpoint.is_compared {
             self.require_consent(self.json_request(endpoint, &names, body)?).await?;
         }
-        let deadline = Instant::now() + POINT_TIMEOUT;
+
+        let deadline = Instant::now() + RETURN_POINT_TIMEOUT;
         loop {
             let request = self.json_request(endpoint, &names, body)?;
             match self.fetch(request).await {
                 // The API has already waited a moment for the backups.
                 Err(Refusal(problem, _))
                     if problem.code == ProblemCode::ReturnPointPending && Instant::now() < deadline => {}
-                outcome => return read::<A>(&outcome?.1),
+                outcome => {
+                    let (_, response_body) = outcome?;
+                    return read::<A>(&response_body);
+                }
             }
         }
     }
 
-    /// The same check for a commit that the cluster has yet to fetch. It replaces the instances, as a restart would.
+    /// Requires the visitor's consent for a commit that the cluster has yet to fetch. Deploying the commit replaces the
+    /// instances, so this shows the comparison of a restart.
     pub(crate) async fn confirm_replacement(&self, view: &ApplicationView) -> PageResult<()> {
         // A running job would be the reason to refuse a restart, but a fetch waits for it.
         if view.current.is_none() || view.job.is_some() {
@@ -297,8 +303,9 @@ impl Visitor {
         *request.uri_mut() = uri.map_err(|error| internal_error(&error))?;
         let (_, body) = self.fetch(request).await?;
         let comparison = read::<Json<DryRun>>(&body)?.comparison;
-        let is_reviewed = self.consent.review.is_some() || comparison.iter().any(Difference::needs_consent);
-        if is_reviewed && comparison_id(&comparison).as_str() != self.consent.confirms {
+
+        let needs_review = self.consent.review.is_some() || comparison.iter().any(Difference::needs_consent);
+        if needs_review && comparison_id(&comparison).as_str() != self.consent.confirms {
             return Err(Refusal::unconfirmed(comparison));
         }
         Ok(())
@@ -312,8 +319,7 @@ impl Visitor {
     ) -> PageResult<Request> {
         let body = serde_json::to_vec(body).map_err(|error| internal_error(&error))?;
         let mut request = self.request(endpoint, names, &NoQuery {}, Body::from(body))?;
-        let json = HeaderValue::from_static("application/json");
-        request.headers_mut().insert(CONTENT_TYPE, json);
+        request.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
         Ok(request)
     }
 
@@ -327,7 +333,7 @@ impl Visitor {
         self.fetch(request).await.map(drop)
     }
 
-    /// Sends a body, and returns that of the answer as a stream.
+    /// Sends a body, and returns the response's body as a stream.
     pub(crate) async fn stream<P: Names, B, A>(
         &self,
         endpoint: &Endpoint<P, NoQuery, B, A>,
@@ -344,12 +350,13 @@ impl Visitor {
     }
 
     async fn open(&self, request: Request) -> PageResult<Body> {
-        let answer = self.send(request).await;
-        if answer.status().is_success() {
-            return Ok(answer.into_body());
+        let response = self.send(request).await;
+        if response.status().is_success() {
+            return Ok(response.into_body());
         }
-        let body = to_bytes(answer.into_body(), ANSWER_MAX_BYTES).await;
-        Err(refusal(&body.map_err(|error| internal_error(&error))?))
+
+        let body = to_bytes(response.into_body(), RESPONSE_MAX_BYTES).await.map_err(|error| internal_error(&error))?;
+        Err(refusal(&body))
     }
 
     /// The console's address in the browser, such as `https://paasmaker.example.com`.
@@ -393,10 +400,12 @@ impl Visitor {
             .uri(format!("{path}?{query}"))
             .body(body)
             .map_err(|error| internal_error(&error))?;
+
         request.headers_mut().clone_from(&self.headers);
         if let Some(token) = &self.token {
             request.headers_mut().insert(AUTHORIZATION, token.clone());
         }
+
         let extensions: &mut Extensions = request.extensions_mut();
         if let Some(address) = &self.address {
             extensions.insert(*address);
@@ -404,36 +413,38 @@ impl Visitor {
         if self.is_watching {
             extensions.insert(LocalRead);
         }
+
         Ok(request)
     }
 
     async fn send(&self, request: Request) -> Response {
         let api: Router = self.console.api.clone();
         match api.oneshot(request).await {
-            Ok(answer) => answer,
+            Ok(response) => response,
             Err(never) => match never {},
         }
     }
 
     async fn fetch(&self, request: Request) -> PageResult<(HeaderMap, Bytes)> {
-        let answer = self.send(request).await;
-        self.read_all(answer).await
+        let response = self.send(request).await;
+        self.read_all(response).await
     }
 
-    async fn read_all(&self, answer: Response) -> PageResult<(HeaderMap, Bytes)> {
-        let (parts, body) = answer.into_parts();
-        let body = to_bytes(body, ANSWER_MAX_BYTES).await.map_err(|error| internal_error(&error))?;
-        if parts.status.is_success() {
-            if parts.headers.contains_key(STALE) {
-                self.has_seen_stale.store(true, Ordering::Relaxed);
-            }
-            return Ok((parts.headers, body));
+    async fn read_all(&self, response: Response) -> PageResult<(HeaderMap, Bytes)> {
+        let (parts, body) = response.into_parts();
+        let body = to_bytes(body, RESPONSE_MAX_BYTES).await.map_err(|error| internal_error(&error))?;
+        if !parts.status.is_success() {
+            return Err(refusal(&body));
         }
-        Err(refusal(&body))
+
+        if parts.headers.contains_key(STALE) {
+            self.has_seen_stale.store(true, Ordering::Relaxed);
+        }
+        Ok((parts.headers, body))
     }
 }
 
-/// The error in an answer without a success status.
+/// The error in a response without a success status.
 fn refusal(body: &[u8]) -> Refusal {
     serde_json::from_slice(body).map_or_else(|error| internal_error(&error), |problem| Refusal(problem, None))
 }

@@ -36,12 +36,12 @@ use crate::page::{advice, live, read_fields, sentence};
 const FIELDS_MAX_BYTES: usize = 2 << 20;
 /// The most output that is read as a whole: a catalog, a folder's list, or a template.
 const COLLECTED_MAX_BYTES: usize = 32 << 20;
-/// The most standard error that is read: an error of `pm` with the story of its job.
+/// The most standard error that is read: an error of `pm` with the output of its job.
 const ERRORS_MAX_BYTES: usize = 256 << 10;
 /// The largest frame of input.
 const CHUNK_BYTES: usize = 64 << 10;
 /// Chunks that wait for a slow reader.
-const QUEUED: usize = 8;
+const QUEUED_CHUNKS: usize = 8;
 
 pub(crate) type ByteStream = BoxStream<'static, io::Result<Bytes>>;
 /// The frames of a command's output.
@@ -60,12 +60,13 @@ impl Step {
 
     /// Adds an option, unless its value is empty. The value cannot be mistaken for another option.
     pub(crate) fn option(mut self, name: &str, value: &str) -> Self {
-        let value = crate::labels::non_empty(value);
-        self.arguments.extend(value.map(|value| format!("--{name}={value}")));
+        if let Some(value) = crate::labels::non_empty(value) {
+            self.arguments.push(format!("--{name}={value}"));
+        }
         self
     }
 
-    /// Adds the arguments that are not options, after which none can follow.
+    /// Adds the arguments that are not options, after which no option can follow.
     pub(crate) fn operands(mut self, operands: &[&str]) -> Self {
         self.arguments.extend(["--"].iter().chain(operands).map(|word| (*word).to_owned()));
         self
@@ -81,7 +82,7 @@ pub(crate) fn bytes_of(content: impl Into<Bytes>) -> ByteStream {
     stream::iter([Ok(content.into())]).boxed()
 }
 
-/// A form that runs commands. It keeps its input, and gets their outcome at its end.
+/// A form that runs commands. It keeps its input, and shows the outcome of the commands below its fields.
 pub(crate) fn command_form(path: &str, content: &Markup) -> Markup {
     html! {
         form .fields .across method="post" action=(path) data-command {
@@ -92,9 +93,10 @@ pub(crate) fn command_form(path: &str, content: &Markup) -> Markup {
     }
 }
 
-/// Reads the fields of such a form, and returns the file that follows them.
+/// Reads the fields of a [`command_form`], and returns the file that follows them.
 pub(crate) async fn read_upload<T: DeserializeOwned>(body: Body) -> PageResult<(T, ByteStream)> {
-    let (mut chunks, mut fields) = (body.into_data_stream().map_err(io::Error::other), Vec::new());
+    let mut chunks = body.into_data_stream().map_err(io::Error::other);
+    let mut fields = Vec::new();
     let rest = loop {
         let Some(mut chunk) = chunks.try_next().await.map_err(invalid)? else {
             break Bytes::new();
@@ -103,22 +105,26 @@ pub(crate) async fn read_upload<T: DeserializeOwned>(body: Body) -> PageResult<(
         fields.extend(chunk.split_to(end.unwrap_or(chunk.len())));
         if fields.len() > FIELDS_MAX_BYTES {
             return Err(invalid("the form has more than 2 MiB of text"));
-        } else if end.is_some() {
+        }
+        if end.is_some() {
             break chunk.slice(1..);
         }
     };
+
     // A browser reads no response before it has sent the whole file, even if nothing wants the rest.
-    let (sender, mut receiver) = mpsc::channel(QUEUED);
+    let (sender, mut receiver) = mpsc::channel(QUEUED_CHUNKS);
     host::spawn(async move {
         let mut chunks = bytes_of(rest).chain(chunks);
         while let Some(chunk) = chunks.next().await {
             let is_last = chunk.is_err();
+            // Sending fails if nothing wants the rest of the file, which must still be read.
             drop(sender.send(chunk).await);
             if is_last {
                 break;
             }
         }
     });
+
     let file = stream::poll_fn(move |context| receiver.poll_recv(context));
     Ok((read_fields(&fields)?, file.boxed()))
 }
@@ -126,7 +132,7 @@ pub(crate) async fn read_upload<T: DeserializeOwned>(body: Body) -> PageResult<(
 /// The end of a form's work.
 pub(crate) enum Outcome {
     /// The path of the next page.
-    Go(String),
+    Redirect(String),
     /// The part to show in the form.
     Show(Markup),
 }
@@ -161,7 +167,13 @@ impl Render for CommandFailure {
             section .trouble role="alert" {
                 h2 { (advice(&self.why, None)) }
                 (cause(&self.output))
-                @if !self.faults.is_empty() { ul { @for fault in &self.faults { li { "Line " (fault.line) ": " (sentence(&fault.message)) } } } }
+                @if !self.faults.is_empty() {
+                    ul {
+                        @for fault in &self.faults {
+                            li { "Line " (fault.line) ": " (sentence(&fault.message)) }
+                        }
+                    }
+                }
                 @if let Some(next) = &self.next { p { (advice(next, None)) } }
                 (tail(&self.output))
             }
@@ -185,9 +197,10 @@ pub(crate) fn respond(
 ) -> Response {
     let (sender, receiver) = mpsc::channel(1);
     let shutdown = visitor.console.shutdown.clone();
+
     host::spawn(async move {
         let message = match shutdown.run_until_cancelled(work).await {
-            Some(Ok(Outcome::Go(path))) => json!({ "go": path }),
+            Some(Ok(Outcome::Redirect(path))) => json!({ "go": path }),
             Some(Ok(Outcome::Show(part))) => json!({ "show": part.into_string() }),
             Some(Err(failure)) => json!({ "show": failure.render().into_string() }),
             None => return,
@@ -195,16 +208,18 @@ pub(crate) fn respond(
         // This fails if the browser has left.
         drop(sender.send(Event::default().data(message.to_string())).await);
     });
+
     live::events(receiver)
 }
 
 impl Visitor {
     /// Starts `pm` with the visitor's rights.
     pub(crate) async fn run_pm(&self, mut step: Step) -> PageResult<FrameStream> {
-        // With this, `pm` refuses a warning that the visitor has not confirmed.
-        if step.arguments.iter().take(1).any(|verb| verb == "deploy" || verb == "install") {
+        // With `--confirms`, `pm` refuses a warning that the visitor has not confirmed.
+        if step.arguments.first().is_some_and(|verb| verb == "deploy" || verb == "install") {
             step.arguments.insert(1, format!("--confirms={}", self.consent.confirms));
         }
+
         let body = request_body(&json!(step.arguments), input_frames(step.input));
         self.stream(&SESSION, &(), body).await.map(frames_of)
     }
@@ -212,16 +227,19 @@ impl Visitor {
     /// Runs `pm` to its end, and reads its result or its error.
     pub(crate) async fn ask_pm<T: DeserializeOwned + Default>(&self, mut step: Step) -> CommandResult<T> {
         #[derive(Deserialize)]
-        struct Printed {
+        struct PrintedError {
             error: CommandFailure,
         }
-        let options = step.arguments.iter().position(|word| word == "--");
-        step.arguments.insert(options.unwrap_or(step.arguments.len()), "--format=json".to_owned());
+
+        let options_end = step.arguments.iter().position(|word| word == "--");
+        step.arguments.insert(options_end.unwrap_or(step.arguments.len()), "--format=json".to_owned());
+
         let output = collect(self.run_pm(step).await?).await.map_err(|refusal| {
             let last_line = refusal.0.detail.lines().last().unwrap_or_default();
-            serde_json::from_str::<Printed>(last_line)
+            serde_json::from_str::<PrintedError>(last_line)
                 .map_or_else(|_| refusal.into(), |printed| Box::new(printed.error))
         })?;
+
         // Some verbs have no result.
         let result = serde_json::Deserializer::from_slice(&output).into_iter().next().transpose();
         Ok(result.map_err(|error| Refusal::command_failed(&error.into()))?.unwrap_or_default())
@@ -238,7 +256,8 @@ impl Visitor {
     }
 }
 
-/// All of a command's standard input as frames. An error must not look like its end, so it ends the request instead.
+/// All of a command's standard input as frames. An error must not look like the end of the input, so it ends the
+/// request instead.
 pub(crate) fn input_frames(input: ByteStream) -> ByteStream {
     let frames =
         input.map_ok(|bytes| bytes.chunks(CHUNK_BYTES).flat_map(|chunk| frame(FrameKind::Input, chunk)).collect());
@@ -255,8 +274,8 @@ fn frames_of(body: Body) -> FrameStream {
     let batches = body.into_data_stream().map_err(io::Error::other).map_ok(move |chunk| {
         frames.push(&chunk);
         let mut batch = Vec::new();
-        while let Some(next) = frames.next_frame().transpose() {
-            batch.push(next.map_err(io::Error::other));
+        while let Some(parsed) = frames.next_frame().transpose() {
+            batch.push(parsed.map_err(io::Error::other));
             if batch.last().is_some_and(Result::is_err) {
                 break;
             }
@@ -289,11 +308,12 @@ pub(crate) fn output_of(frames: FrameStream) -> ByteStream {
 
 /// The whole standard output of a command.
 pub(crate) async fn collect(frames: FrameStream) -> PageResult<Vec<u8>> {
-    let all = output_of(frames).try_fold(Vec::new(), |mut all, chunk| {
-        all.extend(chunk);
-        ready(if all.len() > COLLECTED_MAX_BYTES { Err(io::Error::other("the output is too large")) } else { Ok(all) })
+    let collecting = output_of(frames).try_fold(Vec::new(), |mut output, chunk| {
+        output.extend(chunk);
+        let is_too_large = output.len() > COLLECTED_MAX_BYTES;
+        ready(if is_too_large { Err(io::Error::other("the output is too large")) } else { Ok(output) })
     });
-    all.await.map_err(|error| Refusal::command_failed(&error))
+    collecting.await.map_err(|error| Refusal::command_failed(&error))
 }
 
 /// Fails if the last frame of a command says that it failed.

@@ -25,7 +25,7 @@ pub(crate) struct Field<'a> {
 enum Control {
     #[default]
     Text,
-    /// The type of another `input`.
+    /// An `input` of another type than `text`.
     Input(&'static str),
     Lines(u8),
     Checkbox,
@@ -39,7 +39,7 @@ pub(crate) fn field<'a>(label: &'a str, name: &'a str) -> Field<'a> {
 }
 
 impl<'a> Field<'a> {
-    /// Sets the value. A checkbox is checked unless it is empty.
+    /// Sets the value. A checkbox is checked unless the value is empty.
     pub(crate) fn value(self, value: &'a str) -> Self {
         Self { value, ..self }
     }
@@ -56,7 +56,7 @@ impl<'a> Field<'a> {
         Self { is_required: true, ..self }
     }
 
-    /// Makes it an `input` of another type, such as `password` or `file`.
+    /// Makes the field an `input` of another type, such as `password` or `file`.
     pub(crate) fn input(self, kind: &'static str) -> Self {
         Self { control: Control::Input(kind), ..self }
     }
@@ -69,7 +69,7 @@ impl<'a> Field<'a> {
         Self { control: Control::Checkbox, ..self }
     }
 
-    /// Makes it a choice between values, each with its label.
+    /// Makes the field a choice between values, each with its label.
     pub(crate) fn choice(self, options: impl IntoIterator<Item = (impl Display, impl Display)>) -> Self {
         let options = options.into_iter().map(|(value, label)| (value.to_string(), label.to_string()));
         Self { control: Control::Choice(options.collect()), ..self }
@@ -83,23 +83,32 @@ impl Render for Field<'_> {
         let input = |kind: &str| {
             html! {
                 input type=(kind) name=(name) value=(value) placeholder=[placeholder] required[*is_required]
-                    step=[(kind == "datetime-local").then_some(1)] autocomplete="off" autocapitalize="none" spellcheck="false";
+                    step=[(kind == "datetime-local").then_some(1)]
+                    autocomplete="off" autocapitalize="none" spellcheck="false";
             }
         };
+
         html! {
             div .field {
                 @if let Control::Checkbox = control {
                     label .check { input type="checkbox" name=(name) value="yes" checked[!value.is_empty()]; (label) }
                 } @else {
-                    label { (label) @match control {
-                        Control::Text | Control::Checkbox => (input("text")),
-                        Control::Input(kind) => (input(kind)),
-                        Control::Lines(rows) => textarea name=(name) rows=(rows) placeholder=[placeholder] required[*is_required]
-                            autocomplete="off" autocapitalize="none" spellcheck="false" { (value) },
-                        Control::Choice(options) => select name=(name) {
-                            @for (option, text) in options { option value=(option) selected[option == value] { (text) } }
-                        },
-                    } }
+                    label {
+                        (label)
+                        @match control {
+                            Control::Text | Control::Checkbox => (input("text")),
+                            Control::Input(kind) => (input(kind)),
+                            Control::Lines(rows) => textarea name=(name) rows=(rows) placeholder=[placeholder]
+                                required[*is_required] autocomplete="off" autocapitalize="none" spellcheck="false" {
+                                (value)
+                            },
+                            Control::Choice(options) => select name=(name) {
+                                @for (option, text) in options {
+                                    option value=(option) selected[option == value] { (text) }
+                                }
+                            },
+                        }
+                    }
                 }
                 @if !hint.is_empty() { small { (hint) } }
             }
@@ -111,7 +120,7 @@ impl Render for Field<'_> {
 pub(crate) fn fields_form(path: &str, button: &str, fields: &[Field<'_>]) -> Markup {
     html! {
         form .fields .across method="post" action=(path) {
-            @for one in fields { (one) }
+            @for field in fields { (field) }
             div .actions { button .main { (button) } }
         }
     }
@@ -128,7 +137,7 @@ pub(crate) fn action(path: &str, button: &str, question: &str, values: &[(&str, 
     }
 }
 
-/// The same for a change whose comparison is always shown first, under a title.
+/// Like [`action`], for a change whose comparison is always shown first, under a title.
 pub(crate) fn reviewed_action(path: &str, button: &str, title: &str, values: &[(&str, &str)]) -> Markup {
     action(path, button, "", &[values, &[("review", title)]].concat())
 }
@@ -137,7 +146,10 @@ pub(crate) fn reviewed_action(path: &str, button: &str, title: &str, values: &[(
 pub(crate) fn menu(subject: &str, items: &Markup) -> Markup {
     html! {
         @if !items.0.is_empty() {
-            details .menu name="menu" { summary aria-label={ "Actions for " (subject) } { (icon("more")) } div { (items) } }
+            details .menu name="menu" {
+                summary aria-label={ "Actions for " (subject) } { (icon("more")) }
+                div { (items) }
+            }
         }
     }
 }
@@ -150,11 +162,17 @@ pub(crate) fn empty_state(symbol: &str, title: &str, text: &Markup) -> Markup {
 /// A table with a last column for buttons, or a sentence if it has no rows.
 pub(crate) fn table(headings: &[&str], rows: &[Markup], empty: &str) -> Markup {
     html! {
-        @if rows.is_empty() { p .empty { (empty) } } @else {
+        @if rows.is_empty() {
+            p .empty { (empty) }
+        } @else {
             table .rows {
-                thead { tr { @for heading in headings {
-                    th { @if heading.is_empty() { span .unseen { "Actions" } } @else { (heading) } }
-                } } }
+                thead {
+                    tr {
+                        @for heading in headings {
+                            th { @if heading.is_empty() { span .unseen { "Actions" } } @else { (heading) } }
+                        }
+                    }
+                }
                 tbody { @for row in rows { tr { (row) } } }
             }
         }

@@ -26,7 +26,7 @@ use crate::tails::{Log, Reader};
 
 /// How often to look for new instances, and check that the visitor may still see them.
 const POLL_INTERVAL: Duration = Duration::from_secs(3);
-/// The pauses between two attempts to read a log that does not exist.
+/// The delays between two attempts to read a log that does not exist.
 const READ_BACKOFF: Backoff = Backoff::new(POLL_INTERVAL, Duration::from_secs(60));
 /// Events that wait for a slow reader, and pieces that wait to become events.
 const QUEUE_SIZE: usize = 16;
@@ -42,8 +42,7 @@ pub(crate) struct Resume {
 impl Resume {
     /// The position of the last event if the browser reconnects, otherwise that of the page.
     pub(crate) fn position<'a>(&'a self, headers: &'a HeaderMap) -> &'a str {
-        let last = headers.get("last-event-id");
-        last.and_then(|last| last.to_str().ok()).unwrap_or(&self.from)
+        headers.get("last-event-id").and_then(|id| id.to_str().ok()).unwrap_or(&self.from)
     }
 }
 
@@ -60,7 +59,7 @@ pub(crate) struct Filter {
     pub(crate) q: String,
     /// `requests` for the routers' logs; empty for the output of instances.
     pub(crate) show: String,
-    /// The time at which the lines end; empty to follow new ones.
+    /// The time at which the lines end; empty to follow new lines.
     pub(crate) until: String,
     /// The time of a linked line, to show the lines around it.
     pub(crate) at: String,
@@ -68,22 +67,36 @@ pub(crate) struct Filter {
     pub(crate) request: String,
 }
 
-/// The instances whose logs to show. With `include_all`, all whose logs are kept; otherwise those of the current version
-/// and of one that is being deployed, and the last ones that ended without a successor.
-pub(crate) fn sources(view: &ApplicationView, include_all: bool) -> Vec<Source> {
+/// A selection among the instances of an application.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum SourceSelection {
+    /// The instances of the current version and of a version that is being deployed, and the last instances that ended
+    /// without a successor.
+    Recent,
+    /// All instances whose logs are kept.
+    All,
+}
+
+/// The instances whose logs to show.
+pub(crate) fn sources(view: &ApplicationView, selection: SourceSelection) -> Vec<Source> {
     /// The number of failures of a type after which a deployment is given up.
     const FAILURES_SHOWN: usize = 3;
-    let gone = match include_all {
-        true => view.gone.iter().collect(),
-        false => view.last_gone(FAILURES_SHOWN),
-    };
+
+    let include_all = selection == SourceSelection::All;
+    let gone = if include_all { view.gone.iter().collect() } else { view.last_gone(FAILURES_SHOWN) };
     let gone = gone.into_iter().map(|gone| Source { instance: gone.id, instance_type: gone.instance_type.clone() });
-    let versions = view.versions.iter();
-    let versions = versions.filter(|version| include_all || view.is_shown(version));
-    let live = versions.flat_map(|version| &version.instance_types);
-    let live = live.flat_map(|one| {
-        one.instances.iter().map(|instance| Source { instance: instance.id, instance_type: one.name.clone() })
-    });
+    let live = view
+        .versions
+        .iter()
+        .filter(|version| include_all || view.is_shown(version))
+        .flat_map(|version| &version.instance_types)
+        .flat_map(|instance_type| {
+            instance_type
+                .instances
+                .iter()
+                .map(|instance| Source { instance: instance.id, instance_type: instance_type.name.clone() })
+        });
+
     gone.chain(live).collect()
 }
 
@@ -91,12 +104,11 @@ impl Filter {
     /// The selected instances.
     pub(crate) fn sources(&self, view: &ApplicationView) -> Vec<Source> {
         let is_named = !self.instance.is_empty();
-        let all = sources(view, is_named).into_iter();
-        all.filter(|one| !is_named || one.instance.to_string() == self.instance)
-            .filter(|one| {
-                let name = &self.instance_type;
-                name.is_empty() || one.instance_type.as_str() == name
-            })
+        let selection = if is_named { SourceSelection::All } else { SourceSelection::Recent };
+        sources(view, selection)
+            .into_iter()
+            .filter(|source| !is_named || source.instance.to_string() == self.instance)
+            .filter(|source| self.instance_type.is_empty() || source.instance_type.as_str() == self.instance_type)
             .collect()
     }
 }
@@ -110,18 +122,20 @@ impl Positions {
     pub(crate) fn write(&self) -> String {
         let mut text = String::new();
         for (instance, offset) in &self.0 {
-            let mark = if text.is_empty() { "" } else { "-" };
-            write!(text, "{mark}{instance}.{offset}").unwrap_or_default();
+            let separator = if text.is_empty() { "" } else { "-" };
+            // Writing to a string cannot fail.
+            write!(text, "{separator}{instance}.{offset}").unwrap_or_default();
         }
         text
     }
 
     /// Skips invalid parts, whose logs are read from the beginning.
     pub(crate) fn read(text: &str) -> Self {
-        let parts = text.split('-').filter_map(|part| part.split_once('.'));
-        let parts =
-            parts.filter_map(|(instance, offset)| Some((InstanceId(instance.parse().ok()?), offset.parse().ok()?)));
-        Self(parts.collect())
+        let offsets = text
+            .split('-')
+            .filter_map(|part| part.split_once('.'))
+            .filter_map(|(instance, offset)| Some((InstanceId(instance.parse().ok()?), offset.parse().ok()?)));
+        Self(offsets.collect())
     }
 }
 
@@ -143,32 +157,34 @@ pub(crate) fn job(visitor: Visitor, id: JobId, offset: u64) -> Response {
 async fn follow_job(visitor: Visitor, id: JobId, offset: u64, sender: &mpsc::Sender<Event>) {
     let mut reader = Reader::new(visitor.clone(), Log::Job(id), offset);
     let mut lines = Lines::default();
-    let mut next = Instant::now() + POLL_INTERVAL;
+    let mut next_check = Instant::now() + POLL_INTERVAL;
+
     loop {
-        let read = tokio::select! {
-            read = reader.next() => read,
-            // The log may be read with the rights of another visitor, so check those of this one.
-            () = sleep_until(next) => {
-                next = Instant::now() + POLL_INTERVAL;
-                let seen = visitor.watch(&jobs::VIEW, id, WatchQuery::at_once()).await;
-                match seen {
+        let result = tokio::select! {
+            result = reader.next() => result,
+            // The log may be read with the rights of another visitor, so check this visitor's own rights.
+            () = sleep_until(next_check) => {
+                next_check = Instant::now() + POLL_INTERVAL;
+                let access = visitor.watch(&jobs::VIEW, id, WatchQuery::at_once()).await;
+                match access {
                     Err(refusal) if refusal.is_final() => {
-                        let reload = Event::default().event("reload").data("now");
-                        return sender.send(reload).await.unwrap_or_default();
+                        send_last_event(sender, "reload").await;
+                        return;
                     }
                     Ok(_) | Err(_) => continue,
                 }
             }
         };
-        let Ok(chunk) = read else {
+        let Ok(chunk) = result else {
             host::delay(POLL_INTERVAL).await;
             continue;
         };
+
         let mut rendered = lines.push(&chunk.bytes);
         if chunk.is_end {
             rendered.extend(lines.finish());
         }
-        let until = chunk.next.saturating_sub(lines.waiting());
+        let until = chunk.next.saturating_sub(lines.partial_line_bytes());
         if !send(sender, &rendered, &until.to_string()).await {
             return;
         }
@@ -176,10 +192,16 @@ async fn follow_job(visitor: Visitor, id: JobId, offset: u64, sender: &mpsc::Sen
             break;
         }
     }
+
     // Without this event, the browser would reconnect.
-    let end = Event::default().event("end").data("now");
-    sender.send(end).await.unwrap_or_default();
+    send_last_event(sender, "end").await;
     sender.closed().await;
+}
+
+/// Tells the browser why the stream is over.
+async fn send_last_event(sender: &mpsc::Sender<Event>, name: &'static str) {
+    // This fails only if the browser has already disconnected.
+    sender.send(Event::default().event(name).data("now")).await.unwrap_or_default();
 }
 
 /// Streams the logs of an application from these positions, including those of instances that start later.
@@ -207,28 +229,28 @@ struct LogFollower {
 
 impl LogFollower {
     async fn run(mut self, id: ApplicationId, sender: &mpsc::Sender<Event>) {
-        let (chunks, mut read) = mpsc::channel(QUEUE_SIZE);
+        let (chunk_sender, mut chunk_receiver) = mpsc::channel(QUEUE_SIZE);
         let mut readers = JoinSet::new();
         loop {
             match self.visitor.get(&VIEW, id, &NoQuery {}).await {
-                Ok(view) => self.begin(&view, &chunks, &mut readers),
+                Ok(view) => self.start_readers(&view, &chunk_sender, &mut readers),
                 Err(refusal) if refusal.is_final() => {
-                    let reload = Event::default().event("reload").data("now");
-                    sender.send(reload).await.unwrap_or_default();
+                    send_last_event(sender, "reload").await;
                     return;
                 }
                 // Instances keep running without a leader, so keep streaming.
                 Err(_) => {}
             }
-            let next = Instant::now() + POLL_INTERVAL;
+
+            let next_poll = Instant::now() + POLL_INTERVAL;
             loop {
                 tokio::select! {
-                    Some((instance, chunk)) = read.recv() => {
+                    Some((instance, chunk)) = chunk_receiver.recv() => {
                         if !self.show(instance, &chunk, sender).await {
                             return;
                         }
                     }
-                    () = sleep_until(next) => break,
+                    () = sleep_until(next_poll) => break,
                 }
             }
             while readers.try_join_next().is_some() {}
@@ -236,7 +258,7 @@ impl LogFollower {
     }
 
     /// Starts reading the logs that are not being read yet.
-    fn begin(
+    fn start_readers(
         &mut self,
         view: &ApplicationView,
         chunks: &mpsc::Sender<(InstanceId, LogPart)>,
@@ -247,6 +269,7 @@ impl LogFollower {
             if self.lines.contains_key(&instance) {
                 continue;
             }
+
             let lines = InstanceLines::new(source, &self.filter.q);
             self.lines.insert(instance, lines);
             let offset = *self.positions.0.entry(instance).or_default();

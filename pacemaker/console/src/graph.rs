@@ -9,7 +9,7 @@ use maud::{Markup, html};
 const WIDTH: u64 = 600;
 const HEIGHT: u64 = 100;
 
-/// The figure in a caption is from one of this many last steps; the very last one may just have begun.
+/// The figure in a caption is from one of this many last steps; the very last step may just have begun.
 const RECENT_STEPS: usize = 2;
 
 /// True if a node has measured an instance in this step. The API fills other steps with zeros.
@@ -25,7 +25,7 @@ pub(crate) const fn has_request_count(point: &Point, silent_nodes: &[NodeId]) ->
 /// The fewest steps in a graph, so that the first figures do not look like a trend.
 const STEPS_SHOWN_MIN: usize = 5;
 
-/// The points from the first one with figures on. The time before that would only be an empty area.
+/// The points from the first point with figures on. The time before that would only be an empty area.
 pub(crate) fn fitted<T>(points: &[T], has_figures: impl Fn(&T) -> bool) -> &[T] {
     let first = points.iter().position(has_figures).unwrap_or(0);
     let start = first.min(points.len().saturating_sub(STEPS_SHOWN_MIN));
@@ -86,9 +86,11 @@ impl Unit {
         if self.is_binary {
             return highest.checked_next_power_of_two().unwrap_or(highest);
         }
-        let powers = std::iter::successors(Some(100_u64), |power| power.checked_mul(10));
-        let mut round = powers.flat_map(|power| [1, 2, 5].map(|digit| power.saturating_mul(digit)));
-        round.find(|limit| *limit >= highest).unwrap_or(highest)
+
+        std::iter::successors(Some(100_u64), |power| power.checked_mul(10))
+            .flat_map(|power| [1, 2, 5].map(|digit| power.saturating_mul(digit)))
+            .find(|limit| *limit >= highest)
+            .unwrap_or(highest)
     }
 }
 
@@ -99,6 +101,7 @@ pub(crate) fn graph(title: &str, axis: &TimeAxis, lines: &[Line], unit: Unit) ->
     let highest = values().copied().max();
     let limit = highest.filter(|value| *value > 0).map(|value| unit.limit(value));
     let has_gaps = lines.iter().any(|line| line.values.contains(&None));
+
     html! {
         figure .graph {
             figcaption {
@@ -133,12 +136,17 @@ pub(crate) fn sparkline(values: &[Option<u64>], label: &str) -> Markup {
 }
 
 fn drawing(lines: &[Line], highest: u64, marks: &Markup) -> Markup {
+    let rises_above_zero = |line: &Line| line.values.iter().flatten().any(|value| *value > 0);
+
     html! {
         svg viewBox={ "0 0 " (WIDTH) " " (HEIGHT) } preserveAspectRatio="none" aria-hidden="true" {
             @if let Some(line) = lines.first() { path .gap d=(gaps(&line.values)) {} }
             (marks)
-            // A further line that stays at zero would only hide the first.
-            @for (_, line) in lines.iter().enumerate().filter(|(index, line)| *index == 0 || line.values.iter().flatten().any(|value| *value > 0)) { path .(line.class) d=(path(&line.values, highest)) {}
+            @for (index, line) in lines.iter().enumerate() {
+                // A further line that stays at zero would only hide the first.
+                @if index == 0 || rises_above_zero(line) {
+                    path .(line.class) d=(path(&line.values, highest)) {}
+                }
             }
         }
     }
@@ -146,13 +154,15 @@ fn drawing(lines: &[Line], highest: u64, marks: &Markup) -> Markup {
 
 /// The SVG path that shades the steps without data.
 fn gaps(values: &[Option<u64>]) -> String {
-    let last = u64::try_from(values.len().saturating_sub(1)).unwrap_or(1).max(1);
+    let last_index = u64::try_from(values.len().saturating_sub(1)).unwrap_or(1).max(1);
     let mut path = String::new();
     let mut start: u64 = 0;
+
     for run in values.chunk_by(|a, b| a.is_none() == b.is_none()) {
         let end = start + u64::try_from(run.len()).unwrap_or(0);
         if run.first() == Some(&None) {
-            let (left, right) = (start.saturating_sub(1) * WIDTH / last, end.min(last) * WIDTH / last);
+            let left = start.saturating_sub(1) * WIDTH / last_index;
+            let right = end.min(last_index) * WIDTH / last_index;
             path += &format!("M{left} 0H{right}V{HEIGHT}H{left}z");
         }
         start = end;
@@ -162,24 +172,23 @@ fn gaps(values: &[Option<u64>]) -> String {
 
 /// The SVG path through the known values, with gaps where data is missing.
 fn path(values: &[Option<u64>], highest: u64) -> String {
-    let last = u64::try_from(values.len().saturating_sub(1)).unwrap_or(1).max(1);
+    let last_index = u64::try_from(values.len().saturating_sub(1)).unwrap_or(1).max(1);
     let mut path = String::new();
-    let mut is_drawn = false;
+    let mut continues_line = false;
+
     for (index, value) in (0..).zip(values) {
         let Some(value) = value else {
-            is_drawn = false;
+            continues_line = false;
             continue;
         };
-        let x = index * WIDTH / last;
+
+        let x = index * WIDTH / last_index;
         // Leave room for the width of the line at the top and bottom.
         let height = u128::from(*value) * u128::from(HEIGHT - 4) / u128::from(highest.max(1));
         let y = HEIGHT - 2 - u64::try_from(height).unwrap_or(0);
         // Draw a dot, so that a single value between two gaps is visible.
-        path += &match is_drawn {
-            true => format!("L{x} {y}"),
-            false => format!("M{x} {y}h.1"),
-        };
-        is_drawn = true;
+        path += &if continues_line { format!("L{x} {y}") } else { format!("M{x} {y}h.1") };
+        continues_line = true;
     }
     path
 }

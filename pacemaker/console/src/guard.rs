@@ -21,7 +21,8 @@ use crate::{Console, visitor_connection};
 const FETCH_SITE: &str = "sec-fetch-site";
 
 /// Loads resources from the console only, and forbids inline scripts and frames.
-const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'";
+const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
+     form-action 'self'; base-uri 'none'; frame-ancestors 'none'";
 
 /// Rejects forms from other sites, and adds the security headers.
 pub(crate) async fn check_request(State(console): State<Arc<Console>>, mut request: Request, next: Next) -> Response {
@@ -30,6 +31,7 @@ pub(crate) async fn check_request(State(console): State<Arc<Console>>, mut reque
         let https = HeaderValue::from_static("https");
         request.headers_mut().entry(FORWARDED_PROTO).or_insert(https);
     }
+
     if request.headers().get(FORWARDED_PROTO).is_some_and(|scheme| scheme == "unknown") {
         // The router's credentials are not known here yet, or have changed, so its header cannot be trusted.
         return Refusal::new(
@@ -39,6 +41,7 @@ pub(crate) async fn check_request(State(console): State<Arc<Console>>, mut reque
         )
         .into_response();
     }
+
     // A WebSocket begins with a GET, which any site can make a browser send.
     let is_read_only =
         matches!(*request.method(), Method::GET | Method::HEAD) && !request.headers().contains_key(UPGRADE);
@@ -66,8 +69,8 @@ pub(crate) fn add_headers(mut response: Response) -> Response {
     ] {
         headers.insert(name, HeaderValue::from_static(value));
     }
-    let private = HeaderValue::from_static("no-store");
-    headers.entry(CACHE_CONTROL).or_insert(private);
+    let no_store = HeaderValue::from_static("no-store");
+    headers.entry(CACHE_CONTROL).or_insert(no_store);
     response
 }
 
@@ -76,7 +79,7 @@ fn is_same_origin(headers: &HeaderMap) -> bool {
     if let Some(site) = headers.get(FETCH_SITE) {
         return site == "same-origin";
     }
-    // Browsers do not send that header to addresses without HTTPS.
+    // Browsers do not send `Sec-Fetch-Site` to addresses without HTTPS.
     let origin = headers.get(ORIGIN).and_then(|origin| origin.to_str().ok());
     let origin = origin.and_then(|origin| Some(origin.split_once("://")?.1));
     origin.is_some() && origin == visitor_connection::host(headers)
@@ -102,7 +105,7 @@ mod tests {
     #[test]
     fn forms_are_accepted_only_from_the_same_hostname() {
         let host = ("host", "paasmaker.example.com");
-        for (line, counts) in [
+        for (line, is_accepted) in [
             (("sec-fetch-site", "same-origin"), true),
             // An application of the cluster has a sibling hostname.
             (("sec-fetch-site", "same-site"), false),
@@ -113,13 +116,13 @@ mod tests {
             (("origin", "null"), false),
             (("accept", "*/*"), false),
         ] {
-            assert_eq!(is_same_origin(&headers(&[host, line])), counts, "{line:?}");
+            assert_eq!(is_same_origin(&headers(&[host, line])), is_accepted, "{line:?}");
         }
     }
 
     #[test]
     fn localhost_does_not_require_https() {
-        for (host, is_here) in [
+        for (host, expected) in [
             ("localhost:4250", true),
             ("paasmaker.localhost:8080", true),
             ("127.0.0.1:4250", true),
@@ -128,7 +131,7 @@ mod tests {
             ("localhost.example.com", false),
             ("10.0.0.1:4250", false),
         ] {
-            assert_eq!(is_local(&headers(&[("host", host)])), is_here, "{host}");
+            assert_eq!(is_local(&headers(&[("host", host)])), expected, "{host}");
         }
     }
 }

@@ -15,7 +15,8 @@ const ICONS: [(&str, &str); 25] = [
     ("php", "M9 7l-5 5 5 5M14 10a3 3 0 1 1 4 2.8c-.7.3-1 .7-1 1.5M17 18v.1"),
     ("go", "M2 9h5M1 12h5M3 15h4M20 9a5 5 0 1 0 1 3h-5"),
     ("java", "M5 10h12v5a5 5 0 0 1-5 5h-2a5 5 0 0 1-5-5zM17 11h1a2.5 2.5 0 0 1 0 5h-1M9 3v4M13 3v4"),
-    ("rust dotnet", "M12 6a6 6 0 1 0 0 12 6 6 0 0 0 0-12zM12 3v3M12 18v3M3 12h3M18 12h3M6 6l2 2M16 16l2 2M18 6l-2 2M8 16l-2 2"),
+    ("rust dotnet", "M12 6a6 6 0 1 0 0 12 6 6 0 0 0 0-12zM12 3v3M12 18v3M3 12h3M18 12h3M6 6l2 2M16 16l2 2M18 6l-2 \
+         2M8 16l-2 2"),
     ("elixir", "M12 3c2 4 6 7 6 12a6 6 0 0 1-12 0c0-4 3-8 6-12z"),
     ("postgres", "M5 6a7 3 0 0 0 14 0A7 3 0 0 0 5 6v12a7 3 0 0 0 14 0V6M5 12a7 3 0 0 0 14 0"),
     ("mysql", "M5 6a7 3 0 0 0 14 0A7 3 0 0 0 5 6v12a7 3 0 0 0 14 0V6M8 15q2-3 4 0t4 0"),
@@ -23,7 +24,8 @@ const ICONS: [(&str, &str); 25] = [
     ("mongodb", "M12 3c5 4 7 10 0 15C5 13 7 7 12 3zM12 10v11"),
     ("filesystem", "M3 6h6l2 2h10v11H3z"),
     ("domain wordpress", "M12 3a9 9 0 1 0 0 18 9 9 0 0 0 0-18zM3 12h18M12 3c-5 5-5 13 0 18 5-5 5-13 0-18"),
-    ("gitea", "M7 8v8M7 4a2 2 0 1 0 0 4 2 2 0 0 0 0-4zM7 16a2 2 0 1 0 0 4 2 2 0 0 0 0-4zM17 6a2 2 0 1 0 0 4 2 2 0 0 0 0-4zM17 10c0 4-10 2-10 6"),
+    ("gitea", "M7 8v8M7 4a2 2 0 1 0 0 4 2 2 0 0 0 0-4zM7 16a2 2 0 1 0 0 4 2 2 0 0 0 0-4zM17 6a2 2 0 1 0 0 4 2 2 0 0 0 \
+         0-4zM17 10c0 4-10 2-10 6"),
     ("mediawiki", "M12 7C10 5 6 5 3 5v13c3 0 7 0 9 2 2-2 6-2 9-2V5c-3 0-7 0-9 2v13"),
     ("redmine", "M4 7l2 2 3-4M4 16l2 2 3-4M13 8h7M13 17h7"),
     ("synapse", "M4 5h16v11h-9l-4 4v-4H4z"),
@@ -35,11 +37,11 @@ const ICONS: [(&str, &str); 25] = [
 ];
 
 fn find(name: &str) -> Option<&'static str> {
-    let (_, path) = ICONS.iter().find(|(names, _)| names.split(' ').any(|own| own == name))?;
+    let (_, path) = ICONS.iter().find(|(names, _)| names.split(' ').any(|alias| alias == name))?;
     Some(path)
 }
 
-/// The icon with a name; that of a process if there is none.
+/// The icon with this name, or else the icon of a process.
 pub(crate) fn icon(name: &str) -> Markup {
     html! { svg .icon viewBox="0 0 24 24" aria-hidden="true" { path d=(find(name).unwrap_or(ICONS[0].1)) {} } }
 }
@@ -48,7 +50,7 @@ pub(crate) fn icon(name: &str) -> Markup {
 pub(crate) fn release_icon(release: Option<&VersionView>) -> Markup {
     let names = release.into_iter().flat_map(|release| {
         let recipe = release.recipe.iter().map(|recipe| recipe.name.as_str());
-        let image = release.instance_types.iter().find_map(|spec| spec.image.as_ref().map(|_| "image"));
+        let image = release.instance_types.iter().any(|spec| spec.image.is_some()).then_some("image");
         // Node.js often only builds the assets of another language.
         let (node, others): (Vec<_>, Vec<_>) =
             release.tools.iter().map(|tool| tool.name.as_str()).partition(|name| *name == "node");

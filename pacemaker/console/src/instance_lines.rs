@@ -1,4 +1,4 @@
-//! The lines of the Logs page: each with its time, which links to it, and its instance.
+//! The lines of the Logs page: each with its time, which links to the line, and with its instance.
 
 use common::api::logs::LogLine;
 use common::error_line::is_error;
@@ -42,6 +42,7 @@ impl InstanceLines {
         if chunk.is_end {
             lines.extend(self.splitter.take_partial());
         }
+
         let lines = lines.into_iter().map(|line| LogLine {
             // Older nodes send no times.
             time: line.time.unwrap_or_default(),
@@ -53,7 +54,7 @@ impl InstanceLines {
         });
         let lines =
             lines.filter(|line| self.wanted.is_empty() || readable(&line.line).to_lowercase().contains(&self.wanted));
-        (lines.collect(), chunk.next.saturating_sub(self.splitter.waiting() as u64))
+        (lines.collect(), chunk.next.saturating_sub(self.splitter.partial_len() as u64))
     }
 }
 
@@ -65,8 +66,13 @@ pub(crate) fn show(line: &LogLine) -> Markup {
         Some(request) => serde_urlencoded::to_string([("request", &request.request_id)]).unwrap_or_default(),
         None => format!("at={}#{}", line.time, id.as_deref().unwrap_or_default()),
     };
-    let (text, request) = (readable(&line.line), line.request.as_ref());
-    let has_failed = request.map_or_else(|| is_error(&text), |request| request.status >= 500);
+
+    let text = readable(&line.line);
+    let has_failed = match &line.request {
+        Some(request) => request.status >= 500,
+        None => is_error(&text),
+    };
+
     html! {
         div id=[&id] class=[has_failed.then_some("error")] {
             @if line.time.0 > 0 { a .at href={ "?" (link) } data-time=(line.time.0) { (line.time) } }

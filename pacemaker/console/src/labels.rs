@@ -52,15 +52,27 @@ pub(crate) fn wrapping(name: &str) -> Markup {
     html! { @for part in name.split_inclusive('.') { (part) @if part.ends_with('.') { wbr; } } }
 }
 
-/// The state of an application: its tone and its label.
-pub(crate) fn app_status(view: &ApplicationView) -> (Tone, String) {
+/// A state as a page shows it.
+pub(crate) struct Status {
+    pub(crate) tone: Tone,
+    pub(crate) label: String,
+}
+
+impl Status {
+    pub(crate) fn new(tone: Tone, label: impl Into<String>) -> Self {
+        Self { tone, label: label.into() }
+    }
+}
+
+/// The state of an application.
+pub(crate) fn app_status(view: &ApplicationView) -> Status {
     match view.condition.as_ref().map(|condition| condition.state) {
         // An older pacemaker has answered.
-        None => (Tone::Off, "Unknown".to_owned()),
+        None => Status::new(Tone::Off, "Unknown"),
         Some(state @ (Condition::Running | Condition::Asleep)) if has_warnings(view) => {
-            (Tone::Odd, capitalized(&format!("{state}, with problems")))
+            Status::new(Tone::Odd, capitalized(&format!("{state}, with problems")))
         }
-        Some(state) => (condition_tone(state), capitalized(&state.to_string())),
+        Some(state) => Status::new(condition_tone(state), capitalized(&state.to_string())),
     }
 }
 
@@ -76,13 +88,17 @@ const fn condition_tone(state: Condition) -> Tone {
 
 /// True if an instance, a cron or a backup needs attention, even if visitors do not notice.
 fn has_warnings(view: &ApplicationView) -> bool {
-    let is_degraded =
-        |one: &InstanceView| one.unready.is_some() || !one.unreachable_from.is_empty() || one.restarts > 1;
-    let types = current(view).map_or(&[][..], |version| &version.instance_types);
-    types.iter().any(|one| {
-        let alive = one.instances.iter().filter(|it| !matches!(it.state, InstanceState::Failed | InstanceState::Lost));
-        (alive.count() as u64) < u64::from(one.quantity) || one.instances.iter().any(is_degraded)
-    }) || !view.failing_crons.is_empty()
+    let is_alive = |instance: &&InstanceView| !matches!(instance.state, InstanceState::Failed | InstanceState::Lost);
+    let is_degraded = |instance: &InstanceView| {
+        instance.unready.is_some() || !instance.unreachable_from.is_empty() || instance.restarts > 1
+    };
+    let needs_attention = |instance_type: &InstanceTypeView| {
+        let alive = instance_type.instances.iter().filter(is_alive).count() as u64;
+        alive < u64::from(instance_type.quantity) || instance_type.instances.iter().any(is_degraded)
+    };
+
+    current(view).is_some_and(|version| version.instance_types.iter().any(needs_attention))
+        || !view.failing_crons.is_empty()
         || !view.failing_backups.is_empty()
 }
 
@@ -103,22 +119,23 @@ pub(crate) fn current(view: &ApplicationView) -> Option<&VersionView> {
 
 /// The number of running instances of a type.
 pub(crate) fn count_running(instance_type: &InstanceTypeView) -> u32 {
-    let instances = instance_type.instances.iter();
-    let running = instances.filter(|one| one.state == InstanceState::Running);
+    let running = instance_type.instances.iter().filter(|instance| instance.state == InstanceState::Running);
     u32::try_from(running.count()).unwrap_or(u32::MAX)
 }
 
 /// The state of the instances of a type, such as "2 of 3 running".
 pub(crate) fn type_state(instance_type: &InstanceTypeView) -> Markup {
-    let (instances, wanted) = (&instance_type.instances, instance_type.quantity);
+    let instances = &instance_type.instances;
+    if !instances.is_empty() && instances.iter().all(|instance| instance.is_completed) {
+        return state(Tone::Off, "Completed");
+    }
+    if instances.iter().any(|instance| instance.is_asleep) {
+        return state(Tone::Off, "Asleep");
+    }
+
+    let wanted = instance_type.quantity;
     let running = count_running(instance_type);
     let tone = match running {
-        _ if !instances.is_empty() && instances.iter().all(|instance| instance.is_completed) => {
-            return state(Tone::Off, "Completed");
-        }
-        _ if instances.iter().any(|instance| instance.is_asleep) => {
-            return state(Tone::Off, "Asleep");
-        }
         _ if wanted == 0 => Tone::Off,
         0 => Tone::Bad,
         _ if running < wanted => Tone::Odd,
@@ -160,16 +177,16 @@ pub(crate) fn missing(silent: &[NodeId]) -> Markup {
     html! {
         @match names.as_slice() {
             [] => {},
-            [one] => p .hint { "Node " (one) " is not responding: its figures are missing." },
-            all => p .hint { "Nodes " (all.join(", ")) " are not responding: their figures are missing." },
+            [name] => p .hint { "Node " (name) " is not responding: its figures are missing." },
+            several => p .hint { "Nodes " (several.join(", ")) " are not responding: their figures are missing." },
         }
     }
 }
 
 /// `3 crons`, `1 cron`.
-pub(crate) fn pluralize(count: usize, one: &str) -> String {
-    let end = if count == 1 { "" } else { "s" };
-    format!("{count} {one}{end}")
+pub(crate) fn pluralize(count: usize, noun: &str) -> String {
+    let suffix = if count == 1 { "" } else { "s" };
+    format!("{count} {noun}{suffix}")
 }
 
 /// The trimmed text of an optional field; none if it is empty.

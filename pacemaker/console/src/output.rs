@@ -18,8 +18,8 @@ impl Lines {
     }
 
     /// The number of bytes in the incomplete last line.
-    pub(crate) const fn waiting(&self) -> u64 {
-        self.0.waiting() as u64
+    pub(crate) const fn partial_line_bytes(&self) -> u64 {
+        self.0.partial_len() as u64
     }
 
     /// The incomplete last line, once the log has ended.
@@ -40,10 +40,9 @@ fn show_text(line: &str) -> Markup {
 /// The text that a terminal would show.
 pub(crate) fn readable(line: &str) -> String {
     let plain = strip_str(line).to_string();
-    let last = plain.trim_end_matches(['\r', '\n']).rsplit('\r').next();
-    let visible = last.unwrap_or_default().chars();
-    let is_shown = |letter: &char| *letter == '\t' || !letter.is_control();
-    visible.filter(is_shown).collect()
+    // After a carriage return, a terminal writes over the text before it.
+    let last_part = plain.trim_end_matches(['\r', '\n']).rsplit('\r').next().unwrap_or_default();
+    last_part.chars().filter(|letter| *letter == '\t' || !letter.is_control()).collect()
 }
 
 /// The line of a failed program's output that says what went wrong; empty if there is none.
@@ -86,11 +85,12 @@ mod tests {
     fn error_is_picked_out_and_marked_as_text() {
         let output = "starting\n\x1b[31mTypeError\x1b[0m: <b>\n    at main (a.js:1)\n";
 
-        let (line, all) = (cause(output).into_string(), tail(output).into_string());
+        let line = cause(output).into_string();
+        let log = tail(output).into_string();
 
         assert_eq!(line, r#"<code class="cause">TypeError: &lt;b&gt;</code>"#);
-        assert!(all.contains(r#"<div class="error">TypeError"#), "{all}");
-        assert!(all.contains("<div>starting"), "{all}");
+        assert!(log.contains(r#"<div class="error">TypeError"#), "{log}");
+        assert!(log.contains("<div>starting"), "{log}");
     }
 
     #[test]

@@ -19,7 +19,7 @@ use maud::{DOCTYPE, Markup, PreEscaped, html};
 use serde::de::DeserializeOwned;
 
 pub(crate) use self::form::{FormResponse, confirmation, form, read_fields, read_form, redirect, referer_path};
-pub(crate) use self::text::{advice, control_in, field_error, folded, sentence};
+pub(crate) use self::text::{Control, advice, control_in, field_error, folded, sentence};
 use crate::api_calls::{PageResult, Refusal, Visitor};
 use crate::rights::Rights;
 use crate::{Console, assets};
@@ -29,7 +29,7 @@ use crate::{Console, assets};
 pub(crate) struct Page {
     title: String,
     section: Section,
-    /// The page and section of the manual that explain it.
+    /// The page and section of the manual that explain this page.
     manual: &'static str,
     pub(crate) parts: Vec<Part>,
 }
@@ -52,12 +52,12 @@ pub(crate) enum Section {
     Changes,
     Administration,
     Manual,
-    /// None, because the visitor is not signed in, or the page was not found.
+    /// No item, because the visitor is not signed in, or the page was not found.
     Outside,
 }
 
 impl Section {
-    /// True if the visitor would see something there.
+    /// True if the visitor would see something in this section.
     fn is_visible_to(self, rights: &Rights) -> bool {
         match self {
             Self::Machines => rights.everywhere(UserRole::Viewer),
@@ -71,7 +71,7 @@ impl Section {
         }
     }
 
-    /// The part of the manual for pages that name no other.
+    /// The part of the manual for pages that do not set their own.
     pub(crate) const fn manual(self) -> &'static str {
         match self {
             Self::Applications | Self::Manual | Self::Outside => "start/console.md",
@@ -84,6 +84,7 @@ impl Section {
     }
 }
 
+/// The items of the main menu, each with its path and label.
 const SECTIONS: [(Section, &str, &str); 6] = [
     (Section::Applications, "/", "Applications"),
     (Section::Machines, "/machines", "Nodes"),
@@ -92,6 +93,11 @@ const SECTIONS: [(Section, &str, &str); 6] = [
     (Section::Changes, "/changes", "Audit log"),
     (Section::Administration, "/admin/notifications", "Administration"),
 ];
+
+/// The items of the main menu that the visitor sees.
+fn visible_sections(rights: &Rights) -> impl Iterator<Item = (Section, &'static str, &'static str)> {
+    SECTIONS.into_iter().filter(move |(section, ..)| section.is_visible_to(rights))
+}
 
 impl Page {
     pub(crate) fn new(section: Section, title: impl Into<String>) -> Self {
@@ -125,15 +131,17 @@ impl Page {
         let name = self.is_live().then_some("leader");
         let markup = html! {
             @if !has_leader {
-                p .note { "The cluster has no leader right now. This is the last known state. Applications keep running, but nothing can be changed." }
+                p .note { "The cluster has no leader right now. This is the last known state. \
+                     Applications keep running, but nothing can be changed." }
             }
         };
+
         self.parts.insert(0, Part { name, markup });
         self
     }
 
     /// Turns off updates, for a page that cannot be loaded again, or that runs a command to load.
-    pub(crate) fn shown_once(mut self) -> Self {
+    pub(crate) fn without_updates(mut self) -> Self {
         for part in &mut self.parts {
             part.name = None;
         }
@@ -159,7 +167,7 @@ impl Page {
                         a .brand href="/" { img src=(assets::ICON.url()) alt="" width="24" height="24"; "Paasmaker" }
                         @if let Some(rights) = rights {
                             nav aria-label="Main" {
-                                @for (section, path, name) in SECTIONS.into_iter().filter(|(section, ..)| section.is_visible_to(rights)) {
+                                @for (section, path, name) in visible_sections(rights) {
                                     a href=(path) aria-current=[(section == self.section).then_some("page")] { (name) }
                                 }
                             }
@@ -203,7 +211,7 @@ where
     serve_page::<P, Q>(Arc::new(move |visitor, names, query| Box::pin(show(visitor, names, query))))
 }
 
-/// A page or form without the type of its function, so that the code around it is not compiled again for each one.
+/// A page or form without the type of its function, so that the code around it is not compiled again for each page.
 type Erased<P, I, O> = Arc<dyn Fn(Visitor, P, I) -> BoxFuture<'static, PageResult<O>> + Send + Sync>;
 
 /// Builds one page for a visitor, as often as it changes.
@@ -225,6 +233,7 @@ async fn answer_page(visitor: Visitor, uri: Uri, headers: HeaderMap, build: Page
     if live::is_requested(&headers) {
         return live::respond(visitor, build);
     }
+
     let (rights, page) = tokio::join!(visitor.rights(), build(visitor.clone()));
     let rights = rights.ok();
     match page {
@@ -258,23 +267,24 @@ where
     }
 }
 
-/// The links to the pages that share a heading: each a path and a label.
-pub(crate) fn tabs<'a>(name: &str, all: impl IntoIterator<Item = (String, &'a str)>, current: &str) -> Markup {
+/// The links to the pages that share a heading: each link is a path and a label.
+pub(crate) fn tabs<'a>(name: &str, links: impl IntoIterator<Item = (String, &'a str)>, current: &str) -> Markup {
     html! {
         nav .tabs aria-label=(name) {
-            @for (path, label) in all { a href=(path) aria-current=[(path == current).then_some("page")] { (label) } }
+            @for (path, label) in links {
+                a href=(path) aria-current=[(path == current).then_some("page")] { (label) }
+            }
         }
     }
 }
 
 pub(crate) fn path_of(uri: &Uri) -> String {
-    let path = uri.path_and_query().map_or("/", |path| path.as_str());
-    path.to_owned()
+    uri.path_and_query().map_or("/", |path| path.as_str()).to_owned()
 }
 
 /// Shows an error page. A visitor who is not signed in is redirected to the sign-in page, and returns to `path`.
 pub(crate) fn refuse(refusal: &Refusal, rights: Option<&Rights>, path: &str, back_url: Option<&str>) -> Response {
-    if refusal.is_unknown() {
+    if refusal.needs_sign_in() {
         let mut query = vec![("next", path)];
         if back_url.is_some() {
             query.push(("undone", "yes"));
@@ -282,6 +292,7 @@ pub(crate) fn refuse(refusal: &Refusal, rights: Option<&Rights>, path: &str, bac
         let next = serde_urlencoded::to_string(query).unwrap_or_default();
         return Redirect::to(&format!("/sign-in?{next}")).into_response();
     }
+
     explain(refusal, rights, back_url)
 }
 
@@ -293,8 +304,13 @@ fn explain(refusal: &Refusal, rights: Option<&Rights>, back_url: Option<&str>) -
         @if !faults.is_empty() {
             ul { @for fault in faults { li { "Line " (fault.line) ": " (fault.message) } } }
         }
-        p { a .button href=(back_url.unwrap_or("/")) { @if back_url.is_some() { "Back" } @else { "All applications" } } }
+        p {
+            a .button href=(back_url.unwrap_or("/")) {
+                @if back_url.is_some() { "Back" } @else { "All applications" }
+            }
+        }
     };
+
     let page = Page::new(Section::Outside, title.trim_end_matches('.')).fixed(markup);
     let status = StatusCode::from_u16(*status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
     (status, Html(page.render(rights).into_string())).into_response()

@@ -10,19 +10,25 @@ use tokio::time::Instant;
 
 use crate::api_calls::Visitor;
 
-/// How long open pages reuse a result …
-const NEW: Duration = Duration::from_secs(20);
-/// … and how long pages do that are being loaded.
-const NEWEST: Duration = Duration::from_secs(2);
+/// How long open pages reuse a result.
+const MAX_AGE_FOR_UPDATES: Duration = Duration::from_secs(20);
+/// How long pages that are being loaded reuse a result.
+const MAX_AGE_FOR_LOADS: Duration = Duration::from_secs(2);
 
 /// The last result, and its time.
 #[derive(Debug, Default)]
-pub struct Problems(Mutex<Option<(Instant, Option<ClusterStatus>)>>);
+pub struct Problems(Mutex<Option<CachedStatus>>);
+
+#[derive(Debug)]
+struct CachedStatus {
+    loaded_at: Instant,
+    /// `None` if the status could not be read.
+    status: Option<ClusterStatus>,
+}
 
 /// The problems, if the visitor may see them.
 pub(crate) async fn load(visitor: &Visitor) -> Vec<String> {
-    let status = load_status(visitor).await;
-    status.map_or_else(Vec::new, |status| status.problems)
+    load_status(visitor).await.map_or_else(Vec::new, |status| status.problems)
 }
 
 /// The whole status, if the visitor may see it.
@@ -31,14 +37,18 @@ pub(crate) async fn load_status(visitor: &Visitor) -> Option<ClusterStatus> {
     if !rights.is_ok_and(|rights| rights.everywhere(UserRole::Viewer)) {
         return None;
     }
-    let max_age = if visitor.is_watching() { NEW } else { NEWEST };
-    let mut found = visitor.console.problems.0.lock().await;
-    if let Some((at, status)) = found.as_ref()
-        && at.elapsed() < max_age
+
+    let max_age = if visitor.is_watching() { MAX_AGE_FOR_UPDATES } else { MAX_AGE_FOR_LOADS };
+    let mut cache = visitor.console.problems.0.lock().await;
+    if let Some(cached) = cache.as_ref()
+        && cached.loaded_at.elapsed() < max_age
     {
-        return status.clone();
+        return cached.status.clone();
     }
+
     let status = visitor.best_effort(visitor.get(&STATUS, (), &NoQuery {})).await;
-    *found = Some((Instant::now(), status.clone()));
+
+    // A failure or timeout is cached too. Otherwise, all pages would queue at the lock while a pacemaker is down.
+    *cache = Some(CachedStatus { loaded_at: Instant::now(), status: status.clone() });
     status
 }

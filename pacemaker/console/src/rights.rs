@@ -21,7 +21,7 @@ impl Visitor {
 
 impl Rights {
     /// The user or token, with its roles.
-    pub(crate) const fn who(&self) -> &WhoamiView {
+    pub(crate) const fn identity(&self) -> &WhoamiView {
         &self.0
     }
 
@@ -32,38 +32,34 @@ impl Rights {
 
     /// The workspaces in which the visitor has this role.
     pub(crate) fn workspaces_with<'a>(&self, role: UserRole, workspaces: &'a [Workspace]) -> Vec<&'a Workspace> {
-        let mine = workspaces.iter().filter(|one| self.in_workspace(role, &one.stub));
-        mine.collect()
+        workspaces.iter().filter(|workspace| self.in_workspace(role, &workspace.stub)).collect()
     }
 
     /// True with this role in at least one workspace.
     pub(crate) fn in_any_workspace(&self, role: UserRole) -> bool {
-        let mut roles = self.0.roles.iter();
-        roles.any(|one| one.application.is_none() && one.role >= role)
+        self.0.roles.iter().any(|grant| grant.application.is_none() && grant.role >= role)
     }
 
     /// True with this role for the whole cluster.
     pub(crate) fn everywhere(&self, role: UserRole) -> bool {
-        let mut roles = self.0.roles.iter();
-        roles.any(|one| one.workspace.is_none() && one.application.is_none() && one.role >= role)
+        self.0.roles.iter().any(|grant| grant.workspace.is_none() && grant.application.is_none() && grant.role >= role)
     }
 
     /// True with this role in a workspace.
     pub(crate) fn in_workspace(&self, role: UserRole, workspace: &WorkspaceStub) -> bool {
-        let mut roles = self.0.roles.iter();
         self.everywhere(role)
-            || roles
-                .any(|one| one.workspace.as_ref() == Some(workspace) && one.application.is_none() && one.role >= role)
+            || self.0.roles.iter().any(|grant| {
+                grant.workspace.as_ref() == Some(workspace) && grant.application.is_none() && grant.role >= role
+            })
     }
 
     /// True with this role for an application.
     pub(crate) fn in_application(&self, role: UserRole, view: &ApplicationView) -> bool {
-        let mut roles = self.0.roles.iter();
         self.in_workspace(role, &view.workspace)
-            || roles.any(|one| {
-                one.workspace.as_ref() == Some(&view.workspace)
-                    && one.application.as_deref() == Some(view.name.as_str())
-                    && one.role >= role
+            || self.0.roles.iter().any(|grant| {
+                grant.workspace.as_ref() == Some(&view.workspace)
+                    && grant.application.as_deref() == Some(view.name.as_str())
+                    && grant.role >= role
             })
     }
 }

@@ -15,13 +15,15 @@ pub(crate) fn describe(expression: &str) -> Option<String> {
     let [minute, hour, day, "*", weekday] = fields[..] else {
         return None;
     };
+
     let number = |field: &str| field.parse::<u8>().ok();
     // Other steps leave a shorter interval at the end of the hour or day.
     let step = |field: &str, period: u8| {
         let step = number(field.strip_prefix("*/")?)?;
         (step > 1 && period.is_multiple_of(step)).then_some(step)
     };
-    let at = || Some(format!("at {:02}:{:02}", number(hour)?, number(minute)?));
+    let time_of_day = || Some(format!("at {:02}:{:02}", number(hour)?, number(minute)?));
+
     Some(match (minute, hour, day, weekday) {
         ("*", "*", "*", "*") => "Every minute".to_owned(),
         (_, "*", "*", "*") => match number(minute) {
@@ -30,13 +32,13 @@ pub(crate) fn describe(expression: &str) -> Option<String> {
         },
         (_, _, "*", "*") => match step(hour, 24) {
             Some(hours) => format!("Every {hours} hours at :{:02}", number(minute)?),
-            None => format!("Every day {}", at()?),
+            None => format!("Every day {}", time_of_day()?),
         },
         (_, _, "*", _) => match weekday.split_once('-') {
-            Some((first, last)) => format!("{} to {} {}", day_name(first)?, day_name(last)?, at()?),
-            None => format!("Every {} {}", day_name(weekday)?, at()?),
+            Some((first, last)) => format!("{} to {} {}", day_name(first)?, day_name(last)?, time_of_day()?),
+            None => format!("Every {} {}", day_name(weekday)?, time_of_day()?),
         },
-        (_, _, _, "*") => format!("On day {} of the month {}", number(day)?, at()?),
+        (_, _, _, "*") => format!("On day {} of the month {}", number(day)?, time_of_day()?),
         _ => return None,
     })
 }

@@ -34,7 +34,7 @@ impl Screen {
         self.parser.set_size(rows, columns);
     }
 
-    /// Shows earlier lines, or later ones for a negative number.
+    /// Shows earlier lines, or later lines for a negative number.
     pub(crate) fn scroll(&mut self, lines: isize) {
         let screen = self.parser.screen_mut();
         screen.set_scrollback(screen.scrollback().saturating_add_signed(lines));
@@ -57,15 +57,18 @@ impl Screen {
     fn line(&self, row: u16) -> String {
         let screen = self.parser.screen();
         let cursor = (!screen.hide_cursor() && screen.scrollback() == 0).then(|| screen.cursor_position());
-        let cells = (0..screen.size().1.get()).filter_map(|column| {
-            let cell = screen.cell(row, column).filter(|cell| !cell.is_wide_continuation())?;
-            let text = if cell.has_contents() { cell.contents() } else { " " };
-            Some((classes(cell, cursor == Some((row, column))), text))
-        });
-        let mut cells: Vec<(String, &str)> = cells.collect();
+        let mut cells: Vec<(String, &str)> = (0..screen.size().1.get())
+            .filter_map(|column| {
+                let cell = screen.cell(row, column).filter(|cell| !cell.is_wide_continuation())?;
+                let text = if cell.has_contents() { cell.contents() } else { " " };
+                Some((classes(cell, cursor == Some((row, column))), text))
+            })
+            .collect();
+
         // Spaces at the end would be copied with a selection.
         while cells.pop_if(|(classes, text)| classes.is_empty() && *text == " ").is_some() {}
-        let runs = cells.chunk_by(|one, other| one.0 == other.0);
+
+        let runs = cells.chunk_by(|(left_classes, _), (right_classes, _)| left_classes == right_classes);
         html! { @for run in runs { span class=(run[0].0) { @for (_, text) in run { (text) } } } }.into_string()
     }
 }
@@ -82,9 +85,15 @@ fn classes(cell: &Cell, has_cursor: bool) -> String {
         _ => None,
     };
     let flags = [("bold", cell.bold()), ("underline", cell.underline()), ("inverse", cell.inverse() != has_cursor)];
-    let flags = flags.into_iter().filter(|(_, is_set)| *is_set).map(|(name, _)| name.to_owned());
-    let all = flags.chain(color("ink", cell.fgcolor())).chain(color("paper", cell.bgcolor()));
-    all.collect::<Vec<_>>().join(" ")
+
+    flags
+        .into_iter()
+        .filter(|(_, is_set)| *is_set)
+        .map(|(name, _)| name.to_owned())
+        .chain(color("ink", cell.fgcolor()))
+        .chain(color("paper", cell.bgcolor()))
+        .collect::<Vec<_>>()
+        .join(" ")
 }
 
 #[cfg(test)]

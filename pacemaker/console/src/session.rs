@@ -23,10 +23,13 @@ const RANDOM_BYTES: usize = 32;
 /// A new random secret, as hexadecimal digits.
 pub(crate) fn new_secret() -> Result<Secret, getrandom::Error> {
     use std::fmt::Write as _;
+
     let mut bytes = [0; RANDOM_BYTES];
     getrandom::fill(&mut bytes)?;
+
     let mut text = String::new();
     for byte in bytes {
+        // Writing to a string cannot fail.
         write!(text, "{byte:02x}").unwrap_or_default();
     }
     Ok(Secret::new(text))
@@ -47,14 +50,18 @@ fn cookie<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
     if !visitor_connection::is_safe(headers) {
         return None;
     }
-    let name = named(headers, name);
-    let cookies = headers.get_all(COOKIE).into_iter();
-    let mut cookies = cookies.filter_map(|cookies| cookies.to_str().ok()).flat_map(|cookies| cookies.split(';'));
-    cookies.find_map(|cookie| cookie.trim().strip_prefix(&name)?.strip_prefix('='))
+
+    let name = full_name(headers, name);
+    headers
+        .get_all(COOKIE)
+        .into_iter()
+        .filter_map(|cookies| cookies.to_str().ok())
+        .flat_map(|cookies| cookies.split(';'))
+        .find_map(|cookie| cookie.trim().strip_prefix(&name)?.strip_prefix('='))
 }
 
 /// The full name of a cookie, with a prefix over HTTPS that keeps other hostnames from setting it.
-fn named(headers: &HeaderMap, name: &str) -> String {
+fn full_name(headers: &HeaderMap, name: &str) -> String {
     let prefix = if visitor_connection::is_secure(headers) { "__Host-" } else { "" };
     format!("{prefix}{name}")
 }
@@ -64,6 +71,7 @@ pub(crate) fn bearer(token: &str) -> Option<HeaderValue> {
     if token.is_empty() {
         return None;
     }
+
     let mut value = HeaderValue::try_from(format!("Bearer {token}")).ok()?;
     value.set_sensitive(true);
     Some(value)
@@ -84,10 +92,11 @@ pub(crate) fn begin_sso(headers: &HeaderMap, login_state: &str, url: &str) -> Re
     with_cookie(headers, LOGIN, login_state, LOGIN_SECONDS, url)
 }
 
-fn with_cookie(headers: &HeaderMap, name: &str, value: &str, age: u64, next: &str) -> Response {
-    let name = named(headers, name);
+fn with_cookie(headers: &HeaderMap, name: &str, value: &str, max_age: u64, next: &str) -> Response {
+    let name = full_name(headers, name);
     let secure = if visitor_connection::is_secure(headers) { "; Secure" } else { "" };
-    let cookie = format!("{name}={value}; Path=/; Max-Age={age}; HttpOnly; SameSite=Lax{secure}");
+    let cookie = format!("{name}={value}; Path=/; Max-Age={max_age}; HttpOnly; SameSite=Lax{secure}");
+
     let mut response = Redirect::to(next).into_response();
     if let Ok(mut cookie) = HeaderValue::try_from(cookie) {
         cookie.set_sensitive(true);

@@ -4,9 +4,9 @@
 const PORT: &str = "%(port)d";
 
 /// A start command as a person writes it, in the form that the cluster takes.
-pub(crate) fn stored_command(typed: &str) -> String {
-    let typed = typed.replace("${PORT}", PORT);
-    let mut parts = typed.split("$PORT");
+pub(crate) fn stored_command(command: &str) -> String {
+    let command = command.replace("${PORT}", PORT);
+    let mut parts = command.split("$PORT");
     let first = parts.next().unwrap_or_default().to_owned();
     parts.fold(first, |text, rest| {
         let is_other_name = rest.starts_with(|next: char| next.is_ascii_alphanumeric() || next == '_');
@@ -14,8 +14,8 @@ pub(crate) fn stored_command(typed: &str) -> String {
     })
 }
 
-/// The reverse.
-pub(crate) fn typed_command(stored: &str) -> String {
+/// A stored start command as a person writes it: the reverse of [`stored_command`].
+pub(crate) fn displayed_command(stored: &str) -> String {
     stored.replace(PORT, "$PORT")
 }
 

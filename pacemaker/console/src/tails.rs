@@ -19,7 +19,7 @@ const CHUNKS_KEPT: usize = 64;
 
 /// The offset that stands for the last lines of a log, if their position is not known.
 pub(crate) const TAIL: u64 = u64::MAX;
-/// The number of these lines.
+/// The number of lines that [`TAIL`] stands for.
 const TAIL_LINES: u32 = 50;
 
 /// A log that grows.
@@ -42,9 +42,17 @@ struct Part {
     chunk: LogPart,
 }
 
+/// What a read does if the log has nothing new.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum AtEnd {
+    Return,
+    Wait,
+}
+
 impl Log {
-    /// Reads from an offset; with `follow`, waits if there is nothing new.
-    pub(crate) async fn read(self, visitor: &Visitor, after: u64, follow: bool) -> PageResult<LogPart> {
+    /// Reads from an offset.
+    pub(crate) async fn read(self, visitor: &Visitor, after: u64, at_end: AtEnd) -> PageResult<LogPart> {
+        let follow = at_end == AtEnd::Wait;
         match self {
             Self::Instance(id) => {
                 let query = InstanceLogQuery {
@@ -77,34 +85,36 @@ impl Reader {
         Self { visitor, log, offset, shared: None }
     }
 
-    /// Waits for the next piece. An empty one means that the caller should check whether the log still exists.
+    /// Waits for the next piece. An empty piece means that the caller should check whether the log still exists.
     pub(crate) async fn next(&mut self) -> PageResult<LogPart> {
         loop {
             let Some(shared) = &mut self.shared else {
-                let chunk = self.log.read(&self.visitor, self.offset, false).await?;
+                let chunk = self.log.read(&self.visitor, self.offset, AtEnd::Return).await?;
                 if !chunk.bytes.is_empty() || chunk.is_end {
                     return Ok(self.advance(chunk));
                 }
                 self.advance(chunk);
-                let tails = &self.visitor.console.tails;
-                self.shared = Some(tails.follow(&self.visitor, self.log, self.offset));
+
+                self.shared = Some(self.visitor.console.tails.follow(&self.visitor, self.log, self.offset));
                 // Read again what was written before the subscription began.
-                let chunk = self.log.read(&self.visitor, self.offset, false).await?;
+                let chunk = self.log.read(&self.visitor, self.offset, AtEnd::Return).await?;
                 if !chunk.bytes.is_empty() || chunk.is_end {
                     return Ok(self.advance(chunk));
                 }
                 continue;
             };
+
             match shared.recv().await {
                 Ok(Part { from, chunk }) => {
                     if chunk.next <= self.offset && !chunk.is_end {
                         continue;
                     }
-                    let known = usize::try_from(self.offset.saturating_sub(from));
+
+                    let already_read = usize::try_from(self.offset.saturating_sub(from));
                     let is_next = from <= self.offset;
-                    match known {
-                        Ok(known) if is_next && known <= chunk.bytes.len() => {
-                            let bytes = chunk.bytes.slice(known..);
+                    match already_read {
+                        Ok(already_read) if is_next && already_read <= chunk.bytes.len() => {
+                            let bytes = chunk.bytes.slice(already_read..);
                             return Ok(self.advance(LogPart { bytes, ..chunk }));
                         }
                         Ok(_) | Err(_) => self.shared = None,
@@ -131,6 +141,7 @@ impl Tails {
         if let Some(tail) = tails.get(&log).and_then(Weak::upgrade) {
             return tail.subscribe();
         }
+
         tails.retain(|_, tail| tail.strong_count() > 0);
         let (sender, receiver) = broadcast::channel(CHUNKS_KEPT);
         let sender = Arc::new(sender);
@@ -145,24 +156,28 @@ async fn tail(visitor: Visitor, log: Log, mut from: u64, sender: Arc<broadcast::
     let shutdown = visitor.console.shutdown.clone();
     while sender.receiver_count() > 0 {
         let started = Instant::now();
-        let read = tokio::select! {
-            read = log.read(&visitor, from, true) => read,
+        let result = tokio::select! {
+            result = log.read(&visitor, from, AtEnd::Wait) => result,
             () = shutdown.cancelled() => return,
         };
-        let chunk = match read {
+        let chunk = match result {
             Ok(chunk) => chunk,
             Err(refusal) => {
                 tracing::debug!(problem = refusal.0.code, "could not follow a log for the console");
                 return;
             }
         };
-        let (next, is_end) = (chunk.next.max(from), chunk.is_end);
+
+        let next = chunk.next.max(from);
+        let is_end = chunk.is_end;
         if chunk.bytes.is_empty() && !is_end {
             // A node with too many readers answers immediately.
             sleep_until(started + DELAY).await;
         } else {
+            // This fails only if the last subscriber has left, which ends the loop.
             sender.send(Part { from, chunk }).unwrap_or_default();
         }
+
         if is_end {
             return;
         }

@@ -41,6 +41,7 @@ impl Tickets {
         if !from.ip().to_canonical().is_loopback() {
             return None;
         }
+
         let ticket = session::new_secret().ok()?;
         let path = format!("/sign-in/ticket?ticket={}", ticket.reveal());
         self.insert(&ticket, token.clone(), owner::of(from)).then(|| Secret::new(path))
@@ -53,10 +54,8 @@ impl Tickets {
         if tickets.len() >= TICKETS_MAX {
             return false;
         }
-        let until = now + VALID_FOR;
-        let ticket = ticket.reveal().to_owned();
-        let entry = Ticket { token, owner, until };
-        tickets.insert(ticket, entry);
+
+        tickets.insert(ticket.reveal().to_owned(), Ticket { token, owner, until: now + VALID_FOR });
         true
     }
 
@@ -71,8 +70,8 @@ impl Tickets {
     fn redeem(&self, ticket: &str, owner: Option<u32>) -> Option<HeaderValue> {
         let mut tickets = self.0.lock();
         let ticket = tickets.remove(ticket)?;
-        let counts = ticket.until > Instant::now() && ticket.owner == owner;
-        counts.then_some(ticket.token)
+        let is_valid = ticket.until > Instant::now() && ticket.owner == owner;
+        is_valid.then_some(ticket.token)
     }
 }
 

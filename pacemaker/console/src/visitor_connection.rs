@@ -22,12 +22,12 @@ pub(crate) fn is_local(headers: &HeaderMap) -> bool {
         _ => host,
     };
     let name = name.trim_matches(['[', ']']).to_ascii_lowercase();
+
     let address: Option<std::net::IpAddr> = name.parse().ok();
     name == "localhost" || name.ends_with(".localhost") || address.is_some_and(|address| address.is_loopback())
 }
 
 /// The hostname and port that the browser used, according to the router or the request itself.
 pub(crate) fn host(headers: &HeaderMap) -> Option<&str> {
-    let forwarded = headers.get("x-forwarded-host");
-    forwarded.or_else(|| headers.get(HOST))?.to_str().ok()
+    headers.get("x-forwarded-host").or_else(|| headers.get(HOST))?.to_str().ok()
 }

@@ -49,29 +49,31 @@ fn main() {
 
     let mut bench = Bench::new(nodes);
     bench.deploy(applications, u32::try_from(quantity).unwrap());
-    let before = resident_bytes();
+
+    let bytes_before = resident_bytes();
     let started = Instant::now();
-    let cpu = cpu_seconds();
+    let cpu_before = cpu_seconds();
     let placed = bench.settle(started + limit);
-    let seconds = cpu_seconds() - cpu;
+    let seconds = cpu_seconds() - cpu_before;
     println!("placements {placed}");
     println!("placements_per_second {:.0}", as_f64(placed) / seconds);
     println!("worst_imbalance {:.2}", bench.imbalance());
     if started.elapsed() >= limit || std::env::var("PLACEMENTS_ONLY").is_ok() {
         return;
     }
-    let memory = resident_bytes().saturating_sub(before);
+
+    let memory = resident_bytes().saturating_sub(bytes_before);
     println!("bytes_per_instance {:.0}", as_f64(memory) / as_f64(placed));
 
-    let cpu = cpu_seconds();
+    let cpu_before = cpu_seconds();
     bench.run_everything(Instant::now() + limit);
-    println!("start_all_seconds {:.3}", cpu_seconds() - cpu);
+    println!("start_all_seconds {:.3}", cpu_seconds() - cpu_before);
 
     let bytes = rmp_serde::to_vec_named(&bench.state).unwrap();
-    let cpu = cpu_seconds();
+    let cpu_before = cpu_seconds();
     let loaded: State = rmp_serde::from_slice(&bytes).unwrap();
     println!("snapshot_bytes {}", bytes.len());
-    println!("load_seconds {:.3}", cpu_seconds() - cpu);
+    println!("load_seconds {:.3}", cpu_seconds() - cpu_before);
     assert!(loaded == bench.state);
 
     let costs = bench.changes();
@@ -81,8 +83,8 @@ fn main() {
     println!("change_us {:.1}", costs.iter().sum::<f64>());
 
     println!("tick_us {:.1}", bench.tick_cost(Bench::plan));
-    let plain = |bench: &mut Bench| pacemaker_core::plan(&bench.state, &bench.reports, bench.now);
-    println!("plain_tick_us {:.1}", bench.tick_cost(plain));
+    let plan_without_cache = |bench: &mut Bench| pacemaker_core::plan(&bench.state, &bench.reports, bench.now);
+    println!("plain_tick_us {:.1}", bench.tick_cost(plan_without_cache));
 }
 
 struct Bench {
@@ -106,6 +108,7 @@ impl Bench {
             now,
             index: 0,
         };
+
         bench.apply(&Command::InitializeCluster(InitializeCluster {
             closes_ports: false,
             isolates: false,
@@ -116,6 +119,7 @@ impl Bench {
             join_tokens: Vec::new(),
             founder: None,
         }));
+
         for number in 0..nodes {
             bench.apply(&Command::RegisterNode(RegisterNode { description: node(number) }));
         }
@@ -230,7 +234,7 @@ impl Bench {
             .collect()
     }
 
-    /// Simulates hearts that start what they are assigned, and routers that follow, until all jobs have ended.
+    /// Simulates hearts that start what they are assigned, and routers that keep up, until all jobs have ended.
     fn run_everything(&mut self, deadline: Instant) {
         let nodes: Vec<NodeId> = self.state.nodes().iter().map(|node| node.id).collect();
         loop {
@@ -238,22 +242,25 @@ impl Bench {
                 let reports = self.reports(*node);
                 self.report_heart(*node, reports);
             }
+
             let before = self.state.applied();
             self.settle(deadline);
-            let jobs = self.state.jobs(None, None, usize::MAX);
-            let busy = jobs.iter().filter(|job| !job.state.is_final()).count();
-            if busy == 0 && self.state.applied() == before || Instant::now() >= deadline {
-                assert_eq!(busy, 0, "some jobs did not end in time");
+            let busy_jobs = self.state.jobs(None, None, usize::MAX).iter().filter(|job| !job.state.is_final()).count();
+            let is_settled = busy_jobs == 0 && self.state.applied() == before;
+            if is_settled || Instant::now() >= deadline {
+                assert_eq!(busy_jobs, 0, "some jobs did not end in time");
                 return;
             }
         }
     }
 
-    /// Crashes and restarts one instance: the median cost of each half, in microseconds.
+    /// Crashes and restarts instances, one at a time. Returns the median cost of such a change in microseconds: to plan
+    /// it, to apply it, to build the node's assignment, and to build the routes.
     fn changes(&mut self) -> [f64; 4] {
         let mut spent: [Vec<Duration>; 4] = Default::default();
         let ids: Vec<(InstanceId, NodeId)> =
             self.state.instances().values().map(|instance| (instance.id, instance.node)).collect();
+
         for number in 0..CHANGES {
             let (id, node) = ids[number * ids.len() / CHANGES];
             for state in [InstanceState::Failed, InstanceState::Running] {
@@ -264,7 +271,8 @@ impl Bench {
                     }
                 }
                 self.report_heart(node, reports);
-                let after = self.state.routes_generation();
+
+                let routes_before = self.state.routes_generation();
                 let started = Instant::now();
                 let mut applying = Duration::ZERO;
                 loop {
@@ -278,24 +286,28 @@ impl Bench {
                 }
                 spent[0].push(started.elapsed() - applying);
                 spent[1].push(applying);
+
                 let started = Instant::now();
                 std::hint::black_box(self.state.assignment(node, 1));
                 spent[2].push(started.elapsed());
                 let started = Instant::now();
-                self.show_routes(after);
+                self.show_routes(routes_before);
                 spent[3].push(started.elapsed());
             }
         }
-        spent.map(|mut spent| {
-            spent.sort_unstable();
-            spent[spent.len() / 2].as_secs_f64() * 1e6
+
+        spent.map(|mut durations| {
+            durations.sort_unstable();
+            durations[durations.len() / 2].as_secs_f64() * 1e6
         })
     }
 
-    /// The mean processor time of one report without news and the plan that follows it, in microseconds.
+    /// The mean processor time of an unchanged report and the plan that follows it, in microseconds.
     fn tick_cost(&mut self, plan: impl Fn(&mut Self) -> Vec<Action>) -> f64 {
-        let (node, now) = (NodeId(1), self.now);
+        let node = NodeId(1);
+        let now = self.now;
         let reports = self.reports(node);
+
         let started = cpu_seconds();
         let mut ticks = 0;
         while cpu_seconds() - started < TICK_SECONDS {
@@ -309,6 +321,7 @@ impl Bench {
                 ticks += 1;
             }
         }
+
         (cpu_seconds() - started) * 1e6 / as_f64(ticks)
     }
 

@@ -10,12 +10,12 @@ use crate::records::outcome::{Outcome, Rejection};
 use crate::state::State;
 use crate::transition::Transition;
 
-/// Applies the leader's plan. Each action is checked again, and stale ones are skipped.
+/// Applies the leader's plan. Each action is checked again, and stale actions are skipped.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Act {
     /// The last log index applied when the plan was made.
     pub computed_at: Generation,
-    /// In the order of their application.
+    /// The actions, in the order in which they are applied.
     pub actions: Vec<Action>,
 }
 
@@ -42,20 +42,21 @@ impl LogCommand for Act {
 
 impl Action {
     fn needs(&self) -> Option<Feature> {
-        if let Self::Retreat { .. } = self {
+        if let Self::AutoRollback { .. } = self {
             return Some(Feature::AutomaticRollbacks);
         }
         if let Self::PinTools { .. } = self {
             return Some(Feature::Toolchains);
         }
+
         let Self::Observe { seen, .. } = self else {
             return None;
         };
         if seen.is_overloaded {
             return Some(Feature::Overload);
         }
-        let is_new = seen.unreachable.is_some() || seen.unready.is_some();
-        is_new.then_some(Feature::Readiness)
+        let has_readiness = seen.unreachable.is_some() || seen.unready.is_some();
+        has_readiness.then_some(Feature::Readiness)
     }
 }
 
@@ -63,7 +64,7 @@ impl Transition<'_> {
     fn perform(&mut self, action: &Action) -> Result<(), Rejection> {
         match action {
             Action::MarkSilent { node, role, reported } => self.mark_silent(*node, *role, *reported),
-            Action::MarkHeard { node, role } => self.mark_alive(*node, *role),
+            Action::MarkHeard { node, role } => self.mark_heard(*node, *role),
             Action::Observe { instance, generation, assignment, seen } => {
                 self.observe(*instance, *generation, *assignment, seen)
             }
@@ -82,7 +83,7 @@ impl Transition<'_> {
             Action::Restore { instance, generation } => self.restore(*instance, *generation),
             Action::Unassign { instance, generation } => self.unassign(*instance, *generation),
             Action::CompleteStep { job, step } => self.complete_step(*job, *step),
-            Action::Retreat { application, from } => self.auto_rollback(*application, *from),
+            Action::AutoRollback { application, from } => self.auto_rollback(*application, *from),
             Action::EndWarm { application, version, until } => self.end_warm(*application, *version, *until),
         }
     }

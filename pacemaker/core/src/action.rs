@@ -1,6 +1,6 @@
 //! The actions that the planner proposes.
 //!
-//! An action takes effect only through the log, so it may be stale by the time it is applied. Each one therefore
+//! An action takes effect only through the log, so it may be stale by the time it is applied. Each action therefore
 //! carries what it was planned against (a generation, a step, a state), and [`apply`](crate::State::apply) checks that
 //! again. A stale action changes nothing, and [`Outcome::Acted`](crate::command::Outcome::Acted) reports it.
 
@@ -25,7 +25,7 @@ pub enum Action {
         node: NodeId,
         /// The role: heart or router.
         role: Role,
-        /// The time of a heart's last report, if this leader has had one.
+        /// The time of a heart's last report, if this leader has received a report.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         reported: Option<Timestamp>,
     },
@@ -77,7 +77,7 @@ pub enum Action {
         job: JobId,
         /// Fence: the builder.
         node: NodeId,
-        /// The choices. For one without a toolchain, the release uses the nodes' program.
+        /// The choices. For a choice without a toolchain, the release uses the nodes' program.
         tools: Vec<ToolSpec>,
     },
     /// Records that a builder has built the package and that it is in the store.
@@ -156,8 +156,9 @@ pub enum Action {
         /// Fence: `Route`, `Promote` or `Drain`, whichever is the current step.
         step: StepName,
     },
-    /// Returns to the previous version, which is still warm, because the current one keeps crashing.
-    Retreat {
+    /// Returns to the previous version, which is still warm, because the current version keeps crashing.
+    #[serde(rename = "Retreat")]
+    AutoRollback {
         /// The application.
         application: ApplicationId,
         /// Fence: the version that is current.

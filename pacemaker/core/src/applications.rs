@@ -1,9 +1,9 @@
 //! Applications and their versions: deploying, promoting, scaling, restarting and deleting them; their hostnames and
 //! routes.
 //!
-//! An application has one job at a time. While it runs, other requests that need a job are refused as busy, and the
-//! refusal names the job. They are not queued, because what the user saw when asking may have changed by the time
-//! their turn comes.
+//! An application has one job at a time. While that job runs, other requests that need a job are refused as busy, and
+//! the refusal names the job. Such requests are not queued, because what the user saw when asking may have changed by
+//! the time their turn comes.
 
 mod addresses;
 mod auto_rollback;
@@ -41,7 +41,7 @@ pub mod weights;
 pub use self::addresses::Addresses;
 pub(crate) use self::auto_rollback::plan_rollback;
 pub(crate) use self::checks::{check_busy, check_idle};
-pub use self::deploy::Deployed;
+pub use self::deploy::DeployedSource;
 pub use self::packages::no_package;
 pub use self::repository::DueFetch;
 pub use self::repository::watch::FinishedLook;

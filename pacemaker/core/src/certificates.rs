@@ -2,10 +2,10 @@
 //!
 //! ```text
 //! hostnames ──due_certificates(now)──► an authority ──► KeepCertificate ──► routers
-//!                                                  └──► NoteCertificateFailure ──► later
+//!                                                  └──► RecordCertificateFailure ──► later
 //! ```
-//! The leader obtains them, and challenges of an authority do not enter the state. Keys are sealed, and only
-//! pacemakers can open them.
+//! The leader obtains the certificates, and challenges of an authority do not enter the state. Keys are sealed, and
+//! only pacemakers can open them.
 
 pub(crate) mod authority;
 mod due;

@@ -17,5 +17,6 @@ use common::id::HOSTNAME_MAX_BYTES;
 
 pub(crate) use self::quota::VersionPlacement;
 
-/// A generated hostname has version, type, application and workspace before the cluster's.
+/// Half the length of a hostname: a generated hostname puts the version, type, application and workspace in front of
+/// the cluster's hostname.
 pub const CLUSTER_HOSTNAME_MAX_BYTES: usize = HOSTNAME_MAX_BYTES / 2;

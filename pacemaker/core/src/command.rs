@@ -1,7 +1,7 @@
 //! Every command that can change the state.
 //!
 //! Each command is a struct in the folder of its subject, with its rules next to it (`LogCommand`). This file lists
-//! them, and nothing else does: the compiler asks for what a new one lacks.
+//! them, and nothing else does: the compiler reports what a new command lacks.
 
 mod audit;
 pub(crate) mod once;
@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::log_command::DynLogCommand;
 
-pub use crate::applications::Deployed;
+pub use crate::applications::DeployedSource;
 pub use crate::nodes::JoinTokenRecord;
 pub use crate::records::outcome::{ApplyContext, Outcome, Rejection, RejectionCode};
 pub use crate::releases::SettingChanges;
@@ -29,14 +29,6 @@ macro_rules! commands {
         }
 
         impl Command {
-    /// The release, if the command deploys a source.
-    pub(crate) fn release(&self) -> Option<&Deploy> {
-        if let Self::Deploy(release) | Self::Deployment(Deployment { release, .. }) = self {
-            return Some(release);
-        }
-        None
-    }
-
             /// The rules of the command.
             pub(crate) fn rules(&self) -> &dyn DynLogCommand {
                 match self {
@@ -60,7 +52,10 @@ commands! {
     applications::lost { StartEmpty }
     applications::old_packages { DropVersions, ForgetDeleted }
     applications::packages { CommitPackage, ForgetPackages }
-    applications::repository { ConnectRepository, RenewRepositoryKeys, WantFetch, #[serde(rename = "NoteFetch")] RecordFetch }
+    applications::repository {
+        ConnectRepository, RenewRepositoryKeys, WantFetch,
+        #[serde(rename = "NoteFetch")] RecordFetch
+    }
     applications::repository::watch { RecordLook, RecordHook }
     applications::restart { Restart }
     applications::rules { ChangeRule }
@@ -68,7 +63,10 @@ commands! {
     applications::versions { StartVersion, StopVersion, PromoteVersion, DeregisterVersion, Rollback }
     applications::weights { WeighVersion, #[serde(rename = "FailTrial")] FailCanary }
     certificates::authority { SetAuthority, #[serde(rename = "NoteAccount")] RecordAccount }
-    certificates::keep { KeepCertificate, RemoveCertificate, RenewEarly, #[serde(rename = "NoteCertificateFailure")] RecordCertificateFailure }
+    certificates::keep {
+        KeepCertificate, RemoveCertificate, RenewEarly,
+        #[serde(rename = "NoteCertificateFailure")] RecordCertificateFailure
+    }
     certificates::zones { SetDnsZone }
     cluster::address_records { RecordAddressChange }
     cluster::firewall { ChangeNetwork }
@@ -106,8 +104,15 @@ commands! {
     nodes::shutdown { DrainForShutdown }
     nodes::software { RecordInstallation }
     notifications::channels { AddChannel, RemoveChannel, SetMailServer, SetHeartbeat }
-    notifications::incidents { #[serde(rename = "NoteIncidents")] RecordIncidents, #[serde(rename = "NoteDelivery")] RecordDelivery }
-    users::accounts { #[serde(rename = "InvitePerson")] InviteUser, #[serde(rename = "RemovePerson")] RemoveUser, SetRole, SetProvider }
+    notifications::incidents {
+        #[serde(rename = "NoteIncidents")] RecordIncidents,
+        #[serde(rename = "NoteDelivery")] RecordDelivery
+    }
+    users::accounts {
+        #[serde(rename = "InvitePerson")] InviteUser,
+        #[serde(rename = "RemovePerson")] RemoveUser,
+        SetRole, SetProvider
+    }
     users::second_factor { SetSecondFactor }
     users::sessions { LogIn, LogOut }
     users::ssh_keys { AddSshKey, RemoveSshKey }
@@ -134,7 +139,11 @@ commands! {
     data::backups { OrderBackup }
     data::backups::adoption { AdoptBackup }
     data::backups::buckets { KeepBackups, #[serde(rename = "NoteRemovedObjects")] RecordRemovedObjects }
-    data::backups::cluster { AcceptRisk, OrderClusterBackup, EndClusterBackups, #[serde(rename = "NoteClusterBackup")] RecordClusterBackup, #[serde(rename = "NoteClusterDownload")] RecordClusterDownload }
+    data::backups::cluster {
+        AcceptRisk, OrderClusterBackup, EndClusterBackups,
+        #[serde(rename = "NoteClusterBackup")] RecordClusterBackup,
+        #[serde(rename = "NoteClusterDownload")] RecordClusterDownload
+    }
     data::backups::cluster::recent { RecordRecentBackup }
     data::backups::final_backups { ExpireFinalBackups }
     data::backups::plans { PlanBackups }
@@ -160,5 +169,13 @@ impl Command {
     /// The newest protocol feature that the command uses. None if every program supports all of it.
     pub fn needs(&self) -> Option<Feature> {
         self.rules().needs()
+    }
+
+    /// The release, if the command deploys a source.
+    pub(crate) fn release(&self) -> Option<&Deploy> {
+        if let Self::Deploy(release) | Self::Deployment(Deployment { release, .. }) = self {
+            return Some(release);
+        }
+        None
     }
 }

@@ -11,7 +11,7 @@
 //!
 //! - Each slot is decided once. [`DecideCrons`](crate::command::DecideCrons) is committed before a request is sent, and
 //!   each decision names the time up to which the cron's slots were decided. If that has changed, the decision is
-//!   stale. So two leaders cannot both fire a slot, and a deposed one fires nothing.
+//!   stale. So two leaders cannot both fire a slot, and a deposed leader fires nothing.
 //! - If several slots are due together, only the newest may run. The earlier ones were missed, and share one record.
 //!   So no pause or clock change causes more than one request of a cron.
 //! - Fired slots are kept as spans (`CronRecord::fired`). If the clock is set back, the slots ahead are open again,

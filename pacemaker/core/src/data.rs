@@ -18,7 +18,7 @@ pub use self::archives::ArchiveEvent;
 pub use self::archives::plans::ArchiveGoal;
 pub use self::backups::nightly::{NO_SPACE, NightlyUsage};
 pub use self::backups::test_restores::DueTest;
-pub use self::backups::{BackupTask, DueBackup};
+pub use self::backups::{BackupTask, DueOrder};
 pub use self::moves::MoveProgress;
 pub use self::standbys::files::FileStandbyStep;
 pub use self::upgrades::UpgradeOutcome;

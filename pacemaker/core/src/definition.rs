@@ -5,7 +5,7 @@
 //!                            └──────────── compare ────────┘
 //! ```
 //!
-//! Operations name every field, so a new one does not compile until each of them handles it. Commands that change a
+//! Operations name every field, so a new field does not compile until each of them handles it. Commands that change a
 //! single part, such as `Scale`, are compared in the same way: see [`Baseline`].
 
 mod baseline;
@@ -37,10 +37,12 @@ use common::manifest::overrides::Overrides;
 use common::settings::Settings;
 
 use crate::records::applications::{Application, Version};
+use crate::records::definitions::{Code, Definition, Variables};
 use crate::records::notifications::Subscription;
 use crate::records::outcome::{Rejection, RejectionCode};
 use crate::records::repositories::Repository;
 use crate::records::rules::ApplicationRules;
+use crate::records::settings::{Value, setting_key};
 use crate::records::users::Scope;
 use crate::state::State;
 
@@ -49,11 +51,9 @@ pub use self::compile::read_manifest;
 pub use self::define::Operation;
 pub use self::document::Unmentioned;
 pub(crate) use self::write::settings_of;
-use crate::records::definitions::{Code, Definition, Variables};
-use crate::records::settings::{Value, setting_key};
 
 impl State {
-    /// The definition of an application; a blank one if it does not exist.
+    /// The definition of an application; blank if it does not exist.
     pub fn definition(&self, workspace: &WorkspaceStub, name: &ApplicationName) -> Definition {
         self.deployed_to(workspace, name).map(|application| self.definition_of(application)).unwrap_or_default()
     }
@@ -63,23 +63,24 @@ impl State {
         #[rustfmt::skip]
         let Application {
             id, settings, overrides, attached, keep, domains, rules, added_crons, repository, previews, stopped,
-            // The platform's own records, and those that belong to the data or to the name.
+            // The platform's own records, and the fields that belong to the data or to the name.
             workspace: _, name: _, last_version: _, versions: _, current: _, previous: _, exclusive_owner: _,
             handover: _, job: _, procedure: _, runs: _, switch: _, warm: _, changed: _, crons: _, crons_version: _,
             crons_changed: _, cron_key: _, gone: _, services: _, data_node: _, is_held: _, has_files: _, lost: _,
-            last_builder: _, serves: _, upgrade: _, old_data: _, replication: _, file_standby: _,
-            servers: _, backups: _, rotations: _,
-            detached: _, borrowed: _, going: _, staying: _, origins: _, carry_over: _, scalings: _, expires: _,
-            is_resuming: _, needs_release: _, last_set: _, followed: _,
-            page_check: _, watch: _, trouble: _, update: _, update_sets: _,
-            protection: _,
- server_major: _,
+            last_builder: _, serves: _, upgrade: _, old_data: _, replication: _, file_standby: _, servers: _,
+            backups: _, rotations: _, detached: _, borrowed: _, services_being_removed: _, exempt_services: _, origins: _, carry_over: _,
+            scalings: _, expires: _, is_resuming: _, needs_release: _, last_set: _, followed: _, page_check: _,
+            watch: _, trouble: _, update: _, update_sets: _, protection: _, server_major: _,
         } = application;
         let ApplicationRules { access, maintenance, error_pages, pages, redirects, trial: _, failed_trial: _ } =
             &**rules;
+
         let html = |digest: &Digest| pages.get(digest).cloned();
-        let domains = domains.iter().map(|(name, of)| {
-            (name.clone(), DomainDocument { instance_type: of.clone(), redirect_to: redirects.get(name).cloned() })
+        let domains = domains.iter().map(|(name, instance_type)| {
+            (
+                name.clone(),
+                DomainDocument { instance_type: instance_type.clone(), redirect_to: redirects.get(name).cloned() },
+            )
         });
         let definition = Definition {
             code: None,
@@ -90,15 +91,16 @@ impl State {
             keep: keep.clone(),
             domains: domains.collect(),
             access: access.clone(),
-            maintenance: maintenance.as_ref().map(|one| (one.clone(), one.page.as_ref().and_then(html))),
+            maintenance: maintenance.as_ref().map(|notice| (notice.clone(), notice.page.as_ref().and_then(html))),
             error_pages: error_pages.iter().filter_map(|(status, page)| Some((*status, html(page)?))).collect(),
             crons: added_crons.clone(),
-            drains: self.log_drains(*id).iter().map(|one| (one.receiver.clone(), one.url.clone())).collect(),
+            drains: self.log_drains(*id).iter().map(|drain| (drain.receiver.clone(), drain.url.clone())).collect(),
             channels: self.shared_channels(*id).map(|(_, channel)| channel).collect(),
             repository: repository.as_deref().map(Repository::settings),
             previews: previews.clone(),
             stopped: *stopped,
         };
+
         match application.current_version() {
             Some(version) => definition.rolled_back(version),
             None => definition,
@@ -108,8 +110,10 @@ impl State {
     fn shared_channels(&self, id: ApplicationId) -> impl Iterator<Item = (ChannelId, Subscription)> {
         self.channels()
             .map(|(number, channel)| (number, &channel.subscription))
-            .filter(move |(_, one)| one.scope == Scope::Application(id) && one.user.is_none())
-            .map(|(number, one)| (number, Subscription { scope: Scope::Cluster, ..one.clone() }))
+            .filter(move |(_, subscription)| {
+                subscription.scope == Scope::Application(id) && subscription.user.is_none()
+            })
+            .map(|(number, subscription)| (number, Subscription { scope: Scope::Cluster, ..subscription.clone() }))
     }
 }
 
@@ -120,7 +124,7 @@ impl Definition {
     }
 
     fn instance_type(&self, name: &InstanceTypeName) -> Option<&InstanceTypeSpec> {
-        self.types().find(|one| one.name == *name)
+        self.types().find(|spec| spec.name == *name)
     }
 
     fn used_services(&self) -> impl Iterator<Item = &ServiceSpec> {
@@ -151,46 +155,48 @@ impl Version {
 impl Code {
     /// A short name for the source and the manifest.
     pub fn id(&self) -> String {
-        // A document names the images by themselves, so applying a new one must not outdate its ID.
-        let types = self.spec.instance_types.iter().filter_map(InstanceTypeSpec::image_reference);
-        let manifest = types.fold(self.manifest.clone(), |text, image| text.replace(image, ""));
+        // A document lists the images separately, so applying a new image must not change the ID of the code.
+        let images = self.spec.instance_types.iter().filter_map(InstanceTypeSpec::image_reference);
+        let manifest = images.fold(self.manifest.clone(), |text, image| text.replace(image, ""));
         let digest = Digest::of(format!("{} {manifest}", self.source.digest).as_bytes());
         format!("{:.16}", digest.as_str())
     }
 }
 
 impl Application {
-    /// The values of `pm set` for the current version, or for the first one.
+    /// The values of `pm set` for the current version, or for the first version if none is current.
     pub fn overrides(&self) -> &Overrides {
         self.current_version().map_or(&self.overrides, |version| &version.overrides)
     }
 
     /// True if commands have changed its settings since a release was created.
     pub fn has_changed_since(&self, release: &Version) -> bool {
-        let lacks = |service: &ServiceSpec| release.spec.services.iter().all(|one| one.name != service.name);
-        self.current.is_none_or(|current| release.number < current)
-            && (*self.settings() != release.settings
-                || *self.overrides() != release.overrides
-                || self.current_version().is_some_and(|current| current.workspace_secrets != release.workspace_secrets)
-                || self.attached.iter().any(lacks)
-                || self.keep.iter().any(|path| !path.is_in(&release.spec.keep)))
+        if self.current.is_some_and(|current| release.number >= current) {
+            return false;
+        }
+
+        let lacks = |service: &ServiceSpec| release.spec.services.iter().all(|spec| spec.name != service.name);
+        *self.settings() != release.settings
+            || *self.overrides() != release.overrides
+            || self.current_version().is_some_and(|current| current.workspace_secrets != release.workspace_secrets)
+            || self.attached.iter().any(lacks)
+            || self.keep.iter().any(|path| !path.is_in(&release.spec.keep))
     }
 
-    /// The last release that ran other code than the current one, and did not keep crashing.
+    /// The last release that ran other code than the current release, and did not keep crashing.
     pub fn previous_code(&self) -> Option<&Version> {
         let current = self.current_version()?;
         let previous = self.previous.and_then(|number| self.versions.get(&number));
-        previous.into_iter().chain(self.versions.values().rev()).find(|one| {
-            !one.is_untried
-                && one.retreat.is_none()
-                && (&one.package, &one.manifest) != (&current.package, &current.manifest)
+        previous.into_iter().chain(self.versions.values().rev()).find(|version| {
+            !version.is_untried
+                && version.auto_rollback_reason.is_none()
+                && (&version.package, &version.manifest) != (&current.package, &current.manifest)
         })
     }
 }
 
 pub(crate) fn variables_of(settings: &Settings<Value>) -> Variables {
-    let all = settings.iter().map(|(of, name, value)| (setting_key(of, name), value.clone()));
-    all.collect()
+    settings.iter().map(|setting| (setting_key(setting.instance_type, setting.name), setting.value.clone())).collect()
 }
 
 /// The name in `NAME` or `TYPE/NAME`.

@@ -3,9 +3,12 @@
 //! ```text
 //! request ─► settings ─► images ─► services ─► tools ─► kept paths ─► Deployment ─► records and a job
 //! ```
-//! To read how it works, read [`State::derive_deployment`], whose steps have a file each, and then `command`. The
-//! caller does the IO: it seals secrets, has the reports of the nodes, and looks up the images that the function asks
-//! for.
+//! To read how it works, start with [`State::derive_deployment`]. Its steps are methods of a `Draft`: `draft` has the
+//! first and the last steps, and each subject in the diagram has its own file. Then read `command`, which stores the
+//! result.
+//!
+//! The caller does the IO: it seals secrets, passes in the reports of the nodes, and looks up the images that the
+//! function asks for.
 
 pub(crate) mod command;
 mod draft;
@@ -29,7 +32,7 @@ use common::time::Timestamp;
 use self::draft::Draft;
 pub use self::images::{ImageLookup, ResolvedImage, ResolvedImages, VolumesError, pin_images};
 pub use self::settings::NewSetting;
-use crate::applications::Deployed;
+use crate::applications::DeployedSource;
 use crate::command::Command;
 use crate::node_reports::NodeReports;
 use crate::records::outcome::Rejection;
@@ -44,8 +47,8 @@ pub struct DeploymentRequest {
     /// The workspace.
     pub workspace: WorkspaceStub,
     /// The code.
-    pub content: Deployed,
-    /// Its manifest, without overrides.
+    pub content: DeployedSource,
+    /// The checked manifest of the code, without overrides.
     pub checked: CheckedManifest,
     /// The caller's choices.
     pub options: DeploymentOptions,
@@ -64,7 +67,7 @@ pub struct DeploymentOptions {
     pub promote: bool,
     /// True to build without the cache.
     pub clean: bool,
-    /// The present time, if the tools are to be updated. It decides which series have ended.
+    /// The present time, if the tools are to be updated. The time decides which series of a tool have ended.
     pub update_tools: Option<Timestamp>,
     /// True for a safe update.
     pub backup: bool,
@@ -72,13 +75,13 @@ pub struct DeploymentOptions {
     pub suggested_services: Vec<SuggestedService>,
     /// The settings to set.
     pub settings: Vec<NewSetting>,
-    /// The values in `.env` files.
+    /// The values from the project's `.env` files.
     pub imports: Vec<NewSetting>,
     /// The directories that fill a volume once.
     pub seeds: Seeds,
     /// The facts of the project, if the caller asks for an observation.
     pub observation: Option<Observation>,
-    /// True for an older `pm`, which corrects, visits and keeps by itself.
+    /// True for an older `pm`, which observes the release itself: it corrects it, visits it and keeps its files.
     pub is_observed_by_caller: bool,
 }
 
@@ -92,7 +95,7 @@ pub enum CodeSource {
     ChangedUpload,
     /// The current release.
     Rebuild,
-    /// The current release with newer images. It is refused if there are none.
+    /// The current release with newer images. It is refused if there is no newer image.
     Pull,
     /// The current release of an application in another workspace.
     Promotion(ApplicationId),
@@ -115,17 +118,17 @@ impl CodeSource {
     }
 }
 
-/// Opens a sealed value, given its variable's name.
+/// Decrypts a sealed value, given its variable's name.
 pub type OpenSecret<'a> = &'a dyn Fn(&str, &Sealed) -> Option<String>;
 
-/// The facts that are not in the state.
+/// The facts that a deployment needs, but that are not in the state.
 #[derive(Clone, Copy)]
 pub struct Surroundings<'a> {
     /// The reports of the nodes.
     pub reports: &'a NodeReports,
     /// The images that have been looked up.
     pub images: &'a ResolvedImages,
-    /// Opens the settings that name images.
+    /// Decrypts secrets, to fill in the names of images and to compare settings with `.env` files.
     pub open: OpenSecret<'a>,
 }
 
@@ -138,7 +141,8 @@ impl std::fmt::Debug for Surroundings<'_> {
 /// A deployment that can be proposed.
 #[derive(Debug)]
 pub struct DerivedDeployment {
-    /// One command; during an upgrade, several of an older protocol version. The last begins the job.
+    /// Usually one command. During an upgrade, several commands of an older protocol version. The last command begins
+    /// the job.
     pub commands: Vec<Command>,
     /// The notices about the manifest, and about what was decided.
     pub notices: Vec<Notice>,
@@ -174,27 +178,38 @@ impl State {
         surroundings: Surroundings<'_>,
     ) -> Result<DerivedDeployment, DeploymentError> {
         let mut draft = Draft::new(self, request, surroundings)?;
+
         draft.add_settings()?;
         draft.fill_images()?;
         draft.check_changed()?;
+
         draft.read_manifest()?;
         draft.pin_images()?;
-        let paths = draft.share_media();
+
+        let suggested_paths = draft.share_media();
         draft.add_services();
         draft.choose_tools()?;
         draft.fit_to_cluster();
-        draft.keep_paths(&paths)?;
+        draft.keep_paths(&suggested_paths)?;
+
         Ok(draft.finish()?)
     }
 
-    /// Lets a dry run compare with the current release while a job runs. Only for a copy of the state.
+    /// Hides an application's running job, so that a dry run can compare with the current release. Returns that job.
+    ///
+    /// Only call this on a copy of the state.
     pub fn set_aside_job(&mut self, workspace: &WorkspaceStub, name: &ApplicationName) -> Option<JobId> {
         let id = self.deployed_to(workspace, name)?.id;
         let application = self.applications.get_mut(&id)?;
         let job = application.busy_with()?;
-        (application.job, application.procedure) = (None, None);
-        (application.switch, application.update, application.page_check) = (None, None, None);
+
+        application.job = None;
+        application.procedure = None;
+        application.switch = None;
+        application.update = None;
+        application.page_check = None;
         self.transfers.remove(&id);
+
         Some(job)
     }
 }

@@ -1,7 +1,7 @@
 //! Health as visitors experience it, without any configuration.
 //!
 //! - `pages`: a release whose front page has broken does not become current.
-//! - `watch`: one whose requests fail afterwards is rolled back.
+//! - `watch`: a release whose requests fail afterwards is rolled back.
 //! - `hung`: an instance that has stopped answering is restarted.
 //! - `condition`: the state that all views show.
 //!
@@ -25,8 +25,9 @@ use crate::records::applications::Version;
 use crate::records::instances::Instance;
 use crate::state::State;
 
-pub use self::hung::restart_delay;
+pub use self::hung::{HangSuspect, restart_delay};
 pub use self::pages::{DuePages, PagePair, grace_period};
+pub use self::watch::BaselineCheck;
 
 /// An instance from which the leader can request pages.
 #[derive(Clone, Debug)]
@@ -50,9 +51,15 @@ impl State {
     fn page_source(&self, instance: &Instance) -> Option<PageSource> {
         let application = self.applications.get(&instance.application)?;
         let (version, spec) = self.type_of(instance).filter(|(_, spec)| has_pages(spec))?;
-        // A framework may accept the real domain, and refuse the generated one.
-        let mut domains = application.domains.iter().filter(|(_, of)| **of == spec.name).map(|(name, _)| name);
-        let domain = domains.find(|name| !name.is_wildcard() && !application.rules.redirects.contains_key(name));
+
+        // A framework may accept the real domain, and refuse the generated hostname.
+        let domain = application
+            .domains
+            .iter()
+            .filter(|(_, instance_type)| **instance_type == spec.name)
+            .map(|(name, _)| name)
+            .find(|name| !name.is_wildcard() && !application.rules.redirects.contains_key(name));
+
         Some(PageSource {
             backend: self.backend(instance, spec)?,
             instance_type: spec.name.clone(),
@@ -68,7 +75,10 @@ impl State {
 }
 
 fn troubles(reports: &NodeReports) -> impl Iterator<Item = &InstanceTrouble> {
-    // The last report of a dead router stays.
-    let fresh = reports.routers.values().filter(|one| reports.now.since(one.at) < Span::seconds(5));
-    fresh.flat_map(|one| &one.report.troubles)
+    // The last report of a dead router stays, so only recent reports count.
+    reports
+        .routers
+        .values()
+        .filter(|router| reports.now.since(router.at) < Span::seconds(5))
+        .flat_map(|router| &router.report.troubles)
 }

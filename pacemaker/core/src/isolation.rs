@@ -25,13 +25,12 @@ impl State {
     }
 
     fn exemption(&self, application: ApplicationId) -> Confinement {
-        let exempt = self.network.isolation.exempt.get(&application);
-        exempt.copied().unwrap_or_default()
+        self.network.isolation.exempt.get(&application).copied().unwrap_or_default()
     }
 
     /// The confinement of a release's new processes while isolation is on.
     fn confinement_if_on(&self, application: &Application, version: &Version) -> Confinement {
-        // Users reach a server only through its protocol, except for the shell that runs beside one in an image.
+        // Users reach a server only through its protocol, except for the shell that runs beside a server in an image.
         let is_plain_server = application.serves.is_some() && version.spec.images().next().is_none();
         if is_plain_server || !version.has_sandbox {
             return Confinement::NONE;
@@ -45,25 +44,26 @@ impl State {
     }
 
     /// The confinement of an instance that starts on a node now. A node that cannot isolate gets no new instances, but
-    /// may have stopped ones from before.
+    /// may have stopped instances from before.
     pub(crate) fn confinement_on(
         &self,
         node: NodeId,
         application: ApplicationId,
         version: VersionNumber,
     ) -> Confinement {
-        let found = || {
+        let lookup = || {
             self.nodes.get(&node).filter(|node| !node.lacks_isolation)?;
             let application = self.applications.get(&application)?;
             Some(self.confinement(application, application.versions.get(&version)?))
         };
-        found().unwrap_or_default()
+        lookup().unwrap_or_default()
     }
 
-    /// The limits of confined networks. Instances still need them after isolation was turned off, until they restart.
+    /// The boundary of confined networks. After isolation is turned off, instances still need it until they restart.
     pub(crate) fn boundary(&self) -> Option<Boundary> {
         let isolation = &self.network.isolation;
         isolation.is_on?;
+
         let mut boundary = Boundary { closed: BTreeSet::new(), open: isolation.opened.clone() };
         for node in self.nodes.values() {
             let addresses = self.addresses_of(node);
@@ -73,6 +73,7 @@ impl State {
             }
             boundary.closed.extend(addresses);
         }
+
         Some(boundary)
     }
 
@@ -94,13 +95,14 @@ fn public_ports(node: &NodeRecord) -> Vec<u16> {
 }
 
 impl Transition<'_> {
-    /// Marks the nodes that cannot isolate, and sends the boundary to all, after a change of the setting or of a node.
+    /// Marks the nodes that cannot isolate, and sends every node the boundary, after the setting or a node changed.
     pub(crate) fn renew_isolation(&mut self) {
         let Some(is_on) = self.state.network.isolation.is_on else {
             return;
         };
-        let (index, nodes) = (self.index(), self.state.nodes.keys().copied());
-        for node in nodes.collect::<Vec<_>>() {
+
+        let index = self.index();
+        for node in self.state.nodes.keys().copied().collect::<Vec<_>>() {
             if let Some(node) = self.node(node) {
                 node.lacks_isolation = is_on && cannot_isolate(&node.node.description);
                 node.assignment_generation = index;

@@ -7,7 +7,7 @@
 //! ```
 //! A job can be undone until its version becomes current (`Transition::hand_over`, in the step `promote`). After that
 //! it can only continue. Undoing only changes goals: the planner then withdraws, stops and removes what the job had
-//! started, while the current version serves as before. One-off commands (`run`) are also jobs, next to these.
+//! started, while the current version serves as before. One-off commands (`run`) are jobs too, and run alongside.
 
 pub(crate) mod abort;
 mod build;
@@ -25,5 +25,6 @@ pub(crate) use self::lifecycle::waiting_step;
 pub(crate) use self::run::plan_runs;
 pub(crate) use self::silence::command_deadlines;
 pub(crate) use self::steps::{
-    STARTING_STEPS, plan_step, steps_of_deployment, switch_deadline, switching_steps, with_release, with_services,
+    STARTING_STEPS, plan_step, steps_of_deployment, switch_deadline, switching_steps, with_release_commands,
+    with_services,
 };

@@ -7,8 +7,8 @@
 //!                      └──assignment()──► Assignment     (hearts)
 //! ```
 //!
-//! [`records`] is the data, which [`State`] contains. Above it, each subject has a folder with its commands, its part of
-//! the plan, and its views. [`command`], [`State::apply`] and [`plan()`] only dispatch.
+//! [`records`] is the data, which [`State`] contains. Above it, each subject has a folder with its commands, its part
+//! of the plan, and its views. [`command`], [`State::apply`] and [`plan()`] only dispatch.
 //!
 //! The crate is pure: no clock, no randomness, no IO, no async, no map without an order. The shell (crate `pacemaker`)
 //! writes commands to the log, applies them here, and notifies watchers. It calls [`plan()`] after every applied

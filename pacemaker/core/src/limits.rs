@@ -1,4 +1,4 @@
-//! The limits of the state. Every count has one, with its reason.
+//! The limits of the state. Every count has a limit, with its reason.
 
 use common::time::Span;
 pub use common::version_checks::HOSTNAMES_PER_VERSION_MAX;
@@ -11,13 +11,13 @@ pub const NODES_MAX: usize = 10_000;
 pub const TOKENS_MAX: usize = 10_000;
 /// Tokens that one user has created. A program needs one.
 pub const TOKENS_PER_USER_MAX: usize = 100;
-/// Users: those of a large company.
+/// Users: as many as a large company has.
 pub const USERS_MAX: usize = 10_000;
 /// Groups with roles. A provider may have thousands, but only a few concern applications.
 pub const GROUPS_MAX: usize = 1_000;
 /// Roles of one user or group, each for its own scope.
 pub const GRANTS_MAX: usize = 100;
-/// Sessions of one user. Beyond that, the one that was not used for the longest time ends.
+/// Sessions of one user. Beyond that, the session that was not used for the longest time ends.
 pub const SESSIONS_PER_USER_MAX: usize = 20;
 /// SSH keys of one user: one for each computer, with room to spare.
 pub const SSH_KEYS_PER_USER_MAX: usize = 20;
@@ -42,11 +42,11 @@ pub const RESTARTS_ON_ONE_NODE: u32 = 5;
 pub const APPLICATIONS_MAX: usize = 10_000;
 /// Versions that are kept per application: enough to go back for weeks, and few enough for a short list.
 pub const VERSIONS_PER_APPLICATION_MAX: usize = 20;
-/// Stopped versions that stay installed on nodes: those that a user might start again.
+/// Stopped versions that stay installed on nodes, because a user might start them again.
 pub const REGISTERED_VERSIONS_KEPT: usize = 3;
 /// Instances of a cell, which is designed for this number.
 pub const INSTANCES_MAX: usize = 100_000;
-/// Packages. The garbage collector removes those that no version needs.
+/// Packages. The garbage collector removes packages that no version needs.
 pub const PACKAGES_MAX: usize = 100_000;
 /// How long a package that no version needs is kept: from an upload until its deployment, even if the pacemakers are
 /// unavailable in between, and long enough to deploy the same package again without an upload.
@@ -60,7 +60,7 @@ pub const JOBS_PER_APPLICATION_MAX: usize = 50;
 pub const RUNS_PER_APPLICATION_MAX: usize = 20;
 /// Finished jobs that are kept in total.
 pub const JOBS_MAX: usize = 10_000;
-/// Backups of a service that are kept without a schedule: those of a week.
+/// Backups of a service that are kept without a schedule: enough for a week.
 pub const BACKUPS_KEPT: u32 = 7;
 /// Backups of a service that a schedule may keep.
 pub const BACKUPS_MAX: u32 = 100;
@@ -76,15 +76,15 @@ pub const FINAL_BACKUPS_MAX: usize = 1_000;
 pub const REPLACED_DATA_KEPT: Span = Span::seconds(7 * 24 * 60 * 60);
 /// How long the changes to a protected application can be undone: long enough to notice them after a long weekend.
 pub const PROTECTED_PERIOD: Span = Span::seconds(7 * 24 * 60 * 60);
-/// The age up to which a backup serves the point before a change of settings. Several such changes then share one.
+/// The age up to which a backup serves the point before a change of settings. Several changes then share a backup.
 pub const RECENT_BACKUP: Span = Span::seconds(10 * 60);
 /// The points of an application in a week: one every ten minutes, day and night.
 pub const POINTS_MAX: usize = 1_000;
-/// The definitions of an application's points, as JSON. They are in the state, and a usual one has 5 kB.
+/// The definitions of an application's points, as JSON. They are in the state, and a usual definition has 5 kB.
 pub const POINT_DEFINITIONS_MAX_BYTES: u64 = 8 << 20;
 /// The share of a pacemaker's disk that the backups and packages of all points may take.
 pub const POINTS_DISK_PERCENT: u64 = 25;
-/// The share of that disk that they leave free for live data, in addition to the next round of scheduled backups.
+/// The share of that disk that points leave free for live data, in addition to the next round of scheduled backups.
 pub const POINTS_LEAVE_FREE_PERCENT: u64 = 10;
 /// The requests that wait for the backups of one application's points: more than its one-off commands.
 pub const WAITING_REQUESTS_MAX: usize = 32;
@@ -104,7 +104,7 @@ pub const OFFERS_MAX: usize = 200;
 /// Certificates of hostnames, of about 6 kB each, which every router has: one for each application, and half as many
 /// again.
 pub const CERTIFICATES_MAX: usize = 15_000;
-/// Pull requests of one repository that wait for a deployment or removal: those of a busy afternoon.
+/// Pull requests of one repository that wait for a deployment or removal: enough for a busy afternoon.
 pub const PREVIEWS_MAX: usize = 100;
 /// Fetches that are kept per application: a screenful.
 pub const FETCHES_KEPT: usize = 20;
@@ -141,11 +141,11 @@ pub const ADDED_CRONS_MAX: usize = 100;
 pub const CRONS_MAX: usize = 100_000;
 /// Runs that are kept per cron: as many as a person scrolls through, or two days of an hourly cron.
 pub const CRON_RUNS_KEPT: usize = 50;
-/// Runs that are kept in total, of about 300 bytes each. If there are too many crons for 50 runs each, they share
-/// these.
+/// Runs that are kept in total, of about 300 bytes each. If there are too many crons for 50 runs each, the crons share
+/// this total.
 pub const CRON_RUNS_MAX: usize = 100_000;
-/// Active runs in total, whether they wait, back off or are running. This is half of those that are kept, so a
-/// finished one can always make room for a new one.
+/// Active runs in total, whether they wait, back off or are running. This is half of the runs that are kept, so a
+/// finished run can always make room for a new run.
 pub const CRON_LIVE_MAX: u64 = 50_000;
 /// Active runs of one cron that may overlap: as many as an application may have running.
 pub const CRON_LIVE_PER_CRON: usize = 64;
@@ -157,7 +157,7 @@ pub const CRON_RUNNING_MAX: u64 = 4_096;
 /// Decisions in one command. A log entry stays far below a megabyte, and if many runs are due at the same moment,
 /// other work has its turn between their commands.
 pub const CRON_DECISIONS_MAX: usize = 512;
-/// Reports in one command, for the same reason.
+/// Reports in one command, for the same reason as [`CRON_DECISIONS_MAX`].
 pub const CRON_REPORTS_MAX: usize = 512;
 /// How late a slot may run as if it were on time: as long as an election and a pause together, and shorter than the
 /// distance between two slots of a cron.
@@ -168,8 +168,8 @@ pub const CRON_SHORTAGE_INTERVAL: Span = Span::seconds(10);
 /// How long after its timeout an attempt without a report is lost. By then, the report of the timeout itself would
 /// have been committed.
 pub const CRON_LOST_AFTER: Span = Span::seconds(5);
-/// How far the wall clocks of pacemakers may differ, or be corrected, before one ignores the times of another: far
-/// more than time synchronization leaves, and less than two slots.
+/// How far the wall clocks of pacemakers may differ, or be corrected, before a pacemaker ignores the times of another:
+/// far more than time synchronization leaves, and less than two slots.
 pub const CRON_CLOCK_SLACK: Span = Span::seconds(60);
 /// Missed slots that are counted one by one. This number means "at least". A cron that runs every minute reaches it
 /// after 16 hours.
@@ -177,7 +177,7 @@ pub const CRON_MISSED_COUNTED: u64 = 1_000;
 /// Spans of fired slots that are kept per cron: one, and two more for each time the wall clock was set forward and
 /// back again.
 pub const CRON_FIRED_SPANS: usize = 8;
-/// The delay before the first retry. It doubles with each.
+/// The delay before the first retry. It doubles with each retry.
 pub const CRON_BACKOFF_FIRST: Span = Span::seconds(1);
 /// The longest delay before a retry.
 pub const CRON_BACKOFF_MAX: Span = Span::seconds(60);
@@ -185,11 +185,11 @@ pub const CRON_BACKOFF_MAX: Span = Span::seconds(60);
 pub const CRON_KEY_DIGITS: usize = 64;
 /// Channels for notifications: one for each user of a large team, and some for its chats.
 pub const CHANNELS_MAX: usize = 500;
-/// Channels of one user or token, so that one cannot take all.
+/// Channels of one user or token, so that a single author cannot take all channels.
 pub const CHANNELS_PER_AUTHOR_MAX: usize = 50;
 /// Messages that wait for one channel, of up to 3 kB each. People do not read more after an outage.
 pub const OUTBOX_MAX: usize = 50;
-/// Problems that are reported at the same time. Further ones wait until some are over.
+/// Problems that are reported at the same time. Further problems wait until some are over.
 pub const INCIDENTS_MAX: usize = 2_000;
 /// Log drains of one application. Each reads all of its output, and has a connection from each of its nodes.
 pub const LOG_DRAINS_PER_APPLICATION_MAX: usize = 5;
@@ -206,7 +206,7 @@ pub const MAINTENANCE_HOLD_MAX: Span = Span::seconds(300);
 /// Backups of a service that were made for backups of the cluster. Each file of the cluster contains all of them.
 pub const CLUSTER_SETS_KEPT: u32 = 2;
 
-/// The services that a definition can add to those of its manifest. Real applications have fewer than ten.
+/// The services that a definition can add to the services of its manifest. Real applications have fewer than ten.
 pub const ADDED_SERVICES_MAX: usize = 100;
 
 /// The deleted applications that can be brought back. Each keeps its settings and packages.

@@ -11,12 +11,12 @@ use crate::transition::Transition;
 
 /// A command that can be in the log. [`Command`](crate::command::Command) lists them all.
 pub(crate) trait LogCommand {
-    /// The protocol feature that it always uses. None if every program supports the command.
+    /// The protocol feature that the command always uses. None if every program supports the command.
     ///
     /// If the feature depends on its fields, implement [`needs`](Self::needs) instead. With neither, the build fails.
     const NEEDS: Option<Feature> = panic!("a command must define `NEEDS` or `needs`");
 
-    /// The newest protocol feature that it uses. None if every program supports all of it.
+    /// The newest protocol feature that the command uses. None if every program supports the whole command.
     ///
     /// A field that came with a protocol version is `None`, empty or false if it was not given.
     fn needs(&self) -> Option<Feature> {
@@ -25,7 +25,7 @@ pub(crate) trait LogCommand {
 
     /// Describes the command for the audit log, without secrets. None only if the cluster proposes it by itself.
     ///
-    /// It has no default, so that no new command is left out of the audit log by mistake.
+    /// This method has no default, so that no new command is left out of the audit log by mistake.
     fn audit(&self, state: &State) -> Option<AuditMessage>;
 
     /// Checks everything before it changes anything, so that a refused command leaves no trace.

@@ -43,6 +43,7 @@ impl LogCommand for AddLogDrain {
         let state = &*change.state;
         state.find_application(self.application)?;
         check_text("the host of a log drain", &self.receiver)?;
+
         let existing = state.log_drains(self.application);
         if existing.iter().any(|drain| drain.url == self.url) {
             return Ok(Outcome::Done);
@@ -53,6 +54,7 @@ impl LogCommand for AddLogDrain {
             );
             return Err(RejectionCode::LimitExceeded.with(reason));
         }
+
         change.insert_log_drain(self.application, &self.receiver, &self.url);
         Ok(Outcome::Done)
     }
@@ -69,8 +71,7 @@ pub struct RemoveLogDrain {
 
 impl RemoveLogDrain {
     fn find<'state>(&self, state: &'state State) -> Option<&'state LogDrain> {
-        let mut drains = state.log_drains(self.application).iter();
-        drains.find(|drain| drain.id == self.drain)
+        state.log_drains(self.application).iter().find(|drain| drain.id == self.drain)
     }
 }
 
@@ -85,11 +86,13 @@ impl LogCommand for RemoveLogDrain {
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         change.state.find_application(self.application)?;
         if self.find(change.state).is_none() {
-            let (drain, typed) = (self.drain, change.state.typed(self.application));
+            let drain = self.drain;
+            let argument = change.state.application_argument(self.application);
             let reason =
-                format!("the application has no log drain {drain}: `pm app log-drain list {typed}` shows them");
+                format!("the application has no log drain {drain}: `pm app log-drain list {argument}` shows them");
             return Err(RejectionCode::Invalid.with(reason));
         }
+
         change.remove_log_drains(self.application, |id| id == self.drain);
         Ok(Outcome::Done)
     }
@@ -98,8 +101,7 @@ impl LogCommand for RemoveLogDrain {
 impl Transition<'_> {
     pub(crate) fn insert_log_drain(&mut self, id: ApplicationId, receiver: &str, url: &Sealed) {
         let state = &*self.state;
-        let versions = state.versions_of(id);
-        let instances = versions.flat_map(|version| state.instances_of(version));
+        let instances = state.versions_of(id).flat_map(|version| state.instances_of(version));
         let drain = LogDrain {
             id: LogDrainId(state.log_drains.last.saturating_add(1)),
             url: url.clone(),
@@ -109,21 +111,23 @@ impl Transition<'_> {
             added: self.now(),
             nodes: instances.map(|instance| instance.node).collect(),
         };
+
         self.renew_assignments(&drain);
-        let all = &mut self.state.log_drains;
-        all.last = drain.id.0;
-        let drains = all.by_application.entry(id).or_default();
-        drains.push(drain);
+        let log_drains = &mut self.state.log_drains;
+        log_drains.last = drain.id.0;
+        log_drains.by_application.entry(id).or_default().push(drain);
     }
 
     /// Removes the chosen drains of an application.
     pub(crate) fn remove_log_drains(&mut self, application: ApplicationId, is_chosen: impl Fn(LogDrainId) -> bool) {
-        let all = &mut self.state.log_drains.by_application;
-        let drains = all.remove(&application).into_iter().flatten();
-        let (removed, remaining): (Vec<_>, Vec<_>) = drains.partition(|drain| is_chosen(drain.id));
+        let by_application = &mut self.state.log_drains.by_application;
+        let (removed, remaining): (Vec<_>, Vec<_>) =
+            by_application.remove(&application).into_iter().flatten().partition(|drain| is_chosen(drain.id));
+
         if !remaining.is_empty() {
-            all.insert(application, remaining);
+            by_application.insert(application, remaining);
         }
+
         for drain in &removed {
             self.renew_assignments(drain);
         }
@@ -150,8 +154,7 @@ impl Transition<'_> {
 impl State {
     /// The log drains of an application, oldest first.
     pub fn log_drains(&self, application: ApplicationId) -> &[LogDrain] {
-        let drains = self.log_drains.by_application.get(&application);
-        drains.map_or(&[], Vec::as_slice)
+        self.log_drains.by_application.get(&application).map_or(&[], Vec::as_slice)
     }
 
     /// True if any application has a log drain.
@@ -161,36 +164,39 @@ impl State {
 
     /// The drains in a node's assignment. Their URLs are still sealed.
     pub(crate) fn assigned_log_drains(&self, node: NodeId) -> Vec<AssignedLogDrain> {
-        let all = self.log_drains.by_application.iter();
-        let assigned = all.flat_map(|(application, drains)| {
-            let drains = drains.iter().filter(|drain| drain.nodes.contains(&node));
-            drains.map(|drain| AssignedLogDrain {
-                id: drain.id,
-                application: *application,
-                url: Secret::new(drain.url.0.clone()),
-                newest_instance: drain.newest_instance,
-                added: drain.added,
+        self.log_drains
+            .by_application
+            .iter()
+            .flat_map(|(application, drains)| {
+                drains.iter().filter(|drain| drain.nodes.contains(&node)).map(|drain| AssignedLogDrain {
+                    id: drain.id,
+                    application: *application,
+                    url: Secret::new(drain.url.0.clone()),
+                    newest_instance: drain.newest_instance,
+                    added: drain.added,
+                })
             })
-        });
-        assigned.collect()
+            .collect()
     }
 
     /// A drain as the API shows it.
     pub fn log_drain_view(&self, drain: &LogDrain, reports: &NodeReports) -> LogDrainView {
         let status_on = |node: &NodeId| reports.hearts.get(node)?.report.log_drains.get(&drain.id);
         let nodes = drain.nodes.iter().filter(|node| self.is_node(**node));
-        let reported = nodes.clone().filter_map(|node| Some((*node, status_on(node)?)));
+        let statuses = nodes.clone().filter_map(|node| Some((*node, status_on(node)?)));
         let total = |metric: fn(&LogDrainStatus) -> u64| {
-            let values = reported.clone().map(|(_, status)| metric(status));
-            values.fold(0, u64::saturating_add)
+            statuses.clone().map(|(_, status)| metric(status)).fold(0, u64::saturating_add)
         };
+
         let errors =
-            reported.clone().filter_map(|(node, status)| Some((node, status.failures, status.last_error.as_ref()?)));
-        let worst = errors.max_by_key(|(_, failures, error)| (*failures, error.at));
+            statuses.clone().filter_map(|(node, status)| Some((node, status.failures, status.last_error.as_ref()?)));
+        let worst_error = errors.max_by_key(|(_, failures, error)| (*failures, error.at));
+
         let is_silent = |node: &&NodeId| {
-            let silent = self.silent_roles(**node);
-            status_on(node).is_none() || silent.is_some_and(|roles| roles.contains(&Role::Heart))
+            let silent_roles = self.silent_roles(**node);
+            status_on(node).is_none() || silent_roles.is_some_and(|roles| roles.contains(&Role::Heart))
         };
+
         LogDrainView {
             id: drain.id,
             receiver: drain.receiver.clone(),
@@ -199,10 +205,10 @@ impl State {
                 sent_lines: total(|status| status.sent_lines),
                 waiting_bytes: total(|status| status.waiting_bytes),
                 lost_bytes: total(|status| status.lost_bytes),
-                failures: worst.map_or(0, |(_, failures, _)| failures),
-                last_error: worst.map(|(_, _, error)| error.clone()),
+                failures: worst_error.map_or(0, |(_, failures, _)| failures),
+                last_error: worst_error.map(|(_, _, error)| error.clone()),
             },
-            error_node: worst.map(|(node, _, _)| node),
+            error_node: worst_error.map(|(node, _, _)| node),
             silent_nodes: nodes.filter(is_silent).copied().collect(),
         }
     }

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 /// The newest report of each node, and when it arrived.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct NodeReports {
-    /// When a copy of this was made, by the leader's clock. No decision depends on it.
+    /// When this copy of the reports was made, by the leader's clock. No decision depends on it.
     #[serde(default)]
     pub now: Timestamp,
     /// When this leader was elected: every node has one TTL of grace from then.
@@ -22,8 +22,8 @@ pub struct NodeReports {
     /// When a node last answered the leader's direct probe, which is a sign of life if reports are lost.
     pub probes: BTreeMap<NodeId, Timestamp>,
     /// Routers that report whether they can connect to instances; see [`record_router`](Self::record_router).
-    #[serde(default)]
-    pub telling: BTreeSet<NodeId>,
+    #[serde(rename = "telling", default)]
+    pub probing_routers: BTreeSet<NodeId>,
     /// When most routers last could not connect to an instance on a node. New instances prefer other nodes.
     #[serde(default)]
     pub avoided: BTreeMap<NodeId, Timestamp>,
@@ -32,8 +32,7 @@ pub struct NodeReports {
 impl NodeReports {
     /// The last measurement of an instance.
     pub fn usage_of(&self, id: InstanceId, node: NodeId) -> Option<&Usage> {
-        let mut instances = self.hearts.get(&node)?.report.instances.iter();
-        instances.find(|report| report.id == id)?.usage.as_ref()
+        self.hearts.get(&node)?.report.instances.iter().find(|report| report.id == id)?.usage.as_ref()
     }
 }
 

@@ -17,7 +17,7 @@ mod stored_data;
 pub(crate) use self::describe::check_description;
 pub use self::join::JoinTokenRecord;
 pub(crate) use self::offers::{
-    Requirements, cannot_isolate, check_isolation, check_offered, has_ability, runs_tools, suits,
+    Requirements, cannot_isolate, check_isolation, check_offered, has_capability, runs_tools, suits,
 };
 pub(crate) use self::silence::{SilenceTracker, silence_deadlines};
 pub(crate) use self::stored_data::{describe_data, workspace_flag};

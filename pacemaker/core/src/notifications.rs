@@ -3,8 +3,9 @@
 //! ```text
 //! state, machines, statistics ──► alerts ──NoteIncidents──► each channel's outbox ──sent──► NoteDelivery
 //! ```
-//! An [`Alert`] is a problem that exists now. The leader finds them again and again, and records only the differences.
-//! Messages are in the log before they are sent, so a new leader continues where the last one stopped.
+//! An [`Alert`] is a problem that exists now. The leader finds the alerts again and again, and records only the
+//! differences. Messages are in the log before they are sent, so a new leader continues where the previous leader
+//! stopped.
 
 mod alerts;
 pub(crate) mod channels;

@@ -47,7 +47,7 @@ impl<'a> PlanBuilder<'a> {
         ACTIONS_PER_TICK_MAX.saturating_sub(self.actions.len())
     }
 
-    /// Adds an action. If the plan is full, it is proposed again in the next tick.
+    /// Adds an action. If the plan is full, the action is dropped, and proposed again in the next tick.
     pub(crate) fn add(&mut self, action: Action) {
         if !self.is_full() {
             self.actions.push(action);
@@ -66,7 +66,7 @@ impl<'a> PlanBuilder<'a> {
     }
 
     /// True if no live router reports requests in flight to the instance. Routers only report instances that have left
-    /// their table. Others may have requests too.
+    /// their table. Instances in the table may have requests too.
     pub(crate) fn is_drained(&self, instance: InstanceId) -> bool {
         self.state.live_routers().all(|router| {
             self.reports

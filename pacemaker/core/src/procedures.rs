@@ -3,10 +3,12 @@
 //! ```text
 //! a stage begins its parts ─► they end ─► the next stage, or one that goes back ─► … ─► the job ends
 //! ```
-//! A procedure advances at the end of every command, so it needs neither a client nor a particular leader. Its parts are
-//! ordinary jobs, which it begins with ordinary commands. In between, nothing else may begin a job of its application.
+//! A procedure advances at the end of every command, so it needs neither a client nor a particular leader. Its parts
+//! are ordinary jobs, which it begins with ordinary commands. Between them, nothing else may begin a job of its
+//! application.
 //!
-//! To add one, write its record in `records::procedures`, its stages in a file here, and its line in `next_stage`.
+//! To add a procedure, write its record in `records::procedures`, its stages in a file here, and its line in
+//! `next_stage_of`.
 
 pub mod first_start;
 pub(crate) mod rebalancing;
@@ -32,7 +34,7 @@ impl Procedure {
         Self { work, awaited: BTreeSet::new(), failure: None, is_aborted: false }
     }
 
-    /// True if nothing else may change its application.
+    /// True if nothing else may change the application while the procedure runs.
     const fn is_exclusive(&self) -> bool {
         match &self.work {
             Work::Return(_) => true,
@@ -41,19 +43,22 @@ impl Procedure {
         }
     }
 
-    /// True while it puts back what it has replaced.
+    /// True while a failed return puts back what it has replaced.
     pub(crate) fn is_going_back(&self) -> bool {
         matches!(&self.work, Work::Return(work) if work.cause.is_some())
     }
 
-    /// Stops waiting for the parts that have ended.
+    /// Stops waiting for the parts that have ended, and remembers the first failure among them.
     fn collect_parts(&mut self, state: &State) {
         self.awaited.retain(|id| {
             let Some(part) = state.job(*id) else {
                 return false;
             };
-            let aborted = || (part.state == JobState::Aborted).then(|| aborted(*id));
-            self.failure = self.failure.take().or_else(|| part.failure.clone()).or_else(aborted);
+
+            if self.failure.is_none() {
+                let was_aborted = part.state == JobState::Aborted;
+                self.failure = part.failure.clone().or_else(|| was_aborted.then(|| aborted(*id)));
+            }
             !part.state.is_final()
         });
     }
@@ -68,15 +73,21 @@ fn refused(rejection: Rejection) -> JobFailure {
     JobFailure::new(StepName::Stop, "refused", rejection.message)
 }
 
+/// A procedure that is about to begin, and its job.
+struct NewProcedure<'a> {
+    kind: JobKind,
+    steps: &'a [StepName],
+    target: VersionTarget,
+    work: Work,
+    /// The job counter from before the command. The jobs that the command has begun since then become parts.
+    last_job: u64,
+}
+
 impl Transition<'_> {
-    /// Creates the job of a procedure. The jobs that this command has begun after `last_job` become its parts.
-    fn begin_procedure(
-        &mut self,
-        (kind, steps): (JobKind, &[StepName]),
-        target: VersionTarget,
-        work: Work,
-        last_job: u64,
-    ) -> Outcome {
+    /// Creates the job of a procedure, and begins its first step.
+    fn begin_procedure(&mut self, procedure: NewProcedure<'_>) -> Outcome {
+        let NewProcedure { kind, steps, target, work, last_job } = procedure;
+
         let outcome = self.add_job(kind, target, steps);
         if let Outcome::Job { job, .. } = outcome {
             if let Some(first) = steps.first() {
@@ -94,7 +105,7 @@ impl Transition<'_> {
         }
     }
 
-    /// Returns true if something has happened.
+    /// Returns true if the procedure has made progress or has begun a job.
     fn advance_procedure(&mut self, job: JobId) -> bool {
         let last_job = self.state.counters.job;
         let result = self.within_procedure(job, |change, procedure| {
@@ -102,6 +113,7 @@ impl Transition<'_> {
             if !procedure.awaited.is_empty() {
                 return Err(RejectionCode::Busy.with(""));
             }
+
             change.next_stage_of(job, procedure).or_else(|rejection| {
                 if rejection.code == RejectionCode::Busy {
                     return Err(rejection);
@@ -110,29 +122,34 @@ impl Transition<'_> {
                 Ok(Progress::Continued)
             })
         });
+
         let has_advanced = result.is_ok() || self.state.counters.job != last_job;
-        if let Some((id, _)) = self.target_of(job)
+        if let Some((application, _)) = self.target_of(job)
             && has_advanced
         {
-            self.settle(id);
-            self.end_resuming(id);
+            self.settle(application);
+            self.end_resuming(application);
             self.settle_data_jobs();
         }
         has_advanced
     }
 
-    /// Begins the next stage. Fails as busy if that must wait. Given a failure, a stage must not be refused again.
+    /// Begins the next stage, or fails as busy if it must wait. A refusal comes back to the stage as a failure, so a
+    /// stage that is given a failure must not be refused again.
     fn next_stage_of(&mut self, job: JobId, procedure: &mut Procedure) -> Result<Progress, Rejection> {
         if procedure.is_aborted {
             procedure.failure.get_or_insert_with(|| aborted(job));
         }
-        let (failure, is_aborted) = (procedure.failure.clone(), procedure.is_aborted);
+
+        let failure = procedure.failure.clone();
+        let is_aborted = procedure.is_aborted;
         let progress = match &mut procedure.work {
             Work::Return(work) => self.advance_return(job, work, failure),
             Work::Restore(work) => self.advance_restore(job, work, failure),
             Work::Rebalance(work) => self.advance_rebalancing(job, work, failure),
-            Work::FirstStart(work) => self.advance_first_start(job, work, (failure, is_aborted)),
+            Work::FirstStart(work) => self.advance_first_start(job, work, failure, is_aborted),
         }?;
+
         procedure.failure = None;
         Ok(progress)
     }
@@ -143,16 +160,22 @@ impl Transition<'_> {
         job: JobId,
         act: impl FnOnce(&mut Self, &mut Procedure) -> Result<Progress, Rejection>,
     ) -> Result<(), Rejection> {
-        let procedure = self.state.procedures.remove(&job);
-        let mut procedure = procedure.ok_or_else(|| stale(format!("job {job} has ended")))?;
-        let (last_job, record) = (self.state.counters.job, self.state.job(job));
-        let (id, author) = record.map(|job| (job.application, job.by.clone())).unzip();
-        let by = std::mem::replace(&mut self.by, author.flatten());
-        if let Some(application) = id.and_then(|id| self.state.applications.get_mut(&id)) {
-            application.procedure.take_if(|own| *own == job);
+        let mut procedure = self.state.procedures.remove(&job).ok_or_else(|| stale(format!("job {job} has ended")))?;
+        let last_job = self.state.counters.job;
+
+        let application = self.state.job(job).map(|job| job.application);
+        let author = self.state.job(job).and_then(|job| job.by.clone());
+        let previous_author = std::mem::replace(&mut self.by, author);
+        if let Some(id) = application
+            && let Some(application) = self.state.applications.get_mut(&id)
+            && application.procedure == Some(job)
+        {
+            application.procedure = None;
         }
+
         let result = act(self, &mut procedure);
-        self.by = by;
+        self.by = previous_author;
+
         if let Ok(Progress::Ended(failure)) = result {
             self.end_procedure(job, &procedure, failure);
             return Ok(());
@@ -161,9 +184,10 @@ impl Transition<'_> {
         result.map(drop)
     }
 
+    /// Stores a procedure, and adds the jobs that were begun after `last_job` to its parts.
     fn store_procedure(&mut self, job: JobId, mut procedure: Procedure, last_job: u64) {
-        let begun = self.state.jobs.range(JobId(last_job.saturating_add(1))..);
-        for part in Vec::from_iter(begun.map(|(id, _)| *id).filter(|id| *id != job)) {
+        let new_jobs = self.state.jobs.range(JobId(last_job.saturating_add(1))..);
+        for part in Vec::from_iter(new_jobs.map(|(id, _)| *id).filter(|id| *id != job)) {
             procedure.awaited.insert(part);
             if let Some(record) = self.job(part) {
                 record.job.parent = Some(job);
@@ -172,6 +196,7 @@ impl Transition<'_> {
                 record.job.parts.push(part);
             }
         }
+
         let id = self.state.job(job).map(|job| job.application);
         // Waiting is no change of the application, so the planner is not woken.
         if let Some(application) = id.and_then(|id| self.state.applications.get_mut(&id))
@@ -179,25 +204,29 @@ impl Transition<'_> {
         {
             application.procedure = Some(job);
         }
+
         self.state.procedures.insert(job, procedure);
     }
 
-    /// Ends the running step of a procedure, and begins another.
+    /// Ends the running step of a procedure, and begins the step with this name.
     fn enter_step(&mut self, job: JobId, name: StepName) {
         let now = self.now();
         let Some(steps) = self.job(job).map(|record| &mut record.job.steps) else {
             return;
         };
+
         if steps.iter().all(|step| step.name != name) {
             steps.push(waiting_step(name));
         }
+
         for step in steps {
             step.started.get_or_insert(now);
             if step.name == name {
                 step.state = JobState::Running;
                 return;
             }
-            (step.state, step.ended) = (JobState::Succeeded, step.ended.or(Some(now)));
+            step.state = JobState::Succeeded;
+            step.ended.get_or_insert(now);
         }
     }
 
@@ -215,28 +244,36 @@ impl Transition<'_> {
             Some(_) if procedure.is_aborted => JobState::Aborted,
             Some(_) => JobState::Failed,
         };
-        let step = record.step();
+        let running_step = record.step();
+
         let job = &mut record.job;
-        (job.state, job.finished) = (state, Some(now));
-        job.failure = failure
-            .filter(|_| state == JobState::Failed)
-            .map(|failure| JobFailure { step: step.unwrap_or(failure.step), ..failure });
-        for entry in job.steps.iter_mut().filter(|entry| !entry.state.is_final()) {
-            let is_skipped = state != JobState::Succeeded && Some(entry.name) != step;
-            entry.state = if is_skipped { JobState::Aborted } else { state };
-            entry.ended = entry.started.map(|_| now);
+        job.state = state;
+        job.finished = Some(now);
+        job.failure = if state == JobState::Failed {
+            failure.map(|failure| JobFailure { step: running_step.unwrap_or(failure.step), ..failure })
+        } else {
+            None
+        };
+
+        for step in job.steps.iter_mut().filter(|step| !step.state.is_final()) {
+            let is_skipped = state != JobState::Succeeded && Some(step.name) != running_step;
+            step.state = if is_skipped { JobState::Aborted } else { state };
+            step.ended = step.started.is_some().then_some(now);
         }
     }
 
     /// Aborts the parts of a procedure, which then goes back. A part that can no longer be aborted ends first.
     pub(crate) fn abort_procedure(&mut self, job: JobId) -> Result<Outcome, Rejection> {
-        let procedure = self.state.procedures.get_mut(&job);
-        let procedure = procedure.ok_or_else(|| stale(format!("job {job} has ended")))?;
+        let procedure = self.state.procedures.get_mut(&job).ok_or_else(|| stale(format!("job {job} has ended")))?;
         // A second abort must not interrupt the way back.
-        if !std::mem::replace(&mut procedure.is_aborted, true) {
-            for job in procedure.awaited.clone() {
-                AbortJob { job }.apply(self).unwrap_or(Outcome::Done);
-            }
+        if procedure.is_aborted {
+            return Ok(Outcome::Done);
+        }
+
+        procedure.is_aborted = true;
+        for part in procedure.awaited.clone() {
+            // A part that refuses the abort is still awaited.
+            AbortJob { job: part }.apply(self).unwrap_or(Outcome::Done);
         }
         Ok(Outcome::Done)
     }
@@ -244,8 +281,8 @@ impl Transition<'_> {
 
 impl State {
     fn has_last_part_succeeded(&self, job: JobId) -> bool {
-        let last = self.job(job).and_then(|job| self.job(*job.parts.last()?));
-        last.is_some_and(|part| part.state == JobState::Succeeded)
+        let last_part = self.job(job).and_then(|job| self.job(*job.parts.last()?));
+        last_part.is_some_and(|part| part.state == JobState::Succeeded)
     }
 
     /// The parts that a procedure waits for; none for another job.

@@ -1,11 +1,12 @@
-//! Protected applications: whatever a token does to one can be undone for a week.
+//! Protected applications: whatever a token does to such an application can be undone for a week.
 //!
 //! ```text
-//! a request that may write to data ──► MakePoint, after backups if needed ──► the request
-//! one that would end the guarantee ──► AskApproval ──► Approve ──► the same request ──► UseApproval
+//! a request that may write to data ────────► MakePoint, after backups if needed ──► the request
+//! a request that would end the guarantee ──► AskApproval ──► DecideApproval ──► the same request ──► UseApproval
 //! ```
-//! `policy` says which endpoints are of which kind, and `pacemaker/src/http/protection` applies that. This file begins and ends a
-//! protection; read `changes`, `plan`, `points` and `approvals` next. `procedures::returning` restores a point.
+//! `policy` says which endpoints are of which kind, and `pacemaker/src/http/protection` applies that. This file begins
+//! and ends a protection; read `changes`, `plan`, `points` and `approvals` next. `procedures::returning` restores a
+//! point.
 
 pub(crate) mod approvals;
 mod budget;
@@ -48,7 +49,7 @@ pub struct Protect {
 /// Replaces the approvers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SetApprovers {
-    /// The new ones.
+    /// The new approvers.
     pub approvers: BTreeSet<UserName>,
 }
 
@@ -64,9 +65,11 @@ impl LogCommand for Protect {
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
-        let (since, state) = (change.now(), &mut *change.state);
+        let since = change.now();
+        let state = &mut *change.state;
         let application = state.find_application(self.application)?;
         application.check_not_managed()?;
+
         match &self.approvers {
             Some(_) if application.followed.is_some() => {
                 let reason = "a preview cannot be protected, because it is deleted with its pull request";
@@ -75,23 +78,28 @@ impl LogCommand for Protect {
             Some(approvers) if !state.has_protection() => state.set_approvers(approvers)?,
             Some(approvers) if !approvers.is_empty() && *approvers != state.approvals.approvers => {
                 return Err(RejectionCode::Invalid.with(
-                    "all protected applications have the same approvers: leave them out, or change them with `pm protect --approver NAME`",
+                    "all protected applications have the same approvers: \
+                     leave them out, or change them with `pm protect --approver NAME`",
                 ));
             }
             Some(_) | None => {}
         }
+
         let uncovered = state.services_without_backups(state.find_application(self.application)?);
         let accepted = state.supports(Feature::WholePoints).then_some(uncovered);
         if let Some(application) = change.application(self.application) {
-            let known = application.protection.take();
-            let mut protection = known.unwrap_or_else(|| Box::new(Protection { since, ..Protection::default() }));
-            // Any token may repeat this command, so it accepts no later services.
+            let mut protection = application
+                .protection
+                .take()
+                .unwrap_or_else(|| Box::new(Protection { since, ..Protection::default() }));
+            // Any token may repeat this command, so repeating it must not accept services that were added later.
             protection.accepted = protection.accepted.or(accepted);
             application.protection = self.approvers.is_some().then_some(protection);
             for backups in application.backups.values_mut() {
                 backups.is_protected = self.approvers.is_some();
             }
         }
+
         Ok(Outcome::Done)
     }
 }
@@ -116,12 +124,14 @@ impl LogCommand for SetApprovers {
 }
 
 impl State {
-    /// Also revokes what a token may have prepared: invitations of the approvers, join tokens, and earlier approvals.
+    /// Sets the approvers, and revokes what a token may have prepared: invitations of the approvers, join tokens, and
+    /// earlier approvals.
     fn set_approvers(&mut self, approvers: &BTreeSet<UserName>) -> Result<(), Rejection> {
         if approvers.is_empty() {
             let reason = "protection needs a user who approves risky requests: add `--approver NAME`";
             return Err(RejectionCode::Invalid.with(reason));
         }
+
         let users = &mut self.people.persons;
         let has_signed_in = |name: &&UserName| users.get(name).is_some_and(|user| user.last_login.is_some());
         if let Some(name) = approvers.iter().find(|name| !has_signed_in(name)) {
@@ -129,12 +139,14 @@ impl State {
                 "`{name}` is not a user who has signed in: run `pm user invite {name}`, and let them open the link"
             )));
         }
+
         for (_, user) in users.iter_mut().filter(|(name, _)| approvers.contains(name)) {
             user.invitation = None;
         }
         if let Some(cluster) = &mut self.cluster {
             cluster.join_tokens.retain(|_, grant| grant.used_by.is_some());
         }
+
         self.approvals.approvers.clone_from(approvers);
         self.approvals.requests.clear();
         Ok(())
@@ -142,8 +154,7 @@ impl State {
 
     /// The protected applications.
     pub fn protected(&self) -> impl Iterator<Item = &Application> {
-        let all = self.applications.values();
-        all.filter(|application| application.protection.is_some())
+        self.applications.values().filter(|application| application.protection.is_some())
     }
 
     /// True if any application is protected.
@@ -156,24 +167,29 @@ impl State {
         self.approvals.approvers.contains(name) && self.has_protection()
     }
 
-    /// The protected application that this one is, or whose managed server it is.
+    /// The application itself, or its owner if it is a managed server, provided that it is protected.
     pub fn protected_owner(&self, id: ApplicationId) -> Option<ApplicationId> {
         let owner = self.applications.get(&self.owner_or_self(id))?;
         owner.protection.is_some().then_some(owner.id)
     }
 
-    /// The protected applications whose data the processes of this one can write to.
+    /// The protected applications whose data the processes of an application can write to.
     pub fn protected_within_reach(&self, id: ApplicationId) -> BTreeSet<ApplicationId> {
-        let borrower = self.applications.get(&id).into_iter();
-        let lenders = borrower.flat_map(|borrower| borrower.borrowed.values());
-        let all = lenders.map(|service| service.application).chain([id]);
-        all.filter_map(|id| self.protected_owner(id)).collect()
+        self.applications
+            .get(&id)
+            .into_iter()
+            .flat_map(|borrower| borrower.borrowed.values())
+            .map(|service| service.application)
+            .chain([id])
+            .filter_map(|id| self.protected_owner(id))
+            .collect()
     }
 
     /// True if a node has the live data of a protected application.
     pub fn has_protected_data(&self, node: NodeId) -> bool {
-        let mut all = self.applications.values();
-        all.any(|application| application.data_node == Some(node) && self.protected_owner(application.id).is_some())
+        self.applications
+            .values()
+            .any(|application| application.data_node == Some(node) && self.protected_owner(application.id).is_some())
     }
 
     /// A point of the last week.
@@ -183,11 +199,10 @@ impl State {
         number: u64,
         now: Timestamp,
     ) -> Result<&'a ReturnPoint, Rejection> {
-        let point = application.point(number);
-        point.filter(|point| now.since(point.at) <= PROTECTED_PERIOD).ok_or_else(|| {
-            let typed = self.typed(application.id);
+        application.point(number).filter(|point| now.since(point.at) <= PROTECTED_PERIOD).ok_or_else(|| {
+            let name = self.application_argument(application.id);
             RejectionCode::Invalid
-                .with(format!("there is no point {number} from the last week: `pm protect {typed}` lists the points"))
+                .with(format!("there is no point {number} from the last week: `pm protect {name}` lists the points"))
         })
     }
 
@@ -200,9 +215,11 @@ impl State {
         let Some(protection) = &application.protection else {
             return Ok(ProtectionView::default());
         };
+
         let mut points = protection.points.clone();
         points.retain(|point| now.since(point.at) <= PROTECTED_PERIOD);
         let requests = self.open_requests(now).filter(|request| request.scope == Scope::Application(id));
+
         Ok(ProtectionView {
             since: Some(protection.since),
             approvers: self.approvals.approvers.clone(),

@@ -34,24 +34,25 @@ impl LogCommand for SetRegistry {
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
-        let Some(workspace) = change.state.workspace_by_stub(&self.workspace).map(|one| one.id) else {
+        let Some(workspace) = change.state.workspace_by_stub(&self.workspace).map(|workspace| workspace.id) else {
             let reason = format!("there is no workspace `{}`", self.workspace);
             return Err(RejectionCode::WorkspaceNotFound.with(reason));
         };
+
         let mut entries = change.state.registries.get(&workspace).cloned().unwrap_or_default();
-        match &self.registry {
-            Some(registry) => drop(entries.insert(self.host.clone(), registry.clone())),
-            None if entries.remove(&self.host).is_some() => {}
-            None => {
-                let reason =
-                    format!("the workspace has no registry {}: `pm workspace registry list` shows them", self.host);
-                return Err(RejectionCode::Invalid.with(reason));
-            }
+        if let Some(registry) = &self.registry {
+            entries.insert(self.host.clone(), registry.clone());
+        } else if entries.remove(&self.host).is_none() {
+            let reason =
+                format!("the workspace has no registry {}: `pm workspace registry list` shows them", self.host);
+            return Err(RejectionCode::Invalid.with(reason));
         }
+
         if entries.len() > REGISTRIES_PER_WORKSPACE_MAX {
             let reason = format!("a workspace can have at most {REGISTRIES_PER_WORKSPACE_MAX} registries");
             return Err(RejectionCode::LimitExceeded.with(reason));
         }
+
         change.state.registries.insert(workspace, entries);
         change.state.registries.retain(|_, entries| !entries.is_empty());
         Ok(Outcome::Done)
@@ -61,7 +62,7 @@ impl LogCommand for SetRegistry {
 impl State {
     /// The registries of a workspace, each with its sealed access.
     pub fn registries(&self, workspace: &WorkspaceStub) -> impl Iterator<Item = (RegistryView, &Sealed)> {
-        let id = self.workspace_by_stub(workspace).map(|one| one.id);
+        let id = self.workspace_by_stub(workspace).map(|workspace| workspace.id);
         id.into_iter().flat_map(|id| self.registries_of(id)).map(|(host, registry)| {
             let view = RegistryView {
                 registry: host.clone(),

@@ -1,7 +1,7 @@
 //! Releases: a version with the settings that it runs with.
 //!
-//! Each is a separate [`Version`](crate::records::applications::Version) that repeats the deployed one. So it is started,
-//! checked, routed, kept warm and rolled back like any other.
+//! Each release is a separate [`Version`](crate::records::applications::Version) that repeats the deployed version, so
+//! it is started, checked, routed, kept warm and rolled back like any other version.
 
 pub(crate) mod change;
 mod overrides;
@@ -12,4 +12,4 @@ mod untouched;
 
 pub use self::change::SettingChanges;
 pub use self::reveal::SealedVariables;
-pub(crate) use self::settings::add_to;
+pub(crate) use self::settings::apply_settings;

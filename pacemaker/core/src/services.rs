@@ -3,9 +3,9 @@
 //! ```text
 //! a job's step `services` ──service_work──► the leader asks providers ──► RecordServices ──► the job goes on
 //! ```
-//! A deployment creates services, or changes them to match its manifest. A deletion removes them with their data. A
-//! service that a later manifest omits stays until then. If the leader dies between the work and its record, the next
-//! one repeats the work. Backups, standbys and moves of their data are in `data`.
+//! A deployment creates services, or changes them to match its manifest. Deleting the application removes them with
+//! their data. A service that a later manifest omits stays until then. If the leader dies between the work and its
+//! record, the next leader repeats the work. Backups, standbys and moves of their data are in `data`.
 
 pub(crate) mod attached;
 pub(crate) mod cleanup;
@@ -32,7 +32,7 @@ use serde_json::Value;
 use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::{Application, Version, VersionTarget};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode, stale};
-use crate::releases::add_to;
+use crate::releases::apply_settings;
 use crate::state::State;
 use crate::transition::Transition;
 
@@ -82,11 +82,13 @@ impl LogCommand for RecordServices {
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
-        let record = change.state.jobs.get(&self.job);
-        let record = record.filter(|record| record.step() == Some(StepName::Services));
-        let Some((kind, target)) = record.map(|record| (record.job.kind, record.target())) else {
+        let Some(record) = change.state.jobs.get(&self.job).filter(|record| record.step() == Some(StepName::Services))
+        else {
             return Err(stale(format!("job {} is not waiting for services", self.job)));
         };
+        let kind = record.job.kind;
+        let target = record.target();
+
         if kind == JobKind::Delete {
             change.keep_final_backups(target.application, |_| true);
             if let Some(application) = change.application(target.application) {
@@ -98,6 +100,7 @@ impl LogCommand for RecordServices {
                 version.credentials = Some(credentials);
             }
         }
+
         Ok(Outcome::Done)
     }
 }
@@ -105,16 +108,17 @@ impl LogCommand for RecordServices {
 impl State {
     /// True while a job waits for services.
     pub fn waits_for_services(&self, job: JobId) -> bool {
-        let record = self.jobs.get(&job);
-        record.is_some_and(|record| record.step() == Some(StepName::Services))
+        self.jobs.get(&job).is_some_and(|record| record.step() == Some(StepName::Services))
     }
 
     /// The work of providers for the applications that have changed since `since`.
     pub fn service_work(&self, since: Generation) -> Vec<ServiceWork> {
         let next = Generation(since.0.saturating_add(1));
-        let changed = self.changed_applications.range((next, ApplicationId(0))..);
-        let changed = changed.filter_map(|(_, id)| self.applications.get(id));
-        changed.filter_map(|one| self.work_for(one)).collect()
+        self.changed_applications
+            .range((next, ApplicationId(0))..)
+            .filter_map(|(_, id)| self.applications.get(id))
+            .filter_map(|application| self.work_for(application))
+            .collect()
     }
 
     fn work_for(&self, application: &Application) -> Option<ServiceWork> {
@@ -122,17 +126,20 @@ impl State {
         if record.step() != Some(StepName::Services) {
             return None;
         }
+
         let (goal, services) = if record.job.kind == JobKind::Delete {
             (ServiceGoal::Absent, application.services.clone())
         } else {
             let version = application.versions.get(&record.job.version_number)?;
-            // A rollback may need a service that is still being deleted. That cleanup would delete the new one too.
-            let is_being_deleted = |service: &ServiceSpec| application.going.iter().any(|old| old.name == service.name);
+            // A rollback may need a service that is still being deleted. That cleanup would delete the new service too.
+            let is_being_deleted =
+                |service: &ServiceSpec| application.services_being_removed.iter().any(|old| old.name == service.name);
             if version.spec.services.iter().any(is_being_deleted) {
                 return None;
             }
             (ServiceGoal::Present, version.spec.services.clone())
         };
+
         Some(ServiceWork {
             job: record.job.id,
             application: application.id,
@@ -147,18 +154,16 @@ impl State {
 impl Application {
     /// The number of the valid password of each service.
     pub fn passwords(&self) -> BTreeMap<ServiceName, u32> {
-        let rotations = self.rotations.iter();
-        rotations.map(|(name, rotation)| (name.clone(), rotation.number)).collect()
+        self.rotations.iter().map(|(name, rotation)| (name.clone(), rotation.number)).collect()
     }
 
     /// The names of a version's directories on their node.
     pub(crate) fn directories_of(&self, version: &Version) -> Vec<String> {
-        let directories = version.directories();
-        directories.map(|service| self.directory(&service.name)).collect()
+        version.directories().map(|service| self.directory(&service.name)).collect()
     }
 
-    /// The name of a directory on its node. A directory has no password, so its rotation counts how often one with
-    /// this name was deleted.
+    /// The name of a directory on its node. A directory has no password, so its rotation counts how often a directory
+    /// with this name was deleted.
     pub(crate) fn directory(&self, service: &ServiceName) -> String {
         let rotation = self.rotations.get(service);
         directory_name(service, rotation.map_or(0, |rotation| rotation.number))
@@ -169,12 +174,17 @@ impl Transition<'_> {
     /// Copies the addresses and credentials of servers from the current version to all others, so that a rollback
     /// finds the servers where they are now.
     pub(crate) fn share_credentials(&mut self, id: ApplicationId) {
-        let application = self.state.applications.get(&id);
-        let current = application.and_then(Application::current_version);
-        let provisioned = current.filter(|version| !version.spec.services.is_empty());
-        let Some(credentials) = provisioned.and_then(|version| version.credentials.clone()) else {
+        let credentials = self
+            .state
+            .applications
+            .get(&id)
+            .and_then(Application::current_version)
+            .filter(|version| !version.spec.services.is_empty())
+            .and_then(|version| version.credentials.clone());
+        let Some(credentials) = credentials else {
             return;
         };
+
         if let Some(application) = self.application(id) {
             for version in application.versions.values_mut() {
                 version.adopt_credentials(&credentials);
@@ -190,11 +200,13 @@ impl Transition<'_> {
         let Some(application) = self.application(target.application) else {
             return;
         };
+
         for service in services {
-            let is_same = |known: &ServiceSpec| known.name == service.name && known.plugin == service.plugin;
-            application.services.retain(|known| !is_same(known));
+            let is_same = |recorded: &ServiceSpec| recorded.name == service.name && recorded.plugin == service.plugin;
+            application.services.retain(|recorded| !is_same(recorded));
             application.services.push(service);
         }
+
         self.inherit_final_backups(target.application);
     }
 }
@@ -202,22 +214,22 @@ impl Transition<'_> {
 impl Version {
     /// Copies the credentials of servers that another version also uses.
     fn adopt_credentials(&mut self, newer: &ServiceCredentials) {
-        let provisioned = self.spec.services.iter();
-        let provisioned = provisioned.filter(|service| serverless().all(|free| free != service.plugin.as_str()));
-        for service in provisioned {
+        let services_with_servers =
+            self.spec.services.iter().filter(|service| serverless().all(|plugin| plugin != service.plugin.as_str()));
+
+        for service in services_with_servers {
             let name = service.name.as_str();
-            let known = self.credentials.as_mut().and_then(|known| known.get_mut(name));
-            let provider = Some(service.plugin.as_str());
-            let newer =
-                newer.get(name).filter(|newer| newer.reveal().get("provider").and_then(Value::as_str) == provider);
-            if let Some((known, newer)) = known.zip(newer) {
-                known.clone_from(newer);
+            if let Some(old) = self.credentials.as_mut().and_then(|credentials| credentials.get_mut(name))
+                && let Some(new) = newer.get(name)
+                && new.reveal().get("provider").and_then(Value::as_str) == Some(service.plugin.as_str())
+            {
+                old.clone_from(new);
             }
         }
     }
 
     /// Adds the variables of its services to those of its manifest, and then the settings, which override both.
-    /// Returns the names of the sealed ones.
+    /// Returns the names of the sealed values.
     pub(crate) fn add_variables(
         &self,
         env: &mut BTreeMap<String, String>,
@@ -228,14 +240,13 @@ impl Version {
         for (name, sealed) in &self.workspace_secrets {
             settings.all.entry(name.clone()).or_insert_with(|| crate::records::settings::Value::Secret(sealed.clone()));
         }
-        add_to(env, &settings, instance_type)
+        apply_settings(env, &settings, instance_type)
     }
 
     /// The content of `PM_SERVICES`. With the first protocol version, no services were created, so their parameters in
     /// the manifest are used.
     pub(crate) fn service_credentials(&self) -> ServiceCredentials {
-        let provisioned = self.credentials.clone();
-        provisioned.unwrap_or_else(|| service_credentials(&self.spec.services))
+        self.credentials.clone().unwrap_or_else(|| service_credentials(&self.spec.services))
     }
 }
 
@@ -244,8 +255,9 @@ pub(crate) fn check_service(application: &Application, service: &ServiceName) ->
     if application.services.iter().any(|spec| spec.name == *service) {
         return Ok(());
     }
-    let known: Vec<&str> = application.services.iter().map(|spec| spec.name.as_str()).collect();
-    let available = join_or(&known, ", ", "none");
+
+    let names: Vec<&str> = application.services.iter().map(|spec| spec.name.as_str()).collect();
+    let available = join_or(&names, ", ", "none");
     let reason = format!("`{}` has no service `{service}`; it has {available}", application.name);
     Err(RejectionCode::Invalid.with(reason))
 }

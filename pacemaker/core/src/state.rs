@@ -44,7 +44,8 @@ use crate::records::users::{AccessToken, Change, Users};
 /// The snapshot has a protocol version that this program does not support.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "the snapshot has protocol version {found}, but this program only supports versions 1 to {}: install a newer program",
+    "the snapshot has protocol version {found}, but this program only supports versions 1 to {}: \
+     install a newer program",
     ProtocolVersion::CURRENT
 )]
 pub struct FormatError {
@@ -52,7 +53,7 @@ pub struct FormatError {
     pub found: ProtocolVersion,
 }
 
-/// Reads the active protocol version, and refuses a later one, whose state could only be read in part.
+/// Reads the active protocol version, and refuses a later version, whose state could only be read in part.
 fn known_protocol<'de, D: Deserializer<'de>>(deserializer: D) -> Result<ProtocolVersion, D::Error> {
     let found = ProtocolVersion::deserialize(deserializer)?;
     if (ProtocolVersion::FIRST..=ProtocolVersion::CURRENT).contains(&found) {
@@ -65,8 +66,8 @@ fn known_protocol<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Protocol
 /// The replicated state.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct State {
-    /// The active protocol version: commands, fields and rules of later ones have no effect yet. It is also the format
-    /// of a snapshot, so programs that do not support it refuse to read one.
+    /// The active protocol version: commands, fields and rules of later versions have no effect yet. It is also the
+    /// format of a snapshot, so programs that do not support this version refuse to read the snapshot.
     #[serde(rename = "format", deserialize_with = "known_protocol")]
     pub(crate) protocol: ProtocolVersion,
     /// The log index of the last accepted command.
@@ -99,15 +100,15 @@ pub struct State {
     /// The log index of the last change to each application's part of `table`.
     #[serde(default)]
     pub(crate) route_changes: BTreeMap<ApplicationId, Generation>,
-    /// The same in the order of the changes.
+    /// The entries of `route_changes`, in the order of the changes.
     #[serde(default)]
     pub(crate) changed_routes: BTreeSet<(Generation, ApplicationId)>,
     /// Applications in the order of their last changes, for planners.
     #[serde(default)]
     pub(crate) changed_applications: BTreeSet<(Generation, ApplicationId)>,
     /// The properties of nodes that are needed most often. If a node is missing here, `nodes` has it.
-    #[serde(default)]
-    pub(crate) briefs: BTreeMap<NodeId, NodeSummary>,
+    #[serde(rename = "briefs", default)]
+    pub(crate) node_summaries: BTreeMap<NodeId, NodeSummary>,
     /// Nodes in the order of their last changes, for planners.
     #[serde(default)]
     pub(crate) changed_nodes: BTreeSet<(Generation, NodeId)>,
@@ -132,7 +133,7 @@ pub struct State {
     /// The services that administrators offer.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) offers: Offers,
-    /// Applications that use services of others.
+    /// Applications that use services of other applications.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) borrowers: BTreeSet<ApplicationId>,
     /// Where backups are kept.
@@ -164,7 +165,7 @@ pub struct State {
     pub(crate) changes: VecDeque<Change>,
     /// The outcomes of commands with an idempotency key.
     pub(crate) once: BTreeMap<String, OnceRecord>,
-    /// The keys in the order of their arrival, by log index.
+    /// The idempotency keys in the order of their arrival, by log index.
     pub(crate) once_order: BTreeMap<Generation, String>,
     /// The backups, restores and moves that are in progress.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -187,9 +188,18 @@ pub struct State {
     /// The approvers of protected applications, and the requests that wait for them.
     #[serde(default, skip_serializing_if = "common::rules::is_default")]
     pub(crate) approvals: Approvals,
-    /// True if a node was removed while the cluster had enough pacemakers to survive the loss of one.
+    /// True if a node was removed while the cluster had enough pacemakers to survive the loss of one of them.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) was_redundant: bool,
+}
+
+/// The ID and hostname of a cluster.
+#[derive(Clone, Copy, Debug)]
+pub struct ClusterNames<'a> {
+    /// The cluster's ID.
+    pub id: &'a str,
+    /// The cluster's hostname.
+    pub hostname: &'a str,
 }
 
 impl State {
@@ -209,9 +219,9 @@ impl State {
     }
 
     /// The ID and hostname of the cluster.
-    pub fn cluster(&self) -> Option<(&str, &str)> {
+    pub fn cluster(&self) -> Option<ClusterNames<'_>> {
         let cluster = self.cluster.as_ref()?;
-        Some((&cluster.id, &cluster.hostname))
+        Some(ClusterNames { id: &cluster.id, hostname: &cluster.hostname })
     }
 
     /// The cluster's time limits.
@@ -226,7 +236,7 @@ impl State {
 
     /// The log index of the last accepted command.
     ///
-    /// A refused command changes nothing, not even this. The shell itself keeps the last applied entry for Raft.
+    /// A refused command changes nothing, not even this index. The shell itself keeps the last applied entry for Raft.
     pub fn applied(&self) -> Generation {
         self.applied
     }
@@ -287,7 +297,7 @@ impl State {
         self.nodes.get(&node).map_or(0, |node| node.instances.len())
     }
 
-    /// Join tokens by the SHA-256 of their secret. Used and expired ones are included for a while.
+    /// Join tokens by the SHA-256 of their secret. Used and expired tokens are included for a while.
     pub fn join_tokens(&self) -> Option<&BTreeMap<String, JoinGrant>> {
         Some(&self.cluster.as_ref()?.join_tokens)
     }
@@ -317,7 +327,8 @@ impl State {
         self.visible_jobs(application, before, |_| true, limit, |_| true)
     }
 
-    /// The same for applications for which `is_visible` returns true. A job stands for its parts.
+    /// Like [`Self::jobs`], but only the listed kinds of jobs, and only those of visible applications. A listed job
+    /// stands for its parts, which are left out.
     pub fn visible_jobs(
         &self,
         application: Option<ApplicationId>,
@@ -340,13 +351,17 @@ impl State {
             .collect()
     }
 
-    /// The node that has the log of an instance, even of a removed one. The node may have been removed too.
+    /// The node that has the log of an instance, even if the instance was removed. The node may have been removed too.
     pub fn log_node(&self, instance: InstanceId) -> Option<NodeId> {
-        let placed = self.instances.get(&instance).map(|placed| placed.node);
-        placed.or_else(|| {
-            let mut gone = self.applications.values().flat_map(|one| &one.gone);
-            Some(gone.find(|gone| gone.id == instance)?.node)
-        })
+        if let Some(placed) = self.instances.get(&instance) {
+            return Some(placed.node);
+        }
+
+        self.applications
+            .values()
+            .flat_map(|application| &application.gone)
+            .find(|gone| gone.id == instance)
+            .map(|gone| gone.node)
     }
 
     /// The reporting roles of a node that have been silent for longer than the TTL.
@@ -371,13 +386,12 @@ impl State {
     }
 
     pub(crate) fn node_summary(&self, node: NodeId) -> Option<NodeSummary> {
-        let cached = self.briefs.get(&node).copied();
-        cached.or_else(|| self.nodes.get(&node).map(NodeSummary::from))
+        self.node_summaries.get(&node).copied().or_else(|| self.nodes.get(&node).map(NodeSummary::from))
     }
 
     /// True while an administrator drains a node, even if it is silent.
     pub fn is_draining(&self, node: NodeId) -> bool {
-        self.node_summary(node).is_some_and(|brief| brief.is_draining)
+        self.node_summary(node).is_some_and(|summary| summary.is_draining)
     }
 
     /// The number of a node's instances that should run but do not yet.
@@ -397,8 +411,7 @@ impl State {
 
     /// The versions of an application; none if it does not exist.
     pub fn versions_of(&self, id: ApplicationId) -> impl DoubleEndedIterator<Item = &Version> {
-        let found = self.applications.get(&id).into_iter();
-        found.flat_map(|application| application.versions.values())
+        self.applications.get(&id).into_iter().flat_map(|application| application.versions.values())
     }
 
     /// The service whose managed server this application is.
@@ -413,8 +426,7 @@ impl State {
 
     /// The versions of all applications.
     pub(crate) fn all_versions(&self) -> impl Iterator<Item = &Version> {
-        let applications = self.applications.values();
-        applications.flat_map(|application| application.versions.values())
+        self.applications.values().flat_map(|application| application.versions.values())
     }
 
     /// The nodes that have a role, including the silent ones.
@@ -424,8 +436,7 @@ impl State {
 
     /// The instances that are placed on a node.
     pub(crate) fn instances_of_node(&self, node: &NodeRecord) -> impl Iterator<Item = &Instance> {
-        let ids = node.instances.iter();
-        ids.filter_map(|id| self.instances.get(id))
+        node.instances.iter().filter_map(|id| self.instances.get(id))
     }
 }
 

@@ -31,11 +31,15 @@ pub(crate) struct Transition<'a> {
     ctx: ApplyContext,
     /// The author of the change, if it is a user or a program.
     pub(crate) by: Option<String>,
+    /// The touched nodes as they were before the command. None for a node that did not exist.
     nodes: BTreeMap<NodeId, Option<NodeBefore>>,
     /// Touched nodes with other changes than a new instance.
     altered: BTreeSet<NodeId>,
+    /// The touched instances as they were before the command.
     instances: BTreeMap<InstanceId, Option<InstanceBefore>>,
+    /// The touched jobs as they were before the command.
     jobs: BTreeMap<JobId, Option<Job>>,
+    /// The applications whose record, instances or crons were touched.
     applications: BTreeSet<ApplicationId>,
     /// Touched applications whose own record may have changed, and not only their instances.
     rewritten: BTreeSet<ApplicationId>,
@@ -53,11 +57,22 @@ struct NodeBefore {
 /// The properties of an instance that its heart and routers depend on.
 #[derive(Debug, PartialEq, Eq)]
 struct InstanceBefore {
+    /// Its node and its goal, while it is part of that node's assignment.
     assigned: Option<(NodeId, InstanceGoal)>,
     application: ApplicationId,
-    /// Its state, its port, whether it is ready, and whether it is overloaded.
-    backend: Option<(InstanceState, Option<u16>, bool, bool)>,
+    /// Set while it is in the routing table.
+    backend: Option<Backend>,
+    /// Its node, while it counts as starting there.
     starting: Option<NodeId>,
+}
+
+/// The properties of an instance that its routes depend on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Backend {
+    state: InstanceState,
+    port: Option<u16>,
+    is_ready: bool,
+    is_overloaded: bool,
 }
 
 impl InstanceBefore {
@@ -65,12 +80,12 @@ impl InstanceBefore {
         Self {
             assigned: instance.assigned.then_some((instance.node, instance.goal)),
             application: instance.application,
-            backend: (instance.exposure == Exposure::In).then_some((
-                instance.seen.state,
-                instance.seen.port,
-                instance.seen.unready.is_none(),
-                instance.seen.is_overloaded,
-            )),
+            backend: (instance.exposure == Exposure::In).then_some(Backend {
+                state: instance.seen.state,
+                port: instance.seen.port,
+                is_ready: instance.seen.unready.is_none(),
+                is_overloaded: instance.seen.is_overloaded,
+            }),
             starting: instance.is_starting().then_some(instance.node),
         }
     }
@@ -92,7 +107,7 @@ impl<'a> Transition<'a> {
         }
     }
 
-    /// When the leader proposed this.
+    /// When the leader proposed this change.
     pub(crate) fn now(&self) -> Timestamp {
         self.ctx.now
     }
@@ -104,18 +119,28 @@ impl<'a> Transition<'a> {
 
     /// Returns a node whose assignment may change.
     pub(crate) fn node(&mut self, id: NodeId) -> Option<&mut NodeRecord> {
+        self.touch_node(id);
+        self.state.nodes.get_mut(&id)
+    }
+
+    /// Records that the assignment of a node may change. The node need not exist yet.
+    pub(crate) fn touch_node(&mut self, id: NodeId) {
         self.placing = None;
         self.snapshot_node(id);
         self.altered.insert(id);
-        self.state.nodes.get_mut(&id)
     }
 
     /// Returns an application whose routes may change.
     pub(crate) fn application(&mut self, id: ApplicationId) -> Option<&mut Application> {
+        self.touch_application(id);
+        self.state.applications.get_mut(&id)
+    }
+
+    /// Records that an application and its routes may change. The application need not exist yet.
+    pub(crate) fn touch_application(&mut self, id: ApplicationId) {
         self.placing = None;
         self.applications.insert(id);
         self.rewritten.insert(id);
-        self.state.applications.get_mut(&id)
     }
 
     /// Returns a version whose routes may change.
@@ -149,7 +174,9 @@ impl<'a> Transition<'a> {
     pub(crate) fn instance(&mut self, id: InstanceId) -> Option<&mut Instance> {
         self.placing = None;
         let instance = self.state.instances.get(&id)?;
-        let (node, application) = (instance.node, instance.application);
+        let node = instance.node;
+        let application = instance.application;
+
         self.snapshot_instance(id);
         self.snapshot_node(node);
         self.altered.insert(node);
@@ -166,20 +193,20 @@ impl<'a> Transition<'a> {
 
     /// Adds an instance to its node, its version and the state.
     pub(crate) fn insert_instance(&mut self, instance: Instance) {
-        let (id, application) = (instance.id, instance.application);
+        let id = instance.id;
+        let application = instance.application;
+
         self.snapshot_instance(id);
         self.snapshot_node(instance.node);
         self.assign_log_drains(application, instance.node);
         self.applications.insert(application);
+
         if let Some(node) = self.state.nodes.get_mut(&instance.node) {
             node.instances.insert(id);
         }
-        let version = self
-            .state
-            .applications
-            .get_mut(&application)
-            .and_then(|application| application.versions.get_mut(&instance.version));
-        if let Some(version) = version {
+        if let Some(application) = self.state.applications.get_mut(&application)
+            && let Some(version) = application.versions.get_mut(&instance.version)
+        {
             version.instances.insert(id);
         }
         self.state.instances.insert(id, instance);
@@ -190,8 +217,11 @@ impl<'a> Transition<'a> {
         let Some(instance) = self.state.instances.get(&id) else {
             return;
         };
-        let (node, application, version) = (instance.node, instance.application, instance.version);
+        let node = instance.node;
+        let application = instance.application;
+        let version = instance.version;
         let gone = self.gone_record(instance);
+
         self.snapshot_instance(id);
         if let Some(node) = self.node(node) {
             node.instances.remove(&id);
@@ -200,6 +230,7 @@ impl<'a> Transition<'a> {
             version.instances.remove(&id);
             version.adopted.remove(&id);
         }
+
         if let Some(gone) = gone
             && let Some(application) = self.application(application)
         {
@@ -207,6 +238,7 @@ impl<'a> Transition<'a> {
             let surplus = application.gone.len().saturating_sub(GONE_INSTANCES_KEPT);
             application.gone.drain(..surplus);
         }
+
         self.state.instances.remove(&id);
     }
 
@@ -228,8 +260,7 @@ impl<'a> Transition<'a> {
         self.rewritten.insert(id);
         self.remove_log_drains(id, |_| true);
         if let Some(application) = self.state.applications.remove(&id) {
-            let changed = (application.changed, id);
-            self.state.changed_applications.remove(&changed);
+            self.state.changed_applications.remove(&(application.changed, id));
         }
     }
 
@@ -238,7 +269,7 @@ impl<'a> Transition<'a> {
         self.placing = None;
         self.snapshot_node(id);
         self.state.nodes.remove(&id);
-        self.state.briefs.remove(&id);
+        self.state.node_summaries.remove(&id);
         self.state.network.tunnels.remove(&id);
         self.renew_firewalls();
     }
@@ -246,7 +277,7 @@ impl<'a> Transition<'a> {
     /// Updates the cached address and draining state of a node.
     pub(crate) fn update_summary(&mut self, id: NodeId) {
         if let Some(node) = self.state.nodes.get(&id) {
-            self.state.briefs.insert(id, NodeSummary::from(node));
+            self.state.node_summaries.insert(id, NodeSummary::from(node));
         }
     }
 
@@ -264,31 +295,37 @@ impl<'a> Transition<'a> {
 
     /// Changes the goal of an instance.
     pub(crate) fn set_goal(&mut self, id: InstanceId, goal: InstanceGoal, assigned: bool) {
-        let (index, now) = (self.index(), self.now());
-        let known = self.state.instances.get(&id);
-        let confinement = known.map(|known| self.state.confinement_on(known.node, known.application, known.version));
+        let index = self.index();
+        let now = self.now();
+        let instance = self.state.instances.get(&id);
+        let confinement =
+            instance.map(|instance| self.state.confinement_on(instance.node, instance.application, instance.version));
         let Some((instance, confinement)) = self.instance(id).zip(confinement) else {
             return;
         };
+
         let wanted_process = instance.wants_process();
         instance.goal = goal;
         instance.assigned = assigned;
         instance.goal_generation = index;
         instance.goal_at = now;
         instance.generation = index;
+
         if !wanted_process && instance.wants_process() {
             instance.confinement = confinement;
         }
-        // An instance without a process has none until its goal requires one.
+        // A quiet instance stays quiet until its goal requires a process.
         instance.quiet &= !wanted_process && !instance.wants_process();
     }
 
     /// Removes an instance from the routing table, or adds it.
     pub(crate) fn expose(&mut self, id: InstanceId, exposure: Exposure) {
-        let (index, now) = (self.index(), self.now());
+        let index = self.index();
+        let now = self.now();
         let Some(instance) = self.instance(id) else {
             return;
         };
+
         if instance.exposure == Exposure::In && exposure != Exposure::In {
             instance.draining_since = None;
             instance.left = index;
@@ -297,13 +334,15 @@ impl<'a> Transition<'a> {
         if exposure == Exposure::In {
             instance.draining_since = None;
         }
+
         instance.exposure = exposure;
         instance.generation = index;
     }
 
     /// Marks an instance as lost with its node.
     pub(crate) fn mark_lost(&mut self, id: InstanceId) {
-        let (index, now) = (self.index(), self.now());
+        let index = self.index();
+        let now = self.now();
         let Some(instance) = self.instance(id) else {
             return;
         };
@@ -314,7 +353,7 @@ impl<'a> Transition<'a> {
     }
 }
 
-/// A type whose instances are being placed, valid until anything else changes.
+/// A type whose instances are being placed, which is cached until anything else changes.
 #[derive(Debug)]
 pub(crate) struct PlacementCache {
     pub(crate) application: ApplicationId,

@@ -14,5 +14,5 @@ pub(crate) mod tokens;
 pub use self::holder::Holder;
 pub use self::rights::Rights;
 pub use self::sessions::{Claims, Proof};
-pub use self::tokens::ADMINISTRATOR;
+pub use self::tokens::{ADMINISTRATOR, TokenList};
 pub use accounts::Grantee;

@@ -23,17 +23,17 @@ use crate::Fallible;
 
 const ADMINISTRATOR: &str = "administrator-token-0123456789abcdef";
 const NODE: &str = "node-token-0123456789abcdef01234567890";
-/// Connections that are kept.
+/// The number of idle connections that the client keeps for each host.
 const CONNECTIONS: usize = 1_000;
-/// What a write carries.
+/// The size of the value in each write.
 const VALUE_BYTES: usize = 256;
-/// Between two tries of what was refused.
+/// The delay before a refused request is tried again.
 const TRY_INTERVAL: Duration = Duration::from_millis(5);
 /// Tries before something counts as broken.
 pub(crate) const TRIES: usize = 4_000;
 /// How long one try may take.
 const TRY_TIMEOUT: Duration = Duration::from_secs(5);
-/// Nodes that never report are not given up while they are measured with.
+/// Long enough that the benchmark's nodes, which never report, are not given up during a measurement.
 const NODE_TTL: Span = Span::seconds(3_600);
 
 /// One pacemaker, in a process of its own.
@@ -43,6 +43,7 @@ pub(crate) async fn node(arguments: &[String]) -> Fallible<()> {
     };
     let member: u64 = member.parse()?;
     let listener = tokio::net::TcpListener::bind(format!("127.0.0.1:{port}")).await?;
+
     let config = Config {
         member,
         founder: member == 1,
@@ -65,6 +66,7 @@ pub(crate) async fn node(arguments: &[String]) -> Fallible<()> {
         manual: pacemaker::Manual::default(),
         crash_at: None,
     };
+
     pacemaker::run(config, listener, CancellationToken::new()).await?;
     Ok(())
 }
@@ -77,7 +79,7 @@ fn key(member: u64) -> String {
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) enum System {
     Etcd,
-    /// Run by this build of this program.
+    /// Pacemakers, run by the build of this program at the given path.
     Pacemaker(PathBuf),
 }
 
@@ -104,26 +106,27 @@ impl Drop for Cluster {
 impl Cluster {
     pub(crate) async fn start(system: System, directory: &Path) -> Fallible<Self> {
         std::fs::create_dir_all(directory)?;
-        let ports = || -> Fallible<Vec<u16>> {
+        let free_ports = || -> Fallible<Vec<u16>> {
             let listeners: Vec<TcpListener> =
                 (0..3).map(|_| TcpListener::bind((Ipv4Addr::LOCALHOST, 0))).collect::<Result<_, _>>()?;
-            let ports = listeners.iter().map(|one| Ok(one.local_addr()?.port()));
-            ports.collect()
+            listeners.iter().map(|listener| Ok(listener.local_addr()?.port())).collect()
         };
         let mut cluster = Self {
             system,
             directory: directory.to_owned(),
-            ports: ports()?,
-            peer_ports: ports()?,
+            ports: free_ports()?,
+            peer_ports: free_ports()?,
             processes: BTreeMap::new(),
             http: reqwest::Client::builder().no_proxy().pool_max_idle_per_host(CONNECTIONS).build()?,
         };
-        for one in 0..3 {
-            cluster.spawn(one)?;
+
+        for index in 0..3 {
+            cluster.spawn(index)?;
             if cluster.system != System::Etcd {
-                cluster.register(one).await?;
+                cluster.register(index).await?;
             }
         }
+
         cluster.leader().await?;
         if cluster.system != System::Etcd {
             cluster.wait_for_voters().await?;
@@ -131,48 +134,50 @@ impl Cluster {
         Ok(cluster)
     }
 
-    pub(crate) fn spawn(&mut self, one: usize) -> Fallible<()> {
-        let port = self.ports[one].to_string();
-        let data = self.directory.join(one.to_string());
+    pub(crate) fn spawn(&mut self, index: usize) -> Fallible<()> {
+        let port = self.ports[index].to_string();
+        let data = self.directory.join(index.to_string());
         let mut command = match &self.system {
             System::Pacemaker(program) => {
                 let mut command = Command::new(program);
-                command.args(["node", &(one + 1).to_string(), &port]).arg(data);
+                command.args(["node", &(index + 1).to_string(), &port]).arg(data);
                 command
             }
             System::Etcd => {
                 let url = |port: &u16| format!("http://127.0.0.1:{port}");
-                let mut all = String::new();
+                let mut members = String::new();
                 for (number, port) in self.peer_ports.iter().enumerate() {
-                    write!(all, "n{number}={},", url(port))?;
+                    write!(members, "n{number}={},", url(port))?;
                 }
-                let (client, peer) = (url(&self.ports[one]), url(&self.peer_ports[one]));
+                let client = url(&self.ports[index]);
+                let peer = url(&self.peer_ports[index]);
                 let mut command = Command::new("etcd");
                 command
-                    .args(["--name", &format!("n{one}")])
+                    .args(["--name", &format!("n{index}")])
                     .args(["--listen-client-urls", &client])
                     .args(["--advertise-client-urls", &client])
                     .args(["--listen-peer-urls", &peer])
                     .args(["--initial-advertise-peer-urls", &peer])
-                    .args(["--initial-cluster", all.trim_end_matches(',')])
+                    .args(["--initial-cluster", members.trim_end_matches(',')])
                     .arg("--data-dir")
                     .arg(data);
                 command
             }
         };
+
         let process = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn()?;
-        self.processes.insert(one, process);
+        self.processes.insert(index, process);
         Ok(())
     }
 
-    async fn register(&self, one: usize) -> Fallible<()> {
-        let description = self.description(one, "");
+    async fn register(&self, index: usize) -> Fallible<()> {
+        let description = self.description(index, "");
         for _ in 0..TRIES {
-            for port in &self.ports[..=one] {
+            for port in &self.ports[..=index] {
                 let url = format!("http://127.0.0.1:{port}/v1/nodes");
                 let request = self.http.post(url).bearer_auth(NODE).json(&description);
-                if let Ok(answer) = request.send().await
-                    && answer.status().is_success()
+                if let Ok(response) = request.send().await
+                    && response.status().is_success()
                 {
                     return Ok(());
                 }
@@ -182,10 +187,10 @@ impl Cluster {
         Err("a pacemaker could not register".into())
     }
 
-    fn description(&self, one: usize, value: &str) -> Value {
+    fn description(&self, index: usize, value: &str) -> Value {
         json!({
-            "key": key(one as u64 + 1), "name": "bench", "roles": ["pacemaker"],
-            "address": "127.0.0.1", "api": format!("http://127.0.0.1:{}", self.ports[one]),
+            "key": key(index as u64 + 1), "name": "bench", "roles": ["pacemaker"],
+            "address": "127.0.0.1", "api": format!("http://127.0.0.1:{}", self.ports[index]),
             "tags": { "value": value },
         })
     }
@@ -193,11 +198,10 @@ impl Cluster {
     async fn wait_for_voters(&self) -> Fallible<()> {
         let url = format!("http://127.0.0.1:{}/v1/cluster/status", self.ports[0]);
         for _ in 0..TRIES {
-            let request = self.http.get(&url).bearer_auth(ADMINISTRATOR).send().await;
-            if let Ok(answer) = request
-                && let Ok(status) = answer.json::<Value>().await
+            if let Ok(response) = self.http.get(&url).bearer_auth(ADMINISTRATOR).send().await
+                && let Ok(status) = response.json::<Value>().await
                 && let Some(members) = status["members"].as_array()
-                && members.iter().filter(|one| one["part"] == "voter").count() == 3
+                && members.iter().filter(|member| member["part"] == "voter").count() == 3
             {
                 return Ok(());
             }
@@ -209,16 +213,15 @@ impl Cluster {
     /// The term of the pacemakers' group.
     pub(crate) async fn term(&self) -> Fallible<u64> {
         let url = format!("http://127.0.0.1:{}/v1/cluster", self.ports[0]);
-        let request = self.http.get(url).bearer_auth(ADMINISTRATOR);
-        let view: Value = request.send().await?.json().await?;
+        let view: Value = self.http.get(url).bearer_auth(ADMINISTRATOR).send().await?.json().await?;
         Ok(view["term"].as_u64().ok_or("no term")?)
     }
 
-    /// Which of the processes leads.
+    /// The index of the process that is the leader.
     pub(crate) async fn leader(&self) -> Fallible<usize> {
         for _ in 0..TRIES {
-            for one in self.processes.keys() {
-                if let Some(leader) = self.leader_by(*one).await
+            for index in self.processes.keys() {
+                if let Some(leader) = self.leader_according_to(*index).await
                     && self.processes.contains_key(&leader)
                 {
                     return Ok(leader);
@@ -229,8 +232,8 @@ impl Cluster {
         Err("nobody leads".into())
     }
 
-    async fn leader_by(&self, one: usize) -> Option<usize> {
-        let port = self.ports[one];
+    async fn leader_according_to(&self, index: usize) -> Option<usize> {
+        let port = self.ports[index];
         match self.system {
             System::Pacemaker(_) => {
                 let url = format!("http://127.0.0.1:{port}/v1/cluster");
@@ -243,42 +246,42 @@ impl Cluster {
                 let request = self.http.post(url).body("{}");
                 let status: Value = request.send().await.ok()?.json().await.ok()?;
                 let is_leader = status["leader"].as_str()? == status["header"]["member_id"].as_str()?;
-                is_leader.then_some(one)
+                is_leader.then_some(index)
             }
         }
     }
 
     /// A write through one of the processes; true when it was accepted.
-    pub(crate) async fn write(&self, one: usize, number: u64) -> bool {
-        let (path, body) = self.body(one, number);
-        let url = format!("http://127.0.0.1:{}{path}", self.ports[one]);
-        let mut request = self.http.post(url).body(body);
-        request = request.header(CONTENT_TYPE, "application/json");
+    pub(crate) async fn write(&self, index: usize, number: u64) -> bool {
+        let (path, body) = self.body(index, number);
+        let url = format!("http://127.0.0.1:{}{path}", self.ports[index]);
+        let mut request = self.http.post(url).body(body).header(CONTENT_TYPE, "application/json");
         if self.system != System::Etcd {
             request = request.bearer_auth(NODE);
         }
+
         match request.timeout(TRY_TIMEOUT).send().await {
-            Ok(answer) if answer.status().is_success() => answer.bytes().await.is_ok(),
+            Ok(response) if response.status().is_success() => response.bytes().await.is_ok(),
             Ok(_) | Err(_) => false,
         }
     }
 
-    /// A connection to one of the processes: a client that takes next to nothing of the processors,
-    /// which are there for those that are measured.
-    pub(crate) async fn connect(&self, one: usize) -> Fallible<Connection> {
-        let address = (Ipv4Addr::LOCALHOST, self.ports[one]);
+    /// Connects to one of the processes. This client uses next to no processor time, which leaves the processors to
+    /// the systems that are measured.
+    pub(crate) async fn connect(&self, index: usize) -> Fallible<Connection> {
+        let address = (Ipv4Addr::LOCALHOST, self.ports[index]);
         let stream = tokio::net::TcpStream::connect(address).await?;
         stream.set_nodelay(true)?;
         let (sender, driver) = http1::handshake(TokioIo::new(stream)).await?;
         tokio::spawn(driver);
-        Ok(Connection { one, sender })
+        Ok(Connection { index, sender })
     }
 
-    /// Of a write: the path and the body.
-    fn body(&self, one: usize, number: u64) -> (&'static str, String) {
+    /// The path and the body of a write.
+    fn body(&self, index: usize, number: u64) -> (&'static str, String) {
         let value = format!("{number:0>VALUE_BYTES$}");
         match self.system {
-            System::Pacemaker(_) => ("/v1/nodes", self.description(one, &value).to_string()),
+            System::Pacemaker(_) => ("/v1/nodes", self.description(index, &value).to_string()),
             // Digits are base64 of some bytes, as long as their number is a multiple of four.
             System::Etcd => {
                 let body = json!({ "key": "a2V5", "value": value });
@@ -288,8 +291,8 @@ impl Cluster {
     }
 
     /// A request of an administrator to one of the pacemakers.
-    pub(crate) fn admin_request(&self, one: usize, method: http::Method, path: &str) -> RequestBuilder {
-        let url = format!("http://127.0.0.1:{}{path}", self.ports[one]);
+    pub(crate) fn admin_request(&self, index: usize, method: http::Method, path: &str) -> RequestBuilder {
+        let url = format!("http://127.0.0.1:{}{path}", self.ports[index]);
         self.http.request(method, url).bearer_auth(ADMINISTRATOR)
     }
 
@@ -312,24 +315,26 @@ impl Cluster {
     }
 }
 
-/// A connection that is kept, for one write after the other.
+/// A persistent connection, for consecutive writes.
 pub(crate) struct Connection {
-    one: usize,
+    /// The index of the process at the other end.
+    index: usize,
     sender: http1::SendRequest<Full<Bytes>>,
 }
 
 impl Connection {
     /// True when the write was accepted.
     pub(crate) async fn write(&mut self, cluster: &Cluster, number: u64) -> Fallible<bool> {
-        let (path, body) = cluster.body(self.one, number);
+        let (path, body) = cluster.body(self.index, number);
         let mut request = http::Request::post(path).header(HOST, "127.0.0.1").header(CONTENT_TYPE, "application/json");
         if cluster.system != System::Etcd {
             request = request.header(AUTHORIZATION, format!("Bearer {NODE}"));
         }
+
         let request = request.body(Full::from(body))?;
-        let answer = self.sender.send_request(request).await?;
-        let is_accepted = answer.status().is_success();
-        answer.into_body().collect().await?;
+        let response = self.sender.send_request(request).await?;
+        let is_accepted = response.status().is_success();
+        response.into_body().collect().await?;
         Ok(is_accepted)
     }
 }

@@ -1,14 +1,13 @@
 //! Three pacemakers against three etcd on this machine: latency, throughput, and the time from the
 //! death of the leader to the next accepted write. Run by `scripts/bench-raft`.
 //!
-//! `bench_raft [ROUNDS [KILLS [SECONDS_EACH [PLACEMENTS]]]]`; with `LEGACY_NAMES` in the environment, the
+//! `bench_raft [ROUNDS [KILLS [SECONDS_EACH [PLACEMENTS]]]]`; with `FORMER` in the environment, the
 //! path of an older build of this program, its pacemakers take part too.
 //!
-//! All are asked through their HTTP APIs by the same client, always the leader's except after its
-//! death. A write of etcd is a put of 256 bytes; ours is a node that describes itself anew, with as
-//! many bytes of tags: both are one entry of the log, on the disks of a majority. Placements are
-//! those of applications that are deployed to hearts that do nothing: what is measured is the way
-//! from the plan through the log into the state.
+//! The same client asks all systems through their HTTP APIs, always at the leader, except after the leader's death.
+//! A write to etcd is a put of 256 bytes. A write to a pacemaker is a node that describes itself again, with 256 bytes
+//! of tags. Both are one entry of the log, on the disks of a majority. For placements, applications are deployed to
+//! hearts that do nothing, so the benchmark measures the way from the plan through the log into the state.
 #![expect(clippy::print_stdout, reason = "the table is the program's result")]
 
 mod cluster;
@@ -25,7 +24,7 @@ use std::time::Duration;
 use crate::cluster::{Cluster, System};
 use crate::table::Table;
 
-/// As in `pm`.
+/// The same allocator as in `pm`.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
@@ -57,19 +56,23 @@ async fn compare(rounds: u64, kills: u64, time: Duration, placements: u64) -> Fa
     systems.extend(baseline.clone().map(System::Pacemaker));
     systems.push(System::Pacemaker(current_exe));
     let table = Table::new(baseline.is_some());
+
     let mut clusters = Vec::new();
     for (number, system) in systems.iter().enumerate() {
         let data_dir = directory.path().join(number.to_string());
         clusters.push(Arc::new(Cluster::start(system.clone(), &data_dir).await?));
     }
+
     let ours = clusters.len() - 1;
     let term = clusters[ours].term().await?;
     table.print_header();
     writes::compare(&clusters, rounds, time, &table).await?;
     let elections = clusters[ours].term().await? - term;
     println!("elections of paasmaker while it was under load: {elections}");
+
     failover::compare(&mut clusters, kills, &table).await?;
     drop(clusters);
+
     if placements > 0 {
         placements::compare(&systems, directory.path(), placements, &table).await?;
     }

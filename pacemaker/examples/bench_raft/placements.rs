@@ -22,9 +22,9 @@ const ROUNDS: usize = 3;
 /// The source package's content.
 const PACKAGE: &[u8] = b"nothing";
 
-/// Prints what it found; etcd places nothing.
+/// Prints the placements per second of each system. There is no value for etcd, which places nothing.
 pub(crate) async fn compare(systems: &[System], directory: &Path, placements: u64, table: &Table) -> Fallible<()> {
-    let mut found = vec![Vec::new(); systems.len()];
+    let mut rates = vec![Vec::new(); systems.len()];
     for round in 0..ROUNDS {
         for (number, system) in systems.iter().enumerate() {
             let value = match system {
@@ -35,10 +35,10 @@ pub(crate) async fn compare(systems: &[System], directory: &Path, placements: u6
                     measure(&cluster, placements).await?
                 }
             };
-            found[number].push(value);
+            rates[number].push(value);
         }
     }
-    table.row("placements/s", &found);
+    table.row("placements/s", &rates);
     Ok(())
 }
 
@@ -48,12 +48,18 @@ async fn measure(cluster: &Cluster, placements: u64) -> Fallible<f64> {
     for number in 0..HEARTS {
         hearts.push(register(cluster, leader, number).await?);
     }
+
     let digest = Digest::of(PACKAGE);
     let path = format!("/v1/packages/{digest}");
-    let upload = cluster.admin_request(leader, Method::PUT, &path);
-    let upload = upload.header(UPLOAD_OFFSET, 0);
-    let upload = upload.header(UPLOAD_LENGTH, PACKAGE.len()).body(PACKAGE);
-    upload.send().await?.error_for_status()?;
+    cluster
+        .admin_request(leader, Method::PUT, &path)
+        .header(UPLOAD_OFFSET, 0)
+        .header(UPLOAD_LENGTH, PACKAGE.len())
+        .body(PACKAGE)
+        .send()
+        .await?
+        .error_for_status()?;
+
     let started = Instant::now();
     let applications = placements.div_ceil(INSTANCES_EACH);
     for number in 0..applications {
@@ -64,8 +70,9 @@ async fn measure(cluster: &Cluster, placements: u64) -> Fallible<f64> {
         });
         request.json(&deployment).send().await?.error_for_status()?;
     }
+
     let wanted = applications * INSTANCES_EACH;
-    let elapsed = placed(cluster, leader, &hearts, wanted, started).await?;
+    let elapsed = wait_until_placed(cluster, leader, &hearts, wanted, started).await?;
     let placed = u32::try_from(wanted)?;
     Ok(f64::from(placed) / elapsed.as_secs_f64())
 }
@@ -76,10 +83,15 @@ async fn register(cluster: &Cluster, leader: usize, number: usize) -> Fallible<u
         "roles": ["heart"], "address": "127.0.0.1", "api": "http://127.0.0.1:1",
         "runtimes": { "paasmaker.runtime.shell": ["1"] },
     });
-    let request = cluster.admin_request(leader, Method::POST, "/v1/nodes");
-    let answer = request.json(&description).send().await?.error_for_status()?;
-    let answer: Value = answer.json().await?;
-    Ok(answer["node"].as_u64().ok_or("no number")?)
+    let response: Value = cluster
+        .admin_request(leader, Method::POST, "/v1/nodes")
+        .json(&description)
+        .send()
+        .await?
+        .error_for_status()?
+        .json()
+        .await?;
+    Ok(response["node"].as_u64().ok_or("no number")?)
 }
 
 fn manifest(number: u64) -> String {
@@ -98,16 +110,22 @@ instances:
     )
 }
 
-/// Waits until so many instances are placed; first until as many have been planned, because to
-/// count them all takes the cluster's time.
-async fn placed(cluster: &Cluster, leader: usize, hearts: &[u64], wanted: u64, started: Instant) -> Fallible<Duration> {
+/// Waits until `wanted` instances are placed. It first waits until that many have been planned, because counting
+/// the instances of all hearts would slow the cluster down.
+async fn wait_until_placed(
+    cluster: &Cluster,
+    leader: usize,
+    hearts: &[u64],
+    wanted: u64,
+    started: Instant,
+) -> Fallible<Duration> {
     for _ in 0..TRIES {
         if planned(cluster, leader).await? >= wanted {
             let mut sum = 0;
             for heart in hearts {
                 let path = format!("/v1/nodes/{heart}");
-                let view = cluster.admin_request(leader, Method::GET, &path).send().await?;
-                let view: Value = view.error_for_status()?.json().await?;
+                let view: Value =
+                    cluster.admin_request(leader, Method::GET, &path).send().await?.error_for_status()?.json().await?;
                 sum += view["instances"].as_u64().ok_or("no count")?;
             }
             if sum >= wanted {

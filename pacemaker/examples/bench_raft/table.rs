@@ -1,4 +1,4 @@
-//! What is printed: a line for each measure, with the ratio of the last system to each other.
+//! The printed table: a line for each measure, with the ratio of the last system to each other system.
 
 /// The columns.
 pub(crate) struct Table {
@@ -18,10 +18,10 @@ impl Table {
     /// One line: the values of each system, and for each the rounds' ratios of the last to it.
     pub(crate) fn row(&self, name: &str, systems: &[Vec<f64>]) {
         let Some(ours) = systems.last() else { return };
-        let values = systems.iter().map(|values| format!("{:>12}", shown(median(values.clone()))));
+        let values = systems.iter().map(|values| format!("{:>12}", format_value(median(values.clone()))));
         let ratios = systems[..systems.len() - 1].iter().map(|theirs| {
             let ratios = theirs.iter().zip(ours).map(|(theirs, ours)| ours / theirs);
-            format!("{:>6}", shown(median(ratios.collect())))
+            format!("{:>6}", format_value(median(ratios.collect())))
         });
         let values = values.collect::<Vec<_>>().join(" ");
         let ratios = ratios.collect::<Vec<_>>().join(" ");
@@ -29,8 +29,8 @@ impl Table {
     }
 }
 
-/// A value that one of the systems does not have is a dash.
-fn shown(value: f64) -> String {
+/// Formats a value. A value that a system does not have (NaN) is shown as a dash.
+fn format_value(value: f64) -> String {
     if value.is_nan() { "-".to_owned() } else { format!("{value:.2}") }
 }
 

@@ -17,7 +17,7 @@ struct Measurement {
     per_second: f64,
     p50: Duration,
     p99: Duration,
-    /// Of all three processes, for each write.
+    /// The processor time of all three processes, per write.
     cpu_time: Duration,
 }
 
@@ -26,9 +26,11 @@ async fn measure(cluster: &Arc<Cluster>, clients: usize, time: Duration) -> Fall
     let cpu_time = cluster.cpu_time()?;
     let numbers = Arc::new(AtomicU64::new(0));
     let started = Instant::now();
+
     let mut running = tokio::task::JoinSet::new();
     for _ in 0..clients {
-        let (cluster, numbers) = (Arc::clone(cluster), Arc::clone(&numbers));
+        let cluster = Arc::clone(cluster);
+        let numbers = Arc::clone(&numbers);
         running.spawn(async move {
             let mut times = Vec::new();
             let mut connection = cluster.connect(leader).await?;
@@ -42,29 +44,31 @@ async fn measure(cluster: &Arc<Cluster>, clients: usize, time: Duration) -> Fall
             Fallible::Ok(times)
         });
     }
+
     let mut times = Vec::new();
     while let Some(samples) = running.join_next().await {
         times.extend(samples??);
     }
     let elapsed = started.elapsed();
     let cpu_time = cluster.cpu_time()?.saturating_sub(cpu_time);
+
     times.sort_unstable();
-    let at = |share: usize| times.get(times.len() * share / 100).copied();
+    let percentile = |share: usize| times.get(times.len() * share / 100).copied();
     let count = u32::try_from(times.len())?;
     Ok(Measurement {
         per_second: f64::from(count) / elapsed.as_secs_f64(),
-        p50: at(50).ok_or("nothing was written")?,
-        p99: at(99).ok_or("nothing was written")?,
+        p50: percentile(50).ok_or("nothing was written")?,
+        p99: percentile(99).ok_or("nothing was written")?,
         cpu_time: cpu_time / count.max(1),
     })
 }
 
-/// Prints what it found for each number of clients.
+/// Prints the measurements for each number of clients.
 pub(crate) async fn compare(clusters: &[Arc<Cluster>], rounds: u64, time: Duration, table: &Table) -> Fallible<()> {
-    let filter = std::env::var("CLIENTS").map(|text| text.parse::<usize>());
-    let filter = filter.ok().transpose()?;
+    let filter = std::env::var("CLIENTS").map(|text| text.parse::<usize>()).ok().transpose()?;
     let is_selected = |clients: &usize| filter.is_none_or(|filter| filter == *clients);
-    let mut found: BTreeMap<(usize, usize), Vec<Measurement>> = BTreeMap::new();
+
+    let mut measurements: BTreeMap<(usize, usize), Vec<Measurement>> = BTreeMap::new();
     for round in 0..rounds {
         let mut order: Vec<usize> = (0..clusters.len()).collect();
         if round % 2 == 1 {
@@ -73,21 +77,22 @@ pub(crate) async fn compare(clusters: &[Arc<Cluster>], rounds: u64, time: Durati
         for clients in CLIENTS.into_iter().filter(is_selected) {
             for system in &order {
                 let measured = measure(&clusters[*system], clients, time).await?;
-                found.entry((clients, *system)).or_default().push(measured);
+                measurements.entry((clients, *system)).or_default().push(measured);
             }
         }
     }
+
     for clients in CLIENTS.into_iter().filter(|clients| rounds > 0 && is_selected(clients)) {
-        let row = |name: &str, of: &dyn Fn(&Measurement) -> f64| {
+        let row = |name: &str, value_of: &dyn Fn(&Measurement) -> f64| {
             let values = (0..clusters.len())
-                .map(|system| found[&(clients, system)].iter().map(of).collect())
+                .map(|system| measurements[&(clients, system)].iter().map(value_of).collect())
                 .collect::<Vec<_>>();
             table.row(&format!("{name}, {clients} clients"), &values);
         };
-        row("writes/s", &|one| one.per_second);
-        row("p50 ms", &|one| one.p50.as_secs_f64() * 1e3);
-        row("p99 ms", &|one| one.p99.as_secs_f64() * 1e3);
-        row("cpu µs/write", &|one| one.cpu_time.as_secs_f64() * 1e6);
+        row("writes/s", &|measurement| measurement.per_second);
+        row("p50 ms", &|measurement| measurement.p50.as_secs_f64() * 1e3);
+        row("p99 ms", &|measurement| measurement.p99.as_secs_f64() * 1e3);
+        row("cpu µs/write", &|measurement| measurement.cpu_time.as_secs_f64() * 1e6);
     }
     Ok(())
 }

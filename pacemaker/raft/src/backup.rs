@@ -1,6 +1,6 @@
 //! A copy of the state for a backup, and the new group that a restore founds with it.
 //!
-//! As in a [recovery](super::recovery), the new group begins far beyond anything that the old one can have reached.
+//! As in a [recovery](super::recovery), the new group begins far beyond anything that the old group can have reached.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -30,7 +30,7 @@ pub struct StateCopy(Image);
 impl Proposer {
     /// Copies the state as it is applied here. Blocks.
     pub fn copy_state(&self) -> StateCopy {
-        // The position may be a few entries behind the state. That does not matter, because a restore leaps.
+        // The position may be a few entries behind the state. That does not matter, because a restore skips ahead.
         let metrics = self.raft.metrics().borrow_watched().clone();
         StateCopy(Image {
             meta: SnapshotMeta {
@@ -38,7 +38,7 @@ impl Proposer {
                 last_membership: StoredMembership::clone(&metrics.membership_config),
             },
             replica: self.replica.copy(),
-            former: BTreeSet::clone(&self.former.borrow()),
+            former: BTreeSet::clone(&self.removed_members.borrow()),
         })
     }
 }
@@ -59,7 +59,7 @@ impl StateCopy {
         &self.0.replica.state
     }
 
-    /// Adds a machine as a new node, and writes the log and snapshots of a group in which it is alone. Blocks.
+    /// Adds a machine as a new node, and writes the log and snapshots of a group with only that node. Blocks.
     pub async fn bootstrap(
         self,
         directory: &Path,
@@ -67,40 +67,42 @@ impl StateCopy {
         now: Timestamp,
     ) -> io::Result<NodeId> {
         let mut image = self.0;
-        let last = image.meta.last_log_id.ok_or(io::ErrorKind::InvalidData)?;
+        let last_id = image.meta.last_log_id.ok_or(io::ErrorKind::InvalidData)?;
         let elapsed = now.since(image.replica.now);
-        let first_id = skip_ahead(last, 0, elapsed);
+        let first_id = skip_ahead(last_id, 0, elapsed);
         let index = Generation(first_id.index());
         image.replica.now = image.replica.now.max(now);
         image.replica.state.supersede(index, elapsed);
+
         let context = ApplyContext { now: image.replica.now, index };
         let added = image.replica.state.add_restored_node(description, context);
         let Outcome::Node(node) = added.map_err(io::Error::other)? else {
             return Err(io::Error::other("the machine did not become a node"));
         };
 
-        let identity = Identity::load(directory, node.0, &description.key, false);
-        let identity = identity.map_err(io::Error::other)?;
+        let identity = Identity::load(directory, node.0, &description.key, false).map_err(io::Error::other)?;
         let member_node = MemberNode {
             address: description.api.trim_start_matches("https://").to_owned(),
             incarnation: identity.incarnation.clone(),
         };
         let membership = Membership::new(vec![BTreeSet::from([node.0])], BTreeMap::from([(node.0, member_node)]));
-        let lost = image.meta.last_membership.nodes().map(|(member, _)| *member);
-        image.former.extend(lost);
+        let lost_members = image.meta.last_membership.nodes().map(|(member, _)| *member);
+        image.former.extend(lost_members);
         image.meta = SnapshotMeta {
             last_log_id: Some(first_id),
             last_membership: StoredMembership::new(Some(first_id), membership.map_err(io::Error::other)?),
         };
 
-        let (files, bytes) = (SnapshotFiles::open(directory.join(SNAPSHOT_DIRECTORY))?, image.encode()?);
+        let files = SnapshotFiles::open(directory.join(SNAPSHOT_DIRECTORY))?;
+        let bytes = image.encode()?;
         // Written twice, because there is no log that could bring an older snapshot up to date.
         for name in [index.0 - 1, index.0] {
             files.write(Generation(name), &bytes)?;
         }
+
         let mut log = open_log(directory, &LogMetrics::default()).map_err(io::Error::other)?;
         log.purge(first_id).await?;
-        // Answered only when every earlier write to the log is on disk.
+        // Saving the vote returns only when every earlier write to the log is on disk.
         let vote = Vote::new_committed(first_id.committed_leader_id().term, node.0);
         log.save_vote(&vote).await?;
         identity.save(directory).map_err(io::Error::other)?;

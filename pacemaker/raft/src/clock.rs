@@ -2,40 +2,47 @@
 //!
 //! Time in the log never goes backwards. If a wall clock that was set back were used as it is, time would stand still,
 //! and so would everything that waits for a time: no node would ever be considered silent. So time continues from
-//! where it was, by the monotonic clock and slightly slower, until the wall clock has caught up. If that had been an
-//! hour ahead, this takes ten hours.
+//! where it was, by the monotonic clock and slightly slower, until the wall clock has caught up. If the wall clock was
+//! set back by an hour, that takes ten hours.
 
 use std::time::Instant;
 
 use common::time::{Span, Timestamp};
 
-/// While it is ahead of the wall clock, time runs slower by one part in this many. Waits take that much longer, which
-/// is harmless; they must never become shorter.
+/// While the log's time is ahead of the wall clock, it runs slower by one part in this many. Waits take that much
+/// longer, which is harmless; they must never become shorter.
 const SLOWER_BY: u128 = 10;
 
 /// A clock that never goes back and never stands still.
 #[derive(Debug, Default)]
 pub(crate) struct Clock {
-    /// The last time that came from the wall clock or the log, and when that was.
-    anchor: Option<(Instant, Timestamp)>,
+    anchor: Option<Anchor>,
+}
+
+/// The last time that came from the wall clock or the log.
+#[derive(Clone, Copy, Debug)]
+struct Anchor {
+    time: Timestamp,
+    read_at: Instant,
 }
 
 impl Clock {
     /// The time at `instant`, given the time on the wall clock and the newest time in the log, `floor`.
     pub(crate) fn read(&mut self, instant: Instant, wall: Timestamp, floor: Timestamp) -> Timestamp {
         let reported = wall.max(floor);
-        let projected = self.anchor.map(|(since, time)| {
-            let elapsed = instant.saturating_duration_since(since).as_millis();
-            let elapsed = elapsed - elapsed / SLOWER_BY;
-            time.after(Span(u64::try_from(elapsed).unwrap_or(u64::MAX)))
+        let projected = self.anchor.map(|anchor| {
+            let elapsed = instant.saturating_duration_since(anchor.read_at).as_millis();
+            let slowed = elapsed - elapsed / SLOWER_BY;
+            anchor.time.after(Span(u64::try_from(slowed).unwrap_or(u64::MAX)))
         });
-        match projected {
-            Some(projected) if projected >= reported => projected,
-            Some(_) | None => {
-                self.anchor = Some((instant, reported));
-                reported
-            }
+        if let Some(projected) = projected
+            && projected >= reported
+        {
+            return projected;
         }
+
+        self.anchor = Some(Anchor { time: reported, read_at: instant });
+        reported
     }
 }
 

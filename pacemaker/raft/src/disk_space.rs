@@ -1,5 +1,5 @@
 //! Checks whether the disk has room for the log. A pacemaker that cannot write its log is stuck. So new commands are
-//! refused while there is still room for those in progress, and for those that free space.
+//! refused while there is still room for commands in progress, and for commands that free space.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -12,15 +12,15 @@ use pacemaker_core::command::{Command, Once};
 use parking_lot::Mutex;
 
 /// Room to keep for commands in progress: the largest entries, a snapshot, and the log's own growth, which comes in
-/// steps. It is less than large files leave, so that a file that barely fits does not block all changes.
+/// steps. It is less than the room that large files leave, so that a file that barely fits does not block all changes.
 const RESERVE_BYTES: u64 = DISK_RESERVE_BYTES - 4_000_000;
-/// The part of the reserve that commands which end something, or carry out earlier decisions, may use only while the
-/// log has [`LOG_RESERVE_BYTES`].
+/// The last part of the reserve. Essential commands (see [`is_essential`]) may use it only while the log has
+/// [`LOG_RESERVE_BYTES`].
 const LAST_BYTES: u64 = DISK_RESERVE_BYTES / 2;
-/// The log has reserved space on the disk, which nothing else can fill. This much of it takes about a hundred such
-/// commands. With less, the log may have to wait for the disk.
+/// The log has reserved space on the disk, which nothing else can fill. This much of that space holds about a hundred
+/// essential commands. With less, the log may have to wait for the disk.
 const LOG_RESERVE_BYTES: u64 = 128 * 1024;
-/// How long to use an earlier answer of the system.
+/// How long a measurement of the free space is reused.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A cloneable handle that checks the disk of a directory.
@@ -29,8 +29,15 @@ pub(super) struct DiskSpace {
     directory: PathBuf,
     /// Bytes that the log has reserved there.
     log: Arc<AtomicU64>,
-    /// When the system was last asked, and the free bytes. A disk that does not report them is not considered full.
-    cached: Arc<Mutex<Option<(Instant, u64)>>>,
+    cached: Arc<Mutex<Option<Measurement>>>,
+}
+
+/// The free space at one moment.
+#[derive(Clone, Copy, Debug)]
+struct Measurement {
+    at: Instant,
+    /// `u64::MAX` for a disk that does not report its free space, so that it is not considered full.
+    free_bytes: u64,
 }
 
 impl DiskSpace {
@@ -50,27 +57,33 @@ impl DiskSpace {
 
     fn free(&self) -> u64 {
         let mut cached = self.cached.lock();
-        if let Some((at, free)) = *cached
-            && at.elapsed() < CHECK_INTERVAL
+        if let Some(previous) = *cached
+            && previous.at.elapsed() < CHECK_INTERVAL
         {
-            return free;
+            return previous.free_bytes;
         }
+
         let free = free_bytes(&self.directory).unwrap_or(u64::MAX);
-        let before = cached.replace((Instant::now(), free));
-        let was_full = before.is_some_and(|(_, before)| before < RESERVE_BYTES);
+        let previous = cached.replace(Measurement { at: Instant::now(), free_bytes: free });
+
+        let was_full = previous.is_some_and(|previous| previous.free_bytes < RESERVE_BYTES);
         let is_full = free < RESERVE_BYTES;
         if is_full && !was_full {
-            tracing::error!(directory = %self.directory.display(), "the disk of the log is full: refusing new commands until there is room");
+            tracing::error!(
+                directory = %self.directory.display(),
+                "the disk of the log is full: refusing new commands until there is room"
+            );
         } else if was_full && !is_full {
             tracing::info!("the disk of the log has room again");
         }
+
         free
     }
 }
 
 /// True for commands that a full disk must not prevent: those that end or remove something, those with which the
-/// leader carries out earlier decisions, those that notify users, and those that let them save or delete their own data,
-/// protected or not.
+/// leader carries out earlier decisions, those that notify users, and those that let users save or delete their own
+/// data, protected or not.
 fn is_essential(command: &Command) -> bool {
     match command {
         Command::Once(Once { command, .. }) => is_essential(command),
@@ -129,16 +142,16 @@ mod tests {
     #[test]
     fn commands_that_free_disk_space_are_accepted_while_the_log_has_room() {
         let log = Arc::new(AtomicU64::new(0));
-        let full = Some((Instant::now() + Duration::from_secs(3600), 0));
+        let full = Some(Measurement { at: Instant::now() + Duration::from_secs(3600), free_bytes: 0 });
         let space = DiskSpace { directory: PathBuf::new(), log: Arc::clone(&log), cached: Arc::new(Mutex::new(full)) };
         let node = common::id::NodeId(1);
         let essential = Command::DrainNode(DrainNode { node });
-        let new = Command::UndrainNode(UndrainNode { node });
+        let ordinary = Command::UndrainNode(UndrainNode { node });
 
         assert!(!space.has_space_for(&essential));
         log.store(LOG_RESERVE_BYTES, Ordering::Relaxed);
         assert!(space.has_space_for(&essential));
-        assert!(!space.has_space_for(&new));
+        assert!(!space.has_space_for(&ordinary));
     }
 
     #[test]
@@ -146,7 +159,7 @@ mod tests {
         let space = DiskSpace::new(PathBuf::new(), Arc::default());
         let after_small_writes = DISK_RESERVE_BYTES - 2_000_000;
         let until = Instant::now() + Duration::from_secs(3600);
-        *space.cached.lock() = Some((until, after_small_writes));
+        *space.cached.lock() = Some(Measurement { at: until, free_bytes: after_small_writes });
         let node = common::id::NodeId(1);
 
         assert!(space.has_space_for(&Command::UndrainNode(UndrainNode { node })));
@@ -166,7 +179,9 @@ mod tests {
             used_by: None,
             proposed_approvers: None,
         });
-        let (number, login, key) = (1, None, String::new());
+        let number = 1;
+        let login = None;
+        let key = String::new();
 
         let steps = [
             Command::AskApproval(AskApproval { request }),

@@ -1,9 +1,10 @@
-//! Changes of the leader: what this pacemaker does when the leader's process has ended, and before its own does.
+//! Changes of the leader: what this pacemaker does when the leader's process has ended, and before its own process
+//! ends.
 //!
-//! If a connection closes and the address refuses new ones, the leader's process has ended. This shows hundreds of
-//! milliseconds earlier than its silence. It is a hint, not a proof: this pacemaker gives up its own lease for that
-//! leader, and asks the others whether they would vote for it. Those that still hear the leader refuse, and nothing
-//! changes.
+//! If a connection closes and the address refuses new connections, the leader's process has ended. This shows hundreds
+//! of milliseconds earlier than the leader's silence. It is a hint, not a proof: this pacemaker gives up its own lease
+//! for that leader, and asks the others whether they would vote for it. Pacemakers that still hear the leader refuse,
+//! and nothing changes.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -17,7 +18,7 @@ use tokio_util::sync::CancellationToken;
 use crate::peer::{Ballot, Event, Group, Member, PeerAddress, StoredLogId, StoredVote};
 use crate::{Proposer, Status};
 
-/// Within this time, the others notice the same, and give up their leases, too.
+/// Within this time, the other pacemakers also notice that the leader is gone, and give up their leases, too.
 const DETECTION_TIME: Duration = Duration::from_millis(4);
 /// Time between the candidates, which stand in the order of their numbers. On a quick disk, the first one has won
 /// within this time. If two stand at once, both may lose.
@@ -46,8 +47,8 @@ impl Group {
 }
 
 impl Proposer {
-    /// Stops Raft's timer while this pacemaker leads a group without other members. It fires every 50 ms, only for
-    /// heartbeats, and would be most of an idle agent's work. Never returns.
+    /// Stops Raft's timer while this pacemaker leads a group without other members. The timer fires every 50 ms, only
+    /// for heartbeats, and would be most of an idle agent's work. Never returns.
     pub async fn pause_ticks_while_alone(&self) {
         let mut changes = self.leadership.clone();
         loop {
@@ -62,8 +63,8 @@ impl Proposer {
     }
 
     /// Keeps links to the members of the group, and stands for election if the leader's process has ended.
-    pub async fn watch_peers(self, mut noticed: mpsc::UnboundedReceiver<Event>, stop: CancellationToken) {
-        let mut removed = self.removed();
+    pub async fn watch_peers(self, mut events: mpsc::UnboundedReceiver<Event>, stop: CancellationToken) {
+        let mut removed = self.removed_members();
         loop {
             let group = self.group();
             let addresses = group.members.iter().map(|member| (member.number, member.peer_address()));
@@ -71,11 +72,12 @@ impl Proposer {
             if removed.borrow_and_update().contains(&self.local_id()) {
                 self.stop_campaigning();
             }
+
             tokio::select! {
                 biased;
                 () = stop.cancelled() => return,
-                event = noticed.recv() => match event {
-                    Some(Event::Gone(peer)) => self.replace_leader(peer, &mut noticed, &stop).await,
+                event = events.recv() => match event {
+                    Some(Event::Gone(peer)) => self.replace_leader(peer, &mut events, &stop).await,
                     Some(Event::Removed) => self.stop_campaigning(),
                     Some(Event::Up(_)) => {}
                     None => return,
@@ -108,11 +110,11 @@ impl Proposer {
         }
     }
 
-    /// Stands for election in place of `old_leader`, if that was the leader.
+    /// Stands for election in place of `old_leader`, if that pacemaker was the leader.
     async fn replace_leader(
         &self,
         old_leader: u64,
-        noticed: &mut mpsc::UnboundedReceiver<Event>,
+        events: &mut mpsc::UnboundedReceiver<Event>,
         stop: &CancellationToken,
     ) {
         let started = Instant::now();
@@ -123,48 +125,51 @@ impl Proposer {
         if group.leader != Some(old_leader) || !voters.contains(&local_id) {
             return;
         }
+
         tracing::info!(leader = old_leader, "the leader's process has ended");
         let vote = self.raft.metrics().borrow_watched().vote;
-        let release = TransferLeaderRequest::new(vote, old_leader, None);
-        if self.raft.handle_transfer_leader(release).await.is_err() {
+        let give_up_lease = TransferLeaderRequest::new(vote, old_leader, None);
+        if self.raft.handle_transfer_leader(give_up_lease).await.is_err() {
             return;
         }
+
         let is_last = self.defers_candidacy.load(Ordering::Relaxed);
         let rank = voters.iter().filter(|voter| is_last || **voter < local_id).count();
-        let mut at = started + DETECTION_TIME + STAGGER * u32::try_from(rank).unwrap_or(u32::MAX);
+        let mut next_attempt = started + DETECTION_TIME + STAGGER * u32::try_from(rank).unwrap_or(u32::MAX);
         for _ in 0..ROUNDS {
             loop {
                 tokio::select! {
                     biased;
                     () = stop.cancelled() => return,
-                    event = noticed.recv() => match event {
+                    event = events.recv() => match event {
                         Some(Event::Up(peer)) if peer == old_leader => return,
                         Some(Event::Up(_) | Event::Gone(_)) => {}
                         Some(Event::Removed) => return self.stop_campaigning(),
                         None => return,
                     },
                     () = self.until_replaced(old_leader) => return,
-                    () = tokio::time::sleep_until(at) => break,
+                    () = tokio::time::sleep_until(next_attempt) => break,
                 }
             }
             if self.raft.trigger().elect(true).await.is_err() {
                 return;
             }
-            at = Instant::now() + ROUND;
+            next_attempt = Instant::now() + ROUND;
         }
     }
 
     /// Gives the others the first chance in elections for this long. This pacemaker stands only if the cluster has
     /// been without a leader for `LAST_CANDIDATE_DELAY`: a leader that few can reach is better than none.
-    pub async fn defer_candidacy(&self, time: Duration) {
+    pub async fn defer_candidacy(&self, duration: Duration) {
         self.defers_candidacy.store(true, Ordering::Relaxed);
         self.raft.runtime_config().elect(false);
-        let until = Instant::now() + time;
+
+        let deadline = Instant::now() + duration;
         let mut leader_seen = Instant::now();
         let mut ticker = tokio::time::interval(ROUND);
         let term = self.status().term;
         let leads_again = |status: Status| status.is_leader && status.term > term;
-        while ticker.tick().await < until && !leads_again(self.status()) && !self.is_removed() {
+        while ticker.tick().await < deadline && !leads_again(self.status()) && !self.is_removed() {
             if self.has_leader() {
                 leader_seen = Instant::now();
             } else if leader_seen.elapsed() >= LAST_CANDIDATE_DELAY {
@@ -174,6 +179,7 @@ impl Proposer {
                 }
             }
         }
+
         self.defers_candidacy.store(false, Ordering::Relaxed);
         self.raft.runtime_config().elect(!self.is_removed());
     }
@@ -200,14 +206,15 @@ impl Proposer {
 
     /// Hands over to a voter that cannot reach this pacemaker, and so cannot ask for its vote or say that it has won.
     ///
-    /// Raft would stay a leader that refuses everything. So it votes for the successor unasked. That is safe, because
-    /// the vote is counted nowhere, and only rules out other votes. [`Self::defer_candidacy`] must follow.
+    /// This pacemaker would stay a leader that refuses everything. So it votes for the successor unasked. That is safe,
+    /// because the vote is counted nowhere, and only rules out other votes. [`Self::defer_candidacy`] must follow.
     pub async fn step_down_for(&self, successor: u64) {
         let before = self.group();
         self.stay_out_of_elections();
         if !self.begin_hand_over(successor).await {
             return;
         }
+
         host::delay(STEP_DOWN_DELAY).await;
         let ballot = Ballot {
             vote: StoredVote { term: before.term + 1, node: successor, committed: false },
@@ -234,6 +241,7 @@ impl Proposer {
         if !self.begin_hand_over(successor).await {
             return false;
         }
+
         let local_id = self.local_id();
         let handed_over = async {
             loop {
@@ -244,15 +252,15 @@ impl Proposer {
                 self.leadership_changed(status).await;
             }
         };
-        let result = tokio::time::timeout(HAND_OVER_TIMEOUT, handed_over);
-        let is_handed_over = result.await.is_ok();
+
+        let is_handed_over = tokio::time::timeout(HAND_OVER_TIMEOUT, handed_over).await.is_ok();
         if !is_handed_over {
             tracing::warn!("no other pacemaker took over the cluster in time");
         }
         is_handed_over
     }
 
-    /// The address of a member, and which log it has; `None` if the group does not know it.
+    /// The address of a member, and which log it has; `None` if the group has no such member.
     pub fn address_of(&self, number: u64) -> Option<PeerAddress> {
         self.group().member(number).map(Member::peer_address)
     }

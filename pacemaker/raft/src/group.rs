@@ -19,40 +19,47 @@ const QUORUM_TIMEOUT: Duration = Duration::from_millis(900);
 
 impl Group {
     pub(super) fn from_metrics(metrics: &RaftMetrics<TypeConfig>) -> Self {
-        let effective = &metrics.membership_config;
-        let voters: BTreeSet<u64> = effective.voter_ids().collect();
+        let membership = &metrics.membership_config;
+        let voters: BTreeSet<u64> = membership.voter_ids().collect();
         let is_leader = metrics.state == ServerState::Leader;
-        let members = effective.nodes().map(|(number, seat)| Member {
-            number: *number,
-            address: seat.address.clone(),
-            incarnation: seat.incarnation.clone(),
-            is_voter: voters.contains(number),
-            matched: if is_leader && *number == metrics.id {
-                metrics.last_log_index
-            } else {
-                let matched = metrics.replication.as_ref();
-                matched.and_then(|matched| (*matched.get(number)?)?.index().into())
-            },
-            heard: if is_leader && *number == metrics.id {
-                Some(Duration::ZERO)
-            } else {
-                let last_contact = metrics.heartbeat.as_ref();
-                last_contact.and_then(|last_contact| last_contact.get(number)?.as_ref().map(|at| at.elapsed()))
-            },
+
+        let members = membership.nodes().map(|(number, node)| {
+            let is_local_leader = is_leader && *number == metrics.id;
+            Member {
+                number: *number,
+                address: node.address.clone(),
+                incarnation: node.incarnation.clone(),
+                is_voter: voters.contains(number),
+                matched: if is_local_leader { metrics.last_log_index } else { matched_index(metrics, *number) },
+                heard: if is_local_leader { Some(Duration::ZERO) } else { time_since_heard(metrics, *number) },
+            }
         });
+
         Self {
             own: metrics.id,
             term: metrics.current_term,
             leader: metrics.current_leader,
             is_leader,
             members: members.collect(),
-            voter_sets: effective.get_joint_config().clone(),
-            is_changing: effective.log_id() != metrics.committed_membership_config.log_id(),
-            is_joint: effective.get_joint_config().len() > 1,
+            voter_sets: membership.get_joint_config().clone(),
+            is_changing: membership.log_id() != metrics.committed_membership_config.log_id(),
+            is_joint: membership.get_joint_config().len() > 1,
             last: metrics.last_log_index.unwrap_or(0),
             committed: metrics.cluster_committed.map_or(0, |id| id.index()),
         }
     }
+}
+
+/// The index of the last entry that a member is known to have. Only the leader knows this.
+fn matched_index(metrics: &RaftMetrics<TypeConfig>, member: u64) -> Option<u64> {
+    let last_matched = metrics.replication.as_ref()?.get(&member)?.as_ref()?;
+    Some(last_matched.index())
+}
+
+/// The time since the last heartbeat that a member has acknowledged. Only the leader knows this.
+fn time_since_heard(metrics: &RaftMetrics<TypeConfig>, member: u64) -> Option<Duration> {
+    let last_heard = metrics.heartbeat.as_ref()?.get(&member)?.as_ref()?;
+    Some(last_heard.elapsed())
 }
 
 impl Proposer {
@@ -66,8 +73,7 @@ impl Proposer {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         let is_alone = metrics.membership_config.voter_ids().count() <= 1;
-        let last_contact = metrics.last_quorum_acked.as_ref();
-        let is_recent = last_contact.is_some_and(|at| at.elapsed() < QUORUM_TIMEOUT);
+        let is_recent = metrics.last_quorum_acked.as_ref().is_some_and(|at| at.elapsed() < QUORUM_TIMEOUT);
         metrics.state == ServerState::Leader && (is_alone || is_recent)
     }
 
@@ -81,8 +87,7 @@ impl Proposer {
 
     /// Adds a pacemaker that follows the log without a vote.
     pub async fn add_learner(&self, number: u64, address: PeerAddress) -> Result<(), ProposeError> {
-        let added = self.raft.add_learner(number, MemberNode::from(address), false);
-        changed(added.await)
+        change_result(self.raft.add_learner(number, MemberNode::from(address), false).await)
     }
 
     /// Gives learners a vote.
@@ -97,8 +102,7 @@ impl Proposer {
 
     /// Records the new addresses of members.
     pub async fn move_members(&self, addresses: BTreeMap<u64, PeerAddress>) -> Result<(), ProposeError> {
-        let nodes = addresses.into_iter();
-        let nodes = nodes.map(|(number, address)| (number, MemberNode::from(address)));
+        let nodes = addresses.into_iter().map(|(number, address)| (number, MemberNode::from(address)));
         self.change(ChangeMembers::SetNodes(nodes.collect())).await
     }
 
@@ -111,13 +115,12 @@ impl Proposer {
             voters.extend(replacements);
             self.change(ChangeMembers::ReplaceAllVoters(voters)).await
         } else {
-            let number = BTreeSet::from([number]);
-            self.change(ChangeMembers::RemoveNodes(number)).await
+            self.change(ChangeMembers::RemoveNodes(BTreeSet::from([number]))).await
         }
     }
 
     async fn change(&self, change: ChangeMembers<u64, MemberNode>) -> Result<(), ProposeError> {
-        changed(self.raft.change_membership(change, false).await)
+        change_result(self.raft.change_membership(change, false).await)
     }
 }
 
@@ -125,10 +128,11 @@ impl Group {
     /// The group, without what changes all the time.
     fn normalized(&self) -> Self {
         let mut normalized = self.clone();
-        (normalized.last, normalized.committed) = (0, 0);
+        normalized.last = 0;
+        normalized.committed = 0;
         for member in &mut normalized.members {
             let is_caught_up = |matched: u64| self.last.saturating_sub(matched) < CAUGHT_UP_ENTRIES;
-            // Only whether it has caught up matters.
+            // Only whether the member has caught up matters.
             member.matched = member.matched.map(|matched| u64::from(is_caught_up(matched)));
             member.heard = None;
         }
@@ -139,7 +143,9 @@ impl Group {
 /// A learner that lacks fewer entries than this will have them within a few heartbeats.
 pub const CAUGHT_UP_ENTRIES: u64 = 200;
 
-fn changed<T>(result: Result<T, RaftError<TypeConfig, ClientWriteError<TypeConfig>>>) -> Result<(), ProposeError> {
+fn change_result<T>(
+    result: Result<T, RaftError<TypeConfig, ClientWriteError<TypeConfig>>>,
+) -> Result<(), ProposeError> {
     match result {
         Ok(_) => Ok(()),
         Err(RaftError::APIError(ClientWriteError::ForwardToLeader(forward))) => {

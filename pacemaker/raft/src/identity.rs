@@ -22,7 +22,7 @@ pub struct Identity {
     /// The key of the node on which it was created.
     pub node_key: String,
     /// Created with the log. A new log has another incarnation, so that a member that lost its disk is not mistaken
-    /// for the one that it was.
+    /// for its former self.
     #[serde(default)]
     pub incarnation: String,
 }
@@ -31,24 +31,26 @@ pub struct Identity {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum IdentityError {
-    /// Another version of `pm` wrote it.
-    #[error("the data directory {} has format {found}, but this version of pm reads format {FORMAT_VERSION}: start the version that wrote it", path.display())]
+    /// Another version of `pm` wrote the directory.
+    #[error("the data directory {} has format {found}, but this version of pm reads format {FORMAT_VERSION}: \
+         start the version that wrote it", path.display())]
     Format {
         /// The directory.
         path: PathBuf,
         /// The format that it has.
         found: u64,
     },
-    /// Its identity cannot be read.
+    /// The directory's identity cannot be read.
     #[error("{} is damaged: restore it from a backup", path.display())]
     Damaged {
         /// The file.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         source: serde_json::Error,
     },
-    /// It belongs to another member.
-    #[error("the data directory {} belongs to member {found}, but this is member {expected}: start member {found} with it, or give this one its own directory", path.display())]
+    /// The directory belongs to another member.
+    #[error("the data directory {} belongs to member {found}, but this is member {expected}: \
+         start member {found} with that directory, or give this member its own directory", path.display())]
     OtherMember {
         /// The directory.
         path: PathBuf,
@@ -60,18 +62,19 @@ pub enum IdentityError {
     /// The system provided no random numbers.
     #[error("could not get a random number")]
     Random(#[source] getrandom::Error),
-    /// It belongs to a former member, but its log is missing.
-    #[error("{} says that this pacemaker has voted before, but its log is missing: restore the data directory from a backup, or remove this node from the cluster and let it join again with a new data directory", path.display())]
+    /// The directory belongs to a former member, but its log is missing.
+    #[error("{} says that this pacemaker has voted before, but its log is missing: restore the data directory from a \
+         backup, or remove this node from the cluster and let it join again with a new data directory", path.display())]
     LogMissing {
         /// The file.
         path: PathBuf,
     },
-    /// It could not be read or written.
+    /// The directory could not be read or written.
     #[error("could not use the data directory {}", path.display())]
     Io {
         /// The directory.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         source: io::Error,
     },
 }
@@ -92,6 +95,7 @@ impl Identity {
             }
             Err(source) => return Err(IdentityError::Io { path, source }),
         };
+
         let damaged = |source| IdentityError::Damaged { path: path.clone(), source };
         let value: serde_json::Value = serde_json::from_slice(&text).map_err(damaged)?;
         if let Some(found) = value.get("format").and_then(serde_json::Value::as_u64)
@@ -99,6 +103,7 @@ impl Identity {
         {
             return Err(IdentityError::Format { path: directory.to_owned(), found });
         }
+
         let mut identity: Self = serde_json::from_value(value).map_err(damaged)?;
         if identity.member != member {
             return Err(IdentityError::OtherMember {
@@ -110,6 +115,7 @@ impl Identity {
         if !has_log {
             return Err(IdentityError::LogMissing { path });
         }
+
         if identity.incarnation.is_empty() {
             identity.incarnation = new_incarnation()?;
         }
@@ -121,7 +127,7 @@ impl Identity {
         let write = || -> io::Result<()> {
             let text = serde_json::to_vec_pretty(self)?;
             // Starting must not need free space, because the disk may be full.
-            if fs::read(directory.join(FILE)).is_ok_and(|kept| kept == text) {
+            if fs::read(directory.join(FILE)).is_ok_and(|stored| stored == text) {
                 return sync_directory(directory);
             }
             host::write_private(&directory.join(FILE), &text)
@@ -157,8 +163,8 @@ mod tests {
         created.save(path).unwrap();
 
         assert_eq!(Identity::load(path, 3, "other", true).unwrap(), created);
-        let other = Identity::load(path, 4, "key", true).unwrap_err();
-        assert!(matches!(other, IdentityError::OtherMember { found: 3, .. }));
+        let error = Identity::load(path, 4, "key", true).unwrap_err();
+        assert!(matches!(error, IdentityError::OtherMember { found: 3, .. }));
         let error = Identity::load(path, 3, "key", false).unwrap_err();
         assert!(matches!(error, IdentityError::LogMissing { .. }));
     }

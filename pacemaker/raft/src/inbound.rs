@@ -36,14 +36,14 @@ impl Proposer {
     }
 
     fn vote_request(&self, ballot: &Ballot) -> VoteRequest<TypeConfig> {
-        let own = self.raft.metrics().borrow_watched().vote;
-        wire::vote_request(ballot, own)
+        let own_vote = self.raft.metrics().borrow_watched().vote;
+        wire::vote_request(ballot, own_vote)
     }
 
     /// Answers a candidate that asks for a vote.
     pub async fn vote(&self, ballot: Ballot) -> PeerResponse {
         match self.raft.vote(self.vote_request(&ballot)).await {
-            Ok(response) => wire::count(&response),
+            Ok(response) => wire::vote_answer(&response),
             Err(error) => PeerResponse::Unknown(error.to_string()),
         }
     }
@@ -51,7 +51,7 @@ impl Proposer {
     /// Answers a candidate that asks whether it would get a vote.
     pub async fn pre_vote(&self, ballot: Ballot) -> PeerResponse {
         match self.raft.pre_vote(self.vote_request(&ballot)).await {
-            Ok(response) => wire::count(&response),
+            Ok(response) => wire::vote_answer(&response),
             Err(error) => PeerResponse::Unknown(error.to_string()),
         }
     }
@@ -75,6 +75,7 @@ impl Proposer {
             Ok(Err(error)) => return PeerResponse::Refused(error.to_string()),
             Err(error) => return PeerResponse::Unknown(error.to_string()),
         };
+
         let snapshot = Snapshot { meta, snapshot: received.bytes };
         let vote: Vote = received.vote.into();
         match self.raft.install_full_snapshot(vote, snapshot).await {
@@ -83,7 +84,7 @@ impl Proposer {
         }
     }
 
-    /// Up to which entry a state must be applied to include everything that was acknowledged.
+    /// Answers with the entry up to which a state must be applied to include everything that was acknowledged.
     pub async fn read_index(&self) -> PeerResponse {
         match self.raft.get_read_linearizer(ReadPolicy::ReadIndex).await {
             Ok(linearizer) => PeerResponse::ReadIndex(linearizer.read_log_id().index()),
@@ -97,7 +98,7 @@ impl Proposer {
     /// Proposes a command that a peer forwarded to this pacemaker.
     pub async fn propose_for_peer(&self, command: Arc<Command>) -> PeerResponse {
         // A command that cannot get a fingerprint is refused when it is applied.
-        let command = self.named(Arc::clone(&command)).unwrap_or(command);
+        let command = self.fingerprinted(Arc::clone(&command)).unwrap_or(command);
         match self.write_locally(&command, None).await {
             Ok(LocalOutcome::Done { index, outcome }) => PeerResponse::Proposed { index, outcome },
             Ok(LocalOutcome::NotLeader(leader)) => PeerResponse::NotLeader(leader),
@@ -113,21 +114,28 @@ impl Proposer {
 /// A request with the number that its answer carries.
 type NumberedAppend = (u64, AppendEntriesRequest<TypeConfig>);
 
-/// The appends of one connection. They are taken in order, while answers to earlier ones are still in progress.
+/// The appends of one connection. They are taken in order, while answers to earlier appends are still in progress.
 #[derive(Debug)]
 pub struct AppendStream {
     proposer: Proposer,
     answers: ResponseSender,
-    current: Option<(u64, mpsc::Sender<NumberedAppend>)>,
+    current: Option<OpenStream>,
+}
+
+/// The stream whose appends are being fed to openraft.
+#[derive(Debug)]
+struct OpenStream {
+    id: u64,
+    sender: mpsc::Sender<NumberedAppend>,
 }
 
 impl AppendStream {
-    /// Creates it without a stream.
+    /// Creates the receiver of a connection's appends. The first append opens a stream.
     pub fn new(proposer: Proposer, answers: ResponseSender) -> Self {
         Self { proposer, answers, current: None }
     }
 
-    /// Takes the next append. Its answer is sent once it is on disk.
+    /// Takes the next append. Its answer is sent once the append is on disk.
     pub async fn receive(&mut self, number: u64, append: Append) {
         let stream = append.stream;
         let request = match wire::append_request(append) {
@@ -137,14 +145,16 @@ impl AppendStream {
                 return self.answers.send(number, &answer).await;
             }
         };
-        let is_current = matches!(&self.current, Some((current, _)) if *current == stream);
+
+        let is_current = self.current.as_ref().is_some_and(|current| current.id == stream);
         if !is_current {
             let (sender, receiver) = mpsc::channel(APPEND_QUEUE_MAX);
             host::spawn(run(self.proposer.clone(), receiver, self.answers.clone()));
-            self.current = Some((stream, sender));
+            self.current = Some(OpenStream { id: stream, sender });
         }
-        if let Some((_, sender)) = &self.current
-            && sender.send((number, request)).await.is_err()
+
+        if let Some(current) = &self.current
+            && current.sender.send((number, request)).await.is_err()
         {
             // The stream has ended with an answer other than a success, so what follows is meaningless.
             let answer = PeerResponse::Refused("the stream of appends has ended".to_owned());
@@ -153,7 +163,7 @@ impl AppendStream {
     }
 }
 
-/// Feeds one stream to openraft and sends its answers, until it ends.
+/// Feeds one stream to openraft and sends its answers, until the stream ends.
 async fn run(proposer: Proposer, receiver: mpsc::Receiver<NumberedAppend>, answers: ResponseSender) {
     let numbers = Arc::new(Mutex::new(VecDeque::new()));
     let submitted = Arc::clone(&numbers);
@@ -165,6 +175,7 @@ async fn run(proposer: Proposer, receiver: mpsc::Receiver<NumberedAppend>, answe
             Some((request, receiver))
         }
     });
+
     let results = proposer.raft.stream_append(requests);
     futures_util::pin_mut!(results);
     while let Some(result) = results.next().await {
@@ -193,12 +204,13 @@ pub struct SnapshotReceiver {
 }
 
 impl SnapshotReceiver {
-    /// Takes the next part, and returns the snapshot after the last one. If the part does not fit, returns the reason.
+    /// Takes the next part, and returns the snapshot after the last part. If a part does not fit, returns the reason.
     pub fn receive(&mut self, chunk: &SnapshotChunk) -> Result<Option<ReceivedSnapshot>, String> {
         if chunk.offset == 0 {
             self.transfer = chunk.transfer;
             self.bytes = BytesMut::new();
         }
+
         let received = self.bytes.len() as u64;
         let end = chunk.offset.saturating_add(chunk.bytes.0.len() as u64);
         if chunk.transfer != self.transfer || chunk.offset != received || end > chunk.total {
@@ -207,6 +219,7 @@ impl SnapshotReceiver {
         if chunk.total > SNAPSHOT_MAX_BYTES {
             return Err(format!("a snapshot of {} bytes is too large: the limit is {SNAPSHOT_MAX_BYTES}", chunk.total));
         }
+
         self.bytes.extend_from_slice(&chunk.bytes.0);
         if end < chunk.total {
             return Ok(None);

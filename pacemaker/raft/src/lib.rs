@@ -56,7 +56,7 @@ use self::network::Network;
 use self::peer::{PeerAddress, Peers};
 use self::proposer::LocalOutcome;
 pub use self::proposer::{ProposeError, Proposer, Status};
-pub use self::recovery::{LostMember, RecoveryError, Survivor};
+pub use self::recovery::{EntryId, LostMember, RecoveryError, Survivor};
 pub use self::replica::Replica;
 use self::snapshot_files::SnapshotFiles;
 use self::state_machine::StateMachine;
@@ -70,8 +70,8 @@ const KEEP_BEHIND_SNAPSHOT: u64 = 2 * SNAPSHOT_EVERY;
 /// of milliseconds, as it does while it runs two compilers, without causing an election.
 const HEARTBEAT_MS: u64 = 50;
 /// A follower stands for election when it has heard nothing for [`ELECTION_MAX_MS`], the leader's lease, plus a random
-/// time between this and that: 450 to 600 ms, or nine missed heartbeats. If the leader's process has ended, its closed
-/// connections show that long before.
+/// time between this minimum and that maximum: 450 to 600 ms, or nine missed heartbeats. If the leader's process has
+/// ended, its closed connections show that much earlier.
 const ELECTION_MIN_MS: u64 = 150;
 /// The longest random time, and the lease of a leader; see [`ELECTION_MIN_MS`].
 const ELECTION_MAX_MS: u64 = 300;
@@ -84,7 +84,7 @@ const WAITING_REQUESTS: u64 = 4_096;
 const LOG_DIRECTORY: &str = "raft";
 /// The snapshots' directory in the data directory.
 const SNAPSHOT_DIRECTORY: &str = "snapshots";
-/// The log of earlier versions of `pm`, which this one cannot read.
+/// The log of earlier versions of `pm`, which this version cannot read.
 const LOG_OF_FORMAT_1: &str = "raft.redb";
 
 type Raft = openraft::Raft<TypeConfig, StateMachine>;
@@ -101,12 +101,13 @@ pub enum OpenError {
     Snapshots {
         /// Their directory.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         source: io::Error,
     },
     /// The log begins after the newest valid snapshot.
     #[error(
-        "the log begins after entry {purged}, but no valid snapshot in {} reaches that far: restore the data directory from a backup",
+        "the log begins after entry {purged}, but no valid snapshot in {} reaches that far: \
+         restore the data directory from a backup",
         path.display()
     )]
     SnapshotMissing {
@@ -134,11 +135,13 @@ pub async fn start(
     let network = Network::new(peers.clone());
     let (log, machine) = {
         let directory = directory.to_owned();
-        let (replica, metrics) = (Arc::clone(&replica), metrics.clone());
+        let replica = Arc::clone(&replica);
+        let metrics = metrics.clone();
         host::spawn_blocking(move || open(&directory, replica, &metrics))
             .await
             .map_err(|error| OpenError::Start(error.into()))??
     };
+
     let removed_ids = machine.removed();
     let config = config().validate().map_err(|error| OpenError::Start(error.into()))?;
     let member = peers.credentials().member;
@@ -146,20 +149,22 @@ pub async fn start(
     let raft = Raft::new(member, Arc::new(config), network, log, machine)
         .await
         .map_err(|error| OpenError::Start(error.into()))?;
-    let known = raft.metrics().borrow_watched().membership_config.clone();
-    if known.voter_ids().eq([member]) {
+
+    let membership = raft.metrics().borrow_watched().membership_config.clone();
+    if membership.voter_ids().eq([member]) {
         // A lone voter has no other leader whose silence it would have to wait for.
         raft.trigger().elect(false).await.map_err(|error| OpenError::Start(error.into()))?;
     } else if let Some(address) = founder {
         initialize(&raft, member, address).await?;
     }
+
     Ok(Proposer {
         leadership: leadership::follow(&raft),
         raft,
         replica,
         metrics,
         peers,
-        former: removed_ids,
+        removed_members: removed_ids,
         disk_space,
         in_flight: TaskTracker::new(),
         removed: Arc::default(),
@@ -178,8 +183,8 @@ fn config() -> Config {
         api_channel_size: Some(WAITING_REQUESTS),
         enable_pre_vote: Some(true),
         quorum_loss_probe_interval: Some(QUORUM_LOSS_SILENCE_MS),
-        // After a crash, entries that a leader sent before they were on its own disk may be gone. If it continued to
-        // lead in the same term, it would give the same log ID to another entry, and the members would differ.
+        // After a crash, entries that a leader sent before they were on its own disk may be gone. If that leader
+        // continued in the same term, it would give the same log ID to another entry, and the members would differ.
         enable_leader_restore: Some(false),
         ..Config::default()
     }
@@ -192,10 +197,12 @@ pub fn has_log(directory: &Path) -> bool {
 
 fn open(directory: &Path, replica: Arc<Replica>, metrics: &LogMetrics) -> Result<(LogStore, StateMachine), OpenError> {
     let log = open_log(directory, metrics).map_err(|error| OpenError::Log(error.into()))?;
+
     let path = directory.join(SNAPSHOT_DIRECTORY);
-    let snapshots = |source| OpenError::Snapshots { path: path.clone(), source };
-    let files = SnapshotFiles::open(path.clone()).map_err(snapshots)?;
-    let machine = StateMachine::open(files, replica).map_err(snapshots)?;
+    let snapshots_error = |source| OpenError::Snapshots { path: path.clone(), source };
+    let files = SnapshotFiles::open(path.clone()).map_err(snapshots_error)?;
+    let machine = StateMachine::open(files, replica).map_err(snapshots_error)?;
+
     if let Some(purged) = log.purged()
         && machine.applied() < Some(purged)
     {
@@ -206,9 +213,9 @@ fn open(directory: &Path, replica: Arc<Replica>, metrics: &LogMetrics) -> Result
 
 fn open_log(directory: &Path, metrics: &LogMetrics) -> Result<LogStore, log_store::OpenError> {
     let path = directory.join(LOG_DIRECTORY);
-    let old = directory.join(LOG_OF_FORMAT_1);
-    if !path.exists() && old.exists() {
-        return Err(log_store::OpenError::Format { path: old, found: "1".to_owned() });
+    let old_log = directory.join(LOG_OF_FORMAT_1);
+    if !path.exists() && old_log.exists() {
+        return Err(log_store::OpenError::Format { path: old_log, found: "1".to_owned() });
     }
     LogStore::open(&path, metrics)
 }

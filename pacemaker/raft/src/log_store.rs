@@ -6,9 +6,9 @@
 //! never reordered.
 //!
 //! The journal is a chain of segments ([`segments`]) that are created in advance. Each segment begins with a summary
-//! of those before it, so that the oldest can be removed once its entries are purged. We wrote this store ourselves
-//! because it determines how fast a write is. redb, a page-based database, wrote about eight blocks for each commit,
-//! where a frame takes one or two, and a single write took 1.7 times as long.
+//! of the earlier segments, so that the oldest can be removed once its entries are purged. We wrote this store
+//! ourselves because it determines how fast a write is. redb, a page-based database, wrote about eight blocks for each
+//! commit, where a frame takes one or two, and a single write took 1.7 times as long.
 //!
 //! The store decides nothing, and never answers before the disk has.
 
@@ -42,7 +42,7 @@ use self::appender::Appender;
 use self::disk::Disk;
 use self::journal::Lengths;
 use self::replay::OpenedLog;
-use self::tail::Tail;
+use self::tail::{Tail, TailRead};
 use self::write::Write;
 use crate::metrics::LogMetrics;
 use crate::peer::{StoredLogId, StoredVote};
@@ -122,18 +122,19 @@ impl LogStore {
         self.tail().purged
     }
 
-    /// Bytes that the log has reserved on the disk for its next writes, whatever else fills it.
+    /// Bytes that the log has reserved on the disk for its next writes, whatever else fills the disk.
     pub(crate) fn reserved_bytes(&self) -> Arc<AtomicU64> {
         self.disk.reserved_bytes()
     }
 
-    /// The end of the first entries in a range that can be sent to a peer at once.
+    /// Shortens the range from `start` to `end` to what can be sent to a peer at once, and returns its new end.
     fn end_of_append(&self, start: u64, end: u64) -> u64 {
         let mut bytes = 0;
         let mut exceeds_limit = |length: usize| {
             bytes += length;
             bytes > APPEND_MAX_BYTES
         };
+
         let oldest = self.tail().oldest().unwrap_or(start);
         if start < oldest {
             let locations = self.disk.locations();
@@ -143,6 +144,7 @@ impl LogStore {
                 }
             }
         }
+
         for (index, length) in self.tail().lengths(start..end) {
             if exceeds_limit(length) {
                 return index.max(start + 1);
@@ -175,7 +177,8 @@ impl RaftLogReader<TypeConfig> for LogStore {
             Bound::Excluded(end) => *end,
             Bound::Unbounded => u64::MAX,
         };
-        let (on_disk, mut entries) = self.tail().read(start, end);
+
+        let TailRead { on_disk, in_memory: mut entries } = self.tail().read(start, end);
         if let Some(evicted) = on_disk {
             let disk = Arc::clone(&self.disk);
             let mut older = spawn_blocking(move || disk.read(evicted)).await.map_err(io::Error::other)??;

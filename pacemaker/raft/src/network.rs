@@ -1,4 +1,4 @@
-//! The network that openraft uses: translates its requests into those of [`crate::peer`].
+//! The network that openraft uses: translates its requests into the requests of [`crate::peer`].
 //!
 //! If a peer cannot be reached, openraft is told immediately, and waits before it tries again. Appends of one stream
 //! are sent one after the other, without waiting for answers.
@@ -23,8 +23,8 @@ use crate::wire::{self, RaftAppendResult};
 
 /// The most appends in progress to one peer: enough to fill the line, few enough to limit memory.
 const PIPELINE_DEPTH: usize = 32;
-/// How long an append may take. A disk that stalls answers within seconds, and nothing else waits for it. If the peer
-/// is gone, its connection shows that.
+/// How long an append may take. A disk that stalls answers within seconds, and nothing else waits for the append. If
+/// the peer is gone, its connection shows that.
 const APPEND_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a part of a snapshot may take on a slow line.
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(30);
@@ -87,7 +87,7 @@ pub(crate) struct Peer {
 }
 
 impl Peer {
-    fn failed(&self, error: &CallError, action: RPCTypes, timeout: Duration) -> RPCError<TypeConfig> {
+    fn rpc_error(&self, error: &CallError, action: RPCTypes, timeout: Duration) -> RPCError<TypeConfig> {
         match error {
             CallError::NotSent { .. } => RPCError::Unreachable(Unreachable::new(error)),
             CallError::Lost(_) => RPCError::Network(NetworkError::new(error)),
@@ -104,7 +104,7 @@ impl Peer {
         action: RPCTypes,
     ) -> Result<PeerResponse, RPCError<TypeConfig>> {
         let timeout = option.soft_ttl();
-        self.quick.call(request, timeout).await.map_err(|error| self.failed(&error, action, timeout))
+        self.quick.call(request, timeout).await.map_err(|error| self.rpc_error(&error, action, timeout))
     }
 
     async fn request_vote(
@@ -122,11 +122,12 @@ impl Peer {
         bytes: SnapshotBytes,
     ) -> Result<VoteOf<TypeConfig>, RPCError<TypeConfig>> {
         let deadline = tokio::time::Instant::now() + CHUNK_TIMEOUT;
-        let failed = |error: CallError| self.failed(&error, RPCTypes::InstallSnapshot, CHUNK_TIMEOUT);
-        self.appends.wait_connected(deadline).await.map_err(failed)?;
+        let to_rpc_error = |error: CallError| self.rpc_error(&error, RPCTypes::InstallSnapshot, CHUNK_TIMEOUT);
+        self.appends.wait_connected(deadline).await.map_err(to_rpc_error)?;
+
         let total = bytes.len();
         let transfer = self.appends.stream_number();
-        let mut sent = futures_util::stream::iter((0..total).step_by(CHUNK_BYTES))
+        let mut answers = futures_util::stream::iter((0..total).step_by(CHUNK_BYTES))
             .map(|offset| {
                 let end = total.min(offset + CHUNK_BYTES);
                 let chunk = Request::Snapshot(SnapshotChunk {
@@ -144,8 +145,9 @@ impl Peer {
                 }
             })
             .buffered(CHUNKS_IN_FLIGHT);
-        while let Some(answer) = sent.next().await {
-            match answer.map_err(failed)? {
+
+        while let Some(answer) = answers.next().await {
+            match answer.map_err(to_rpc_error)? {
                 PeerResponse::Done => {}
                 PeerResponse::Snapshot(vote) => return Ok(vote.into()),
                 answer => return Err(unexpected(&answer)),
@@ -186,32 +188,36 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
         let this = &*self;
-        let (stream, timeout, pipeline) = if this.is_heartbeat {
+        let (stream, timeout, pipeline_depth) = if this.is_heartbeat {
             (0, option.soft_ttl(), 1)
         } else {
             (this.appends.stream_number(), APPEND_TIMEOUT, PIPELINE_DEPTH)
         };
+
         async move {
-            let failed = move |error: CallError| this.failed(&error, RPCTypes::AppendEntries, timeout);
+            let to_rpc_error = move |error: CallError| this.rpc_error(&error, RPCTypes::AppendEntries, timeout);
             let deadline = tokio::time::Instant::now() + option.soft_ttl();
             if let Err(error) = this.appends.wait_connected(deadline).await {
                 if !this.is_heartbeat {
                     host::delay(STREAM_DELAY).await;
                 }
-                return Err(failed(error));
+                return Err(to_rpc_error(error));
             }
+
             let answers = input
                 .map(move |request| {
                     let pending = wire::append(stream, &request)
                         .map_err(|error| CallError::NotSent { target: this.target, reason: error.to_string().into() })
                         .and_then(|append| this.appends.start_call(&Request::Append(append)));
                     async move {
-                        let answer = tokio::time::timeout(timeout, pending?).await;
-                        answer.unwrap_or(Err(CallError::TimedOut(this.target)))
+                        tokio::time::timeout(timeout, pending?).await.unwrap_or(Err(CallError::TimedOut(this.target)))
                     }
                 })
-                .buffered(pipeline)
-                .map(move |answer| wire::append_result(answer.map_err(failed)?).map_err(|answer| unexpected(&answer)));
+                .buffered(pipeline_depth)
+                .map(move |answer| {
+                    wire::append_result(answer.map_err(to_rpc_error)?).map_err(|answer| unexpected(&answer))
+                });
+
             // What was sent after an answer other than a success is meaningless.
             let answers = answers.scan(false, |has_ended, answer| {
                 let item = (!*has_ended).then_some(answer);

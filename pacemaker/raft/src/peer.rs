@@ -27,7 +27,7 @@ mod refusals;
 
 pub use self::adopt::adopt;
 pub use self::answers::ResponseSender;
-pub use self::connect::{Credentials, Hello, MEMBER_REMOVED, PROTOCOL, RELEASE_TOO_OLD, headers, is_expiry};
+pub use self::connect::{Credentials, Hello, MEMBER_REMOVED, PROTOCOL, PROTOCOL_TOO_OLD, headers, is_expiry};
 pub use self::group::{Group, Member, PeerAddress};
 pub use self::link::{CallError, Event, Lane, Link};
 pub use self::links::Peers;

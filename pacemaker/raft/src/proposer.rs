@@ -77,7 +77,7 @@ pub struct Proposer {
     pub(super) metrics: LogMetrics,
     /// Where commands go if another pacemaker leads.
     pub(super) peers: Peers,
-    pub(super) former: watch::Receiver<Arc<BTreeSet<u64>>>,
+    pub(super) removed_members: watch::Receiver<Arc<BTreeSet<u64>>>,
     pub(super) disk_space: DiskSpace,
     /// Proposals in progress, for which stopping waits.
     pub(super) in_flight: TaskTracker,
@@ -90,14 +90,14 @@ pub struct Proposer {
 /// What happened to a command that was given to this pacemaker's Raft.
 #[derive(Debug)]
 pub(super) enum LocalOutcome {
-    /// It has been applied.
+    /// The command has been applied.
     Done {
         /// The index of its log entry.
         index: u64,
         /// What `apply` returned.
         outcome: Result<Outcome, Rejection>,
     },
-    /// Nothing was done, because another pacemaker leads: this one, if known.
+    /// Nothing was done, because another pacemaker leads. Contains that leader, if known.
     NotLeader(Option<u64>),
     /// The leader changed after the command was in the log here.
     Unknown,
@@ -117,7 +117,7 @@ impl Proposer {
             Ok(command) => self.write(command).await,
             Err(rejection) => Ok(Err(rejection)),
         };
-        self.count(started, &answer);
+        self.record_metrics(started, &answer);
         answer
     }
 
@@ -137,11 +137,11 @@ impl Proposer {
             Ok(LocalOutcome::Unknown) => Err(ProposeError::OutcomeUnknown),
             Err(error) => Err(error),
         };
-        self.count(started, &answer);
+        self.record_metrics(started, &answer);
         answer
     }
 
-    fn count(&self, started: Instant, answer: &Result<Result<Outcome, Rejection>, ProposeError>) {
+    fn record_metrics(&self, started: Instant, answer: &Result<Result<Outcome, Rejection>, ProposeError>) {
         self.metrics.proposal_seconds.observe(started.elapsed().as_secs_f64());
         let result = match answer {
             Ok(Ok(_)) => "accepted",
@@ -167,6 +167,7 @@ impl Proposer {
                 }
                 Err(error) => return Err(error),
             };
+
             if let Some(leader) = leader {
                 let request = Request::Propose(SharedCommand(Arc::clone(&command)));
                 match self.call(leader, &request, deadline).await {
@@ -186,19 +187,25 @@ impl Proposer {
                     }
                 }
             }
+
             self.wait_for_leader(deadline).await?;
         }
     }
 
     /// Waits until a pacemaker other than `full_leader`, whose disk is full, leads. Fails if none takes over.
     async fn await_takeover(&self, full_leader: u64) -> Result<(), ProposeError> {
-        let has_others = self.group().voters().len() > 1;
-        let takeover = tokio::time::timeout(TAKEOVER_TIMEOUT, self.until_replaced(full_leader));
-        if has_others && takeover.await.is_ok() { Ok(()) } else { Err(ProposeError::DiskFull) }
+        let has_other_voters = self.group().voters().len() > 1;
+        if !has_other_voters {
+            return Err(ProposeError::DiskFull);
+        }
+
+        tokio::time::timeout(TAKEOVER_TIMEOUT, self.until_replaced(full_leader))
+            .await
+            .map_err(|_| ProposeError::DiskFull)
     }
 
-    /// Gives a command to this pacemaker's Raft, which accepts it only while it leads, and only in `term` if one is
-    /// given.
+    /// Gives a command to this pacemaker's Raft, which accepts it only while this pacemaker leads, and only in `term`
+    /// if a term is given.
     pub(super) async fn write_locally(
         &self,
         command: &Arc<Command>,
@@ -207,6 +214,7 @@ impl Proposer {
         if self.raft.is_leader() && !self.disk_space.has_space_for(command) {
             return Err(ProposeError::DiskFull);
         }
+
         let proposal = Proposal::new(self.replica.now(), Arc::clone(command));
         let (responder, answer) = ProgressResponder::complete_only();
         let mut write = self.raft.write(proposal).responder(responder);
@@ -217,6 +225,7 @@ impl Proposer {
         let Ok(result) = answer.await else {
             return Err(ProposeError::Failed(Fatal::<TypeConfig>::Stopped.into()));
         };
+
         match result {
             Ok(response) => Ok(LocalOutcome::Done {
                 index: response.log_id.index(),
@@ -253,8 +262,7 @@ impl Proposer {
         loop {
             if let Some(index) = self.barrier_index(deadline).await? {
                 let applied = self.replica.applied_up_to(Generation(index));
-                let result = tokio::time::timeout_at(deadline.into(), applied).await;
-                return result.map_err(|_| ProposeError::NoLeader);
+                return tokio::time::timeout_at(deadline.into(), applied).await.map_err(|_| ProposeError::NoLeader);
             }
             self.wait_for_leader(deadline).await?;
         }
@@ -296,6 +304,7 @@ impl Proposer {
                 Some(_) | None => ProposeError::NoLeader,
             });
         }
+
         let mut leadership = self.leadership.clone();
         leadership.mark_unchanged();
         // Both a change and the end of the interval are a reason to try again. If the channel is closed, Raft has
@@ -312,8 +321,8 @@ impl Proposer {
         member == self.local_id() || link.is_some_and(|link| link.hello().is_some())
     }
 
-    /// True while a pacemaker leads. A follower whose leader is gone keeps naming it until there is another, which
-    /// takes a majority.
+    /// True while a pacemaker leads. The status alone does not show that: a follower whose leader is gone keeps naming
+    /// that leader until there is a new one, which takes a majority.
     pub fn has_leader(&self) -> bool {
         match self.status().leader {
             Some(leader) if leader == self.local_id() => self.has_quorum(),
@@ -328,8 +337,8 @@ impl Proposer {
     }
 
     /// All members that were ever removed from the group.
-    pub fn removed(&self) -> watch::Receiver<Arc<BTreeSet<u64>>> {
-        self.former.clone()
+    pub fn removed_members(&self) -> watch::Receiver<Arc<BTreeSet<u64>>> {
+        self.removed_members.clone()
     }
 
     /// What Raft reports about the leader now.
@@ -342,8 +351,8 @@ impl Proposer {
         self.until(|metrics| status_of(metrics) != seen, false).await;
     }
 
-    /// Resolves when `predicate` returns true. It is called when a vote, the leader or the members have changed; with
-    /// `on_any_change`, when anything has.
+    /// Resolves when `predicate` returns true. The predicate is called when a vote, the leader or the members have
+    /// changed; with `on_any_change`, when anything has changed.
     ///
     /// Raft publishes its metrics after each of its steps, several times for each log entry. A task that woke for each
     /// of them would slow down writes.
@@ -352,17 +361,19 @@ impl Proposer {
         let mut metrics = self.raft.metrics();
         loop {
             let is_in_sync = {
-                let (server, metrics) = (server.borrow_and_update(), metrics.borrow_and_update());
+                let server = server.borrow_and_update();
+                let metrics = metrics.borrow_and_update();
                 if predicate(&metrics) {
                     return;
                 }
-                // Raft publishes one of them before the other.
+                // Raft publishes the two views one after the other, so they can disagree for a moment.
                 server.vote == metrics.vote
                     && server.state == metrics.state
                     && server.current_leader == metrics.current_leader
                     && server.membership_config == metrics.membership_config
                     && server.committed_membership_config == metrics.committed_membership_config
             };
+
             let is_open = if on_any_change || !is_in_sync {
                 metrics.changed().await.is_ok()
             } else {
@@ -398,8 +409,7 @@ impl Proposer {
     pub async fn stop(&self) {
         self.hand_over().await;
         self.in_flight.close();
-        let finished = tokio::time::timeout(STOP_TIMEOUT, self.in_flight.wait());
-        if finished.await.is_err() {
+        if tokio::time::timeout(STOP_TIMEOUT, self.in_flight.wait()).await.is_err() {
             tracing::warn!("proposals were still in progress when Raft stopped");
         }
         if let Err(error) = self.raft.shutdown().await {

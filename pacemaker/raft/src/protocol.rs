@@ -4,8 +4,8 @@
 //! ```text
 //! every member connected, each with version N ──► AdoptProtocol N ──► in force, for good
 //! ```
-//! Members report their protocol version when they connect ([`crate::peer`]). While one of them is not connected, or
-//! has an earlier version, no version is adopted: from then on, the log could contain something that stops this
+//! Members report their protocol version when they connect ([`crate::peer`]). While a member is not connected, or has
+//! an earlier version, no version is adopted: after an adoption, the log could contain something that stops this
 //! member.
 
 use std::sync::Arc;
@@ -18,8 +18,8 @@ use pacemaker_core::command::{AdoptProtocol, Command, Once, Rejection, Rejection
 
 use crate::{ProposeError, Proposer};
 
-/// How long a command waits for the protocol version that it needs, if every pacemaker may have it. After the last of
-/// them has connected, the leader checks the group twice within this time.
+/// How long a command waits for the protocol version that it needs, if every pacemaker may have that version. After
+/// the last pacemaker has connected, the leader checks the group twice within this time.
 const ADOPTION_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A member of the group, and its protocol version.
@@ -33,9 +33,16 @@ pub struct MemberProtocol {
     pub(crate) is_connected: bool,
 }
 
+impl MemberProtocol {
+    /// The member's version while it is connected. A member that is not connected may come back with another version.
+    fn connected_protocol(&self) -> Option<ProtocolVersion> {
+        if self.is_connected { self.protocol } else { None }
+    }
+}
+
 impl Proposer {
-    /// The protocol version of every member, including this one.
-    pub fn releases(&self) -> Vec<MemberProtocol> {
+    /// The protocol version of every member, including this pacemaker.
+    pub fn member_protocols(&self) -> Vec<MemberProtocol> {
         let group = self.group();
         let members = group.members.iter().map(|member| {
             if member.number == group.own {
@@ -58,22 +65,20 @@ impl Proposer {
     /// Adopts the newest protocol version that every member has, if this pacemaker leads in `term`. Does nothing while
     /// the version of any member is unknown.
     pub async fn adopt_protocol(&self, term: u64) -> Result<(), ProposeError> {
-        let Some(protocol) = common_protocol(&self.releases()) else {
+        let Some(protocol) = common_protocol(&self.member_protocols()) else {
             return Ok(());
         };
         let is_newer = |state: &State| state.is_initialized() && state.protocol() < protocol;
         if !self.replica.read(is_newer) {
             return Ok(());
         }
+
         tracing::info!(%protocol, "every pacemaker has this protocol version: adopting it");
         let command = Command::AdoptProtocol(AdoptProtocol { protocol });
-        match self.propose_as_leader(term, command).await? {
-            Ok(_) => Ok(()),
-            Err(rejection) => {
-                tracing::warn!(%rejection, "could not adopt a protocol version");
-                Ok(())
-            }
+        if let Err(rejection) = self.propose_as_leader(term, command).await? {
+            tracing::warn!(%rejection, "could not adopt a protocol version");
         }
+        Ok(())
     }
 
     /// Prepares a command for the log. Refuses it while some pacemaker would not understand it.
@@ -83,14 +88,14 @@ impl Proposer {
         if let Some(feature) = command.needs() {
             self.until_active(feature).await?;
         }
-        self.named(Arc::new(command))
+        self.fingerprinted(Arc::new(command))
     }
 
     /// Adds a fingerprint, which tells the command from others with the same key. The proposer does this from the
     /// second protocol version on.
-    pub(super) fn named(&self, command: Arc<Command>) -> Result<Arc<Command>, Rejection> {
-        let no_fingerprint = matches!(&*command, Command::Once(Once { fingerprint: None, .. }));
-        if !no_fingerprint || !self.replica.read(State::protocol).supports(Feature::Fingerprints) {
+    pub(super) fn fingerprinted(&self, command: Arc<Command>) -> Result<Arc<Command>, Rejection> {
+        let lacks_fingerprint = matches!(&*command, Command::Once(Once { fingerprint: None, .. }));
+        if !lacks_fingerprint || !self.replica.read(State::protocol).supports(Feature::Fingerprints) {
             return Ok(command);
         }
         Arc::unwrap_or_clone(command).with_fingerprint().map(Arc::new)
@@ -99,7 +104,7 @@ impl Proposer {
     async fn until_active(&self, feature: Feature) -> Result<(), Rejection> {
         let mut active = self.replica.protocol();
         let is_old = |member: &MemberProtocol| member.protocol.is_some_and(|protocol| !protocol.supports(feature));
-        let timeout = if self.releases().iter().any(is_old) { Duration::ZERO } else { ADOPTION_TIMEOUT };
+        let timeout = if self.member_protocols().iter().any(is_old) { Duration::ZERO } else { ADOPTION_TIMEOUT };
         let adopted = active.wait_for(|protocol| protocol.supports(feature));
         match tokio::time::timeout(timeout, adopted).await {
             Ok(Ok(_)) => Ok(()),
@@ -108,18 +113,22 @@ impl Proposer {
     }
 
     fn refusal(&self, feature: Feature) -> Rejection {
-        let outdated = self
-            .releases()
+        let mut reasons: Vec<String> = self
+            .member_protocols()
             .into_iter()
-            .filter(|member| !member.is_connected || member.protocol.is_none_or(|known| !known.supports(feature)));
-        let mut reasons: Vec<String> = outdated.map(|member| self.describe(member)).collect();
+            .filter(|member| member.connected_protocol().is_none_or(|protocol| !protocol.supports(feature)))
+            .map(|member| self.describe(member))
+            .collect();
+
         if reasons.is_empty() {
             reasons.push("it will be in force in a moment, so try again".to_owned());
         }
+
         Rejection {
-            code: RejectionCode::ReleaseNotInForce,
+            code: RejectionCode::ProtocolNotActive,
             message: format!(
-                "the cluster does not support {feature} yet, because that needs protocol version {} on every pacemaker: {}",
+                "the cluster does not support {feature} yet, because that needs protocol version {} on every \
+                 pacemaker: {}",
                 feature.since(),
                 reasons.join("; ")
             ),
@@ -129,14 +138,16 @@ impl Proposer {
 
     /// Why a member keeps a later protocol version from taking effect, and what to do.
     fn describe(&self, member: MemberProtocol) -> String {
-        let MemberProtocol { member, protocol, is_connected } = member;
+        let protocol = member.connected_protocol();
+        let member = member.member;
         let name = self.replica.read(|state| {
-            let node = state.node(NodeId(member));
-            node.map_or_else(String::new, |node| format!(" ({})", node.description.name))
+            state.node(NodeId(member)).map_or_else(String::new, |node| format!(" ({})", node.description.name))
         });
-        match protocol.filter(|_| is_connected) {
+
+        match protocol {
             Some(protocol) => format!(
-                "node {member}{name} still has protocol version {protocol}, install the new pm there and restart its agent"
+                "node {member}{name} still has protocol version {protocol}, install the new pm there and \
+                 restart its agent"
             ),
             None => {
                 format!("node {member}{name} does not answer, start it or remove it (`pm cluster remove {member}`)")
@@ -145,11 +156,10 @@ impl Proposer {
     }
 }
 
-/// The newest protocol version that all members have; `None` while that of any member is unknown.
+/// The newest protocol version that all members have; `None` while the version of any member is unknown.
 fn common_protocol(members: &[MemberProtocol]) -> Option<ProtocolVersion> {
-    let present = |member: &MemberProtocol| member.protocol.filter(|_| member.is_connected);
-    let releases: Option<Vec<ProtocolVersion>> = members.iter().map(present).collect();
-    releases?.into_iter().min()
+    let protocols: Option<Vec<ProtocolVersion>> = members.iter().map(MemberProtocol::connected_protocol).collect();
+    protocols?.into_iter().min()
 }
 
 #[cfg(test)]
@@ -176,7 +186,7 @@ mod tests {
         check(&[(Some(2), true), (Some(2), true), (Some(1), true)], Some(1));
         check(&[(Some(3), true), (Some(2), true)], Some(2));
         check(&[(Some(2), true), (None, false)], None);
-        // It may start again with another version of `pm`.
+        // A member that is not connected may start again with another version of `pm`.
         check(&[(Some(2), true), (Some(2), false)], None);
         check(&[], None);
     }
@@ -189,6 +199,7 @@ mod tests {
         proposer.adopt_protocol(term).await.unwrap();
         assert_eq!(replica.read(State::protocol), ProtocolVersion::FIRST, "no cluster yet");
         proposer.propose(initialize()).await.unwrap().unwrap();
+
         let once = |number| {
             Command::Once(Once {
                 key: "key".to_owned(),
@@ -203,12 +214,12 @@ mod tests {
         proposer.adopt_protocol(proposer.status().term).await.unwrap();
 
         assert_eq!(replica.read(State::protocol), ProtocolVersion::CURRENT);
-        // A request that is repeated after an upgrade gets the answer from before it.
+        // A request that is repeated after an upgrade gets the answer from before the upgrade.
         assert_eq!(proposer.propose(once(1)).await.unwrap(), first);
-        let other = proposer.propose(once(2)).await.unwrap().unwrap_err();
-        assert_eq!(other.code, RejectionCode::Invalid);
-        let named = proposer.named(Arc::new(once(3))).unwrap();
-        assert!(matches!(&*named, Command::Once(Once { fingerprint: Some(_), .. })), "{named:?}");
+        let rejection = proposer.propose(once(2)).await.unwrap().unwrap_err();
+        assert_eq!(rejection.code, RejectionCode::Invalid);
+        let fingerprinted = proposer.fingerprinted(Arc::new(once(3))).unwrap();
+        assert!(matches!(&*fingerprinted, Command::Once(Once { fingerprint: Some(_), .. })), "{fingerprinted:?}");
     }
 
     #[tokio::test]
@@ -223,7 +234,7 @@ mod tests {
         let refusal = proposer.propose(newer).await.unwrap().unwrap_err();
 
         assert_eq!(replica.read(State::protocol), ProtocolVersion::FIRST);
-        assert_eq!(refusal.code, RejectionCode::ReleaseNotInForce);
+        assert_eq!(refusal.code, RejectionCode::ProtocolNotActive);
         assert!(refusal.message.contains("node 2 does not answer"), "{refusal}");
         assert!(refusal.message.contains("pm cluster remove 2"), "{refusal}");
     }

@@ -3,10 +3,10 @@
 //! ```text
 //! snapshot ─► all of the log, committed or not ─► the newest of all ─► a group of one
 //! ```
-//! There is no way to tell which of the last entries were acknowledged, so all entries on this disk are kept. Those
-//! that only the lost pacemakers had are gone. The new group begins far beyond any term and entry that the old one can
-//! have reached. So everyone considers it newer than anything they have seen, and if a lost pacemaker comes back after
-//! all, it is told that it was removed.
+//! There is no way to tell which of the last entries were acknowledged, so all entries on this disk are kept. Entries
+//! that only the lost pacemakers had are gone. The new group begins far beyond any term and entry that the old group
+//! can have reached. So every node considers it newer than anything it has seen, and if a lost pacemaker comes back
+//! after all, it is told that it was removed.
 //!
 //! This never runs while a pacemaker uses the same directory, and does not ask whether the others are really gone.
 
@@ -27,14 +27,15 @@ use crate::state_machine::StateMachine;
 use crate::types::{LeaderId, LogId, Vote};
 use crate::{OpenError, open};
 
-/// How many terms and entries to skip, in addition to those for the time that has passed: more than the old group can
+/// How many terms and entries to skip, in addition to the gap for the time that has passed: more than the old group can
 /// have had in a day that no clock has recorded.
 const INDEX_GAP: u64 = 1_000_000_000;
 /// How many entries to skip for each millisecond since the last change; there are fewer terms. So if the same backup
-/// is used a second time, the result is newer than the first, and than everything that followed from it.
+/// is used a second time, the second result is newer than the first, and than everything that followed from the first.
 const ENTRIES_PER_MS: u64 = 10;
 
-/// The first entry of a new group: far beyond `last`, the term `voted`, and all that can have followed while `elapsed`.
+/// The first entry of a new group: far beyond `last`, the term `voted`, and all that can have followed them in the time
+/// `elapsed`.
 pub(super) fn skip_ahead(last: LogId, voted: u64, elapsed: Span) -> LogId {
     let term = voted.max(last.committed_leader_id().term) + INDEX_GAP + elapsed.0;
     let skipped = INDEX_GAP + ENTRIES_PER_MS * elapsed.0;
@@ -70,12 +71,21 @@ pub enum RecoveryError {
     /// The log or the snapshots cannot be read.
     #[error(transparent)]
     Open(#[from] OpenError),
-    /// It was removed from the group, or was never in it.
+    /// The pacemaker was removed from the group, or was never in it.
     #[error("this machine's pacemaker is not in the group, so it has nothing to continue with")]
     NotMember,
     /// The disk could not be read or written.
     #[error("could not use the pacemaker's data on disk")]
     Io(#[from] io::Error),
+}
+
+/// The position of an entry in the log. Positions are ordered by term, and then by index.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct EntryId {
+    /// The term of the leader that wrote the entry.
+    pub term: u64,
+    /// The index of the entry.
+    pub index: u64,
 }
 
 impl Survivor {
@@ -86,7 +96,8 @@ impl Survivor {
     pub async fn open(directory: &Path, member: u64) -> Result<Self, RecoveryError> {
         let replica = Arc::new(Replica::default());
         let opening = {
-            let (directory, replica) = (directory.to_owned(), Arc::clone(&replica));
+            let directory = directory.to_owned();
+            let replica = Arc::clone(&replica);
             move || -> Result<_, RecoveryError> {
                 Identity::load(&directory, member, "", super::has_log(&directory))?;
                 if !super::has_log(&directory) {
@@ -95,8 +106,8 @@ impl Survivor {
                 Ok(open(&directory, replica, &LogMetrics::default())?)
             }
         };
-        let opened = host::spawn_blocking(opening).await;
-        let (mut log, mut machine) = opened.map_err(io::Error::other)??;
+        let (mut log, mut machine) = host::spawn_blocking(opening).await.map_err(io::Error::other)??;
+
         let last = log.get_log_state().await?.last_log_id;
         let first = machine.applied().map_or(0, |applied| applied.index() + 1);
         if last.is_some_and(|last| last.index() >= first) {
@@ -104,6 +115,7 @@ impl Survivor {
             let entries = entries.into_iter().map(|entry| Ok((entry, None)));
             machine.apply(stream::iter(entries)).await?;
         }
+
         let last = machine.applied().ok_or(RecoveryError::NotMember)?;
         if machine.members().all(|(number, _)| number != member) {
             return Err(RecoveryError::NotMember);
@@ -111,27 +123,28 @@ impl Survivor {
         Ok(Self { member, last, log, machine, replica })
     }
 
-    /// The time of the last change that it knows.
+    /// The time of the last change that this pacemaker knows.
     pub fn as_of(&self) -> Timestamp {
         self.replica.newest_time()
     }
 
     /// The term and index of the last entry in its log. If two pacemakers are left, the one with the higher term has
     /// more, or in the same term, the one with the higher index.
-    pub fn last_entry(&self) -> (u64, u64) {
-        (self.last.committed_leader_id().term, self.last.index())
+    pub fn last_entry(&self) -> EntryId {
+        EntryId { term: self.last.committed_leader_id().term, index: self.last.index() }
     }
 
-    /// The other members of the group; none if it is already alone.
+    /// The other members of the group; none if this pacemaker is already alone.
     pub fn others(&self) -> Vec<LostMember> {
-        let members = self.machine.members();
-        let others = members.filter(|(number, _)| *number != self.member);
-        let others = others.map(|(node, seat)| LostMember { node, address: seat.address.clone() });
-        others.collect()
+        self.machine
+            .members()
+            .filter(|(number, _)| *number != self.member)
+            .map(|(node, member)| LostMember { node, address: member.address.clone() })
+            .collect()
     }
 
-    /// Makes it the only member of a new group, which it leads as soon as it starts. The others are removed for good.
-    /// `now` is the time on the wall clock.
+    /// Makes this pacemaker the only member of a new group, which it leads as soon as it starts. The other members are
+    /// removed for good. `now` is the time on the wall clock.
     ///
     /// If this is interrupted at any moment, it has either happened or can be repeated.
     ///
@@ -139,17 +152,17 @@ impl Survivor {
     /// When the disk cannot be read or written.
     pub async fn continue_alone(mut self, now: Timestamp) -> Result<(), RecoveryError> {
         let elapsed = now.since(self.as_of());
-        let voted = self.log.read_vote().await?;
-        let term = voted.map_or(0, |vote| vote.leader_id.term);
-        let first_id = skip_ahead(self.last, term, elapsed);
-        let term = first_id.committed_leader_id().term;
-        let vote = Vote::new_committed(term, self.member);
+        let voted_term = self.log.read_vote().await?.map_or(0, |vote| vote.leader_id.term);
+        let first_id = skip_ahead(self.last, voted_term, elapsed);
+        let vote = Vote::new_committed(first_id.committed_leader_id().term, self.member);
         self.log.save_vote(&vote).await?;
-        let (member, mut machine) = (self.member, self.machine);
-        let writing = move || machine.bootstrap(member, first_id, elapsed);
-        host::blocking(writing).await?;
+
+        let member = self.member;
+        let mut machine = self.machine;
+        host::blocking(move || machine.bootstrap(member, first_id, elapsed)).await?;
+
         self.log.purge(first_id).await?;
-        // Answered only when every earlier write to the log is on disk.
+        // Saving the vote again returns only when every earlier write to the log is on disk.
         self.log.save_vote(&vote).await?;
         Ok(())
     }
@@ -178,7 +191,7 @@ mod tests {
         let survivor = Survivor::open(directory.path(), 1).await.unwrap();
         let expected = LostMember { node: 2, address: lost.address.clone() };
         assert_eq!(survivor.others(), [expected]);
-        assert!(survivor.last_entry() >= (before.term, before.last));
+        assert!(survivor.last_entry() >= EntryId { term: before.term, index: before.last });
         let later = survivor.as_of().after(Span::seconds(60));
         survivor.continue_alone(later).await.unwrap();
 
@@ -187,10 +200,11 @@ mod tests {
         let group = proposer.group();
         assert!(group.is_leader && group.members.len() == 1, "{group:?}");
         assert!(group.term > before.term + INDEX_GAP && group.last > before.last + INDEX_GAP);
-        assert!(proposer.removed().borrow().contains(&2));
+        assert!(proposer.removed_members().borrow().contains(&2));
+
         proposer.propose(workspace(2)).await.unwrap().unwrap();
         let workspaces = replica.read(pacemaker_core::State::workspaces);
-        let stubs: Vec<&str> = workspaces.iter().map(|one| one.stub.as_str()).collect();
+        let stubs: Vec<&str> = workspaces.iter().map(|workspace| workspace.stub.as_str()).collect();
         assert_eq!(stubs, ["default", "w1", "w2"]);
         proposer.stop().await;
         drop((proposer, replica));

@@ -1,5 +1,5 @@
-//! Applies the log that the first version of `pm` wrote, and compares the resulting snapshot with the one that it
-//! wrote.
+//! Applies the log that the first version of `pm` wrote, and compares the resulting snapshot with the snapshot that
+//! the first version wrote.
 
 use std::sync::Arc;
 

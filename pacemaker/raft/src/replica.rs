@@ -79,10 +79,10 @@ impl Replica {
     pub async fn wait_for<T>(&self, read: impl Fn(&State) -> Option<T>) -> T {
         let mut changes = self.changes();
         loop {
-            if let Some(found) = self.read(&read) {
-                return found;
+            if let Some(value) = self.read(&read) {
+                return value;
             }
-            // As in `applied_up_to`.
+            // The channel cannot close, because the sender belongs to this replica.
             if changes.changed().await.is_err() {
                 std::future::pending::<()>().await;
             }
@@ -117,8 +117,8 @@ impl Replica {
     /// Resolves when a later protocol version than this is in force.
     pub async fn protocol_after(&self, protocol: ProtocolVersion) {
         let mut active = self.protocol();
-        // As in `applied_up_to`.
-        if active.wait_for(|newer| *newer > protocol).await.is_err() {
+        // The channel cannot close, because the sender belongs to this replica.
+        if active.wait_for(|current| *current > protocol).await.is_err() {
             std::future::pending::<()>().await;
         }
     }
@@ -163,11 +163,11 @@ impl Replica {
         let now = inner.now.max(now);
         inner.now = now;
         let state = &mut inner.state;
-        let ctx = ApplyContext { now, index };
+        let context = ApplyContext { now, index };
         let apply = || {
             #[cfg(test)]
             assert!(!self.panics.load(std::sync::atomic::Ordering::Relaxed), "a defect");
-            state.apply(command, &ctx)
+            state.apply(command, &context)
         };
         catch_unwind(AssertUnwindSafe(apply)).map_err(|_| ApplyPanicked(index))
     }
@@ -188,10 +188,9 @@ impl Replica {
             let state = &self.inner.read_recursive().state;
             (state.crons_generation(), state.protocol())
         };
-        let others = |published: &mut Generation| std::mem::replace(published, crons) != crons;
-        self.crons_changed.send_if_modified(others);
-        let is_newer = |published: &mut ProtocolVersion| std::mem::replace(published, protocol) != protocol;
-        self.protocol.send_if_modified(is_newer);
+
+        self.crons_changed.send_if_modified(|published| std::mem::replace(published, crons) != crons);
+        self.protocol.send_if_modified(|published| std::mem::replace(published, protocol) != protocol);
     }
 
     /// Replaces the state with the content of a snapshot. Blocks while anything reads the state, and until the old
@@ -222,6 +221,6 @@ pub(crate) fn has_changed(outcome: &Result<Outcome, Rejection>, actions: usize) 
 }
 
 fn wall_clock() -> Timestamp {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    Timestamp(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
+    let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    Timestamp(u64::try_from(since_epoch.as_millis()).unwrap_or(u64::MAX))
 }

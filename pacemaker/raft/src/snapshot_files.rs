@@ -77,6 +77,7 @@ impl Image {
     /// Encodes the image as the bytes of a file.
     pub(crate) fn encode(&self) -> io::Result<SnapshotBytes> {
         let membership = &self.meta.last_membership;
+
         let mut bytes = vec![0; HEADER_BYTES];
         let mut compressor = zstd::Encoder::new(&mut bytes, COMPRESSION)?;
         let image = ImageToWrite {
@@ -89,6 +90,7 @@ impl Image {
         };
         crate::encoding::write_named(&image, &mut compressor)?;
         compressor.finish()?;
+
         let check = Sha256::digest(&bytes[HEADER_BYTES..]);
         bytes[..MAGIC.len()].copy_from_slice(MAGIC);
         bytes[MAGIC.len()] = FORMAT_VERSION;
@@ -115,6 +117,7 @@ impl Image {
         if Sha256::digest(body)[..] != *check {
             return Err(damaged("the checksum of the snapshot does not match its content"));
         }
+
         // From a slice, as for log entries: another kind of reader would compile the decoder of every record again.
         let content = zstd::decode_all(body).map_err(damaged)?;
         let decoded: ReadImage = rmp_serde::from_slice(&content).map_err(damaged)?;
@@ -148,10 +151,10 @@ impl SnapshotFiles {
     /// The snapshots on the disk of a simulated machine.
     #[cfg(test)]
     pub(crate) fn simulated(snapshots: SimulatedSnapshots) -> Self {
-        Self { storage: SnapshotStorage::Shelf(snapshots) }
+        Self { storage: SnapshotStorage::Simulated(snapshots) }
     }
 
-    /// Writes a snapshot that includes `last`, and removes those that are no longer needed. Blocks.
+    /// Writes a snapshot that includes `last`, and removes the snapshots that are no longer needed. Blocks.
     pub(crate) fn write(&self, last: Generation, bytes: &[u8]) -> io::Result<()> {
         let name = format!("{:020}{SUFFIX}", last.0);
         self.storage.write(&name, bytes)?;
@@ -175,8 +178,12 @@ impl SnapshotFiles {
                 }
             }
         }
+
         // A file that could not be read may be intact, so nothing may be decided without it.
-        unreadable.map_or(Ok(None), Err)
+        match unreadable {
+            Some(error) => Err(error),
+            None => Ok(None),
+        }
     }
 
     fn newest_first(&self) -> io::Result<Vec<PathBuf>> {
@@ -193,7 +200,7 @@ impl SnapshotFiles {
 enum SnapshotStorage {
     Directory(PathBuf),
     #[cfg(test)]
-    Shelf(SimulatedSnapshots),
+    Simulated(SimulatedSnapshots),
 }
 
 impl SnapshotStorage {
@@ -205,6 +212,7 @@ impl SnapshotStorage {
                 if free_bytes(directory).is_some_and(|free| free <= bytes.len() as u64) {
                     return Err(io::ErrorKind::StorageFull.into());
                 }
+
                 let temporary = directory.join(TEMPORARY);
                 if let Err(error) = write_flushed(&temporary, bytes) {
                     if let Err(error) = fs::remove_file(&temporary) {
@@ -212,11 +220,12 @@ impl SnapshotStorage {
                     }
                     return Err(error);
                 }
+
                 fs::rename(&temporary, directory.join(name))?;
                 sync_directory(directory)
             }
             #[cfg(test)]
-            Self::Shelf(snapshots) => snapshots.write(name, bytes),
+            Self::Simulated(snapshots) => snapshots.write(name, bytes),
         }
     }
 
@@ -224,7 +233,7 @@ impl SnapshotStorage {
         match self {
             Self::Directory(_) => fs::read(path),
             #[cfg(test)]
-            Self::Shelf(snapshots) => snapshots.read(path),
+            Self::Simulated(snapshots) => snapshots.read(path),
         }
     }
 
@@ -232,15 +241,15 @@ impl SnapshotStorage {
         match self {
             Self::Directory(_) => fs::remove_file(path),
             #[cfg(test)]
-            Self::Shelf(snapshots) => snapshots.remove(path),
+            Self::Simulated(snapshots) => snapshots.remove(path),
         }
     }
 
     fn list(&self) -> io::Result<Vec<PathBuf>> {
         match self {
-            Self::Directory(directory) => fs::read_dir(directory)?.map(|item| Ok(item?.path())).collect(),
+            Self::Directory(directory) => fs::read_dir(directory)?.map(|entry| Ok(entry?.path())).collect(),
             #[cfg(test)]
-            Self::Shelf(snapshots) => Ok(snapshots.list()),
+            Self::Simulated(snapshots) => Ok(snapshots.list()),
         }
     }
 }
@@ -269,6 +278,7 @@ mod tests {
             let bytes = image(index).encode().unwrap();
             files.write(Generation(index), &bytes).unwrap();
         }
+
         assert_eq!(files.newest_first().unwrap().len(), SNAPSHOTS_KEPT);
         let (_, newest) = files.newest().unwrap().unwrap();
         assert_eq!(newest.replica.now, Timestamp(3));
@@ -278,14 +288,14 @@ mod tests {
         let last = bytes.len() - 1;
         bytes[last] ^= 1;
         fs::write(path, bytes).unwrap();
-        let (_, before) = files.newest().unwrap().unwrap();
-        assert_eq!(before.replica.now, Timestamp(2));
+        let (_, previous) = files.newest().unwrap().unwrap();
+        assert_eq!(previous.replica.now, Timestamp(2));
 
         // Like a file with a lost sector, a directory in its place cannot be read at all.
         fs::remove_file(path).unwrap();
         fs::create_dir(path).unwrap();
-        let (_, before) = files.newest().unwrap().unwrap();
-        assert_eq!(before.replica.now, Timestamp(2));
+        let (_, previous) = files.newest().unwrap().unwrap();
+        assert_eq!(previous.replica.now, Timestamp(2));
         fs::remove_file(&files.newest_first().unwrap()[1]).unwrap();
         assert!(files.newest().is_err(), "it may have been whole");
     }

@@ -1,8 +1,8 @@
 //! The state machine: applies log entries to the [`Replica`], and makes snapshots of it.
 //!
-//! The state is in memory. Snapshots are files. After a restart, the newest valid one is loaded, and the log behind it
-//! is applied again. An entry that cannot be applied stops Raft for good. A snapshot for which the disk has no room
-//! waits until there is some.
+//! The state is in memory. Snapshots are files. After a restart, the newest valid snapshot is loaded, and the log
+//! behind it is applied again. An entry that cannot be applied stops Raft for good. A snapshot for which the disk has
+//! no room waits until there is room.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -28,7 +28,7 @@ use crate::simulation::runtime::spawn_blocking;
 use crate::snapshot_files::{Image, SnapshotFiles};
 use crate::types::{LogId, MemberNode, Proposal, Reply, SnapshotBytes, SnapshotMeta, StoredMembership, TypeConfig};
 
-/// Time between two attempts to write a snapshot to a full disk. Each may write most of it.
+/// Time between two attempts to write a snapshot to a full disk. Each attempt may write most of the snapshot.
 const DISK_FULL_RETRY: Duration = Duration::from_secs(1);
 
 /// Applies the log.
@@ -69,7 +69,7 @@ impl StateMachine {
         self.removed.subscribe()
     }
 
-    /// The members and their addresses, including this one if it is a member.
+    /// The members and their addresses, including this pacemaker if it is a member.
     pub(super) fn members(&self) -> impl Iterator<Item = (u64, &MemberNode)> {
         self.membership.nodes().map(|(number, node)| (*number, node))
     }
@@ -83,6 +83,7 @@ impl StateMachine {
         let membership = Membership::new(vec![BTreeSet::from([member])], members).map_err(io::Error::other)?;
         self.change_members(StoredMembership::new(Some(first_id), membership));
         self.applied = Some(first_id);
+
         let mut replica = self.replica.copy();
         replica.state.supersede(Generation(first_id.index()), elapsed);
         let image = Image {
@@ -90,6 +91,7 @@ impl StateMachine {
             replica,
             former: BTreeSet::clone(&self.removed.borrow()),
         };
+
         let bytes = image.encode()?;
         // Written twice, because there is no log left that could bring an older snapshot up to date.
         for name in [first_id.index() - 1, first_id.index()] {
@@ -98,17 +100,21 @@ impl StateMachine {
         Ok(())
     }
 
-    /// Adopts the new members, and remembers those that were removed.
+    /// Adopts the new members, and remembers the members that were removed.
     fn change_members(&mut self, membership: StoredMembership) {
-        let departed = self.membership.nodes().map(|(number, _)| *number);
-        let departed: BTreeSet<u64> = departed.filter(|number| membership.get_node(number).is_none()).collect();
+        let departed: BTreeSet<u64> = self
+            .membership
+            .nodes()
+            .map(|(number, _)| *number)
+            .filter(|number| membership.get_node(number).is_none())
+            .collect();
         self.membership = membership;
         if !departed.is_empty() {
             self.removed.send_modify(|removed| Arc::make_mut(removed).extend(departed));
         }
     }
 
-    /// Adopts what a snapshot says about the log and the group. Returns its state, which belongs into the replica.
+    /// Adopts what a snapshot says about the log and the group. Returns its state, which belongs in the replica.
     fn load_image(&mut self, image: Image) -> ReplicaState {
         self.removed.send_replace(Arc::new(image.former));
         self.applied = image.meta.last_log_id;
@@ -116,27 +122,29 @@ impl StateMachine {
         image.replica
     }
 
-    async fn apply_command(&self, proposal: &Proposal, id: LogId) -> io::Result<(Result<Outcome, Rejection>, bool)> {
-        let (now, index) = (proposal.now, Generation(id.index()));
+    async fn apply_command(&self, proposal: &Proposal, id: LogId) -> io::Result<Result<Outcome, Rejection>> {
+        let now = proposal.now;
+        let index = Generation(id.index());
         if let Command::AdoptProtocol(AdoptProtocol { protocol }) = &*proposal.command
             && *protocol > ProtocolVersion::CURRENT
         {
             return Err(io::Error::other(format!(
-                "the cluster uses protocol version {protocol} from log entry {index} on, but this pm only knows version {}: install a newer pm",
+                "the cluster uses protocol version {protocol} from log entry {index} on, but this pm only knows \
+                 version {}: install a newer pm",
                 ProtocolVersion::CURRENT
             )));
         }
+
         let applied = match self.replica.try_apply(&proposal.command, now, index) {
             Some(applied) => applied,
             // Something reads a large part of the state. This thread has more to do than to wait for that.
             None => {
-                let (replica, command) = (Arc::clone(&self.replica), Arc::clone(&proposal.command));
+                let replica = Arc::clone(&self.replica);
+                let command = Arc::clone(&proposal.command);
                 blocking(move || Ok(replica.apply(&command, now, index))).await?
             }
         };
-        let outcome = applied.map_err(io::Error::other)?;
-        let is_change = has_changed(&outcome, actions_of(&proposal.command));
-        Ok((outcome, is_change))
+        applied.map_err(io::Error::other)
     }
 }
 
@@ -162,16 +170,18 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     {
         let mut is_first = true;
         while let Some((entry, responder)) = entries.try_next().await? {
-            if std::mem::take(&mut is_first) && responder.is_none() {
-                // The leader waits for the answer that says what is on this disk, so that goes first.
+            if is_first && responder.is_none() {
+                // The leader waits for the answer that says what is on this disk, so that answer goes first.
                 tokio::task::yield_now().await;
             }
+            is_first = false;
+
             let mut is_change = false;
             let reply = match entry.payload {
                 EntryPayload::Blank => Reply(None),
                 EntryPayload::Normal(proposal) => {
-                    let (outcome, changed) = self.apply_command(&proposal, entry.log_id).await?;
-                    is_change = changed;
+                    let outcome = self.apply_command(&proposal, entry.log_id).await?;
+                    is_change = has_changed(&outcome, actions_of(&proposal.command));
                     Reply(Some(outcome))
                 }
                 EntryPayload::Membership(membership) => {
@@ -179,10 +189,11 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
                     Reply(None)
                 }
             };
+
             self.applied = Some(entry.log_id);
             let index = Generation(entry.log_id.index());
             self.replica.advance(index);
-            // Answers the request that made the change before notifying those that only watch.
+            // Answers the request that made the change before notifying the tasks that only watch.
             if let Some(responder) = responder {
                 responder.send(reply);
             }
@@ -216,8 +227,10 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         let image = blocking(move || Image::decode(&bytes)).await?;
         let last = generation(image.meta.last_log_id);
         write_when_space_allows(&self.files, last, &snapshot).await?;
+
         let state = self.load_image(image);
-        let (replica, index) = (Arc::clone(&self.replica), generation(self.applied));
+        let replica = Arc::clone(&self.replica);
+        let index = generation(self.applied);
         blocking(move || {
             replica.replace(state, index);
             Ok(())
@@ -246,8 +259,8 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
     type SnapshotData = SnapshotBytes;
 
     async fn build_snapshot(&mut self) -> io::Result<openraft::alias::SnapshotOf<TypeConfig, SnapshotBytes>> {
-        let built = io::Error::other("a snapshot builder builds only one snapshot");
-        let image = std::mem::replace(&mut self.image, Err(built))?;
+        let already_built = io::Error::other("a snapshot builder builds only one snapshot");
+        let image = std::mem::replace(&mut self.image, Err(already_built))?;
         let (meta, snapshot) = blocking(move || Ok((image.meta.clone(), image.encode()?))).await?;
         let last = generation(meta.last_log_id);
         write_when_space_allows(&self.files, last, &snapshot).await?;
@@ -260,14 +273,20 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
 async fn write_when_space_allows(files: &SnapshotFiles, last: Generation, bytes: &SnapshotBytes) -> io::Result<()> {
     let mut is_waiting = false;
     loop {
-        let (to, copy) = (files.clone(), bytes.clone());
-        match blocking(move || to.write(last, &copy)).await {
+        let files = files.clone();
+        let copy = bytes.clone();
+        match blocking(move || files.write(last, &copy)).await {
             Err(error) if is_full(&error) => {
-                if !std::mem::replace(&mut is_waiting, true) {
-                    tracing::error!(%error, bytes = bytes.len(), "the disk has no room for a snapshot: waiting until it has");
+                if !is_waiting {
+                    is_waiting = true;
+                    tracing::error!(
+                        %error,
+                        bytes = bytes.len(),
+                        "the disk has no room for a snapshot: waiting until it has"
+                    );
                 }
             }
-            written => return written,
+            result => return result,
         }
         host::delay(DISK_FULL_RETRY).await;
     }

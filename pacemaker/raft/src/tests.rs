@@ -92,6 +92,7 @@ async fn damaged_log_is_refused() {
     append(&mut log, 0..200).await;
     drop(log);
     drop(open(&directory).unwrap());
+
     let segment = path(&directory).join("0000000001.log");
     let good = fs::read(&segment).unwrap();
     let used: Vec<usize> = (0..good.len()).filter(|&at| good[at] != 0).collect();
@@ -111,10 +112,12 @@ async fn damaged_log_is_refused() {
         }
     }
     assert!(refused >= 39, "{refused}");
+
     for bad in [&good[..good.len() / 2], b"not a log at all", b""] {
         fs::write(&segment, bad).unwrap();
         assert!(matches!(open(&directory), Err(OpenError::Damaged { .. })));
     }
+
     fs::write(path(&directory).join("format"), "2 0123456789abcdef 00000000\n").unwrap();
     assert!(matches!(open(&directory), Err(OpenError::Damaged { .. })));
 }
@@ -123,6 +126,7 @@ async fn damaged_log_is_refused() {
 async fn log_from_a_newer_version_is_not_reported_as_corrupt() {
     let directory = tempfile::tempdir().unwrap();
     let mut log = open(&directory).unwrap();
+
     let node = common::id::NodeId(1);
     let command = Command::DrainNode(pacemaker_core::command::DrainNode { node });
     let proposal = Proposal::new(Timestamp(1), Arc::new(command));
@@ -131,6 +135,7 @@ async fn log_from_a_newer_version_is_not_reported_as_corrupt() {
         "term": 1, "index": 0, "body": {"Command": {"now": 1, "command": {"FromTheFuture": {}}}},
     });
     super::types::attach(&mut entry, &super::types::encode(&newer).unwrap().into());
+
     let (sent, flushed) = TypeConfig::oneshot::<io::Result<()>>();
     log.append([entry], IOFlushed::signal(sent)).await.unwrap();
     flushed.await.unwrap().unwrap();
@@ -151,10 +156,15 @@ async fn torn_end_of_the_log_is_truncated() {
     append(&mut log, 5..40).await;
     drop(log);
     drop(open(&directory).unwrap());
+
     let after = fs::read(&segment).unwrap();
-    let sectors = after.chunks(512).zip(before.chunks(512));
-    let changed: Vec<usize> =
-        sectors.enumerate().filter(|(_, (after, before))| after != before).map(|(sector, _)| sector * 512).collect();
+    let changed: Vec<usize> = after
+        .chunks(512)
+        .zip(before.chunks(512))
+        .enumerate()
+        .filter(|(_, (after, before))| after != before)
+        .map(|(sector, _)| sector * 512)
+        .collect();
     assert!(changed.len() > 3);
 
     for lost in changed {
@@ -181,10 +191,13 @@ async fn log_spans_many_segments_and_purged_ones_are_deleted() {
     let lengths = SegmentLengths { first: 4_096, others: 8_192 };
     let open = || LogStore::open_with(&path(&directory), lengths, &LogMetrics::default()).unwrap();
     let segments = || {
-        let files = fs::read_dir(path(&directory)).unwrap();
-        let names = files.map(|file| file.unwrap().file_name().into_string().unwrap());
-        names.filter(|name| name.ends_with(".log")).count()
+        fs::read_dir(path(&directory))
+            .unwrap()
+            .map(|file| file.unwrap().file_name().into_string().unwrap())
+            .filter(|name| name.ends_with(".log"))
+            .count()
     };
+
     let mut log = open();
     log.save_vote(&Vote::new(4, 1)).await.unwrap();
     for index in 0..300 {
@@ -192,25 +205,21 @@ async fn log_spans_many_segments_and_purged_ones_are_deleted() {
     }
     // This batch is longer than a segment.
     append(&mut log, 300..700).await;
-    let many = segments();
-    assert!(many >= 4, "{many}");
+    let before_purge = segments();
+    assert!(before_purge >= 4, "{before_purge}");
 
-    let mut log = {
-        drop(log);
-        open()
-    };
+    drop(log);
+    let mut log = open();
     assert_eq!(log.try_get_log_entries(..).await.unwrap().len(), 700);
     log.truncate_after(Some(log_id(649))).await.unwrap();
     log.purge(log_id(599)).await.unwrap();
     append(&mut log, 650..660).await;
     // Old segments are removed only after the purge has been answered.
     log.save_vote(&Vote::new(4, 1)).await.unwrap();
-    assert!(segments() < many, "{} of {many}", segments());
+    assert!(segments() < before_purge, "{} of {before_purge}", segments());
 
-    let mut log = {
-        drop(log);
-        open()
-    };
+    drop(log);
+    let mut log = open();
     let entries = log.try_get_log_entries(..).await.unwrap();
     let indexes: Vec<u64> = entries.iter().map(|entry| entry.log_id.index()).collect();
     assert_eq!(indexes, (600..660).collect::<Vec<_>>());
@@ -262,6 +271,7 @@ async fn empty_append_and_gap_in_the_log_are_harmless() {
     log.append(entries, IOFlushed::signal(sent)).await.unwrap();
     let error = flushed.await.unwrap().unwrap_err();
     assert!(error.to_string().contains("entry 11"), "{error}");
+
     drop(log);
     let mut log = open(&directory).unwrap();
     assert_eq!(log.try_get_log_entries(..).await.unwrap().len(), 10);
@@ -273,7 +283,7 @@ async fn log_opens_after_an_oversized_first_frame_is_lost_in_a_power_cut() {
     let lengths = SegmentLengths { first: 4_096, others: 8_192 };
     let open = || LogStore::open_with(&path(&directory), lengths, &LogMetrics::default()).unwrap();
     drop(open());
-    // The power failed after a second segment was created for it, but before anything was written there.
+    // The power failed after a second segment was created for the frame, but before anything was written there.
     fs::write(path(&directory).join("0000000002.log"), vec![0; 16_384]).unwrap();
 
     let mut log = open();
@@ -295,6 +305,7 @@ async fn log_with_a_missing_segment_is_rejected() {
     }
     drop(log);
     drop(open().unwrap());
+
     for missing in ["0000000001.log", "0000000002.log"] {
         let file = path(&directory).join(missing);
         let bytes = fs::read(&file).unwrap();
@@ -317,6 +328,7 @@ async fn log_of_another_format_is_refused() {
     let error = open(&directory).unwrap_err();
 
     assert!(error.to_string().contains("format `99`"), "{error}");
+
     fs::remove_dir_all(path(&directory)).unwrap();
     fs::write(directory.path().join("raft.redb"), b"of an earlier release").unwrap();
     assert!(super::has_log(directory.path()));
@@ -355,12 +367,14 @@ async fn writes_do_not_wake_leadership_or_membership_watchers() {
     let directory = tempfile::tempdir().unwrap();
     let (proposer, _replica) = start(&directory).await;
     proposer.propose(initialize()).await.unwrap().unwrap();
-    let (status, group) = (proposer.status(), proposer.group());
+    let status = proposer.status();
+    let group = proposer.group();
     let mut waiting = pin!(futures_util::future::join3(
         proposer.leadership_changed(status),
         proposer.group_changed(&group),
         proposer.failed(),
     ));
+
     let wakes = Arc::new(WakeCounter::default());
     let waker = Waker::from(Arc::clone(&wakes));
     let polled = waiting.as_mut().poll(&mut Context::from_waker(&waker));
@@ -406,20 +420,20 @@ async fn commit_index_is_persisted_with_a_later_write_or_at_shutdown() {
     let flushes = || {
         let mut text = String::new();
         prometheus_client::encoding::text::encode(&mut text, &registry).unwrap();
-        let count = "raft_flush_seconds_count ";
-        let line = text.lines().find_map(|line| line.strip_prefix(count));
-        line.unwrap().parse::<u64>().unwrap()
+        text.lines().find_map(|line| line.strip_prefix("raft_flush_seconds_count ")).unwrap().parse::<u64>().unwrap()
     };
+
     let mut log = LogStore::open(&path(&directory), &metrics).unwrap();
     append(&mut log, 0..5).await;
     assert_eq!(flushes(), 1);
 
     log.save_committed(Some(log_id(3))).await.unwrap();
-    let later = u64::from(COMMITTED_EVERY);
-    for index in 5..5 + later {
+    let later_writes = u64::from(COMMITTED_EVERY);
+    for index in 5..5 + later_writes {
         append(&mut log, index..index + 1).await;
     }
-    assert_eq!(flushes(), 1 + later, "it needs no write of its own");
+    assert_eq!(flushes(), 1 + later_writes, "it needs no write of its own");
+
     let copy = copy_of(&directory);
     let mut copied = open(&copy).unwrap();
     assert_eq!(copied.read_committed().await.unwrap(), Some(log_id(3)));
@@ -437,11 +451,12 @@ async fn state_is_the_same_after_snapshots_a_purge_and_a_restart() {
     proposer.propose(initialize()).await.unwrap().unwrap();
     let rounds = (KEEP_BEHIND_SNAPSHOT + 2 * SNAPSHOT_EVERY) / 100;
     for round in 0..rounds {
-        // They are refused, but still get into the log.
+        // These commands are refused, but still get into the log.
         let refused = (0..99).map(|_| proposer.propose(initialize()));
         futures_util::future::join_all(refused).await;
         proposer.propose(workspace(round)).await.unwrap().unwrap();
     }
+
     let before = replica.copy();
     let snapshots = || fs::read_dir(directory.path().join("snapshots")).unwrap().count();
     while snapshots() < 2 || proposer.first_index() == 0 {
@@ -464,6 +479,7 @@ async fn slow_state_reader_delays_applying_but_not_heartbeats() {
     let directory = tempfile::tempdir().unwrap();
     let (proposer, replica) = start(&directory).await;
     proposer.propose(initialize()).await.unwrap().unwrap();
+
     let (entered, has_entered) = oneshot::channel();
     let (release, released) = mpsc::channel();
     let reader = tokio::task::spawn_blocking({

@@ -1,12 +1,12 @@
-//! A separate runtime for what must not wait for the node's other tasks, which all share one.
+//! A separate runtime for work that must not wait for the node's other tasks, which all share one runtime.
 //!
 //! The `raft` thread runs Raft and the links between pacemakers. So no heartbeat waits for anything else that keeps
 //! the node busy (long answers, packages, handshakes, reading or copying a large state). And an entry gets from the
 //! socket into the log, and its answer back, without waking another thread, which would take longer than the work
 //! itself: a single write is a tenth faster than on the shared runtime.
 //!
-//! If the agent is allowed to, it raises the thread's priority. Otherwise, a machine whose processors are all busy would
-//! delay heartbeats, and cause elections.
+//! If the agent is allowed to, it raises the thread's priority. Otherwise, a machine whose processors are all busy
+//! would delay heartbeats, and cause elections.
 //!
 //! Nothing on `raft` may take long. Such work goes to `spawn_blocking`, or stays on the API's runtime.
 
@@ -17,7 +17,7 @@ use rustix::process::{getpriority_process, setpriority_process};
 use tokio::runtime::{Builder, Handle};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-/// Gives the thread nine times the share of an ordinary one. It sleeps most of the time, so others hardly notice.
+/// Gives the thread nine times the share of an ordinary thread. It mostly sleeps, so other threads hardly notice.
 const PRIORITY_GAIN: i32 = 10;
 
 /// Starts a thread with this name, and returns a handle that spawns tasks there. Dropping the guard ends the thread
@@ -25,24 +25,27 @@ const PRIORITY_GAIN: i32 = 10;
 pub fn start(name: &str) -> io::Result<(Handle, DropGuard)> {
     let stop = CancellationToken::new();
     let stopped = stop.clone();
-    let ordinary = getpriority_process(None)?;
+    let ordinary_priority = getpriority_process(None)?;
     let (sender, started) = mpsc::sync_channel(1);
+
     thread::Builder::new().name(name.to_owned()).spawn(move || {
-        set_priority(ordinary - PRIORITY_GAIN);
+        set_priority(ordinary_priority - PRIORITY_GAIN);
         let mut builder = Builder::new_current_thread();
         // The threads for blocking work would inherit the priority.
-        builder.on_thread_start(move || set_priority(ordinary));
-        // Created here, because a caller that is itself a task could not drop it.
+        builder.on_thread_start(move || set_priority(ordinary_priority));
+        // The runtime is created here, because a caller that is itself a task could not drop it.
         let runtime = match builder.enable_all().build() {
             Ok(runtime) => runtime,
             Err(error) => return sender.send(Err(error)),
         };
+
         let sent = sender.send(Ok(runtime.handle().clone()));
         runtime.block_on(stopped.cancelled());
         // Does not wait for a snapshot that is still being written.
         runtime.shutdown_background();
         sent
     })?;
+
     let handle = started.recv().map_err(io::Error::other)??;
     Ok((handle, stop.drop_guard()))
 }

@@ -56,12 +56,12 @@ pub(crate) type LeaderId = leader_id_std::CommittedLeaderId<u64>;
 pub(crate) struct MemberNode {
     /// `host:port`.
     pub(crate) address: String,
-    /// Created with its log. Empty for a member that was added before incarnations existed.
+    /// Created with the member's log. Empty for a member that was added before incarnations existed.
     pub(crate) incarnation: String,
 }
 
 impl MemberNode {
-    /// Where links find it, and which log it must have.
+    /// The address at which links reach the member, and which log it must have.
     pub(crate) fn peer_address(&self) -> PeerAddress {
         PeerAddress { address: self.address.clone(), incarnation: self.incarnation.clone() }
     }
@@ -79,7 +79,7 @@ impl From<PeerAddress> for MemberNode {
 pub(crate) struct Proposal {
     /// The time on the proposer's clock, which `apply` uses as the current time.
     pub(crate) now: Timestamp,
-    /// Shared, because the log keeps it while the state machine applies it.
+    /// Shared, because the log keeps the command while the state machine applies it.
     #[serde(serialize_with = "write_shared", deserialize_with = "read_shared")]
     pub(crate) command: Arc<Command>,
     /// The encoded record of the log entry, if known.
@@ -166,6 +166,7 @@ impl StoredMembers {
             .addresses
             .into_iter()
             .map(|(id, address)| {
+                // Members that were added before incarnations existed have none.
                 let incarnation = self.incarnations.remove(&id).unwrap_or_default();
                 let member = MemberNode { address, incarnation };
                 (id, member)
@@ -203,11 +204,12 @@ impl From<StoredVote> for Vote {
 pub(crate) fn encode_entry(entry: &Entry) -> io::Result<Bytes> {
     let id = StoredLogId::from(entry.log_id);
     if let EntryPayload::Normal(proposal) = &entry.payload
-        && let Some((of, bytes)) = &proposal.encoded.0
-        && *of == id
+        && let Some((encoded_id, bytes)) = &proposal.encoded.0
+        && *encoded_id == id
     {
         return Ok(bytes.clone());
     }
+
     let record = encode(&Record {
         term: id.term,
         index: id.index,
@@ -274,6 +276,7 @@ pub(crate) fn decode<T: serde::de::DeserializeOwned>(bytes: &[u8]) -> io::Result
             "a record has format {version}, but this version of pm reads format {RECORD_VERSION}"
         )));
     }
+
     let Some((check, body)) = rest.split_at_checked(CHECK_BYTES) else {
         return Err(damaged("a record is cut off"));
     };

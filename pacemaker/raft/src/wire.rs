@@ -1,4 +1,4 @@
-//! Converts between openraft's requests and those of [`crate::peer`].
+//! Converts between openraft's requests and the requests of [`crate::peer`].
 
 use std::io;
 
@@ -27,12 +27,13 @@ pub(super) fn append(stream: u64, request: &AppendEntriesRequest<TypeConfig>) ->
 }
 
 pub(super) fn append_request(append: Append) -> io::Result<AppendEntriesRequest<TypeConfig>> {
-    let entries = append.entries.into_iter();
     Ok(AppendEntriesRequest {
         vote: append.vote.into(),
         prev_log_id: append.previous.map(Into::into),
         leader_commit: append.committed.map(Into::into),
-        entries: entries
+        entries: append
+            .entries
+            .into_iter()
             .map(|Blob(bytes)| {
                 let mut entry = types::decode_entry(&bytes)?;
                 types::attach(&mut entry, &bytes);
@@ -51,7 +52,7 @@ pub(super) fn append_answer(result: &RaftAppendResult) -> PeerResponse {
     })
 }
 
-/// Converts an answer back, or returns it if it is not one to an append.
+/// Converts the answer to an append into openraft's form. Any other answer is returned as the error.
 pub(super) fn append_result(answer: PeerResponse) -> Result<RaftAppendResult, PeerResponse> {
     match answer {
         PeerResponse::Append(AppendResult::Matched(matched)) => Ok(Ok(matched.map(Into::into))),
@@ -71,20 +72,20 @@ pub(super) fn ballot(request: &VoteRequest<TypeConfig>) -> Ballot {
     }
 }
 
-/// Converts a ballot for a member whose present vote is `own`.
+/// Converts a ballot for a member whose current vote is `own_vote`.
 ///
-/// A ballot does not name the leader that asked for a transfer. But a term has only one leader, and its successor stands
-/// in the next term. So only a member that follows the leader of the term before gives up its lease.
-pub(super) fn vote_request(ballot: &Ballot, own: Vote) -> VoteRequest<TypeConfig> {
-    let follows_predecessor = own.committed && own.leader_id.term + 1 == ballot.vote.term;
+/// A ballot does not name the leader that asked for a transfer. But a term has only one leader, and its successor
+/// stands in the next term. So only a member that follows the leader of the previous term gives up its lease.
+pub(super) fn vote_request(ballot: &Ballot, own_vote: Vote) -> VoteRequest<TypeConfig> {
+    let follows_predecessor = own_vote.committed && own_vote.leader_id.term + 1 == ballot.vote.term;
     VoteRequest {
         vote: ballot.vote.into(),
         last_log_id: ballot.last.map(Into::into),
-        leadership_transfer_from: (ballot.is_transfer && follows_predecessor).then_some(own),
+        leadership_transfer_from: (ballot.is_transfer && follows_predecessor).then_some(own_vote),
     }
 }
 
-pub(super) fn count(response: &VoteResponse<TypeConfig>) -> PeerResponse {
+pub(super) fn vote_answer(response: &VoteResponse<TypeConfig>) -> PeerResponse {
     PeerResponse::Ballot(VoteResult {
         vote: (&response.vote).into(),
         is_granted: response.vote_granted,
@@ -94,10 +95,10 @@ pub(super) fn count(response: &VoteResponse<TypeConfig>) -> PeerResponse {
 
 pub(super) fn vote_response(answer: PeerResponse) -> Result<VoteResponse<TypeConfig>, PeerResponse> {
     match answer {
-        PeerResponse::Ballot(counted) => Ok(VoteResponse {
-            vote: counted.vote.into(),
-            vote_granted: counted.is_granted,
-            last_log_id: counted.last.map(Into::into),
+        PeerResponse::Ballot(result) => Ok(VoteResponse {
+            vote: result.vote.into(),
+            vote_granted: result.is_granted,
+            last_log_id: result.last.map(Into::into),
         }),
         answer => Err(answer),
     }
@@ -124,7 +125,7 @@ mod tests {
     fn transfer_ends_only_the_lease_of_the_leader_of_the_term_before() {
         let ballot =
             |is_transfer| Ballot { vote: StoredVote { term: 5, node: 2, committed: false }, last: None, is_transfer };
-        let authority = |ballot, own| vote_request(&ballot, own).leadership_transfer_from;
+        let authority = |ballot, own_vote| vote_request(&ballot, own_vote).leadership_transfer_from;
         let predecessor = Vote::new_committed(4, 1);
 
         assert_eq!(authority(ballot(true), predecessor), Some(predecessor));

@@ -1,9 +1,9 @@
 //! The cluster's certificate authority, which signs the certificates of nodes.
 //!
 //! `ca.pem` is on every node. `ca.key` is only on pacemakers, and each of them can sign. A pacemaker gives the key
-//! only to another one that joins, in the answer to its join. A certificate names its node in one URI ([`Subject`]).
-//! For programs other than ours, it also has a hostname that all nodes share ([`SERVER_NAME`]). Of a signing request,
-//! only the key is used.
+//! only to another pacemaker that joins, in the answer to its join. A certificate names its node in one URI
+//! ([`Subject`]). For programs other than ours, it also has a hostname that all nodes share ([`SERVER_NAME`]). Of a
+//! signing request, only the key is used.
 //!
 //! The authority never logs a key, and does not decide who may have a certificate.
 
@@ -48,7 +48,7 @@ pub enum AuthorityError {
     File {
         /// The file, or its directory.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         source: io::Error,
     },
     /// Its files are damaged, or do not belong together.
@@ -80,9 +80,10 @@ impl Authority {
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(AuthorityError::Sign)?;
         let mut parameters = base_params(now, LIFETIME)?;
         parameters.distinguished_name.push(DnType::CommonName, format!("Paasmaker cluster {cluster}"));
-        // It may sign nodes, but no other authorities.
+        // The authority may sign nodes, but no other authorities.
         parameters.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         parameters.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+
         let certificate = parameters.self_signed(&key).map_err(AuthorityError::Sign)?;
         Ok(Self { certificate: certificate.pem(), issuer: Issuer::new(parameters, key) })
     }
@@ -93,9 +94,10 @@ impl Authority {
     /// When the texts are not the certificate and the key of one authority.
     pub fn from_pem(certificate: &str, key: &str) -> Result<Self, AuthorityError> {
         let key = KeyPair::from_pem(key).map_err(AuthorityError::Damaged)?;
-        if !is_of_key(certificate, &key) {
+        if !belongs_to_key(certificate, &key) {
             return Err(AuthorityError::OtherKey);
         }
+
         let issuer = Issuer::from_ca_cert_pem(certificate, key).map_err(AuthorityError::Damaged)?;
         Ok(Self { certificate: certificate.to_owned(), issuer })
     }
@@ -115,6 +117,7 @@ impl Authority {
             }
             key => key?,
         };
+
         Self::from_pem(&read(CERTIFICATE_FILE)?, &key).map(Some)
     }
 
@@ -161,19 +164,18 @@ impl Authority {
     ) -> Result<String, AuthorityError> {
         let mut request = read_request(signing_request)?;
         request.params = base_params(now, ttl)?;
-        let uri = subject.to_string().try_into();
-        let name = SERVER_NAME.try_into();
-        request.params.subject_alt_names = vec![
-            SanType::URI(uri.map_err(AuthorityError::Sign)?),
-            SanType::DnsName(name.map_err(AuthorityError::Sign)?),
-        ];
+
+        let uri = SanType::URI(subject.to_string().try_into().map_err(AuthorityError::Sign)?);
+        let name = SanType::DnsName(SERVER_NAME.try_into().map_err(AuthorityError::Sign)?);
+        request.params.subject_alt_names = vec![uri, name];
         request.params.is_ca = IsCa::ExplicitNoCa;
         request.params.use_authority_key_identifier_extension = true;
         request.params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         request.params.extended_key_usages =
             vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
-        let signed = request.signed_by(&self.issuer);
-        Ok(signed.map_err(AuthorityError::Sign)?.pem())
+
+        let certificate = request.signed_by(&self.issuer).map_err(AuthorityError::Sign)?;
+        Ok(certificate.pem())
     }
 
     /// Checks whether [`Authority::sign`] would accept this request.
@@ -216,6 +218,7 @@ fn read_request(signing_request: &str) -> Result<CertificateSigningRequestParams
     if signing_request.len() > REQUEST_MAX_BYTES {
         return Err(AuthorityError::Request);
     }
+
     let request = CertificateSigningRequestParams::from_pem(signing_request).map_err(|_| AuthorityError::Request)?;
     if *request.public_key.algorithm() != PKCS_ECDSA_P256_SHA256 {
         return Err(AuthorityError::Request);
@@ -227,6 +230,7 @@ fn read_request(signing_request: &str) -> Result<CertificateSigningRequestParams
 fn base_params(now: Timestamp, lifetime: Span) -> Result<CertificateParams, AuthorityError> {
     let mut serial = [0; 16];
     getrandom::fill(&mut serial).map_err(AuthorityError::Random)?;
+
     let at = |time: Timestamp| date_time_ymd(1970, 1, 1) + Duration::from_millis(time.0);
     let mut parameters = CertificateParams::default();
     parameters.distinguished_name = DistinguishedName::new();
@@ -234,11 +238,12 @@ fn base_params(now: Timestamp, lifetime: Span) -> Result<CertificateParams, Auth
     // In the past, for machines whose clocks are behind.
     parameters.not_before = at(Timestamp(now.since(Timestamp(BACKDATED.0)).0));
     parameters.not_after = at(now.after(lifetime));
+
     Ok(parameters)
 }
 
 /// True if the certificate belongs to this key.
-fn is_of_key(certificate: &str, key: &KeyPair) -> bool {
+fn belongs_to_key(certificate: &str, key: &KeyPair) -> bool {
     let Ok((_, pem)) = x509_parser::pem::parse_x509_pem(certificate.as_bytes()) else {
         return false;
     };

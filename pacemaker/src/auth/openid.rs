@@ -7,7 +7,7 @@ use common::digest::Digest;
 use common::secret::Secret;
 use common::time::{Span, Timestamp};
 use common::user::UserName;
-use node::openid::{Http, Metadata, ProviderError};
+use node::openid::{Metadata, ProviderClient, ProviderError};
 use node::tls::wall_clock;
 use openidconnect::core::{
     CoreClient, CoreGenderClaim, CoreIdTokenVerifier, CoreJweContentEncryptionAlgorithm, CoreJwsSigningAlgorithm,
@@ -59,7 +59,14 @@ struct UserClaims {
     groups: Option<BTreeSet<String>>,
 }
 
-/// Checks the provider's signature, its audience and its age. Returns the user.
+/// A user's name in this cluster, taken from the provider's claims.
+struct ClaimedName {
+    name: UserName,
+    /// True if the name is an email address that the provider has verified.
+    is_verified: bool,
+}
+
+/// Checks the provider's signature on a token, and the token's audience and age. Returns the user.
 pub(crate) async fn check(
     provider: &Provider,
     id_token: &Secret,
@@ -67,47 +74,48 @@ pub(crate) async fn check(
     login: &Digest,
 ) -> Result<(UserName, Claims), LoginRefusal> {
     let token = SignedToken::from_str(id_token.reveal()).map_err(refused)?;
-    let http = Http::new(&provider.issuer)?;
+    let http = ProviderClient::new(&provider.issuer)?;
     let metadata = http.discover(&provider.issuer).await?;
+
     let client = ClientId::new(provider.client.clone());
     let verifier =
         CoreIdTokenVerifier::new_public_client(client.clone(), metadata.issuer().clone(), metadata.jwks().clone())
             .set_allowed_algs(metadata.id_token_signing_alg_values_supported().clone())
             .set_issue_time_verifier_fn(|issued| {
                 let issued = u64::try_from(issued.timestamp_millis()).unwrap_or_default();
-                match wall_clock() < Timestamp(issued).after(AGE_MAX) {
-                    true => Ok(()),
-                    false => Err("it is too old".to_owned()),
-                }
+                let is_recent = wall_clock() < Timestamp(issued).after(AGE_MAX);
+                if is_recent { Ok(()) } else { Err("it is too old".to_owned()) }
             });
     // Logins without a browser get a token without a nonce.
     let check_nonce = |nonce: Option<&Nonce>| match nonce {
         Some(nonce) if nonce.secret() != login.as_str() => Err("it is for another login".to_owned()),
         Some(_) | None => Ok(()),
     };
-    let signed = token.claims(&verifier, check_nonce).map_err(refused)?;
-    let mut known = UserClaims {
-        email: signed.email().map(|email| email.to_string()),
-        is_verified: signed.email_verified().unwrap_or_default(),
-        short_name: signed.preferred_username().map(|name| name.to_string()),
-        groups: groups(signed.additional_claims(), &provider.groups_claim),
+    let signed_claims = token.claims(&verifier, check_nonce).map_err(refused)?;
+
+    let mut user = UserClaims {
+        email: signed_claims.email().map(|email| email.to_string()),
+        is_verified: signed_claims.email_verified().unwrap_or_default(),
+        short_name: signed_claims.preferred_username().map(|name| name.to_string()),
+        groups: groups(signed_claims.additional_claims(), &provider.groups_claim),
     };
     if let Some(token) = access_token
-        && (known.groups.is_none() || known.email.is_none())
+        && (user.groups.is_none() || user.email.is_none())
     {
         let user_info: Option<UserInfoClaims<ExtraClaims, CoreGenderClaim>> =
-            fetch_user_info(&http, metadata, client, token, signed.subject()).await?;
+            fetch_user_info(&http, metadata, client, token, signed_claims.subject()).await?;
         if let Some(user_info) = user_info {
-            known.fill(&user_info, &provider.groups_claim);
+            user.fill(&user_info, &provider.groups_claim);
         }
     }
-    let subject = format!("{} {}", provider.issuer, signed.subject().as_str());
-    let (name, is_verified) = known.name().ok_or(LoginRefusal::Nameless)?;
+
+    let subject = format!("{} {}", provider.issuer, signed_claims.subject().as_str());
+    let ClaimedName { name, is_verified } = user.name().ok_or(LoginRefusal::Nameless)?;
     let is_verified = is_verified || provider.trusts_addresses;
     let claims = Claims {
         subject,
         is_verified,
-        groups: known.groups.unwrap_or_default(),
+        groups: user.groups.unwrap_or_default(),
         said: Digest::of(id_token.reveal().as_bytes()),
     };
     Ok((name, claims))
@@ -115,7 +123,7 @@ pub(crate) async fn check(
 
 /// Requests the claims that are not in the signed token; none if the provider does not support this.
 async fn fetch_user_info(
-    http: &Http,
+    http: &ProviderClient,
     metadata: Metadata,
     client: ClientId,
     token: &Secret,
@@ -126,9 +134,9 @@ async fn fetch_user_info(
     let Ok(request) = client.user_info(token, Some(subject.clone())) else {
         return Ok(None);
     };
-    let answer = request.request_async(http).await;
-    let answer = answer.map_err(|error| ProviderError::of(&error))?;
-    Ok(Some(answer))
+
+    let user_info = request.request_async(http).await.map_err(|error| ProviderError::of(&error))?;
+    Ok(Some(user_info))
 }
 
 impl UserClaims {
@@ -145,21 +153,25 @@ impl UserClaims {
         }
     }
 
-    /// The user's name here, and whether the provider has verified it.
-    fn name(&self) -> Option<(UserName, bool)> {
-        let read = |text: &Option<String>| text.as_ref()?.parse().ok();
-        let email = read(&self.email).map(|name| (name, self.is_verified));
-        email.or_else(|| Some((read(&self.short_name)?, false)))
+    /// The email address, or else the short name; none if neither is a valid user name.
+    fn name(&self) -> Option<ClaimedName> {
+        let parse = |text: &Option<String>| text.as_ref()?.parse::<UserName>().ok();
+        if let Some(name) = parse(&self.email) {
+            return Some(ClaimedName { name, is_verified: self.is_verified });
+        }
+
+        let name = parse(&self.short_name)?;
+        Some(ClaimedName { name, is_verified: false })
     }
 }
 
-fn groups(others: &ExtraClaims, claim: &str) -> Option<BTreeSet<String>> {
+fn groups(extra: &ExtraClaims, claim: &str) -> Option<BTreeSet<String>> {
     let can_have_role =
         |text: &&str| text.chars().count() <= GROUP_MAX_CHARACTERS && !text.chars().any(char::is_control);
     let text = |value: &Value| value.as_str().filter(can_have_role).map(str::to_owned);
-    match others.claims.get(claim)? {
+    match extra.claims.get(claim)? {
         Value::Array(groups) => Some(groups.iter().filter_map(text).take(GROUPS_MAX).collect()),
-        one => Some(text(one).into_iter().collect()),
+        value => Some(text(value).into_iter().collect()),
     }
 }
 

@@ -7,7 +7,7 @@ use common::secret::Secret;
 use icu_normalizer::ComposingNormalizerBorrowed;
 use tokio::sync::Semaphore;
 
-/// Comparisons at once: each takes 19 MiB and a core for some hundredths of a second.
+/// The most comparisons at once: each takes 19 MiB and a core for some hundredths of a second.
 const CONCURRENCY: usize = 2;
 
 /// The hash that is compared if the user does not exist.
@@ -47,22 +47,24 @@ impl Passwords {
         let text = normalize(password);
         let has_hash = hash.is_some();
         let hash = hash.map_or(DUMMY_HASH, Secret::reveal).to_owned();
-        let is_valid = self.run_blocking(move || {
-            let hash = PasswordHash::new(&hash).map_err(|error| HashError(error.to_string()))?;
-            Ok::<bool, HashError>(Argon2::default().verify_password(text.as_bytes(), &hash).is_ok())
-        });
-        Ok(is_valid.await?? && has_hash)
+
+        let is_match = self
+            .run_blocking(move || {
+                let hash = PasswordHash::new(&hash).map_err(|error| HashError(error.to_string()))?;
+                Ok::<bool, HashError>(Argon2::default().verify_password(text.as_bytes(), &hash).is_ok())
+            })
+            .await??;
+
+        Ok(is_match && has_hash)
     }
 
     async fn run_blocking<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> Result<T, HashError> {
-        let permit = self.permits.acquire().await;
-        let _permit = permit.map_err(|error| HashError(error.to_string()))?;
-        let result = pacemaker_raft::thread::spawn_blocking(work).await;
-        result.map_err(|error| HashError(error.to_string()))
+        let _permit = self.permits.acquire().await.map_err(|error| HashError(error.to_string()))?;
+        pacemaker_raft::thread::spawn_blocking(work).await.map_err(|error| HashError(error.to_string()))
     }
 }
 
-/// Keyboards encode the same letter in different ways.
+/// The password in Unicode's form NFKC, because keyboards encode the same letter in different ways.
 pub(crate) fn normalize(password: &Secret) -> String {
     ComposingNormalizerBorrowed::new_nfkc().normalize(password.reveal()).into_owned()
 }
@@ -81,14 +83,14 @@ mod tests {
         let hash = passwords.hash(&secret("Gr\u{fc}n ist Tee")).await.unwrap();
 
         assert!(hash.reveal().starts_with("$argon2id$"));
-        for (typed, known, expected) in [
+        for (password, stored_hash, expected) in [
             ("Gr\u{fc}n ist Tee", Some(&hash), true),
             ("Gru\u{308}n ist Tee", Some(&hash), true),
             ("gr\u{fc}n ist Tee", Some(&hash), false),
             ("Gr\u{fc}n ist Tee", None, false),
         ] {
-            let is_valid = passwords.verify(&secret(typed), known).await.unwrap();
-            assert_eq!(is_valid, expected, "{typed}");
+            let is_valid = passwords.verify(&secret(password), stored_hash).await.unwrap();
+            assert_eq!(is_valid, expected, "{password}");
         }
     }
 }

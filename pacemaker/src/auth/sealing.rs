@@ -1,6 +1,6 @@
 //! Secrets of applications, sealed so that only pacemakers can open them, in the log, in snapshots and in backups.
 //!
-//! The key is derived from that of the authority, which only pacemakers have, or from the token that nodes share in
+//! The key is derived from the authority's key, which only pacemakers have, or from the token that nodes share in
 //! clusters without certificates. Sealing the same text always gives the same result. So a repeated request is
 //! identical, and setting a value that is already set changes nothing.
 
@@ -52,34 +52,39 @@ impl Sealer {
         let tag = hmac::sign(&self.nonces, text.as_bytes());
         let mut nonce = [0; NONCE_LEN];
         nonce.copy_from_slice(&tag.as_ref()[..NONCE_LEN]);
+
         let mut bytes = value.as_bytes().to_vec();
         self.key
             .seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), Aad::from(name), &mut bytes)
             .expect("a value is short enough to be sealed");
-        Sealed(digits(&[&nonce[..], &bytes].concat()))
+        Sealed(hex_digits(&[&nonce[..], &bytes].concat()))
     }
 
     /// Opens a sealed value.
     pub(crate) fn open(&self, name: &str, sealed: &str) -> Result<String, OpenError> {
         let open = || {
-            let digits = sealed.as_bytes().chunks(2);
-            let bytes = digits.map(|digits| {
-                let digits = std::str::from_utf8(digits).ok()?;
-                u8::from_str_radix(digits, 16).ok()
-            });
-            let mut bytes: Vec<u8> = bytes.collect::<Option<_>>()?;
+            let mut bytes: Vec<u8> = sealed
+                .as_bytes()
+                .chunks(2)
+                .map(|digits| {
+                    let digits = std::str::from_utf8(digits).ok()?;
+                    u8::from_str_radix(digits, 16).ok()
+                })
+                .collect::<Option<_>>()?;
+
             let (nonce, sealed) = bytes.split_at_mut_checked(NONCE_LEN)?;
             let nonce = Nonce::try_assume_unique_for_key(nonce).ok()?;
             let opened = self.key.open_in_place(nonce, Aad::from(name), sealed).ok()?;
             String::from_utf8(opened.to_vec()).ok()
         };
+
         open().ok_or_else(|| OpenError(name.to_owned()))
     }
 
     /// A password that is always the same for the same purpose.
     pub(crate) fn password(&self, purpose: &str) -> Secret {
         let tag = hmac::sign(&self.nonces, format!("password for {purpose}").as_bytes());
-        Secret::new(digits(tag.as_ref()))
+        Secret::new(hex_digits(tag.as_ref()))
     }
 
     /// The secret that routers get with the certificates.
@@ -106,47 +111,51 @@ impl Sealer {
         env: &mut BTreeMap<String, String>,
         secrets: &mut BTreeSet<String>,
     ) -> Result<(), OpenError> {
-        let opened = RefCell::new(Vec::new());
+        let opened_secrets = RefCell::new(Vec::new());
         for service in services.values_mut() {
-            let Value::Object(mut known) = service.reveal().clone() else {
+            let Value::Object(mut fields) = service.reveal().clone() else {
                 continue;
             };
-            let provider = known.get("provider").and_then(Value::as_str);
-            if provider.is_none_or(|provider| serverless().any(|free| free == provider)) {
+            let provider = fields.get("provider").and_then(Value::as_str);
+            if provider.is_none_or(|provider| serverless().any(|candidate| candidate == provider)) {
                 // Values from a manifest stay as they are.
                 continue;
             }
-            let failed = Cell::new(None);
-            credentials::replace(&mut known, |name, value| {
+
+            let failure = Cell::new(None);
+            credentials::replace(&mut fields, |name, value| {
                 let sealed = value.get(SEALED)?.as_str()?;
                 match self.open(name, sealed) {
                     Ok(text) => {
-                        opened.borrow_mut().push(text.clone());
+                        opened_secrets.borrow_mut().push(text.clone());
                         Some(text.into())
                     }
                     Err(error) => {
-                        failed.set(Some(error));
+                        failure.set(Some(error));
                         None
                     }
                 }
             });
-            if let Some(error) = failed.into_inner() {
+            if let Some(error) = failure.into_inner() {
                 return Err(error);
             }
-            credentials::forward(&mut known);
-            *service = Hidden::new(Value::Object(known));
+
+            credentials::forward(&mut fields);
+            *service = Hidden::new(Value::Object(fields));
         }
-        references::resolve_services(env, secrets, services, &opened.borrow());
+
+        references::resolve_services(env, secrets, services, &opened_secrets.borrow());
         let templates = credentials::take_templates(env);
         for (name, value) in &mut *env {
             if let Some(filled) = credentials::fill(value, services) {
                 // The name of a database may appear in output, but its password may not.
-                if opened.borrow().iter().any(|text| filled.contains(text)) {
+                if opened_secrets.borrow().iter().any(|text| filled.contains(text)) {
                     secrets.insert(name.clone());
                 }
                 *value = filled;
             }
         }
+
         if credentials::hides_services(env) {
             services.clear();
         }
@@ -156,15 +165,16 @@ impl Sealer {
 
     /// The key that signs requests of an application's crons, from what the state has.
     ///
-    /// If that is in upper case, it is only a seed, so that the log never contains the key itself. The first release
-    /// stored the key.
+    /// If the stored value is in upper case, it is only a seed, so that the log never contains the key itself. The
+    /// first release stored the key.
     pub(crate) fn cron_key(&self, stored: &Secret) -> Secret {
         let seed = stored.reveal();
         if seed.bytes().any(|digit| digit.is_ascii_lowercase()) {
             return stored.clone();
         }
+
         let key = hmac::sign(&self.nonces, format!("cron key {seed}").as_bytes());
-        Secret::new(digits(key.as_ref()))
+        Secret::new(hex_digits(key.as_ref()))
     }
 
     /// Opens the variables that are secret.
@@ -182,7 +192,7 @@ impl Sealer {
     }
 }
 
-fn digits(bytes: &[u8]) -> String {
+fn hex_digits(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
@@ -195,8 +205,8 @@ mod tests {
     #[test]
     fn cron_keys_are_derived_from_seeds_except_for_legacy_keys() {
         let sealer = Sealer::new("a key");
-        let old = Secret::new("0a".repeat(32));
-        assert_eq!(sealer.cron_key(&old), old);
+        let legacy_key = Secret::new("0a".repeat(32));
+        assert_eq!(sealer.cron_key(&legacy_key), legacy_key);
 
         let seed = Secret::new("0A".repeat(32));
         let key = sealer.cron_key(&seed);
@@ -211,15 +221,16 @@ mod tests {
     fn variables_with_the_password_of_a_service_are_secret_and_others_are_not() {
         let sealer = Sealer::new("a key");
         let password = sealer.seal_credential("password", "0123456789");
-        let known = json!({ "provider": "shared", "database": "shop", "password": password });
-        let mut services = ServiceCredentials::from([("db".to_owned(), Hidden::new(known))]);
+        let fields = json!({ "provider": "shared", "database": "shop", "password": password });
+        let mut services = ServiceCredentials::from([("db".to_owned(), Hidden::new(fields))]);
         let spec: ServiceSpec = serde_json::from_value(json!({
             "name": "db",
             "plugin": "shared",
             "env": { "NAME": "{database}", "LOGIN": "me:{password}" },
         }))
         .unwrap();
-        let (mut env, mut secrets) = (BTreeMap::new(), BTreeSet::new());
+        let mut env = BTreeMap::new();
+        let mut secrets = BTreeSet::new();
         credentials::add_variables(&mut env, &[spec], &services);
         env.insert("PGPASSWORD".to_owned(), "${{services.db.password}}".to_owned());
 
@@ -237,12 +248,12 @@ mod tests {
         let Sealed(sealed) = sealer.seal("PASSWORD", "open sesame \u{1f511}");
 
         assert!(sealed.bytes().all(|byte| byte.is_ascii_hexdigit()));
-        let again = Sealer::new("a key");
-        assert_eq!(again.open("PASSWORD", &sealed).unwrap(), "open sesame \u{1f511}");
-        assert_eq!(again.seal("PASSWORD", "open sesame \u{1f511}"), Sealed(sealed.clone()));
-        assert!(again.open("OTHER", &sealed).is_err());
+        let same_sealer = Sealer::new("a key");
+        assert_eq!(same_sealer.open("PASSWORD", &sealed).unwrap(), "open sesame \u{1f511}");
+        assert_eq!(same_sealer.seal("PASSWORD", "open sesame \u{1f511}"), Sealed(sealed.clone()));
+        assert!(same_sealer.open("OTHER", &sealed).is_err());
         assert!(Sealer::new("another").open("PASSWORD", &sealed).is_err());
-        assert!(again.open("PASSWORD", &sealed[..20]).is_err());
-        assert!(again.open("PASSWORD", "no digits").is_err());
+        assert!(same_sealer.open("PASSWORD", &sealed[..20]).is_err());
+        assert!(same_sealer.open("PASSWORD", "no digits").is_err());
     }
 }

@@ -36,8 +36,8 @@ impl TotpKey {
     fn code(&self, step: u64) -> String {
         let tag = hmac::sign(&self.0, &step.to_be_bytes());
         let tag = tag.as_ref();
-        let at = usize::from(tag[tag.len() - 1] & 0x0f);
-        let number = u32::from_be_bytes([tag[at] & 0x7f, tag[at + 1], tag[at + 2], tag[at + 3]]);
+        let offset = usize::from(tag[tag.len() - 1] & 0x0f);
+        let number = u32::from_be_bytes([tag[offset] & 0x7f, tag[offset + 1], tag[offset + 2], tag[offset + 3]]);
         format!("{:06}", number % 1_000_000)
     }
 }

@@ -26,23 +26,28 @@ pub(crate) async fn prepare_cluster(config: &Config, proposer: &Proposer, replic
             Err(error) => tracing::info!(%error, "waiting for the cluster"),
         }
     }
+
     if config.founder {
         create_cluster(config, proposer, replica).await?;
     }
     adopt_protocol(proposer).await;
-    let configured = [("administrator_token", &config.administrator_token), ("node_token", &config.node_token)];
+
     // With certificates, only the founder and people use tokens.
-    for (name, token) in configured.iter().filter(|_| config.tls.is_none()) {
-        let hash = token_hash(token);
-        if replica.read(|state| state.token_role(&hash)).is_none() {
-            tracing::warn!(name, "the cluster does not know the configured token");
+    if config.tls.is_none() {
+        let configured = [("administrator_token", &config.administrator_token), ("node_token", &config.node_token)];
+        for (name, token) in configured {
+            let hash = token_hash(token);
+            if replica.read(|state| state.token_role(&hash)).is_none() {
+                tracing::warn!(name, "the cluster does not know the configured token");
+            }
         }
     }
+
     Ok(())
 }
 
 /// Adopts this program's protocol version if no other pacemaker has to know it, so that it is in force before the
-/// first request. In a group, the leader does that once all members are there.
+/// first request. In a group, the leader adopts it once all members are there.
 async fn adopt_protocol(proposer: &Proposer) {
     let status = proposer.status();
     if status.is_leader
@@ -70,12 +75,14 @@ async fn create_cluster(config: &Config, proposer: &Proposer, replica: &Replica)
         });
         propose(proposer, command).await?;
     }
+
     if replica.read(|state| state.workspaces().is_empty()) {
         let stub = WorkspaceStub::parse(FIRST_WORKSPACE).expect("the name is valid");
         let command =
             Command::CreateWorkspace(CreateWorkspace { name: FIRST_WORKSPACE.to_owned(), stub, tags: BTreeMap::new() });
         propose(proposer, command).await?;
     }
+
     Ok(())
 }
 
@@ -91,5 +98,6 @@ fn first_tokens(config: &Config) -> BTreeMap<String, TokenRole> {
 }
 
 async fn propose(proposer: &Proposer, command: Command) -> Result<(), Error> {
-    proposer.propose(command).await.map_err(Error::Failed)?.map_err(Error::Initialize).map(|_| ())
+    proposer.propose(command).await.map_err(Error::Failed)?.map_err(Error::Initialize)?;
+    Ok(())
 }

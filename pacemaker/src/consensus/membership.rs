@@ -5,7 +5,7 @@
 //! joined the cluster ──► learner ──(caught up, and the number becomes odd)──► voter ──► out, for good
 //! ```
 //! [`pacemaker_core::nodes::membership`] decides who should vote. The group changes one step at a time. Each step is a
-//! log entry, so if a leader fails halfway, the next one completes the step. A new protocol version is adopted only
+//! log entry, so if a leader fails halfway, the next leader completes the step. A new protocol version is adopted only
 //! between two steps, so that no pacemaker joins meanwhile that does not know it.
 //!
 //! The leader never takes a vote away on its own, and never adds a pacemaker again that was removed.
@@ -112,17 +112,20 @@ impl Members {
     async fn run_membership(&self, stop: &CancellationToken) {
         let mut changes = self.replica.changes();
         let mut interval = host::aligned_ticker(CHECK_INTERVAL);
+
         loop {
             let checked_at = Instant::now();
             changes.mark_unchanged();
             let group = self.proposer.group();
-            let handover = stop.run_until_cancelled(self.yield_if_full(&group));
-            if group.is_leader && handover.await == Some(true) {
-                continue;
-            }
+
             if group.is_leader {
-                let changing = tokio::time::timeout(CHANGE_TIMEOUT, self.tick(&group));
-                match stop.run_until_cancelled(changing).await {
+                let handover = stop.run_until_cancelled(self.yield_if_full(&group)).await;
+                if handover == Some(true) {
+                    continue;
+                }
+
+                let change = tokio::time::timeout(CHANGE_TIMEOUT, self.take_next_step(&group));
+                match stop.run_until_cancelled(change).await {
                     None => return,
                     Some(Ok(Ok(()))) => {}
                     Some(Ok(Err(error))) => {
@@ -133,6 +136,7 @@ impl Members {
                     }
                 }
             }
+
             tokio::select! {
                 () = stop.cancelled() => return,
                 () = self.proposer.group_changed(&group) => {}
@@ -147,7 +151,7 @@ impl Members {
     }
 
     /// Takes one step towards the wanted membership.
-    async fn tick(&self, group: &Group) -> Result<(), ProposeError> {
+    async fn take_next_step(&self, group: &Group) -> Result<(), ProposeError> {
         if group.is_changing {
             return Ok(());
         }
@@ -155,6 +159,7 @@ impl Members {
             return self.finish_change(group).await;
         }
         self.proposer.adopt_protocol(group.term).await?;
+
         let wanted = self.pacemakers();
         let moved: BTreeMap<u64, PeerAddress> = group
             .members
@@ -169,15 +174,17 @@ impl Members {
             tracing::info!(?moved, "pacemakers have new addresses");
             return self.proposer.move_members(moved).await;
         }
-        let mut removed = Arc::clone(&self.proposer.removed().borrow());
+
+        let mut removed = Arc::clone(&self.proposer.removed_members().borrow());
         let is_new =
             |number: &u64, removed: &BTreeSet<u64>| group.member(*number).is_none() && !removed.contains(number);
         if wanted.keys().any(|number| is_new(number, &removed)) {
             // A removal is known only once it is applied, a moment after it is committed. If a removed pacemaker were
             // added again, it would be a voter that never answers.
             self.proposer.barrier_as_leader().await?;
-            removed = Arc::clone(&self.proposer.removed().borrow());
+            removed = Arc::clone(&self.proposer.removed_members().borrow());
         }
+
         for (number, address) in &wanted {
             if is_new(number, &removed)
                 && let Some(peer_address) = self.identify(*number, address).await
@@ -186,11 +193,13 @@ impl Members {
                 return self.proposer.add_learner(*number, peer_address).await;
             }
         }
+
         let caught_up = group.members.iter().filter(|member| !member.is_voter && self.has_caught_up(group, member));
         let promoted = self.promotable(group, numbers(caught_up)).await;
         if promoted.is_empty() {
             return Ok(());
         }
+
         tracing::info!(?promoted, "giving pacemakers a vote");
         let promoted = promoted.into_iter().map(|node| node.0).collect();
         self.proposer.promote(promoted).await
@@ -208,6 +217,7 @@ impl Members {
                     missing.insert(node.0);
                 }
             }
+
             if missing.is_empty() {
                 return promoted;
             }
@@ -224,7 +234,7 @@ impl Members {
                 tracing::debug!(term = group.term, reason, "the group of pacemakers is already changing");
                 Ok(())
             }
-            settled => settled,
+            result => result,
         }
     }
 
@@ -235,8 +245,8 @@ impl Members {
 
     /// The nodes that are pacemakers, with the address of their API.
     fn pacemakers(&self) -> BTreeMap<u64, String> {
-        let nodes = self.replica.read(pacemaker_core::State::nodes);
-        nodes
+        self.replica
+            .read(pacemaker_core::State::nodes)
             .into_iter()
             .filter(|node| node.description.roles.contains(&Role::Pacemaker))
             .filter_map(|node| Some((node.id.0, address_of(&node.description.api)?)))
@@ -278,7 +288,7 @@ impl Members {
                     match self.proposer.call(leader, &request, deadline).await {
                         Ok(answer) => answer,
                         Err(error) => {
-                            // Removing twice does no harm.
+                            // The request is repeated, because removing twice does no harm.
                             tracing::debug!(%error, "the leader did not answer the request to remove a pacemaker");
                             PeerResponse::Unknown(error.to_string())
                         }
@@ -286,6 +296,7 @@ impl Members {
                 }
                 None => PeerResponse::NotLeader(None),
             };
+
             match answer {
                 PeerResponse::Done => return Ok(()),
                 PeerResponse::Refused(reason) if reason.is_empty() => {
@@ -295,9 +306,10 @@ impl Members {
                 PeerResponse::Unknown(_) => may_be_removed = true,
                 _ => {}
             }
+
             match self.proposer.wait_for_leader(deadline).await {
                 Err(_) if may_be_removed => return Err(ProposeError::OutcomeUnknown.into()),
-                waited => waited?,
+                result => result?,
             }
         }
     }
@@ -308,8 +320,9 @@ impl Members {
         if !group.is_leader {
             return PeerResponse::NotLeader(group.leader);
         }
+
         if group.member(node.0).is_none() {
-            // A change that removes it may still be in progress, from an earlier attempt or a former leader.
+            // A change that removes the node may still be in progress, from an earlier attempt or a former leader.
             if group.is_changing {
                 return PeerResponse::NotLeader(None);
             }
@@ -317,32 +330,37 @@ impl Members {
             if let Err(error) = self.proposer.barrier().await {
                 return PeerResponse::Unknown(error.to_string());
             }
-            let is_removed = self.proposer.removed().borrow().contains(&node.0);
+            let is_removed = self.proposer.removed_members().borrow().contains(&node.0);
             return if is_removed { PeerResponse::Done } else { PeerResponse::Refused(String::new()) };
         }
+
         let voters = nodes(group.voters());
         if voters.len() == 1 && voters.contains(&node) {
             return PeerResponse::Refused(format!(
                 "node {node} is the only pacemaker that can vote: add another one first"
             ));
         }
+
         let live = self.live_members(&group).await;
         if !pacemaker_core::nodes::membership::may_remove(&voters, &live, node) {
             return PeerResponse::Refused(format!(
-                "without node {node}, the remaining pacemakers would have no majority, and nothing could be changed: start those that are down first"
+                "without node {node}, the remaining pacemakers would have no majority, and nothing could be changed: \
+                 start those that are down first"
             ));
         }
+
         let is_voter = voters.contains(&node);
         let replacements = if is_voter {
             let candidates = group
                 .members
                 .iter()
                 .filter(|member| !member.is_voter && member.number != node.0 && self.has_caught_up(&group, member));
-            let rest = voters.iter().filter(|voter| **voter != node).copied();
-            pacemaker_core::nodes::membership::wanted_voters(&rest.collect(), &nodes(numbers(candidates)))
+            let remaining_voters = voters.iter().filter(|voter| **voter != node).copied();
+            pacemaker_core::nodes::membership::wanted_voters(&remaining_voters.collect(), &nodes(numbers(candidates)))
         } else {
             BTreeSet::new()
         };
+
         let replacements = replacements.into_iter().map(|node| node.0).collect();
         let removal = self.proposer.remove_member(node.0, replacements);
         match tokio::time::timeout_at(Instant::now() + CHANGE_TIMEOUT, removal).await {
@@ -365,8 +383,7 @@ impl Members {
             let answer = self.proposer.call(number, &Request::Ping, deadline);
             (is_self || answer.await.is_ok()).then_some(NodeId(number))
         });
-        let answers = futures_util::future::join_all(requests).await;
-        answers.into_iter().flatten().collect()
+        futures_util::future::join_all(requests).await.into_iter().flatten().collect()
     }
 }
 
@@ -392,5 +409,5 @@ fn nodes(numbers: BTreeSet<u64>) -> BTreeSet<NodeId> {
 fn address_of(api: &str) -> Option<String> {
     let uri: http::Uri = api.parse().ok()?;
     let authority = uri.authority()?;
-    authority.port().map(|_| authority.as_str().to_owned())
+    authority.port().is_some().then(|| authority.as_str().to_owned())
 }

@@ -39,7 +39,7 @@ pub(crate) const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 pub(crate) struct Group {
     /// The member whose view this is.
     pub(crate) local_id: u64,
-    /// The newest term that it knows.
+    /// The newest term that this member knows.
     pub(crate) term: u64,
     /// The leader, if known.
     pub(crate) leader: Option<u64>,
@@ -71,7 +71,7 @@ impl From<peer::Group> for Group {
 }
 
 impl Group {
-    /// All members except this one.
+    /// All members except this pacemaker.
     pub(crate) fn others(&self) -> Vec<Peer> {
         self.members
             .iter()
@@ -104,8 +104,8 @@ pub(crate) struct Pacemakers {
 common::debug_fields!(Pacemakers);
 
 impl Pacemakers {
-    /// `get_group` returns the current group. The other pacemakers recognize this one by its certificate, or else by the
-    /// token.
+    /// `get_group` returns the current group. The other pacemakers recognize this pacemaker by its certificate, or else
+    /// by the token.
     pub(crate) fn new(
         get_group: impl Fn() -> Group + Send + Sync + 'static,
         connections: Connections,

@@ -20,7 +20,7 @@ const IN_FLIGHT_MAX: usize = 4_096;
 /// The most answers that wait to be written.
 const ANSWERS_LENGTH: usize = 1_024;
 
-/// What answers the requests of peers.
+/// The parts of a pacemaker that answer the requests of peers.
 #[derive(Clone, Debug)]
 pub(crate) struct Service {
     /// Answers requests about the log.
@@ -34,12 +34,13 @@ pub(crate) struct Service {
 /// Answers the peer until it disconnects, or until `stop`.
 pub(crate) async fn serve(stream: impl AsyncRead + AsyncWrite + Unpin, service: Service, stop: CancellationToken) {
     let (reader, writer) = tokio::io::split(stream);
-    let (answers, queued) = mpsc::channel(ANSWERS_LENGTH);
+    let (answers, queued_answers) = mpsc::channel(ANSWERS_LENGTH);
+
     let ended = tokio::select! {
         biased;
         () = stop.cancelled() => Ok(()),
         ended = read(reader, service, answers) => ended,
-        ended = write(writer, queued) => ended,
+        ended = write(writer, queued_answers) => ended,
     };
     if let Err(error) = ended {
         tracing::debug!(%error, "a connection from a pacemaker ended");
@@ -53,11 +54,14 @@ async fn read(mut reader: impl AsyncRead + Unpin, service: Service, answers: mps
     let mut tasks = JoinSet::new();
     let mut appends = AppendStream::new(service.proposer.clone(), answers.clone());
     let mut snapshots = SnapshotReceiver::default();
+
     while let Some((number, bytes)) = frame::next(&mut reader, &mut buffer).await? {
+        // Remove the tasks that have finished, so that only requests in progress are counted.
         while tasks.try_join_next().is_some() {}
         if tasks.len() >= IN_FLIGHT_MAX {
             tasks.join_next().await;
         }
+
         let request = match frame::body(&bytes) {
             Ok(request) => request,
             Err(error) => {
@@ -66,13 +70,15 @@ async fn read(mut reader: impl AsyncRead + Unpin, service: Service, answers: mps
                 continue;
             }
         };
+
         match request {
             Request::Ping => answers.send(number, &PeerResponse::Done).await,
             Request::Append(append) if append.stream != 0 => appends.receive(number, append).await,
             Request::Snapshot(chunk) => match snapshots.receive(&chunk) {
                 Ok(None) => answers.send(number, &PeerResponse::Done).await,
                 Ok(Some(snapshot)) => {
-                    let (service, answers) = (Arc::clone(&service), answers.clone());
+                    let service = Arc::clone(&service);
+                    let answers = answers.clone();
                     tasks.spawn(async move {
                         let answer = service.proposer.install_snapshot(snapshot).await;
                         answers.send(number, &answer).await;
@@ -81,7 +87,8 @@ async fn read(mut reader: impl AsyncRead + Unpin, service: Service, answers: mps
                 Err(reason) => answers.send(number, &PeerResponse::Refused(reason)).await,
             },
             request => {
-                let (service, answers) = (Arc::clone(&service), answers.clone());
+                let service = Arc::clone(&service);
+                let answers = answers.clone();
                 tasks.spawn(async move {
                     let answer = service.handle(request).await;
                     answers.send(number, &answer).await;
@@ -89,6 +96,7 @@ async fn read(mut reader: impl AsyncRead + Unpin, service: Service, answers: mps
             }
         }
     }
+
     Ok(())
 }
 

@@ -1,7 +1,7 @@
 //! Archives the write-ahead log of managed PostgreSQL servers, for point-in-time recovery (`recovery`).
 //!
 //! ```text
-//! each minute: does the server continue the chain? ─► store its new log ─► NoteArchive ─► the server may delete it
+//! each minute: does the server continue the chain? ─► store its new log ─► RecordArchive ─► the server may delete it
 //! ```
 //! The server keeps its log until the state has it, so the next leader continues where this one stopped. An idle
 //! database costs a few queries, and neither a file nor a log entry.
@@ -27,7 +27,7 @@ use super::gzip::compress;
 use crate::duties::runner::{AttemptOutcome, Duty};
 use crate::services::WalReader;
 
-/// The time between two rounds: what is lost at most with the database's machine.
+/// The time between two rounds: the most that is lost together with the database's machine.
 const INTERVAL: host::Interval = host::Interval::new("archive", Duration::from_secs(60));
 /// The time between two looks at the state while a server cannot be archived.
 const WAIT_INTERVAL: Duration = Duration::from_secs(2);
@@ -35,8 +35,10 @@ const WAIT_INTERVAL: Duration = Duration::from_secs(2);
 const FAILURES_REPORTED: u32 = 3;
 /// The longest pause after a base backup has failed, which may have read a whole database.
 const BASE_DELAY_MAX: Duration = Duration::from_secs(3_600);
-/// The bounds of the log that may wait on a server, in megabytes. Between them, it is at most a quarter of the free disk.
-const WAITING_MEGABYTES: (u64, u64) = (32, 16 << 10);
+/// The lower bound of the limit for the log that may wait on a server.
+const WAITING_MEGABYTES_MIN: u64 = 32;
+/// The upper bound of that limit. Between the bounds, the limit is at most a quarter of the free disk.
+const WAITING_MEGABYTES_MAX: u64 = 16 << 10;
 
 /// The duty to archive the log of servers.
 #[derive(Clone, Debug)]
@@ -52,10 +54,16 @@ pub(crate) struct ArchivedService {
     key: ServiceKey,
     /// Rounds that have failed in a row.
     failures: u32,
-    /// Why the last base backup failed, and when to try again.
-    base_failure: Option<(String, Instant)>,
-    /// The chains that this task has written to the index; none until it has read that.
+    base_failure: Option<BaseFailure>,
+    /// The chains that this task has written to the index; none until it has read the index.
     indexed: Option<Vec<Chain>>,
+}
+
+/// Why the last base backup failed, and when to try again.
+#[derive(Debug)]
+struct BaseFailure {
+    reason: String,
+    retry_at: Instant,
 }
 
 impl Duty for Archiver {
@@ -65,15 +73,17 @@ impl Duty for Archiver {
 
     fn due(&mut self, state: &State) -> Vec<(ServiceKey, ArchivedService)> {
         let task = |key: ServiceKey| ArchivedService { key, failures: 0, base_failure: None, indexed: None };
-        let services = state.archived_services().into_iter();
-        services.map(|key| (key.clone(), task(key))).collect()
+        state.archived_services().into_iter().map(|key| (key.clone(), task(key))).collect()
     }
 
-    /// A round and the time until the next. Both end when the server changes: the old one may never answer again.
+    /// Runs a round, and waits for the next. Both end when the server changes: the old server may never answer again.
     async fn attempt(&self, task: &mut ArchivedService) -> AttemptOutcome {
-        let (replica, key) = (&self.runner.context.replica, task.key.clone());
-        let server = |state: &State| state.node_of_data(key.0, &key.1).map(|(node, _)| node);
-        let before = replica.read(server);
+        let replica = &self.runner.context.replica;
+        let (application, service) = task.key.clone();
+        let server_node = |state: &State| state.node_of_data(application, &service).map(|(node, _)| node);
+        let initial_node = replica.read(server_node);
+        let has_moved = |state: &State| (server_node(state) != initial_node).then_some(());
+
         let round = async {
             let AttemptOutcome::RetryAfter(delay) = self.reconcile(task).await else {
                 return AttemptOutcome::Done;
@@ -81,9 +91,10 @@ impl Duty for Archiver {
             host::delay(delay).await;
             AttemptOutcome::RetryAfter(Duration::ZERO)
         };
+
         tokio::select! {
-        outcome = round => outcome,
-        () = replica.wait_for(|state| (server(state) != before).then_some(())) => AttemptOutcome::RetryAfter(WAIT_INTERVAL),
+            outcome = round => outcome,
+            () = replica.wait_for(has_moved) => AttemptOutcome::RetryAfter(WAIT_INTERVAL),
         }
     }
 }
@@ -94,9 +105,14 @@ impl Archiver {
     }
 
     async fn reconcile(&self, task: &mut ArchivedService) -> AttemptOutcome {
-        let (replica, key) = (&self.runner.context.replica, task.key.clone());
-        let (started, now) = (Instant::now(), replica.now());
-        let outcome = match replica.read(|state| state.archive_goal(key.0, &key.1, now)) {
+        let replica = &self.runner.context.replica;
+        let key = task.key.clone();
+        let application = key.0;
+        let service = &key.1;
+        let started = Instant::now();
+        let now = replica.now();
+
+        let outcome = match replica.read(|state| state.archive_goal(application, service, now)) {
             None => return AttemptOutcome::Done,
             Some(ArchiveGoal::Wait) => return AttemptOutcome::RetryAfter(WAIT_INTERVAL),
             Some(ArchiveGoal::Release) => self.release(task).await,
@@ -104,20 +120,24 @@ impl Archiver {
         };
 
         let failure = outcome.err().map(|error| error.to_string());
-        task.failures = failure.as_ref().map_or(0, |_| task.failures.saturating_add(1));
         if let Some(error) = &failure {
-            tracing::info!(application = %key.0, service = %key.1, error, "could not archive the log of a database: trying again");
+            task.failures = task.failures.saturating_add(1);
+            tracing::info!(%application, %service, error, "could not archive the log of a database: trying again");
+        } else {
+            task.failures = 0;
         }
+
         let is_certain = failure.is_none() || task.failures >= FAILURES_REPORTED;
         let is_news = replica.read(|state| {
-            let backups = state.backups_of(key.0, &key.1);
-            backups.is_some_and(|one| one.archive.failure.is_some()) != failure.is_some()
-                || backups.is_some_and(|one| one.expired_chains(now) > 0)
+            let backups = state.backups_of(application, service);
+            let had_failure = backups.is_some_and(|backups| backups.archive.failure.is_some());
+            had_failure != failure.is_some() || backups.is_some_and(|backups| backups.expired_chains(now) > 0)
         });
         if is_certain && is_news {
             let command = archive_command(&key, ArchiveEvent::Status(failure));
-            self.runner.note(command).await;
+            self.runner.propose_or_log(command).await;
         }
+
         AttemptOutcome::RetryAfter(INTERVAL.get().saturating_sub(started.elapsed()))
     }
 
@@ -131,37 +151,43 @@ impl Archiver {
     }
 
     async fn round(&self, task: &mut ArchivedService) -> io::Result<()> {
-        let (runner, key) = (&self.runner, &task.key);
+        let runner = &self.runner;
+        let key = &task.key;
         let reader = runner.wal_reader(key).await?;
         reader.retain(self.waiting_megabytes(key).await).await?;
         if task.indexed.is_none() {
             runner.read_index(key).await?;
             task.indexed = Some(Vec::new());
         }
-        // Otherwise, the archive of an idle database would end before the point.
+
+        // Extend the chain up to the newest point. Otherwise, the archive of an idle database would end before it.
         let point = runner.context.read(|state| state.newest_point(key.0));
         let extended = runner.extend(key, &reader, point).await;
-        // Before a base backup, which may take hours: merged files are deleted meanwhile.
+        // Write the index before a base backup, which may take hours: merged files are deleted meanwhile.
         runner.write_index(key, &mut task.indexed).await?;
+
         let now = runner.context.replica.now();
-        let failed = task.base_failure.as_ref();
-        // A chain without the database would only hide those that have it.
+        let last_failure = task.base_failure.as_ref();
+        // A chain without the database would only hide the chains that have it.
         if !runner.archive(key).needs_base(now) || !reader.has_database().await? {
             task.base_failure = None;
-        } else if failed.is_none_or(|(_, next)| *next <= Instant::now())
+        } else if last_failure.is_none_or(|failure| failure.retry_at <= Instant::now())
             && let Ok(_permit) = self.bases.try_acquire()
         {
             let delay = INTERVAL.get().saturating_mul(task.failures).min(BASE_DELAY_MAX);
             let failure = self.begin_chain(key, &reader).await.err();
-            task.base_failure = failure.map(|error| (error.to_string(), Instant::now() + delay));
+            task.base_failure =
+                failure.map(|error| BaseFailure { reason: error.to_string(), retry_at: Instant::now() + delay });
         }
+
         match runner.archive(key).head {
             Some(head) => reader.release_before(&head).await?,
             None => reader.release().await?,
         }
         runner.write_index(key, &mut task.indexed).await?;
+
         match &task.base_failure {
-            Some((reason, _)) => Err(io::Error::other(format!("its base backup failed: {reason}"))),
+            Some(BaseFailure { reason, .. }) => Err(io::Error::other(format!("its base backup failed: {reason}"))),
             None => extended,
         }
     }
@@ -169,13 +195,12 @@ impl Archiver {
     /// The limit for the log that waits on a server. It is a power of two, so that the setting rarely changes.
     async fn waiting_megabytes(&self, (application, service): &ServiceKey) -> u64 {
         let reports = self.runner.leader.local_reports().await.ok();
-        let find = |state: &State| state.node_of_data(*application, service);
-        let node = self.runner.context.read(find);
+        let node = self.runner.context.read(|state| state.node_of_data(*application, service));
         let load = node.and_then(|(node, _)| Some(reports.as_ref()?.hearts.get(&node)?.report.load));
-        let (min, max) = WAITING_MEGABYTES;
-        // Until a new leader has heard from the node: what PostgreSQL may use for its log anyway.
+
+        // Until a new leader has heard from the node, allow what PostgreSQL may use for its log anyway.
         let quarter = load.map_or(1 << 10, |load| (load.disk_available >> 20) / 4);
-        1 << quarter.clamp(min, max).ilog2()
+        1 << quarter.clamp(WAITING_MEGABYTES_MIN, WAITING_MEGABYTES_MAX).ilog2()
     }
 
     async fn begin_chain(&self, key: &ServiceKey, reader: &WalReader) -> io::Result<()> {
@@ -183,22 +208,29 @@ impl Archiver {
         runner.check_archive_space().await?;
         let (bytes, end) = reader.base().await?;
         let mut base = runner.store_file(key, compress(bytes), Timestamp(0)).await?;
+
         let ended = async {
             let end = end.await.map_err(io::Error::other)?;
             // The previous chain recovers the times during the base backup.
             if let Err(error) = runner.extend(key, reader, Some(end.at)).await {
-                tracing::warn!(application = %key.0, service = %key.1, %error, "could not archive the log that was written during a base backup");
+                tracing::warn!(
+                    application = %key.0,
+                    service = %key.1,
+                    %error,
+                    "could not archive the log that was written during a base backup"
+                );
             }
             io::Result::Ok((end.at, head_at(reader, end).await?))
         };
-        let head;
-        (base.at, head) = match ended.await {
+        let (ended_at, head) = match ended.await {
             Ok(ended) => ended,
             Err(error) => {
                 runner.abandon_file(key, base).await;
                 return Err(error);
             }
         };
+
+        base.at = ended_at;
         let chain = Chain { major: reader.major, database: reader.database.clone(), files: vec![base], unmerged: 0 };
         runner.record_event(key, ArchiveEvent::Base { chain, head }).await
     }

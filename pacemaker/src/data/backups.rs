@@ -1,5 +1,6 @@
-//! Backups: the leader orders those that are due and deletes what is left of old ones (`upkeep`), and tests new ones
-//! (`test_restore`). The bytes are on the pacemakers or in a bucket (`storage`). `cluster` has the cluster's own.
+//! Backups: the leader orders the backups that are due and deletes what is left of old backups (`upkeep`), and tests
+//! new backups (`test_restore`). The bytes are on the pacemakers or in a bucket (`storage`). `cluster` has the backups
+//! of the cluster itself.
 
 pub(crate) mod cluster;
 pub(super) mod storage;

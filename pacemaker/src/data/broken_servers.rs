@@ -8,11 +8,11 @@ use common::replication::START_EMPTY_FILE;
 use futures_util::{StreamExt as _, stream};
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, EmptyServer};
-use pacemaker_core::data::DueBackup;
+use pacemaker_core::data::DueOrder;
 use tokio::net::TcpStream;
 
-use super::BackupRunner;
 use super::restores::RestoreResource;
+use super::{Attempt, BackupRunner};
 use crate::services::Transfer;
 
 /// The time between two looks at the server.
@@ -24,14 +24,17 @@ const OBSERVATION_MAX: Duration = Duration::from_secs(120);
 
 impl BackupRunner {
     /// Sets the files of a managed server aside, if this order restores it and it keeps failing.
-    pub(super) async fn empty_broken_server(&self, due: &DueBackup) -> io::Result<()> {
+    pub(super) async fn empty_broken_server(&self, due: &DueOrder) -> io::Result<()> {
         let command =
             EmptyServer { application: due.application, service: due.service.clone(), order: due.order.order };
+
         // An earlier restore may still be giving the files back.
         if due.order.source().is_some() {
             let has_ended = |state: &State| (!state.is_swapping_server(due.application, &due.service)).then_some(());
+            // After a timeout, continue anyway: `replaceable_files` decides whether the files can be set aside.
             tokio::time::timeout(OBSERVATION_MAX, self.context.replica.wait_for(has_ended)).await.unwrap_or_default();
         }
+
         let files = self.context.read(|state| state.replaceable_files(&command));
         let Some((files, backup)) = files.zip(due.order.source()) else {
             return Ok(());
@@ -40,27 +43,31 @@ impl BackupRunner {
         let Ok(Some(reason)) = observed.await else {
             return Ok(());
         };
+
         // On a full disk, an empty server would not work either.
-        self.check_capacity(&(due, &mut Vec::new()), backup, RestoreResource::Disk).await?;
+        self.check_capacity(&Attempt { due, tried: &mut Vec::new() }, backup, RestoreResource::Disk).await?;
         self.log(due, &format!("starting an empty server, and keeping the old files for a week: {reason}")).await;
-        let directory = DueBackup { application: files.application, service: files.service, order: due.order.clone() };
+
+        let directory = DueOrder { application: files.application, service: files.service, order: due.order.clone() };
         let args = ["load", "--keep", &due.order.loaded_number().to_string()];
         let input = stream::iter([empty_files().map(Into::into)]).boxed();
-        self.run_task((&directory, &mut Vec::new()), &args, input).await?;
+        self.run_task(Attempt { due: &directory, tried: &mut Vec::new() }, &args, input).await?;
         self.propose(Command::EmptyServer(command)).await
     }
 
-    /// The last of too many failures; none as soon as the server works.
-    async fn lasting_failure(&self, due: &DueBackup, server: ApplicationId) -> Option<io::Error> {
+    /// Watches a server. Returns its last error after `FAILURES_MAX` failures, or none as soon as it works.
+    async fn lasting_failure(&self, due: &DueOrder, server: ApplicationId) -> Option<io::Error> {
         let mut failures = 0;
         loop {
             let failure = match Transfer::new(due.application, &due.service, &self.context) {
                 Ok(transfer) => {
                     let error = transfer.has_database().await.and(transfer.admit().await).err()?;
-                    (error.kind() != io::ErrorKind::TimedOut && is_reachable(&transfer).await).then_some(error)
+                    let is_server_fault = error.kind() != io::ErrorKind::TimedOut && is_reachable(&transfer).await;
+                    is_server_fault.then_some(error)
                 }
                 Err(error) => self.context.read(|state| state.has_crashed(server)).then_some(error),
             };
+
             failures += u32::from(failure.is_some());
             if failures == FAILURES_MAX {
                 return failure;
@@ -70,17 +77,18 @@ impl BackupRunner {
     }
 }
 
-/// False if the fault may be that of the network.
+/// False if the fault may be in the network.
 async fn is_reachable(transfer: &Transfer) -> bool {
-    let Ok([host, port, _]) = transfer.address() else {
+    let Ok(address) = transfer.address() else {
         return false;
     };
-    TcpStream::connect((host, port.parse().unwrap_or_default())).await.is_ok()
+    TcpStream::connect((address.hostname, address.port)).await.is_ok()
 }
 
 /// The files with which a server starts empty, as a tar archive.
 fn empty_files() -> io::Result<Vec<u8>> {
-    let (mut archive, mut header) = (tar::Builder::new(Vec::new()), tar::Header::new_gnu());
+    let mut archive = tar::Builder::new(Vec::new());
+    let mut header = tar::Header::new_gnu();
     header.set_mode(0o600);
     header.set_size(0);
     archive.append_data(&mut header, START_EMPTY_FILE, io::empty())?;

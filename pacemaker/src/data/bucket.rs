@@ -37,12 +37,12 @@ const REGION: &str = "us-east-1";
 
 /// An open bucket.
 #[derive(Debug)]
-pub(crate) struct Store {
+pub(crate) struct BucketStore {
     bucket: AmazonS3,
     prefix: Path,
 }
 
-impl Store {
+impl BucketStore {
     /// Opens a bucket of the cluster's state. Each request may take up to `timeout`, including its repetitions.
     pub(crate) fn open(bucket: &Bucket, sealer: &Sealer, timeout: Duration) -> io::Result<Self> {
         let secret = sealer.open(SECRET, &bucket.secret.0).map_err(io::Error::other)?;
@@ -56,12 +56,15 @@ impl Store {
         Self::connect(&access, timeout)
     }
 
-    /// The same for a bucket whose key is at hand.
+    /// Like `open`, for a bucket whose secret key is not sealed.
     pub(super) fn connect(bucket: &buckets::Bucket, timeout: Duration) -> io::Result<Self> {
-        let location = bucket.url.strip_prefix("s3://").filter(|location| !location.is_empty());
-        let location =
-            location.ok_or_else(|| io::Error::other("its URL does not have the form `s3://BUCKET/PREFIX`"))?;
+        let location = bucket
+            .url
+            .strip_prefix("s3://")
+            .filter(|location| !location.is_empty())
+            .ok_or_else(|| io::Error::other("its URL does not have the form `s3://BUCKET/PREFIX`"))?;
         let (name, prefix) = location.split_once('/').unwrap_or((location, ""));
+
         let mut builder = AmazonS3Builder::new()
             .with_bucket_name(name)
             .with_region(bucket.region.as_deref().unwrap_or(REGION))
@@ -76,8 +79,9 @@ impl Store {
             builder = builder.with_endpoint(endpoint);
             options = options.with_allow_http(is_plain);
         }
-        let bucket = builder.with_client_options(options).build();
-        Ok(Self { bucket: bucket.map_err(io_error)?, prefix: Path::from(prefix) })
+
+        let bucket = builder.with_client_options(options).build().map_err(io_error)?;
+        Ok(Self { bucket, prefix: Path::from(prefix) })
     }
 
     fn object_path(&self, key: &str) -> Path {
@@ -88,10 +92,10 @@ impl Store {
     pub(crate) async fn probe(&self) -> io::Result<bool> {
         let path = self.object_path("paasmaker-was-here");
         self.bucket.put(&path, "?".into()).await.map_err(io_error)?;
-        // Cloudflare's R2 has no versions, but names one in its response to a write.
-        let read = self.bucket.get(&path).await.map_err(io_error)?.meta;
+        // Cloudflare's R2 has no versions, but names a version in its response to a write. So ask a read.
+        let metadata = self.bucket.get(&path).await.map_err(io_error)?.meta;
         self.bucket.delete(&path).await.map_err(io_error)?;
-        Ok(read.version.is_some_and(|version| version != "null"))
+        Ok(metadata.version.is_some_and(|version| version != "null"))
     }
 
     /// Creates or replaces a small object.
@@ -99,12 +103,12 @@ impl Store {
         self.bucket.put(&self.object_path(key), text.into()).await.map(drop).map_err(io_error)
     }
 
-    /// A small object; none if it does not exist. A key that may not list the bucket is denied access then.
+    /// A small object; none if it does not exist. If the key may not list the bucket, a missing object is "denied".
     pub(super) async fn text(&self, key: &str) -> io::Result<Option<String>> {
         use object_store::Error::{NotFound, PermissionDenied};
         let bytes = match self.bucket.get(&self.object_path(key)).await {
             Err(NotFound { .. } | PermissionDenied { .. }) => return Ok(None),
-            found => found.map_err(io_error)?.bytes().await.map_err(io_error)?,
+            response => response.map_err(io_error)?.bytes().await.map_err(io_error)?,
         };
         Ok(Some(String::from_utf8_lossy(&bytes).into_owned()))
     }
@@ -117,7 +121,9 @@ impl Store {
     ) -> io::Result<PackageReference> {
         let upload = self.bucket.put_multipart(&self.object_path(key)).await.map_err(io_error)?;
         let mut upload = WriteMultipart::new_with_chunk_size(upload, PART_BYTES);
-        let (mut hasher, mut size) = (Hasher::default(), 0);
+
+        let mut hasher = Hasher::default();
+        let mut size = 0;
         while let Some(chunk) = bytes.next().await {
             let sent = match chunk {
                 Ok(chunk) => {
@@ -130,17 +136,22 @@ impl Store {
             };
             if let Err(error) = sent {
                 if let Err(error) = upload.abort().await {
-                    tracing::warn!(key, %error, "could not abort the upload of a backup: a part of it stays in the bucket");
+                    tracing::warn!(
+                        key,
+                        %error,
+                        "could not abort the upload of a backup: a part of it stays in the bucket"
+                    );
                 }
                 return Err(error);
             }
         }
+
         upload.finish().await.map_err(io_error)?;
         let digest = hasher.finish();
         Ok(PackageReference { digest, size })
     }
 
-    /// The bytes of an object. If they are not those that were written, the stream ends with an error.
+    /// The bytes of an object. If they differ from what was written, the stream ends with an error.
     pub(crate) async fn read(
         &self,
         key: &str,
@@ -148,6 +159,7 @@ impl Store {
     ) -> io::Result<BoxStream<'static, io::Result<Bytes>>> {
         let bytes = self.bytes(key).await?;
         let digest = content.digest.clone();
+
         let checked = stream::try_unfold((bytes, Hasher::default()), move |(mut bytes, mut hasher)| {
             let digest = digest.clone();
             async move {
@@ -165,7 +177,7 @@ impl Store {
         Ok(checked.boxed())
     }
 
-    /// Deletes objects; those that are already gone are fine.
+    /// Deletes objects; an object that is already gone is not an error.
     pub(crate) async fn delete(&self, keys: &BTreeSet<String>) -> io::Result<()> {
         for key in keys {
             match self.bucket.delete(&self.object_path(key)).await {
@@ -178,34 +190,35 @@ impl Store {
 
     /// When an object was written; none if it does not exist.
     pub(crate) async fn written(&self, key: &str) -> Option<Timestamp> {
-        let found = self.bucket.head(&self.object_path(key)).await.ok()?;
-        Some(time_of(&found))
+        let metadata = self.bucket.head(&self.object_path(key)).await.ok()?;
+        Some(time_of(&metadata))
     }
 
     /// The bytes of an object, unchecked.
     pub(crate) async fn bytes(&self, key: &str) -> io::Result<BoxStream<'static, io::Result<Bytes>>> {
-        let found = self.bucket.get(&self.object_path(key)).await.map_err(io_error)?;
-        Ok(found.into_stream().map_err(io_error).boxed())
+        let response = self.bucket.get(&self.object_path(key)).await.map_err(io_error)?;
+        Ok(response.into_stream().map_err(io_error).boxed())
     }
 
-    /// The cluster's objects that are not known. The known ones are read last, because a backup is recorded after its
-    /// object was written.
-    pub(crate) async fn unknown(
+    /// The cluster's objects that are not among the known keys. `known_keys` is called after the listing, because a
+    /// backup is recorded after its object was written.
+    pub(crate) async fn unknown_objects(
         &self,
         cluster: &str,
-        known: impl FnOnce() -> BTreeSet<String>,
+        known_keys: impl FnOnce() -> BTreeSet<String>,
     ) -> io::Result<Vec<UnknownBackup>> {
-        let mut found = self.list(cluster).await?;
-        let known: BTreeSet<Path> = known().iter().map(|key| self.object_path(key)).collect();
-        found.retain(|object| !known.contains(&self.object_path(&object.object)));
-        Ok(found)
+        let mut objects = self.list(cluster).await?;
+        let known_paths: BTreeSet<Path> = known_keys().iter().map(|key| self.object_path(key)).collect();
+        objects.retain(|object| !known_paths.contains(&self.object_path(&object.object)));
+        Ok(objects)
     }
 
     /// The objects below a folder.
     pub(super) async fn list(&self, folder: &str) -> io::Result<Vec<UnknownBackup>> {
-        let found = self.bucket.list(Some(&self.object_path(folder)));
-        let found: Vec<_> = found.try_collect().await.map_err(io_error)?;
-        let views = found.iter().filter_map(|object| {
+        let listing = self.bucket.list(Some(&self.object_path(folder)));
+        let objects: Vec<_> = listing.try_collect().await.map_err(io_error)?;
+
+        let views = objects.iter().filter_map(|object| {
             let key = object.location.prefix_match(&self.prefix)?;
             Some(UnknownBackup { object: key.collect::<Path>().to_string(), at: time_of(object), size: object.size })
         });
@@ -234,6 +247,6 @@ fn io_error(error: object_store::Error) -> io::Error {
         object_store::Error::NotFound { .. } => io::ErrorKind::NotFound,
         _ => io::ErrorKind::Other,
     };
-    // Its message already includes the causes.
+    // The library's message already includes the causes.
     io::Error::new(kind, error.to_string())
 }

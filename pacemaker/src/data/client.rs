@@ -12,7 +12,7 @@ use common::protocol::Feature;
 use futures_util::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use pacemaker_core::State;
 use pacemaker_core::command::OrderRecovery;
-use pacemaker_core::data::DueBackup;
+use pacemaker_core::data::DueOrder;
 use pacemaker_core::instances::ClientPurpose;
 use pacemaker_core::records::backups::{Backup, BackupLocation};
 
@@ -26,7 +26,7 @@ impl BackupRunner {
     /// Starts a task of the client.
     pub(super) async fn client(
         &self,
-        (due, tried): Attempt<'_>,
+        Attempt { due, tried }: Attempt<'_>,
         task: &[&str],
         input: impl Stream<Item = io::Result<Bytes>> + Send + 'static,
     ) -> io::Result<RunningTask> {
@@ -41,49 +41,47 @@ impl BackupRunner {
         } else {
             ClientPurpose::Database
         };
+
         let (task, flags) = task.split_at(1);
         let args = [&["service", "client"], task, &[service], flags].concat();
-        let args = args.into_iter().map(str::to_owned);
-        let started = self.one_offs.run_client(ClientRequest { application, purpose }, tried, args.collect(), input);
-        started.await.map_err(not_started)
+        let args = args.into_iter().map(str::to_owned).collect();
+        self.one_offs.run_client(ClientRequest { application, purpose }, tried, args, input).await.map_err(not_started)
     }
 
     /// Starts `pm server` in the sandbox of a managed server.
     pub(super) async fn server_command(&self, server: ApplicationId, words: &[&str]) -> io::Result<RunningTask> {
         let request = ClientRequest { application: server, purpose: ClientPurpose::Files };
         let args = ["server"].iter().chain(words).map(ToString::to_string).collect();
-        let started = self.one_offs.run_client(request, &mut Vec::new(), args, stream::empty()).await;
-        started.map_err(not_started)
+        self.one_offs.run_client(request, &mut Vec::new(), args, stream::empty()).await.map_err(not_started)
     }
 
     /// Starts the task that writes a backup.
-    pub(super) async fn backup_client(
-        &self,
-        (due, tried): Attempt<'_>,
-        transfer: &Transfer,
-    ) -> io::Result<RunningTask> {
+    pub(super) async fn backup_client(&self, attempt: Attempt<'_>, transfer: &Transfer) -> io::Result<RunningTask> {
+        let due = attempt.due;
         let server = self.context.read(|state| state.postgres_server(due.application, &due.service));
         if let Some(server) = server
             && self.hearts_support(Feature::IndependentRestores).await
         {
-            let [host, port, database] = transfer.address()?;
-            return self.server_command(server, &["dump", &host, &port, &database]).await;
+            let address = transfer.address()?;
+            let port = address.port.to_string();
+            return self.server_command(server, &["dump", &address.hostname, &port, &address.name]).await;
         }
+
         // On an offered server, its administrator may have locked the account on purpose.
         if transfer.is_managed() {
             transfer.admit().await?;
         }
-        self.client((due, tried), &["backup"], stream::empty()).await
+        self.client(attempt, &["backup"], stream::empty()).await
     }
 
     /// The server whose volume has the data of an order, if it runs from an image.
-    pub(super) fn image_server(&self, due: &DueBackup) -> Option<ApplicationId> {
+    pub(super) fn image_server(&self, due: &DueOrder) -> Option<ApplicationId> {
         self.context.read(|state| Some(state.image_server(due.application, &due.service)?.id))
     }
 
     /// Runs a task of the client, and returns the last part of its output.
     pub(super) async fn run_task(&self, attempt: Attempt<'_>, args: &[&str], input: Content) -> io::Result<Vec<u8>> {
-        let due = attempt.0;
+        let due = attempt.due;
         let outcome = self.client(attempt, args, input).await?.finish().await;
         result(&outcome.end, &outcome.errors)?;
         for notice in String::from_utf8_lossy(&outcome.errors).lines() {
@@ -102,24 +100,23 @@ impl BackupRunner {
         self.feed(attempt, args, self.read(backup).await?).await
     }
 
-    /// Opens a backup or the archive, and creates a database for it next to the live one. None if the data of this order
-    /// is already live.
+    /// Opens a backup or the archive, and creates a database for it next to the live database. None if the data of this
+    /// order is already live.
     pub(super) async fn prepare_database(
         &self,
         attempt: &Attempt<'_>,
         transfer: &Transfer,
         backup: &Backup,
     ) -> io::Result<Option<(String, Content)>> {
-        let (due, failures) = (attempt.0, attempt.1.len());
+        let due = attempt.due;
         let bytes = if backup.place == BackupLocation::Archive {
-            self.replay(
-                &OrderRecovery { application: due.application, service: due.service.clone(), to: backup.at },
-                failures,
-            )
-            .await?
+            let recovery = OrderRecovery { application: due.application, service: due.service.clone(), to: backup.at };
+            let failures = attempt.tried.len();
+            self.replay(&recovery, failures).await?
         } else {
             self.read(backup).await?
         };
+
         let (head, bytes) = peek_dump(bytes).await;
         let database = transfer.prepare(due.order.order, &head).await?;
         Ok(database.map(|database| (database, bytes)))
@@ -127,9 +124,9 @@ impl BackupRunner {
 
     /// Lets the client read the bytes of a backup.
     pub(super) async fn feed(&self, attempt: Attempt<'_>, args: &[&str], bytes: Content) -> io::Result<Vec<u8>> {
-        let source = InputFailure::default();
-        let outcome = self.run_task(attempt, args, source.watch(bytes)).await;
-        source.explain("the backup", outcome)
+        let input_failure = InputFailure::default();
+        let outcome = self.run_task(attempt, args, input_failure.watch(bytes)).await;
+        input_failure.explain("the backup", outcome)
     }
 }
 
@@ -155,11 +152,14 @@ impl InputFailure {
 
     /// The task's outcome, unless its `input` has failed.
     pub(super) fn explain<T>(&self, input: &str, outcome: io::Result<T>) -> io::Result<T> {
-        self.0.get().map_or(outcome, |reason| Err(io::Error::other(format!("could not read {input}: {reason}"))))
+        match self.0.get() {
+            Some(reason) => Err(io::Error::other(format!("could not read {input}: {reason}"))),
+            None => outcome,
+        }
     }
 }
 
-/// What a client writes; ends with an error if the client fails. `on_end` gets the last line of its standard error.
+/// A client's output, which ends with an error if the client fails. `on_end` gets the last line of its standard error.
 pub(super) fn output(task: RunningTask, on_end: impl FnOnce(&str) + Send + 'static) -> Content {
     let bytes = stream::try_unfold((task, Vec::new(), on_end), |(mut task, mut errors, on_end)| async move {
         loop {
@@ -189,17 +189,16 @@ pub(super) fn result(end: &RunEnd, output: &[u8]) -> io::Result<()> {
     if end.code == Some(0) {
         return Ok(());
     }
-    // Summaries show only the first line, so that must have the cause.
+
+    // Summaries show only the first line, so that line must have the cause.
     let text = String::from_utf8_lossy(output).trim().replace("error: could not use the service\n  why: ", "");
     let reason = match (&end.message, text.is_empty()) {
         (Some(message), _) => message.clone(),
         (None, false) => text,
         (None, true) => "its client failed without a message".to_owned(),
     };
+
     // If the client was lost, its work may be finished, or only half done.
-    let kind = match reason == LOST {
-        true => io::ErrorKind::Interrupted,
-        false => io::ErrorKind::Other,
-    };
+    let kind = if reason == LOST { io::ErrorKind::Interrupted } else { io::ErrorKind::Other };
     Err(io::Error::new(kind, reason))
 }

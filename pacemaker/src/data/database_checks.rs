@@ -17,7 +17,8 @@ use crate::services::Transfer;
 
 /// The time between two checks of a database. Each costs a connection.
 const INTERVAL: host::Interval = host::Interval::new("database_check", Duration::from_secs(30));
-/// The same while the database is missing, and after a failed job, whose release command may have been killed.
+/// The time between two checks while the database is missing, and after a failed job, whose release command may have
+/// been killed.
 const SHORT_INTERVAL: Duration = Duration::from_secs(2);
 /// The time after a failed job in which its processes have ended.
 const AFTER_FAILURE: Span = Span::seconds(15);
@@ -27,25 +28,32 @@ const AFTER_FAILURE: Span = Span::seconds(15);
 pub(crate) struct DatabaseChecks(pub(crate) BackupRunner);
 
 /// A database, and the time until it is checked.
-type Check = (ApplicationId, ServiceName, Duration);
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct DatabaseCheck {
+    application: ApplicationId,
+    service: ServiceName,
+    /// Part of the key, so that an urgent check starts even while an ordinary check is still waiting.
+    delay: Duration,
+}
 
 impl Duty for DatabaseChecks {
-    type Key = Check;
-    type Task = Check;
+    type Key = DatabaseCheck;
+    type Task = DatabaseCheck;
 
     const POLL_DELAY: Duration = Duration::from_secs(1);
 
-    fn due(&mut self, state: &State) -> Vec<(Check, Check)> {
-        let failed = state.recently_failed(AFTER_FAILURE, wall_clock());
+    fn due(&mut self, state: &State) -> Vec<(DatabaseCheck, DatabaseCheck)> {
+        let recently_failed = state.recently_failed(AFTER_FAILURE, wall_clock());
         let checks = state.sql_databases().map(|(application, service)| {
-            let is_urgent = failed.contains(&application) || state.is_dropped(application, service);
+            let is_urgent = recently_failed.contains(&application) || state.is_dropped(application, service);
             let delay = if is_urgent { SHORT_INTERVAL } else { INTERVAL.get() };
-            (application, service.clone(), delay)
+            DatabaseCheck { application, service: service.clone(), delay }
         });
         checks.map(|check| (check.clone(), check)).collect()
     }
 
-    async fn attempt(&self, (application, service, delay): &mut Check) -> AttemptOutcome {
+    async fn attempt(&self, check: &mut DatabaseCheck) -> AttemptOutcome {
+        let DatabaseCheck { application, service, delay } = check;
         host::delay(*delay).await;
         if let Err(error) = self.check(*application, service).await {
             tracing::debug!(%application, %service, %error, "could not check a database");
@@ -56,8 +64,10 @@ impl Duty for DatabaseChecks {
 
 impl DatabaseChecks {
     async fn check(&self, application: ApplicationId, service: &ServiceName) -> io::Result<()> {
-        let (runner, context) = (&self.0, &self.0.context);
+        let runner = &self.0;
+        let context = &self.0.context;
         let transfer = Transfer::new(application, service, context)?;
+
         if let Some(last_order) = context.read(|state| state.last_order_if_idle(application, service))
             && runner.supports(Feature::IndependentRestores)
         {
@@ -66,19 +76,25 @@ impl DatabaseChecks {
                 // The advised restore takes the end of the archive, which should have the last writes.
                 let key = (application, service.clone());
                 if let Err(error) = runner.archive_until(&key, context.replica.now()).await {
-                    tracing::warn!(%application, %service, %error, "could not archive the last log of a dropped database");
+                    tracing::warn!(
+                        %application,
+                        %service,
+                        %error,
+                        "could not archive the last log of a dropped database"
+                    );
                 }
-                let record = RecordDropped { application, service: key.1, last_order, is_dropped };
+                let record = RecordDropped { application, service: service.clone(), last_order, is_dropped };
                 runner.propose(Command::RecordDropped(record)).await?;
             }
         }
+
         let server = context.read(|state| state.applications().get(&application)?.servers.get(service).copied());
         if let Some(server) = server
             && transfer.has_unwatched_statement().await?
         {
-            let [_, port, _] = transfer.address()?;
-            let task = runner.server_command(server, &["end-abandoned", &port]).await?.finish().await;
-            result(&task.end, &task.errors)?;
+            let port = transfer.address()?.port.to_string();
+            let outcome = runner.server_command(server, &["end-abandoned", &port]).await?.finish().await;
+            result(&outcome.end, &outcome.errors)?;
         }
         Ok(())
     }

@@ -45,31 +45,39 @@ impl From<StreamFailure> for io::Error {
 }
 
 impl BackupRunner {
-    /// Runs a task of the sender and one of the receiver. The sender's input is the receiver's first line, and it ends
-    /// with `last_pass`. That begins with the receiver's second line, or without one, at once.
+    /// Runs the task `send` on the source and the task `receive` on the target, and streams the files between them.
+    ///
+    /// The sender's input is the receiver's first line. The end of that input tells the sender to begin its last pass.
+    /// With `before_last_pass`, the input ends after the receiver's second line has arrived and that step has
+    /// succeeded. Without it, the input ends at once.
     pub(super) async fn stream_files(
         &self,
         ends: FileStream,
         [send, receive]: [&[&str]; 2],
-        mut last_pass: Option<impl Future<Output = io::Result<()>>>,
+        mut before_last_pass: Option<impl Future<Output = io::Result<()>>>,
     ) -> Result<StreamReports, StreamFailure> {
-        let at = |node| move |error| StreamFailure { node, error };
+        let failure_on = |node| move |error| StreamFailure { node, error };
+
+        // The receiver starts first. Its input, the sender's output, is connected later.
         let (connect, files) = oneshot::channel::<Content>();
         let files = stream::once(files).filter_map(async |files| files.ok()).flatten();
-        let (source, bytes) = (InputFailure::default(), Arc::new(AtomicUsize::new(0)));
-        let counter = Arc::clone(&bytes);
+        let input_failure = InputFailure::default();
+        let byte_count = Arc::new(AtomicUsize::new(0));
+        let counter = Arc::clone(&byte_count);
         let files = files.inspect_ok(move |chunk| {
             counter.fetch_add(chunk.len(), Ordering::Relaxed);
         });
-        let receiver = self.files_client(ends, ends.to, receive, source.watch(files.boxed()));
-        let mut receiver = receiver.await.map_err(at(ends.to))?;
+        let receiver = self.files_client(ends, ends.to, receive, input_failure.watch(files.boxed()));
+        let mut receiver = receiver.await.map_err(failure_on(ends.to))?;
+
         let (begin_last_pass, has_begun) = oneshot::channel::<()>();
-        let (report, mut reported) = oneshot::channel();
-        let (mut start, mut begin_last_pass) = (Some((connect, has_begun, report)), Some(begin_last_pass));
+        let (report, mut sender_report) = oneshot::channel();
+        let mut sender_channels = Some((connect, has_begun, report));
+        let mut begin_last_pass = Some(begin_last_pass);
         let mut errors = Vec::new();
         let end = loop {
             let line = match receiver.next().await {
-                // Its lines are short, and each waits for the sender, so they arrive whole and one by one.
+                // The receiver's lines are short, and each waits for the sender, so they arrive whole and one by one.
                 TaskEvent::Output(line) => line,
                 TaskEvent::Errors(bytes) => {
                     append_tail(&mut errors, &bytes);
@@ -77,25 +85,33 @@ impl BackupRunner {
                 }
                 TaskEvent::End(end) => break end,
             };
-            if let Some((connect, has_begun, report)) = start.take() {
-                let rest = stream::once(has_begun).filter_map(async |sent| Some(Err(io::Error::other(sent.err()?))));
-                let input = stream::iter([Ok(Bytes::from(line))]).chain(rest);
+
+            if let Some((connect, has_begun, report)) = sender_channels.take() {
+                let end_of_input =
+                    stream::once(has_begun).filter_map(async |sent| Some(Err(io::Error::other(sent.err()?))));
+                let input = stream::iter([Ok(Bytes::from(line))]).chain(end_of_input);
                 let sender = self.files_client(ends, ends.from, send, input).await;
+                // Sending the report fails only if this function has already returned.
                 let on_end = |line: &str| report.send(line.to_owned()).unwrap_or_default();
                 // If one client is gone, the output of the receiver ends with the reason.
-                drop(connect.send(output(sender.map_err(at(ends.from))?, on_end)));
-            } else if let Some(last_pass) = last_pass.take() {
-                last_pass.await.map_err(at(ends.from))?;
+                drop(connect.send(output(sender.map_err(failure_on(ends.from))?, on_end)));
+            } else if let Some(before_last_pass) = before_last_pass.take() {
+                before_last_pass.await.map_err(failure_on(ends.from))?;
             }
-            if let Some(begin) = begin_last_pass.take_if(|_| last_pass.is_none()) {
+
+            if before_last_pass.is_none()
+                && let Some(begin) = begin_last_pass.take()
+            {
+                // A sender that is already gone needs no signal.
                 begin.send(()).unwrap_or_default();
             }
         };
-        source.explain("the files", Ok(())).map_err(at(ends.from))?;
-        result(&end, &errors).map_err(at(ends.to))?;
+
+        input_failure.explain("the files", Ok(())).map_err(failure_on(ends.from))?;
+        result(&end, &errors).map_err(failure_on(ends.to))?;
         Ok(StreamReports {
-            bytes: bytes.load(Ordering::Relaxed),
-            sender: reported.try_recv().unwrap_or_default(),
+            bytes: byte_count.load(Ordering::Relaxed),
+            sender: sender_report.try_recv().unwrap_or_default(),
             receiver: last_line(&errors),
         })
     }
@@ -117,8 +133,12 @@ impl BackupRunner {
         let request = ClientRequest { application: ends.application, purpose: ClientPurpose::FilesOn(node) };
         let copy = ends.copy.to_string();
         let args = [&["service", "client"], task, &["--with", &copy]].concat();
-        let (args, mut tried) = (args.into_iter().map(str::to_owned).collect(), Vec::new());
-        let started = self.one_offs.run_client(request, &mut tried, args, input).await;
-        started.map_err(|error| io::Error::new(io::ErrorKind::NotConnected, error.to_string()))
+        let args = args.into_iter().map(str::to_owned).collect();
+
+        let mut tried = Vec::new();
+        self.one_offs
+            .run_client(request, &mut tried, args, input)
+            .await
+            .map_err(|error| io::Error::new(io::ErrorKind::NotConnected, error.to_string()))
     }
 }

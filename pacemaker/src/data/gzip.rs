@@ -1,5 +1,5 @@
-//! Compresses backups, and finds their unpacked size without unpacking them: the last four bytes of a gzip file have the
-//! size modulo 4 GB.
+//! Compresses backups, and finds their unpacked size without unpacking them: the last four bytes of a gzip file have
+//! the size modulo 4 GB.
 
 use std::io::{self, Read as _, Write as _};
 use std::sync::Arc;
@@ -15,23 +15,30 @@ use crate::services::Content;
 
 /// The first bytes of gzip files.
 const MAGIC: &[u8] = &[0x1f, 0x8b];
-/// The part of a dump that names its extensions, compressed and as text. They follow one line for each of its objects.
-const HEAD_BYTES: (usize, u64) = (1 << 20, 8 << 20);
+/// The compressed size of the part of a dump that names its extensions. They follow one line for each of its objects.
+const HEAD_COMPRESSED_BYTES: usize = 1 << 20;
+/// The size of that part as text.
+const HEAD_TEXT_BYTES: u64 = 8 << 20;
 
-/// The beginning of a compressed dump, up to its first rows, and the whole stream again. Its reader reports any damage.
+/// The beginning of a compressed dump, up to its first rows, and the whole stream again. Errors are left for the reader
+/// of that stream to report.
 pub(super) async fn peek_dump(content: Content) -> (String, Content) {
-    let (mut content, mut packed, mut chunks) = (content.fuse(), Vec::new(), Vec::new());
-    while packed.len() < HEAD_BYTES.0
+    let mut content = content.fuse();
+    let mut packed = Vec::new();
+    let mut chunks = Vec::new();
+    while packed.len() < HEAD_COMPRESSED_BYTES
         && chunks.last().is_none_or(io::Result::is_ok)
         && let Some(chunk) = content.next().await
     {
         packed.extend_from_slice(chunk.as_deref().unwrap_or_default());
         chunks.push(chunk);
     }
+
     let mut text = Vec::new();
-    // This fails where the part ends.
-    MultiGzDecoder::new(&packed[..]).take(HEAD_BYTES.1).read_to_end(&mut text).unwrap_or_default();
+    // Decoding fails where the compressed part is cut off, but the text up to there is kept.
+    MultiGzDecoder::new(&packed[..]).take(HEAD_TEXT_BYTES).read_to_end(&mut text).unwrap_or_default();
     let head = String::from_utf8_lossy(&text).split("\nCOPY ").next().unwrap_or_default().to_owned();
+
     (head, stream::iter(chunks).chain(content).boxed())
 }
 
@@ -42,6 +49,7 @@ pub(crate) fn compress(content: Content) -> Content {
         let Some((mut content, mut encoder)) = state else {
             return Ok(None);
         };
+
         while let Some(chunk) = content.next().await {
             encoder.write_all(&chunk?)?;
             if !encoder.get_ref().is_empty() {
@@ -65,6 +73,7 @@ pub(super) async fn ensure_compressed(mut content: Content) -> io::Result<Conten
     if prefix.is_empty() {
         return Err(io::Error::new(io::ErrorKind::InvalidInput, "the file is empty"));
     }
+
     let is_gzip = prefix.starts_with(MAGIC);
     let content = stream::iter([Ok(prefix.into())]).chain(content).boxed();
     Ok(if is_gzip { content } else { compress(content) })
@@ -77,12 +86,12 @@ impl Trailer {
     /// Remembers the last bytes of a stream as it passes through.
     pub(crate) fn of(bytes: Content) -> (Content, Self) {
         let trailer = Arc::new(AtomicU32::new(0));
-        let seen = Arc::clone(&trailer);
+        let shared_trailer = Arc::clone(&trailer);
         let bytes = bytes.inspect_ok(move |chunk| {
             let last = &chunk[chunk.len().saturating_sub(4)..];
-            let known = seen.load(Ordering::Relaxed);
-            let known = last.iter().fold(known, |known, byte| known >> 8 | u32::from(*byte) << 24);
-            seen.store(known, Ordering::Relaxed);
+            let previous = shared_trailer.load(Ordering::Relaxed);
+            let updated = last.iter().fold(previous, |value, byte| value >> 8 | u32::from(*byte) << 24);
+            shared_trailer.store(updated, Ordering::Relaxed);
         });
         (bytes.boxed(), Self(trailer))
     }

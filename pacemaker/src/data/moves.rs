@@ -1,4 +1,5 @@
-//! Moves and takeovers: the files stream to another heart or come from its standby, and then the application starts there.
+//! Moves and takeovers: the files stream to another heart or come from its standby, and then the application starts
+//! there.
 
 pub(super) mod drains;
 
@@ -11,7 +12,7 @@ use common::protocol::Feature;
 use futures_util::stream;
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, RecordLoaded};
-use pacemaker_core::data::{DueBackup, MoveProgress};
+use pacemaker_core::data::{DueOrder, MoveProgress};
 use pacemaker_core::records::services::Move;
 use tokio::time::Instant;
 
@@ -20,7 +21,7 @@ use super::file_stream::FileStream;
 use super::{Attempt, BackupRunner, StoredObject};
 use crate::services;
 
-/// How long a running server may take to answer: one that has much to read opens its port before it is ready.
+/// How long a running server may take to answer: a server that has much to read opens its port before it is ready.
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// The timeout of the release that gives an application the new address of a server. It needs no build.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(300);
@@ -30,46 +31,50 @@ const DELAY: Duration = Duration::from_millis(500);
 impl BackupRunner {
     /// Takes the next step of a move.
     pub(super) async fn move_files(&self, attempt: Attempt<'_>, moves: Move) -> io::Result<Option<StoredObject>> {
-        let due = attempt.0;
+        let due = attempt.due;
         if moves.has_arrived {
             let mut arrival = self.await_arrival(due.application).await;
             let is_outdated = |state: &State| state.is_old_address_in_use(due.application);
             if moves.is_takeover && self.context.read(is_outdated) {
                 self.await_users(due.application).await?;
-                // It may have failed only because its database has moved too.
+                // The application may have failed only because its database has moved too.
                 arrival = self.await_arrival(due.application).await;
             }
             return arrival.map(|()| None);
         }
+
         if moves.is_takeover {
             return self.take_over(due, moves).await.map(|()| None);
         }
         if due.order.source().is_none() && self.can_stream(moves).await? {
             return self.stream_move(due, moves).await.map(|()| None);
         }
+
         // Programs of protocol version 3 pack all files while the application is stopped, and store them like a backup.
         self.switch(due).await?;
         if let Some(packed) = due.order.source() {
             return self.feed_backup(attempt, &["unpack"], packed).await.map(|_| None);
         }
+
         let packing = self.client(attempt, &["pack"], stream::empty()).await?;
         self.store(due, output(packing, |_| ())).await.map(Some)
     }
 
     async fn can_stream(&self, moves: Move) -> io::Result<bool> {
         let reports = self.leader.local_reports().await.map_err(io::Error::other)?;
-        let is_new = |node| {
+        let supports_live_moves = |node| {
             let heart = reports
                 .hearts
                 .get(&node)
                 .ok_or_else(|| io::Error::other(format!("node {node} has not reported to this leader")))?;
             io::Result::Ok(heart.report.protocol.supports(Feature::LiveMoves))
         };
-        Ok(self.supports(Feature::LiveMoves) && is_new(moves.from)? && is_new(moves.to)?)
+
+        Ok(self.supports(Feature::LiveMoves) && supports_live_moves(moves.from)? && supports_live_moves(moves.to)?)
     }
 
     /// Copies the files while the application runs, stops it, and copies the rest.
-    async fn stream_move(&self, due: &DueBackup, moves: Move) -> io::Result<()> {
+    async fn stream_move(&self, due: &DueOrder, moves: Move) -> io::Result<()> {
         // An earlier attempt may have stopped the application.
         self.propose(Command::RecordLoaded(RecordLoaded { is_undone: true, ..RecordLoaded::of(due) })).await?;
         let tasks: [&[&str]; 2] = [&["send"], &["receive"]];
@@ -78,7 +83,7 @@ impl BackupRunner {
     }
 
     /// Puts the copy of a standby in place, once nothing that the leader reaches uses the old instances.
-    async fn take_over(&self, due: &DueBackup, moves: Move) -> io::Result<()> {
+    async fn take_over(&self, due: &DueOrder, moves: Move) -> io::Result<()> {
         let index = self.context.read(State::applied);
         loop {
             let reports = self.leader.local_reports().await.map_err(io::Error::other)?;
@@ -89,18 +94,25 @@ impl BackupRunner {
         }
     }
 
-    /// Waits until an application, or those that use a server, have the new addresses of servers.
+    /// Waits until an application, or the applications that use a server, have the new addresses of servers.
     async fn await_users(&self, id: ApplicationId) -> io::Result<()> {
         let has_followed = |state: &State| (!state.is_old_address_in_use(id)).then_some(());
         let followed = self.context.replica.wait_for(has_followed);
         tokio::time::timeout(RELEASE_TIMEOUT, followed).await.map_err(|_| {
-            io::Error::other("the standby has taken over, but an application still has the old address: `pm job list` shows why its release has not succeeded")
+            io::Error::other(
+                "the standby has taken over, but an application still has the old address: \
+                 `pm job list` shows why its release has not succeeded",
+            )
         })
     }
 
-    /// Deletes the incomplete copy on the target of a move that has ended. A receiver without input does that, and fails.
-    pub(super) async fn abandon_move(&self, due: &DueBackup) {
-        if let Some(moves) = due.order.moves().filter(|moves| !moves.has_arrived && moves.standby.is_none()) {
+    /// Deletes the incomplete copy on the target of a move that has ended. A receiver without input deletes the copy,
+    /// and then fails.
+    pub(super) async fn abandon_move(&self, due: &DueOrder) {
+        if let Some(moves) = due.order.moves()
+            && !moves.has_arrived
+            && moves.standby.is_none()
+        {
             let outcome = self.run_on_target(ends_of(due, moves), "receive").await;
             tracing::debug!(application = %due.application, ?outcome, "gave up a move");
         }
@@ -109,17 +121,18 @@ impl BackupRunner {
     /// The best node for the files of an application that is not among `tried`, and whose programs can read them.
     pub(super) async fn node_for_files(&self, id: ApplicationId, tried: &[NodeId]) -> Option<NodeId> {
         let reports = self.leader.local_reports().await.ok()?;
-        let served = self.context.read(|state| state.applications().get(&id)?.serves.clone());
+        let serves = self.context.read(|state| state.applications().get(&id)?.serves.clone());
         // A server that is not running cannot tell its version.
-        let version = match &served {
-            Some(one) => services::version(one.application, &one.service, &self.context).await.ok(),
+        let version = match &serves {
+            Some(served) => services::version(served.application, &served.service, &self.context).await.ok(),
             None => None,
         };
+
         self.context.read(|state| {
             state.nodes_for_files(id).into_iter().find(|node| {
                 let heart = reports.hearts.get(node);
-                let can_read = served.as_ref().zip(version.as_ref()).is_none_or(|(one, version)| {
-                    state.check_version(one.application, &one.service, *node, version).is_ok()
+                let can_read = serves.as_ref().zip(version.as_ref()).is_none_or(|(served, version)| {
+                    state.check_version(served.application, &served.service, *node, version).is_ok()
                 });
                 can_read
                     && !tried.contains(node)
@@ -137,10 +150,12 @@ impl BackupRunner {
             MoveProgress::Starting => None,
         };
         replica.wait_for(arrival).await?;
+
         let serves = replica.read(|state| state.applications().get(&application)?.serves.clone());
         let Some(serves) = serves else {
             return Ok(());
         };
+
         let until = Instant::now() + TIMEOUT;
         let context = self.context.clone();
         while let Err(error) = services::version(serves.application, &serves.service, &context).await {
@@ -150,11 +165,12 @@ impl BackupRunner {
             }
             host::delay(DELAY).await;
         }
+
         Ok(())
     }
 }
 
-fn ends_of(due: &DueBackup, moves: Move) -> FileStream {
+fn ends_of(due: &DueOrder, moves: Move) -> FileStream {
     FileStream {
         application: due.application,
         from: moves.from,

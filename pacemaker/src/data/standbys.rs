@@ -12,6 +12,7 @@ use common::id::{ApplicationId, NodeId};
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, RecordRescue, StepFileStandby};
 use pacemaker_core::data::FileStandbyStep;
+use pacemaker_core::data::standbys::DueRescue;
 use pacemaker_core::records::replication::NodeCopy;
 use tokio::time::Instant;
 
@@ -21,23 +22,25 @@ use super::file_stream::{FileStream, StreamFailure};
 use super::waiting::with_permit;
 use crate::duties::runner::{AttemptOutcome, Duty, propose_as_platform};
 
-/// The time from the start of a round to that of the next. Two may fail before the copy is a minute old.
+/// The time from the start of a round to the start of the next. Two rounds may fail before the copy is a minute old.
 const INTERVAL: Duration = Duration::from_secs(15);
 /// The rounds that fail because of a standby's node before another node is tried. A reboot takes less.
 const FAILURES_MAX: u32 = 8;
 /// The time between two attempts to rescue files, which are safe where they are.
 const RESCUE_DELAY: Duration = Duration::from_secs(30);
 
-/// No step between the passes of a stream.
-const AT_ONCE: Option<Ready<io::Result<()>>> = None;
+/// Tells `stream_files` that no step comes before the last pass.
+const NO_STEP_BEFORE_LAST_PASS: Option<Ready<io::Result<()>>> = None;
 
 /// The duty to keep the standbys of files current.
 #[derive(Clone, Debug)]
 pub(crate) struct FileStandbys(pub(crate) BackupRunner);
 
-/// The application that has the files, and the rounds in a row that have failed because of its standby's node.
+/// What the rounds of one standby remember.
 pub(crate) struct Rounds {
+    /// The application that has the files.
     application: ApplicationId,
+    /// The rounds in a row that have failed because of the standby's node.
     failures: u32,
     freezes: FreezeBudget,
 }
@@ -47,75 +50,96 @@ impl Duty for FileStandbys {
     type Task = Rounds;
 
     fn due(&mut self, state: &State) -> Vec<(ApplicationId, Rounds)> {
-        let all = state.applications().values().filter(|one| one.file_standby.is_wanted);
-        let active = all.filter(|one| state.active_standby(one.id).is_some());
-        active
-            .map(|one| (one.id, Rounds { application: one.id, failures: 0, freezes: FreezeBudget::default() }))
+        state
+            .applications()
+            .values()
+            .filter(|owner| owner.file_standby.is_wanted && state.active_standby(owner.id).is_some())
+            .map(|owner| (owner.id, Rounds { application: owner.id, failures: 0, freezes: FreezeBudget::default() }))
             .collect()
     }
 
     async fn attempt(&self, rounds: &mut Rounds) -> AttemptOutcome {
-        let (id, replica) = (rounds.application, &self.0.context.replica);
-        // Dropping a round stops its clients at once, before a restore or a takeover touches the files.
-        let source = |state: &State| state.active_standby(id).map(|(node, _)| node);
-        let Some(from) = replica.read(source) else {
+        let application = rounds.application;
+        let replica = &self.0.context.replica;
+        let source_node = |state: &State| state.active_standby(application).map(|(node, _)| node);
+        let Some(from) = replica.read(source_node) else {
             return AttemptOutcome::Done;
         };
+
         let round = async {
             let started = Instant::now();
             let (step, frozen) = match self.target(rounds).await {
                 Ok(copy) => self.round(rounds, from, copy).await,
                 Err(reason) => (FileStandbyStep::Failed(reason), Duration::ZERO),
             };
-            let is_known = |state: &State| {
-                let trouble = state.active_standby(id).and_then(|(_, one)| one.trouble.clone());
+
+            let is_already_recorded = |state: &State| {
+                let trouble = state.active_standby(application).and_then(|(_, standby)| standby.trouble.clone());
                 trouble.map(FileStandbyStep::Failed).as_ref() == Some(&step)
             };
-            if !replica.read(is_known) {
-                let application = id;
-                self.0.note(Command::StepFileStandby(StepFileStandby { application, step })).await;
+            if !replica.read(is_already_recorded) {
+                self.0.propose_or_log(Command::StepFileStandby(StepFileStandby { application, step })).await;
             }
-            let rest = rounds.freezes.spend(frozen, INTERVAL);
-            tokio::time::sleep_until(started + rest).await;
+
+            let interval = rounds.freezes.spend(frozen, INTERVAL);
+            tokio::time::sleep_until(started + interval).await;
         };
+
+        // Dropping a round stops its clients at once, before a restore or a takeover touches the files.
+        let has_source_changed = |state: &State| (source_node(state) != Some(from)).then_some(());
         tokio::select! {
             biased;
-            () = replica.wait_for(|state| (source(state) != Some(from)).then_some(())) => AttemptOutcome::Done,
+            () = replica.wait_for(has_source_changed) => AttemptOutcome::Done,
             () = round => AttemptOutcome::RetryAfter(Duration::ZERO),
         }
     }
 }
 
 impl FileStandbys {
-    /// Copies the changes. Returns the step that records it, and for how long the application was frozen.
+    /// Copies the changes. Returns the step that records the result, and for how long the application was frozen.
     async fn round(&self, rounds: &mut Rounds, from: NodeId, copy: NodeCopy) -> (FileStandbyStep, Duration) {
-        let (runner, replica) = (&self.0, &self.0.context.replica);
+        let runner = &self.0;
+        let replica = &self.0.context.replica;
         let started = Instant::now();
         let ends = FileStream { application: rounds.application, from, to: copy.node, copy: copy.number };
-        let stream = with_permit(&runner.permits.rounds, async {
+
+        let copying = with_permit(&runner.permits.rounds, async {
             let began = replica.now();
-            let reports = runner.stream_files(ends, [&["send-round"], &["receive-round"]], AT_ONCE).await?;
+            let reports =
+                runner.stream_files(ends, [&["send-round"], &["receive-round"]], NO_STEP_BEFORE_LAST_PASS).await?;
+            // The sender reports the length of the freeze. Any other last line counts as no freeze.
             let frozen_ms = reports.sender.parse().unwrap_or_default();
-            let (application, took_ms) = (ends.application, replica.now().since(began).0);
-            tracing::debug!(%application, took_ms, frozen_ms, bytes = reports.bytes, "copied the changes of files to their standby");
+            let application = ends.application;
+            let took_ms = replica.now().since(began).0;
+            tracing::debug!(
+                %application,
+                took_ms,
+                frozen_ms,
+                bytes = reports.bytes,
+                "copied the changes of files to their standby"
+            );
             Ok((began, Duration::from_millis(frozen_ms)))
         });
+
         let outcome = tokio::select! {
             biased;
             () = replica.wait_for(|state| state.is_silent(copy.node).then_some(())) => Err(StreamFailure {
                 node: copy.node,
                 error: io::Error::new(io::ErrorKind::NotConnected, "it does not respond"),
             }),
-            outcome = stream => outcome,
+            outcome = copying => outcome,
         };
+
         match outcome {
             Ok((began, frozen)) => {
                 rounds.failures = 0;
                 (FileStandbyStep::Copied(copy, began), frozen)
             }
             Err(failure) => {
-                rounds.failures += u32::from(failure.node == copy.node);
-                // A client that fails does not report its freeze, which may have taken all the time.
+                if failure.node == copy.node {
+                    rounds.failures += 1;
+                }
+                // A client that fails does not report its freeze, which may have lasted for the whole round.
                 let frozen = match failure.error.kind() {
                     io::ErrorKind::NotConnected | io::ErrorKind::Interrupted => Duration::ZERO,
                     _ => started.elapsed().min(FREEZE_LIMIT),
@@ -125,73 +149,87 @@ impl FileStandbys {
         }
     }
 
-    /// The copy that gets the changes. Chooses another node if there is none, or if its own is drained or keeps failing.
+    /// The copy that gets the changes. Chooses a new node if there is no copy yet, or if the copy's node is being
+    /// drained or keeps failing.
     async fn target(&self, rounds: &mut Rounds) -> Result<NodeCopy, String> {
-        let (runner, application) = (&self.0, rounds.application);
-        let target = |state: &State| state.active_standby(application)?.1.target;
-        let present = runner.context.read(target);
-        let is_unfit = present.is_none_or(|copy| {
+        let runner = &self.0;
+        let application = rounds.application;
+        let read_target = |state: &State| state.active_standby(application)?.1.target;
+        let current = runner.context.read(read_target);
+
+        let needs_new_node = current.is_none_or(|copy| {
             rounds.failures >= FAILURES_MAX || runner.context.read(|state| state.is_being_emptied(copy.node))
         });
-        let tried = Vec::from_iter(present.map(|copy| copy.node));
-        if is_unfit && let Some(node) = runner.node_for_files(application, &tried).await {
+        let tried = Vec::from_iter(current.map(|copy| copy.node));
+        if needs_new_node && let Some(node) = runner.node_for_files(application, &tried).await {
             let step = FileStandbyStep::Place(node);
             let command = Command::StepFileStandby(StepFileStandby { application, step });
             propose_as_platform(&runner.proposer, command).await?;
             rounds.failures = 0;
         }
+
         let reason = "no other machine can run it: add one, or check `placement` and what `pm node show` lists";
-        runner.context.read(target).ok_or_else(|| reason.to_owned())
+        runner.context.read(read_target).ok_or_else(|| reason.to_owned())
     }
 }
 
-/// The duty to copy the files of a former primary next to the live ones, when its machine is back.
+/// The duty to copy the files of a former primary next to the live files, when its machine is back.
 #[derive(Clone, Debug)]
 pub(crate) struct Rescues(pub(crate) BackupRunner);
 
 impl Duty for Rescues {
+    /// The application, and the node that was its primary.
     type Key = (ApplicationId, NodeId);
     type Task = (ApplicationId, NodeId);
 
     fn due(&mut self, state: &State) -> Vec<(Self::Key, Self::Task)> {
-        let all = state.applications().values();
-        let all = all.flat_map(|one| one.file_standby.former.keys().map(|node| (one.id, *node)));
-        let due = all.filter(|(id, node)| state.due_rescue(*id, *node).is_some());
-        due.map(|key| (key, key)).collect()
+        state
+            .applications()
+            .values()
+            .flat_map(|owner| owner.file_standby.former.keys().map(|node| (owner.id, *node)))
+            .filter(|(id, node)| state.due_rescue(*id, *node).is_some())
+            .map(|key| (key, key))
+            .collect()
     }
 
     async fn attempt(&self, &mut (application, from): &mut Self::Task) -> AttemptOutcome {
-        let (runner, replica) = (&self.0, &self.0.context.replica);
-        let due = |state: &State| state.due_rescue(application, from);
-        let Some((to, number)) = replica.read(due) else {
+        let runner = &self.0;
+        let replica = &self.0.context.replica;
+        let due_rescue = |state: &State| state.due_rescue(application, from);
+        let Some(due @ DueRescue { to, number }) = replica.read(due_rescue) else {
             return AttemptOutcome::Done;
         };
+
         let rescue = async {
             let ends = FileStream { application, from, to, copy: TEMPORARY_COPY };
             let number = number.to_string();
             // A heart that is too old for `--also` refuses it, so nothing is forgotten until it is upgraded.
-            let earlier = replica.read(|state| state.files_left_on(application, from));
-            let earlier: Vec<String> = earlier.iter().map(|number| format!("--also={number}")).collect();
+            let left_files = replica.read(|state| state.files_left_on(application, from));
+            let also_flags: Vec<String> = left_files.iter().map(|number| format!("--also={number}")).collect();
             let [send, receive] = ["send", "receive"].map(|task| {
-                let arguments = [task, "--keep", &number].into_iter();
-                Vec::from_iter(arguments.chain(earlier.iter().map(String::as_str)))
+                Vec::from_iter([task, "--keep", &number].into_iter().chain(also_flags.iter().map(String::as_str)))
             });
-            let reports = runner.stream_files(ends, [&send, &receive], AT_ONCE).await?;
+
+            let reports = runner.stream_files(ends, [&send, &receive], NO_STEP_BEFORE_LAST_PASS).await?;
             let sizes = serde_json::from_str(&reports.receiver)?;
             let command = Command::RecordRescue(RecordRescue { application, from, to, sizes });
             propose_as_platform(&runner.proposer, command).await.map_err(io::Error::other)
         };
+
         let outcome = tokio::select! {
             biased;
-            () = replica.wait_for(|state| (due(state) != Some((to, number))).then_some(())) => Ok(()),
+            () = replica.wait_for(|state| (due_rescue(state) != Some(due)).then_some(())) => Ok(()),
             outcome = with_permit(&runner.permits.backups, rescue) => outcome,
         };
-        outcome.map_or_else(
-            |error| {
-                tracing::warn!(%application, %error, "could not keep the files from before a takeover as a backup: trying again");
-                AttemptOutcome::RetryAfter(RESCUE_DELAY)
-            },
-            |()| AttemptOutcome::Done,
-        )
+
+        if let Err(error) = outcome {
+            tracing::warn!(
+                %application,
+                %error,
+                "could not keep the files from before a takeover as a backup: trying again"
+            );
+            return AttemptOutcome::RetryAfter(RESCUE_DELAY);
+        }
+        AttemptOutcome::Done
     }
 }

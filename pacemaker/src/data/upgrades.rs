@@ -1,7 +1,7 @@
 //! Upgrades of managed servers: the leader carries out their steps, and deletes the old data after a week.
 //!
-//! The work is done by tasks in the server's own sandbox (`heart::runtimes::server`, module `upgrade`). Each can be repeated, so
-//! that the next leader can take over.
+//! The work is done by tasks in the server's own sandbox (`heart::runtimes::server`, module `upgrade`). Each task can
+//! be repeated, so that the next leader can take over.
 
 use std::io;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use super::{BackupRunner, DELAY, TRIES};
 use crate::duties::runner::{AttemptOutcome, Duty};
 use crate::services;
 
-/// The exit code of a task that has failed, as opposed to one that was killed.
+/// The exit code of a task that has failed, as opposed to a task that was killed.
 const TASK_FAILED: u8 = 1;
 /// The time between two attempts to delete old data, which is not urgent.
 const DELETION_DELAY: Duration = Duration::from_secs(60);
@@ -35,22 +35,33 @@ pub(crate) struct PendingStep {
     tries: u32,
 }
 
+/// Identifies a step of an upgrade.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct StepKey {
+    server: ApplicationId,
+    order_number: u64,
+    step: UpgradeStep,
+}
+
 impl Duty for Upgrades {
-    type Key = (ApplicationId, u64, UpgradeStep);
+    type Key = StepKey;
     type Task = PendingStep;
 
-    fn due(&mut self, state: &State) -> Vec<(Self::Key, PendingStep)> {
+    fn due(&mut self, state: &State) -> Vec<(StepKey, PendingStep)> {
         let steps = state.applications().values().filter_map(|server| {
             let (serves, upgrade) = server.serves.as_ref().zip(server.upgrade.as_deref())?;
             let pending = PendingStep { server: server.id, serves: serves.clone(), upgrade: upgrade.clone(), tries: 0 };
-            Some(((server.id, upgrade.order, upgrade.step), pending))
+            let key = StepKey { server: server.id, order_number: upgrade.order, step: upgrade.step };
+            Some((key, pending))
         });
         steps.collect()
     }
 
     async fn attempt(&self, pending: &mut PendingStep) -> AttemptOutcome {
         pending.tries += 1;
-        let (server, upgrade) = (pending.server, &pending.upgrade);
+        let server = pending.server;
+        let upgrade = &pending.upgrade;
+
         let is_gone = |state: &State| {
             let is_gone = state.upgrade_of(server).is_none() || state.node(upgrade.node).is_none();
             is_gone.then_some(())
@@ -62,6 +73,7 @@ impl Duty for Upgrades {
             }
             outcome = self.0.take_step(pending) => outcome,
         };
+
         let outcome = match outcome {
             Ok(outcome) => outcome,
             // Another attempt at a task that has failed would only keep the server stopped for longer.
@@ -71,8 +83,9 @@ impl Duty for Upgrades {
             }
             Err(error) => UpgradeOutcome::Failed(error.to_string()),
         };
+
         let command = RecordUpgrade { server, order: upgrade.order, step: upgrade.step, outcome };
-        self.0.note(Command::RecordUpgrade(command)).await;
+        self.0.propose_or_log(Command::RecordUpgrade(command)).await;
         AttemptOutcome::Done
     }
 }
@@ -86,30 +99,39 @@ impl Duty for OldDataDeletions {
     type Task = RecordOldDataDeleted;
 
     fn due(&mut self, state: &State) -> Vec<(Self::Key, Self::Task)> {
-        let expired = state.expired_old_data(self.0.context.replica.now());
-        expired.into_iter().map(|old| (old, old)).collect()
+        state.expired_old_data(self.0.context.replica.now()).into_iter().map(|old_data| (old_data, old_data)).collect()
     }
 
-    async fn attempt(&self, old: &mut RecordOldDataDeleted) -> AttemptOutcome {
-        let (server, replica) = (old.server, &self.0.context.replica);
+    async fn attempt(&self, old_data: &mut RecordOldDataDeleted) -> AttemptOutcome {
+        let server = old_data.server;
+        let replica = &self.0.context.replica;
         let now = replica.now();
-        if !replica.read(|state| state.expired_old_data(now).contains(old)) {
+        if !replica.read(|state| state.expired_old_data(now).contains(old_data)) {
             return AttemptOutcome::Done;
         }
-        if let Err(error) = self.0.server_task(server, "delete", &[old.number]).await {
-            tracing::info!(%server, %error, "could not delete the data that an upgrade replaced: trying again in a minute");
+
+        if let Err(error) = self.0.server_task(server, "delete", &[old_data.number]).await {
+            tracing::info!(
+                %server,
+                %error,
+                "could not delete the data that an upgrade replaced: trying again in a minute"
+            );
             return AttemptOutcome::RetryAfter(DELETION_DELAY);
         }
-        self.0.note(Command::RecordOldDataDeleted(*old)).await;
+
+        self.0.propose_or_log(Command::RecordOldDataDeleted(*old_data)).await;
         AttemptOutcome::Done
     }
 }
 
 impl BackupRunner {
     async fn take_step(&self, pending: &PendingStep) -> io::Result<UpgradeOutcome> {
-        let (server, serves, upgrade) = (pending.server, &pending.serves, &pending.upgrade);
+        let server = pending.server;
+        let serves = &pending.serves;
+        let upgrade = &pending.upgrade;
         let replica = &self.context.replica;
         let is_idle = |state: &State| (!state.has_order(serves)).then_some(());
+
         match upgrade.step {
             UpgradeStep::Check => {
                 replica.wait_for(is_idle).await;
@@ -118,12 +140,15 @@ impl BackupRunner {
                     let key = (serves.application, serves.service.clone());
                     self.archive_until(&key, point).await?;
                 }
+
                 let output = match upgrade.fetches {
                     Some(major) => self.server_task(server, "check-to", &[major.into()]).await?,
                     None => self.server_task(server, "check", upgrade.undoes.as_slice()).await?,
                 };
+                // `major` refuses the empty versions that a malformed output leads to.
                 let (from, to) = output.split_once(' ').unwrap_or_default();
-                let (from, to) = (major(from)?, major(to)?);
+                let from = major(from)?;
+                let to = major(to)?;
                 Ok(UpgradeOutcome::Possible(MajorVersions { from, to }))
             }
             UpgradeStep::BackUp => {
@@ -149,8 +174,8 @@ impl BackupRunner {
             UpgradeStep::Start => {
                 self.await_arrival(server).await?;
                 let context = self.context.clone();
-                let version = services::version(serves.application, &serves.service, &context);
-                major(&version.await?).map(UpgradeOutcome::Serving)
+                let version = services::version(serves.application, &serves.service, &context).await?;
+                major(&version).map(UpgradeOutcome::Serving)
             }
         }
     }
@@ -161,6 +186,7 @@ impl BackupRunner {
         let numbers: Vec<String> = numbers.iter().map(u64::to_string).collect();
         let words = Vec::from_iter(["task", task].into_iter().chain(numbers.iter().map(String::as_str)));
         let outcome = self.server_command(server, &words).await?.finish().await;
+
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim().to_owned();
         match (outcome.end.code, outcome.end.message) {
             (Some(0), _) => Ok(text(&outcome.output)),
@@ -171,7 +197,7 @@ impl BackupRunner {
     }
 }
 
-/// `17` of `17.2`.
+/// The major version, such as `17` for `17.2`.
 fn major(version: &str) -> io::Result<u32> {
     let major = version.split('.').next().unwrap_or_default().parse();
     major.map_err(|_| io::Error::other(format!("`{version}` is not a version of PostgreSQL")))

@@ -1,4 +1,4 @@
-//! The waits of an order: for its machine, its turn and its switch. The log of its job says which one it is in.
+//! The waits of an order: for its machine, its turn and its switch. The log of its job says what it is waiting for.
 
 use std::io;
 use std::sync::Arc;
@@ -8,7 +8,7 @@ use common::id::{ApplicationId, JobId, NodeId};
 use common::protocol::Feature;
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, RecordLoaded};
-use pacemaker_core::data::DueBackup;
+use pacemaker_core::data::DueOrder;
 use pacemaker_core::records::backups::orders::OrderStage;
 use pacemaker_raft::Replica;
 use tokio::sync::Semaphore;
@@ -17,18 +17,19 @@ use super::BackupRunner;
 use crate::duties::runner::{AttemptOutcome, Duty};
 use crate::storage::blobs::JobLogs;
 
-/// The time after which running work no longer keeps the next one waiting, because it may be stuck.
+/// The time after which running work no longer keeps other work waiting, because it may be stuck.
 const PERMIT_HOLD_MAX: Duration = Duration::from_secs(30);
 /// The longest wait of an attempt to restore. A new server starts in seconds, and a machine reboots in minutes.
 const RESTORE_TIMEOUT: Duration = Duration::from_secs(200);
-/// The same for other orders. A waiting backup would block a restore, and a move may have stopped its application.
+/// The longest wait of an attempt at any other order. A waiting backup would block a restore, and a move may have
+/// stopped its application.
 const OTHER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Limits the work that begins at once, because each reads or writes a whole service.
 #[derive(Debug)]
 pub(crate) struct BackupPermits {
     pub(super) backups: Semaphore,
-    /// Also for moves. Users wait for these, so they do not queue behind backups.
+    /// Also for moves. Users wait for restores and moves, so they do not queue behind backups.
     pub(super) restores: Semaphore,
     /// For the rounds of standbys, most of which find little to copy.
     pub(super) rounds: Semaphore,
@@ -42,10 +43,12 @@ impl Default for BackupPermits {
 
 /// Does work when its turn has come.
 pub(super) async fn with_permit<T>(permits: &Semaphore, work: impl Future<Output = T>) -> T {
-    let (permit, mut work) = (permits.acquire().await, Box::pin(work));
-    let early = tokio::time::timeout(PERMIT_HOLD_MAX, &mut work).await;
+    let permit = permits.acquire().await;
+    let mut work = Box::pin(work);
+    let outcome_in_time = tokio::time::timeout(PERMIT_HOLD_MAX, &mut work).await;
     drop(permit);
-    match early {
+
+    match outcome_in_time {
         Ok(outcome) => outcome,
         Err(_) => work.await,
     }
@@ -53,31 +56,40 @@ pub(super) async fn with_permit<T>(permits: &Semaphore, work: impl Future<Output
 
 impl BackupRunner {
     /// Resolves when an order can begin.
-    pub(super) async fn ready(&self, due: &DueBackup) -> io::Result<()> {
+    pub(super) async fn wait_until_ready(&self, due: &DueOrder) -> io::Result<()> {
         let replica = &self.context.replica;
         let is_restore = due.order.loads_backup();
         replica.wait_for(|state| (is_restore || !state.waits_for_set(due)).then_some(())).await;
+
         let cleared = replica.wait_for(|state| state.blocker_of(due).is_none().then_some(()));
         let timeout = if is_restore { RESTORE_TIMEOUT } else { OTHER_TIMEOUT };
-        tokio::time::timeout(timeout, cleared).await.or_else(|_| {
-            let blocker = replica.read(|state| state.blocker_of(due));
-            blocker.map_or(Ok(()), |reason| Err(io::Error::new(io::ErrorKind::TimedOut, reason)))
-        })
+        if tokio::time::timeout(timeout, cleared).await.is_ok() {
+            return Ok(());
+        }
+
+        match replica.read(|state| state.blocker_of(due)) {
+            Some(reason) => Err(io::Error::new(io::ErrorKind::TimedOut, reason)),
+            None => Ok(()),
+        }
     }
 
     /// Records that the bulk of the data is copied, and resolves when the live data may be replaced.
-    pub(super) async fn switch(&self, due: &DueBackup) -> io::Result<()> {
-        let (application, service, order) = (due.application, &due.service, due.order.order);
+    pub(super) async fn switch(&self, due: &DueOrder) -> io::Result<()> {
+        let application = due.application;
+        let service = &due.service;
+        let order = due.order.order;
         let replica = &self.context.replica;
-        let mut holds = due.order.moves().is_some();
+
+        let mut must_stop = due.order.moves().is_some();
         if self.supports(Feature::DataJobs) {
             self.propose(Command::RecordLoaded(RecordLoaded::of(due))).await?;
             let stage = |state: &State| {
-                state.pending_order(application, service, order).filter(|one| one.is_switching())?.stage
+                state.pending_order(application, service, order).filter(|pending| pending.is_switching())?.stage
             };
-            holds = replica.wait_for(stage).await == OrderStage::Holding;
+            must_stop = replica.wait_for(stage).await == OrderStage::Holding;
         }
-        if holds {
+
+        if must_stop {
             let node = replica.read(|state| state.applications().get(&application)?.data_node);
             self.await_stopped(application, due.order.moves().map(|moves| moves.from).or(node)).await?;
         }
@@ -132,12 +144,13 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn stuck_work_delays_the_next_for_one_turn() {
-        let (permits, started) = (Semaphore::new(1), tokio::time::Instant::now());
+        let permits = Semaphore::new(1);
+        let started = tokio::time::Instant::now();
 
         let waited = tokio::select! {
-        biased;
-        never = with_permit(&permits, std::future::pending()) => never,
-        waited = with_permit(&permits, async { started.elapsed() }) => waited,
+            biased;
+            never = with_permit(&permits, std::future::pending()) => never,
+            waited = with_permit(&permits, async { started.elapsed() }) => waited,
         };
 
         assert_eq!(waited, PERMIT_HOLD_MAX);

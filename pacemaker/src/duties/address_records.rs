@@ -31,23 +31,29 @@ impl Duty for AddressRecordDuty {
     type Task = (AddressChange, u32);
 
     fn due(&mut self, state: &State) -> Vec<((), Self::Task)> {
-        state.due_address_change().map(|change| ((), (change, 0))).into_iter().collect()
+        match state.due_address_change() {
+            Some(change) => vec![((), (change, 0))],
+            None => Vec::new(),
+        }
     }
 
     async fn attempt(&self, (change, attempts): &mut Self::Task) -> AttemptOutcome {
         if self.context.read(State::due_address_change).as_ref() != Some(change) {
             return AttemptOutcome::Done;
         }
+
         *attempts += 1;
         if *attempts == 1 && !change.is_wanted {
             return AttemptOutcome::RetryAfter(REMOVAL_DELAY);
         }
+
         let failure = self.send(change).await.err().map(|error| error.to_string());
         let record = RecordAddressChange { change: change.clone(), failure: failure.clone() };
         let recorded = propose_as_platform(&self.proposer, Command::RecordAddressChange(record)).await;
         let Some(reason) = failure.or_else(|| recorded.err()) else {
             return AttemptOutcome::Done;
         };
+
         tracing::warn!(?change, reason, "could not change an address record: trying again");
         AttemptOutcome::RetryAfter(BACKOFF.wait_after(*attempts))
     }

@@ -15,12 +15,12 @@ use futures_util::future::join_all;
 use node::tls::wall_clock;
 use pacemaker_client::Waker;
 use pacemaker_core::State;
-use pacemaker_core::applications::autoscale::{Demand, ScaledType, Scaler, WINDOW};
+use pacemaker_core::applications::autoscale::{Demand, ScaledType, Scaler, ScalingDecision, WINDOW};
 use pacemaker_core::command::Command;
 use pacemaker_raft::{Proposer, Replica};
 
 use super::runner::{AttemptOutcome, Duty};
-use crate::monitoring::statistics::{MergedStatistics, Rounds, Subjects, point};
+use crate::monitoring::statistics::{MergedStatistics, StatisticsCollector, StatisticsRequest, point};
 
 /// The time between two decisions, and the longest wait for a `url`.
 const INTERVAL: Duration = Duration::from_secs(2);
@@ -36,7 +36,7 @@ const MEMORY_MIN_BYTES: u64 = 32 << 20;
 pub(crate) struct Autoscaling {
     pub(crate) proposer: Proposer,
     pub(crate) replica: Arc<Replica>,
-    pub(crate) statistics: Arc<Rounds>,
+    pub(crate) statistics: Arc<StatisticsCollector>,
     pub(crate) waker: Waker,
 }
 
@@ -49,7 +49,7 @@ impl Duty for Autoscaling {
     const POLL_DELAY: Duration = INTERVAL;
 
     fn due(&mut self, state: &State) -> Vec<((), Scalers)> {
-        Vec::from_iter((!state.scaled_types().is_empty()).then(Default::default))
+        if state.scaled_types().is_empty() { Vec::new() } else { vec![((), Scalers::new())] }
     }
 
     async fn attempt(&self, scalers: &mut Scalers) -> AttemptOutcome {
@@ -57,33 +57,44 @@ impl Duty for Autoscaling {
         if types.is_empty() {
             return AttemptOutcome::Done;
         }
+
         nodes.retain(|node| matches!(node.state, NodeState::Active | NodeState::Draining));
-        let backlogs = join_all(types.iter().map(|one| backlog::query(one, &self.waker)));
+        let backlogs = join_all(types.iter().map(|scaled| backlog::query(scaled, &self.waker)));
         let (measured, backlogs) = tokio::join!(self.measure(Some(SeriesGrouping::Instance), &nodes), backlogs);
-        let mut before = std::mem::take(scalers);
+
+        let mut previous_scalers = std::mem::take(scalers);
         let mut machines = None;
         for (scaled, backlog) in types.iter().zip(backlogs) {
             let key = (scaled.application, scaled.name.clone());
-            let scaler = scalers.entry(key).or_insert_with_key(|key| before.remove(key).unwrap_or_default());
+            let scaler = scalers.entry(key).or_insert_with_key(|key| previous_scalers.remove(key).unwrap_or_default());
             let (demand, memory) = demand(scaled, &measured, backlog.unwrap_or(None));
-            let Some(decision) = scaler.decide(scaled, demand, self.replica.now()) else {
+            let Some(ScalingDecision { quantity, reason }) = scaler.decide(scaled, demand, self.replica.now()) else {
                 continue;
             };
+
+            // The nodes are only measured once a type needs a change.
             if machines.is_none() {
                 machines = Some(self.measure(None, &nodes).await.nodes.clone());
             }
             let machines = machines.get_or_insert_default();
-            let wanted = decision.0.min(scaled.scale.max).saturating_sub(scaled.running);
+            let wanted = quantity.min(scaled.scale.max).saturating_sub(scaled.running);
             let headroom = reserve_memory(machines, scaled, memory, wanted);
-            if let Some(command) = self.replica.read(|state| state.autoscale(scaled, decision.0, decision.1, headroom))
-            {
-                tracing::info!(application = %command.application, instance_type = %command.instance_type, quantity = command.quantity, reason = command.reason, "scaling an instance type");
-                // The next round decides again.
+
+            if let Some(command) = self.replica.read(|state| state.autoscale(scaled, quantity, reason, headroom)) {
+                tracing::info!(
+                    application = %command.application,
+                    instance_type = %command.instance_type,
+                    quantity = command.quantity,
+                    reason = command.reason,
+                    "scaling an instance type"
+                );
+                // A failure is only logged, because the next round decides again.
                 if let outcome @ (Err(_) | Ok(Err(_))) = self.proposer.propose(Command::Autoscale(command)).await {
                     tracing::debug!(?outcome, "could not scale an instance type");
                 }
             }
         }
+
         AttemptOutcome::RetryAfter(INTERVAL)
     }
 }
@@ -91,7 +102,8 @@ impl Duty for Autoscaling {
 impl Autoscaling {
     async fn measure(&self, by: Option<SeriesGrouping>, nodes: &[Node]) -> Arc<MergedStatistics> {
         let seconds = WINDOW.duration().as_secs();
-        let subjects = Subjects { window: Window::recent(seconds, seconds, wall_clock()), by, application: None };
+        let subjects =
+            StatisticsRequest { window: Window::recent(seconds, seconds, wall_clock()), by, application: None };
         self.statistics.query(subjects, nodes.to_vec()).await
     }
 }
@@ -101,24 +113,29 @@ fn demand(scaled: &ScaledType, measured: &MergedStatistics, backlog: Option<u64>
     let subject = Subject { instance_type: Some(scaled.name.clone()), ..Subject::of(scaled.application) };
     let seconds = WINDOW.duration().as_secs();
     let point = point(&sum_instances(&subject, measured), seconds);
+
+    let lacks_backlog = scaled.scale.url.is_some() && backlog.is_none();
     let demand = Demand {
         requests: point.requests / seconds,
         latency: Span(point.p95_us.unwrap_or(0) / 1000),
         cpu_milli: point.cpu_milli,
         backlog: backlog.unwrap_or(0),
-        is_partial: !measured.silent.is_empty() || scaled.scale.url.is_some() && backlog.is_none(),
+        is_partial: !measured.silent.is_empty() || lacks_backlog,
     };
     let memory = scaled.memory.unwrap_or_else(|| point.memory / u64::from(scaled.running.max(1)));
     (demand, memory.max(MEMORY_MIN_BYTES))
 }
 
 /// The metrics of a type's instances. Requests that a router has refused belong to none of them.
-fn sum_instances(of: &Subject, measured: &MergedStatistics) -> PeriodMetrics {
+fn sum_instances(type_subject: &Subject, measured: &MergedStatistics) -> PeriodMetrics {
     let parts = measured
         .applications
-        .range(of.clone()..)
-        .take_while(|(one, _)| one.application == of.application && one.instance_type == of.instance_type)
-        .filter(|(one, _)| one.instance.is_some());
+        .range(type_subject.clone()..)
+        .take_while(|(subject, _)| {
+            subject.application == type_subject.application && subject.instance_type == type_subject.instance_type
+        })
+        .filter(|(subject, _)| subject.instance.is_some());
+
     let mut sum = PeriodMetrics::default();
     for amount in parts.filter_map(|(_, steps)| steps.values().next()) {
         sum.add_part(amount);

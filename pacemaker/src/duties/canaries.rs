@@ -1,4 +1,4 @@
-//! The duty that compares each release that has a weight with the current one, and rolls it back if it is worse.
+//! The duty that compares each release that has a weight with the current release, and rolls it back if it is worse.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,13 +9,13 @@ use common::node::NodeState;
 use common::statistics::{PeriodMetrics, Subject, Window};
 use node::tls::wall_clock;
 use pacemaker_core::State;
-use pacemaker_core::applications::weights::{WINDOW, regression};
+use pacemaker_core::applications::weights::{RunningCanary, WINDOW, regression};
 use pacemaker_core::command::{Command, FailCanary};
 use pacemaker_core::records::rules::Canary;
 use pacemaker_raft::{Proposer, Replica};
 
 use super::runner::{AttemptOutcome, Duty, propose_as_platform};
-use crate::monitoring::statistics::{Rounds, Subjects, point};
+use crate::monitoring::statistics::{StatisticsCollector, StatisticsRequest, point};
 
 /// The time between two comparisons.
 const INTERVAL: Duration = Duration::from_secs(3);
@@ -28,7 +28,7 @@ const STATISTICS_LAG: u64 = 2;
 pub(crate) struct Canaries {
     pub(crate) proposer: Proposer,
     pub(crate) replica: Arc<Replica>,
-    pub(crate) statistics: Arc<Rounds>,
+    pub(crate) statistics: Arc<StatisticsCollector>,
 }
 
 impl Duty for Canaries {
@@ -38,13 +38,17 @@ impl Duty for Canaries {
     const POLL_DELAY: Duration = INTERVAL;
 
     fn due(&mut self, state: &State) -> Vec<(ApplicationId, ApplicationId)> {
-        let all = state.applications().values();
-        all.filter(|one| one.rules.trial.is_some()).map(|one| (one.id, one.id)).collect()
+        state
+            .applications()
+            .values()
+            .filter(|application| application.rules.trial.is_some())
+            .map(|application| (application.id, application.id))
+            .collect()
     }
 
     async fn attempt(&self, &mut application: &mut ApplicationId) -> AttemptOutcome {
-        if let Some((canary, crashes)) = self.replica.read(|state| state.canary(application))
-            && let Some(reason) = self.compare(application, canary).await.or(crashes)
+        if let Some(RunningCanary { canary, crash_reason }) = self.replica.read(|state| state.canary(application))
+            && let Some(reason) = self.compare(application, canary).await.or(crash_reason)
         {
             tracing::info!(%application, version = %canary.version, reason, "rolling back a release with a weight");
             let command = Command::FailCanary(FailCanary { application, trial: canary, reason });
@@ -61,14 +65,16 @@ impl Canaries {
     async fn compare(&self, application: ApplicationId, canary: Canary) -> Option<String> {
         let age = self.replica.now().since(canary.since).min(WINDOW);
         let seconds = age.duration().as_secs().checked_sub(STATISTICS_LAG).filter(|seconds| *seconds > 0)?;
-        let subjects = Subjects {
+        let subjects = StatisticsRequest {
             window: Window::recent(seconds, 1, wall_clock()),
             by: Some(SeriesGrouping::Version),
             application: Some(application),
         };
+
         let mut nodes = self.replica.read(State::nodes);
         nodes.retain(|node| matches!(node.state, NodeState::Active | NodeState::Draining));
         let measured = self.statistics.query(subjects, nodes).await;
+
         let [new, current] = [canary.version, canary.baseline].map(|version| {
             let subject = Subject { version: Some(version), ..Subject::of(application) };
             let mut sum = PeriodMetrics::default();

@@ -2,12 +2,12 @@
 //!
 //! ```text
 //! due ──► does it lead here? ──► the authority ──► KeepCertificate ──► routers
-//!               └─ no: look again soon    └─ no: NoteCertificateFailure, a longer pause each time
-//!                                              └─ nobody answered: look again soon, too
+//!               └─ no: look again soon    └─ no: RecordCertificateFailure, a longer pause each time
+//!                                              └─ no answer: look again soon, too
 //! ```
-//! The first question costs nothing; the second counts against the authority's limits. If a leader dies between the
-//! signature and the log, the next one has the certificate signed again. Due dates follow the wall clock, because the
-//! log's time may be ahead of it.
+//! The first question costs nothing; the second counts against the authority's limits. If a leader dies after a
+//! certificate was signed and before it is in the log, the next leader orders it again. Due dates follow the wall
+//! clock, because the log's time may be ahead of the wall clock.
 
 mod acme;
 pub(crate) mod dns;
@@ -35,6 +35,7 @@ use tokio::sync::Semaphore;
 
 use crate::context::ClusterContext;
 
+use self::acme::CreatedAccount;
 pub(crate) use self::acme::read_eab_key;
 use self::limits::Limits;
 pub(crate) use self::renewal_information::RenewalInformation;
@@ -44,12 +45,12 @@ use pacemaker_core::records::certificates::{Account, Acme, Authority};
 
 /// The name under which the account at an authority is sealed.
 const ACCOUNT: &str = "PM_ACME";
-/// Hostnames that are looked up or signed for at once. Those that wait for another attempt do not count.
+/// Hostnames that are looked up or signed for at once. Hostnames that wait for another attempt do not count.
 const LOOKUPS_AT_ONCE: usize = 8;
 /// The time after which certificates may have become due without a change.
 const CLOCK_INTERVAL: Span = Span::seconds(5);
-/// The pauses between two lookups of a hostname that does not lead here yet, or two requests for an account. Someone who
-/// has just created a DNS record waits for the next one.
+/// The pauses between two lookups of a hostname that does not lead here yet, or two requests for an account. Someone
+/// who has just created a DNS record waits for the next lookup.
 const LOOKUP_BACKOFF: Backoff = Backoff::new(Duration::from_secs(5), Duration::from_secs(300));
 
 /// Gets and renews certificates; clones share their state.
@@ -59,8 +60,17 @@ pub(crate) struct CertificateIssuer {
     context: ClusterContext,
     permits: Arc<Semaphore>,
     limits: Arc<Mutex<Limits>>,
-    /// The last changes to certificates and routes that were seen, and when.
-    seen: Option<(Generation, Generation, u64)>,
+    /// The inputs of the last search for due work.
+    last_inputs: Option<DueInputs>,
+}
+
+/// Everything that can make a certificate due. While it stays the same, there is no new work.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct DueInputs {
+    certificates: Generation,
+    routes: Generation,
+    /// The time, in steps of [`CLOCK_INTERVAL`].
+    interval: u64,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -80,27 +90,38 @@ impl Duty for CertificateIssuer {
     const POLL_DELAY: Duration = Duration::from_millis(300);
 
     fn due(&mut self, state: &State) -> Vec<(CertificateTask, Self::Task)> {
-        let (certificates, now) = (state.certificates(), wall_clock());
-        let (routes, interval) = (state.routes_generation(), now.0 / CLOCK_INTERVAL.0);
-        let seen = Some((certificates.generation, routes, interval));
-        // Looking at all hostnames takes long.
-        if std::mem::replace(&mut self.seen, seen) == seen {
+        let certificates = state.certificates();
+        let now = wall_clock();
+        let inputs = DueInputs {
+            certificates: certificates.generation,
+            routes: state.routes_generation(),
+            interval: now.0 / CLOCK_INTERVAL.0,
+        };
+        // Looking at all hostnames takes long, so it is skipped if nothing has changed.
+        if self.last_inputs.replace(inputs) == Some(inputs) {
             return Vec::new();
         }
-        let obsolete = state.obsolete_certificates(now).into_iter();
-        let removals = obsolete.map(|(name, until)| CertificateTask::Removal(name, until));
-        let mut due: Vec<CertificateTask> = removals.collect();
+
+        let mut due: Vec<CertificateTask> = state
+            .obsolete_certificates(now)
+            .into_iter()
+            .map(|(name, until)| CertificateTask::Removal(name, until))
+            .collect();
         match &certificates.authority {
             Some(Authority::Acme(acme)) if acme.account.is_none() => {
                 due.push(CertificateTask::Account(acme.clone()));
             }
             Some(_) | None => {
-                let names = state.due_certificates(now).into_iter();
-                due.extend(names.map(|one| CertificateTask::Hostname(one.name)));
+                due.extend(
+                    state
+                        .due_certificates(now)
+                        .into_iter()
+                        .map(|certificate| CertificateTask::Hostname(certificate.name)),
+                );
             }
         }
-        let tasks = due.into_iter();
-        tasks.map(|task| (task.clone(), (task, LOOKUP_BACKOFF))).collect()
+
+        due.into_iter().map(|task| (task.clone(), (task, LOOKUP_BACKOFF))).collect()
     }
 
     async fn attempt(&self, (task, backoff): &mut Self::Task) -> AttemptOutcome {
@@ -108,14 +129,14 @@ impl Duty for CertificateIssuer {
             CertificateTask::Account(acme) => self.make_account(acme).await,
             CertificateTask::Hostname(name) => self.ensure_certificate(name).await,
             CertificateTask::Removal(name, until) => {
-                let (name, until) = (name.clone(), Some(*until));
-                let removal = RemoveCertificate { name, until };
+                let removal = RemoveCertificate { name: name.clone(), until: Some(*until) };
                 if let Err(rejection) = self.propose(Command::RemoveCertificate(removal)).await {
                     tracing::debug!(%rejection, "a certificate had already been removed");
                 }
                 true
             }
         };
+
         if is_done { AttemptOutcome::Done } else { AttemptOutcome::RetryAfter(backoff.next_wait()) }
     }
 }
@@ -127,7 +148,7 @@ impl CertificateIssuer {
             context: context.clone(),
             permits: Arc::new(Semaphore::new(LOOKUPS_AT_ONCE)),
             limits: Arc::default(),
-            seen: None,
+            last_inputs: None,
         }
     }
 
@@ -135,12 +156,13 @@ impl CertificateIssuer {
     async fn make_account(&self, acme: &Acme) -> bool {
         let is_wanted = |state: &State| {
             let authority = &state.certificates().authority;
-            matches!(authority, Some(Authority::Acme(now)) if now == acme)
+            matches!(authority, Some(Authority::Acme(current)) if current == acme)
         };
         if !self.context.read(is_wanted) {
             return true;
         }
-        let (credentials, thumbprint) = match self.create_account(acme).await {
+
+        let CreatedAccount { credentials, thumbprint } = match self.create_account(acme).await {
             Ok(created) => created,
             Err(error) => {
                 tracing::warn!(
@@ -153,6 +175,7 @@ impl CertificateIssuer {
                 return false;
             }
         };
+
         let account = Account { credentials: self.context.sealer.seal(ACCOUNT, &credentials), thumbprint };
         let directory = acme.directory.clone();
         let command = Command::RecordAccount(RecordAccount { directory, account });
@@ -162,12 +185,14 @@ impl CertificateIssuer {
         true
     }
 
-    async fn create_account(&self, acme: &Acme) -> Result<(String, String), String> {
-        let external = acme.customer.as_ref();
-        let key = external.map(|external| sealed::open_eab_key(&self.context.sealer, external));
-        let key = key.transpose().map_err(|error| error_chain(&error))?;
-        let created = acme::create_account(acme, key.as_ref()).await;
-        created.map_err(|error| error_chain(&error))
+    async fn create_account(&self, acme: &Acme) -> Result<CreatedAccount, String> {
+        let eab_key = acme
+            .customer
+            .as_ref()
+            .map(|customer| sealed::open_eab_key(&self.context.sealer, customer))
+            .transpose()
+            .map_err(|error| error_chain(&error))?;
+        acme::create_account(acme, eab_key.as_ref()).await.map_err(|error| error_chain(&error))
     }
 
     /// Proposes a command until the log accepts it, however long that takes: what an authority has signed must not be

@@ -6,15 +6,15 @@
 //!     the log ◄── ReportCronRuns ◄── what came of it ◄── attempt ◄──────────────┘
 //!                 (whoever leads)                        (while it has the permission)
 //! ```
-//! Every pacemaker runs this. While it leads, it asks the core what is due, records that in its own term, and makes an
-//! attempt for each run that the record grants. Attempts continue after the pacemaker has lost the leadership. If the
-//! state says that a run has ended in another way, its attempt is dropped.
+//! Every pacemaker runs this loop. While it leads, it asks the core what is due, records that in its own term, and
+//! makes an attempt for each run that the record grants. Attempts continue after the pacemaker has lost the leadership.
+//! If the state says that a run has ended in another way, its attempt is dropped.
 //!
 //! This module never decides what is due, never sends anything before it is recorded, and never sends anything for
 //! another pacemaker's record.
 //!
-//! Crons are not a [`Duty`](super::runner::Duty), whose tasks may be repeated and end with the leadership: a cron must not
-//! run twice, so each run is recorded before it starts, and continues under the next leader.
+//! Crons are not a [`Duty`](super::runner::Duty), whose tasks may be repeated and end with the leadership: a cron must
+//! not run twice, so each run is recorded before it starts, and continues under the next leader.
 
 mod attempt;
 mod choice;
@@ -42,7 +42,7 @@ use pacemaker_raft::{Proposer, Replica, Status};
 use tokio::time::Instant;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use super::crons::attempt::{Attempt, Caller};
+use super::crons::attempt::{Attempt, CronCaller};
 use super::crons::choice::Balancer;
 use super::crons::in_flight::InFlight;
 use super::crons::permission::Permission;
@@ -89,7 +89,7 @@ pub(crate) struct CronParts {
 /// Runs until `shutdown`, and then until the current requests have ended, for some seconds at most. `sent` is dropped
 /// when nothing more will be sent: until then, this pacemaker must stay the leader.
 pub(crate) async fn run(parts: CronParts, shutdown: CancellationToken, sent: DropGuard) {
-    let caller = Caller {
+    let caller = CronCaller {
         wall: parts.wall,
         balancer: Balancer::default(),
         logs: parts.logs.clone(),
@@ -107,6 +107,7 @@ pub(crate) async fn run(parts: CronParts, shutdown: CancellationToken, sent: Dro
         in_flight,
         unsent: Arc::new(sent),
     };
+
     let working = async move {
         if shutdown.run_until_cancelled(crons.abandon()).await.is_some() {
             crons.work(&shutdown).await;
@@ -114,6 +115,7 @@ pub(crate) async fn run(parts: CronParts, shutdown: CancellationToken, sent: Dro
         drop(crons.unsent);
         crons.in_flight.end().await;
     };
+
     tokio::select! {
         () = working => {}
         () = reporting => {}
@@ -140,11 +142,12 @@ impl CronLoop {
         loop {
             let key = format!("crons-abandoned-{}-{}", self.me, self.parts.incarnation);
             let command = Command::AbandonCronRuns(AbandonCronRuns { runner: self.me }).with_key(key);
-            let is_started = match proposer.barrier().await {
+            let is_initialized = match proposer.barrier().await {
                 Ok(()) => self.parts.replica.read(State::is_initialized),
                 Err(_) => false,
             };
-            if is_started {
+
+            if is_initialized {
                 match proposer.propose(command).await {
                     Ok(Ok(_)) => return,
                     Ok(Err(rejection)) => {
@@ -176,6 +179,7 @@ impl CronLoop {
                 }
                 () = tokio::time::sleep_until(deadline) => {}
             }
+
             changes.mark_unchanged();
             let now = self.parts.wall.now();
             self.in_flight.reconcile(&self.parts.replica, self.me, now);
@@ -188,13 +192,15 @@ impl CronLoop {
     /// Notices when this pacemaker's leadership begins or ends.
     async fn lead(&mut self) {
         let status = self.parts.proposer.status();
-        if self.leading.is_some_and(|(led_for, _)| led_for == status) {
+        if self.leading.is_some_and(|(led_status, _)| led_status == status) {
             return;
         }
+
         self.leading = None;
         if !status.is_leader {
             return;
         }
+
         match self.parts.proposer.barrier_as_leader().await {
             Ok(()) => {
                 self.planner = CronPlanner::default();
@@ -205,7 +211,7 @@ impl CronLoop {
         }
     }
 
-    /// Runs one pass, and returns the latest time for the next one.
+    /// Runs one pass, and returns the latest time for the next pass.
     async fn tick(&mut self) -> Instant {
         let latest = host::next_aligned_tick(TICK_INTERVAL);
         let Some((status, since)) = self.leading else {
@@ -213,19 +219,23 @@ impl CronLoop {
             let is_leader = self.parts.proposer.status().is_leader;
             return if is_leader { Instant::now() + RETRY_DELAY } else { latest };
         };
+
         let clock = self.parts.wall;
         let wall = clock.now();
-        if wall.0 % MINUTE_MS < clock.shown(AFTER_MINUTE).0 {
+        if wall.0 % MINUTE_MS < clock.span_in(AFTER_MINUTE).0 {
             return Instant::now() + AFTER_MINUTE;
         }
+
         let dead_nodes = self.dead_runners(since);
         let plan = |state: &State| self.planner.plan(state, wall, self.me, &dead_nodes);
         let decisions = self.parts.replica.read(plan);
         if decisions.is_empty() {
-            let next = self.planner.next_deadline();
-            let next = next.map(|next| Instant::now() + clock.until(next));
-            return next.map_or(latest, |next| next.min(latest));
+            return match self.planner.next_deadline() {
+                Some(next) => (Instant::now() + clock.until(next)).min(latest),
+                None => latest,
+            };
         }
+
         self.parts.crash.at(CrashPoint::BeforeCronRecord);
         match self.decide(status.term, wall, decisions).await {
             Ok(()) => Instant::now(),
@@ -233,15 +243,16 @@ impl CronLoop {
         }
     }
 
-    /// Records decisions, and starts the attempts that the record grants: only the one that each decision asks for,
-    /// and no later one.
+    /// Records decisions, and starts the attempts that the record grants: only the attempt that each decision asks for,
+    /// and no later attempt.
     async fn decide(&mut self, term: u64, wall: Timestamp, decisions: Vec<CronDecision>) -> Result<(), ()> {
         let recorded = Stopwatch::start(self.parts.wall, wall);
         let unfired = count_unfired(&decisions);
         let command = Command::DecideCrons(DecideCrons { runner: self.me, at: wall, decisions });
+
         match self.parts.proposer.propose_as_leader(term, command).await {
             Ok(Ok(Outcome::CronsDecided { grants })) => {
-                self.count(unfired);
+                self.count_in_metrics(unfired);
                 self.close_ended().await;
                 for grant in grants.into_iter().flatten() {
                     self.begin(grant, term, recorded);
@@ -265,11 +276,11 @@ impl CronLoop {
 
     /// Waits until the connections of replaced runs are closed: their successors start after that.
     async fn close_ended(&mut self) {
-        let closed = self.in_flight.drop_ended(&self.parts.replica, self.me);
+        let connections = self.in_flight.drop_ended(&self.parts.replica, self.me);
         let closing = async {
-            for one in closed {
-                // The sender only drops its end.
-                one.await.unwrap_or_default();
+            for closed in connections {
+                // The sender sends nothing, and only drops its end, so an error is the expected result.
+                closed.await.unwrap_or_default();
             }
         };
         if tokio::time::timeout(CLOSE_TIMEOUT, closing).await.is_err() {
@@ -290,12 +301,14 @@ impl CronLoop {
             tracing::debug!(?grant, "dropped a cron run that has ended or continues elsewhere");
             return;
         };
+
         tracing::debug!(
             run = %grant.run, application = %call.application, cron = %call.cron, attempt = call.attempt,
             scheduled = %call.scheduled, "running a cron"
         );
         let is_first = !is_manual && call.attempt == 1;
         let due = is_first.then_some(call.scheduled);
+
         let permission = Permission {
             proposer: self.parts.proposer.clone(),
             replica: Arc::clone(&self.parts.replica),
@@ -303,58 +316,58 @@ impl CronLoop {
             term,
             recorded,
         };
+
         let wall = self.parts.wall;
-        let (metrics, unsent) = (self.parts.metrics.clone(), Arc::clone(&self.unsent));
+        let metrics = self.parts.metrics.clone();
+        let unsent = Arc::clone(&self.unsent);
         let may_send = async move {
             let may_send = permission.is_granted().await;
             if may_send && let Some(due) = due {
-                let late = wall.real_duration(wall.now().since(due));
-                metrics.cron_lateness_seconds.observe(late.as_secs_f64());
+                let lateness = wall.real_duration(wall.now().since(due));
+                metrics.cron_lateness_seconds.observe(lateness.as_secs_f64());
             }
             drop(unsent);
             may_send
         };
+
         self.in_flight.begin(Attempt { call, targets, recorded, may_send: Box::pin(may_send) });
     }
 
-    /// Counts slots that did not run; others are counted when they end.
-    fn count(&self, unfired: [(&'static str, u64); 2]) {
+    /// Adds the slots that did not run to the metrics. The other slots are counted when their runs end.
+    fn count_in_metrics(&self, unfired: [(&'static str, u64); 2]) {
         for (outcome, count) in unfired {
-            let label = CronLabel { outcome };
-            let runs = &self.parts.metrics.cron_runs;
-            runs.get_or_create(&label).inc_by(count);
+            self.parts.metrics.cron_runs.get_or_create(&CronLabel { outcome }).inc_by(count);
         }
     }
 
     /// The pacemakers that will not report their runs, as far as the leader can tell.
     fn dead_runners(&self, leading_since: Instant) -> BTreeSet<NodeId> {
-        let others = |state: &State| state.cron_runners().filter(|one| *one != self.me).collect();
-        let mut others: BTreeSet<NodeId> = self.parts.replica.read(others);
-        if !others.is_empty() {
-            let (group, led_for) = (self.parts.proposer.group(), leading_since.elapsed());
-            others.retain(|runner| silence_of(*runner, &group.members, led_for) > GONE_AFTER);
+        let mut runners: BTreeSet<NodeId> =
+            self.parts.replica.read(|state| state.cron_runners().filter(|runner| *runner != self.me).collect());
+        if !runners.is_empty() {
+            let group = self.parts.proposer.group();
+            let led_for = leading_since.elapsed();
+            runners.retain(|runner| silence_of(*runner, &group.members, led_for) > GONE_AFTER);
         }
-        others
+        runners
     }
 }
 
 /// How long a pacemaker has been silent. If it is not in the group, this is the time for which this leader has led.
 fn silence_of(runner: NodeId, members: &[Member], led_for: Duration) -> Duration {
-    let mut members = members.iter();
-    let member = members.find(|member| member.number == runner.0);
-    member.and_then(|member| member.heard).unwrap_or(led_for)
+    members.iter().find(|member| member.number == runner.0).and_then(|member| member.heard).unwrap_or(led_for)
 }
 
 /// The numbers of skipped and of missed slots.
 fn count_unfired(decisions: &[CronDecision]) -> [(&'static str, u64); 2] {
-    let (mut skipped, mut missed) = (0, 0);
+    let mut skipped: u64 = 0;
+    let mut missed: u64 = 0;
+
     for decision in decisions {
         match decision {
             CronDecision::Skip { .. } => skipped += 1,
-            CronDecision::Miss { count, had_no_room, .. } => {
-                let counted = if *had_no_room { &mut skipped } else { &mut missed };
-                *counted += count;
-            }
+            CronDecision::Miss { count, had_no_room: true, .. } => skipped += count,
+            CronDecision::Miss { count, had_no_room: false, .. } => missed += count,
             CronDecision::Fire { .. }
             | CronDecision::Claim { .. }
             | CronDecision::Lose { .. }
@@ -362,6 +375,7 @@ fn count_unfired(decisions: &[CronDecision]) -> [(&'static str, u64); 2] {
             | CronDecision::Wait { .. } => {}
         }
     }
+
     [("skipped", skipped), ("missed", missed)]
 }
 

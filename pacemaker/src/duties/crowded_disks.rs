@@ -12,7 +12,7 @@ use crate::consensus::membership::Members;
 
 /// The time between two looks at the disks.
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
-/// The same after versions were dropped. By then, every pacemaker has deleted their packages.
+/// The time until the next look after versions were dropped. By then, every pacemaker has deleted their packages.
 const FREED_WITHIN: Duration = Duration::from_secs(45);
 
 /// Keeps the pacemakers' disks from filling up with old packages.
@@ -43,21 +43,29 @@ impl Duty for CrowdedDisks {
     async fn attempt(&self, (): &mut ()) -> AttemptOutcome {
         let excess = self.members.disk_excess().await;
         let now = self.replica.now();
-        let (old, deleted) = self.replica.read(|state| state.packages_to_drop(excess, now));
-        let delay = if old.is_empty() && deleted.is_empty() { POLL_INTERVAL } else { FREED_WITHIN };
-        for versions in old {
+        let (old_versions, deleted_applications) = self.replica.read(|state| state.packages_to_drop(excess, now));
+        let delay =
+            if old_versions.is_empty() && deleted_applications.is_empty() { POLL_INTERVAL } else { FREED_WITHIN };
+
+        for versions in old_versions {
             let application = versions.application;
-            tracing::warn!(%application, versions = ?versions.versions, "dropping old releases, because the disk of a pacemaker is crowded");
+            tracing::warn!(
+                %application,
+                versions = ?versions.versions,
+                "dropping old releases, because the disk of a pacemaker is crowded"
+            );
             if let Err(reason) = propose_as_platform(&self.proposer, Command::DropVersions(versions)).await {
                 tracing::warn!(%application, reason, "could not drop old releases");
             }
         }
-        for one in deleted {
-            let command = Command::ForgetDeleted(one);
+
+        for application in deleted_applications {
+            let command = Command::ForgetDeleted(application);
             if let Err(reason) = propose_as_platform(&self.proposer, command).await {
                 tracing::warn!(reason, "could not forget a deleted application");
             }
         }
+
         AttemptOutcome::RetryAfter(delay)
     }
 }

@@ -22,14 +22,13 @@ pub(crate) struct Expiries {
 
 impl Duty for Expiries {
     type Key = ApplicationId;
-    /// None once it has been proposed.
+    /// None once the command has been proposed.
     type Task = Option<Expire>;
 
     const POLL_DELAY: Duration = Duration::from_secs(60);
 
     fn due(&mut self, state: &State) -> Vec<(ApplicationId, Option<Expire>)> {
-        let due = state.due_expiries(self.replica.now()).into_iter();
-        due.map(|expire| (expire.application, Some(expire))).collect()
+        state.due_expiries(self.replica.now()).into_iter().map(|expire| (expire.application, Some(expire))).collect()
     }
 
     async fn attempt(&self, task: &mut Option<Expire>) -> AttemptOutcome {

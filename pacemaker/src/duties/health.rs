@@ -21,7 +21,7 @@ use serde::de::DeserializeOwned;
 
 use super::runner::{Duties, propose_as_platform};
 use crate::leader::Leader;
-use crate::monitoring::statistics::Rounds;
+use crate::monitoring::statistics::StatisticsCollector;
 use crate::nodes::requests::NodeRequests;
 
 pub(crate) use self::traffic::recent_traffic;
@@ -29,16 +29,16 @@ pub(crate) use self::traffic::recent_traffic;
 /// The time in which a working instance responds.
 const PAGE_TIMEOUT: Span = Span::seconds(5);
 
-/// The time limit of a request to a heart, which includes that of the page.
+/// The time limit of a request to a heart, which includes the time limit of the page.
 const HEART_TIMEOUT: Duration = Duration::from_secs(12);
 
-/// The means that the duties share.
+/// The parts of a pacemaker that the health duties share.
 #[derive(Clone)]
 pub(crate) struct Examiner {
     pub(crate) proposer: Proposer,
     pub(crate) replica: Arc<Replica>,
     pub(crate) leader: Leader,
-    pub(crate) statistics: Arc<Rounds>,
+    pub(crate) statistics: Arc<StatisticsCollector>,
     pub(crate) nodes: NodeRequests,
     pub(crate) waker: Waker,
 }
@@ -53,7 +53,7 @@ pub(crate) fn start(duties: &mut Duties<'_>, examiner: Examiner) {
 }
 
 impl Examiner {
-    /// Requests a page. None if the heart cannot say, for example because it is older.
+    /// Requests a page. None if the heart cannot say, for example because its program is older.
     async fn get(&self, source: &PageSource, path: &str) -> Option<PageResponse> {
         let backend = &source.backend;
         if let Some(sleep) = &backend.sleep {
@@ -63,12 +63,8 @@ impl Examiner {
     }
 
     async fn get_if_awake(&self, source: &PageSource, path: &str) -> Option<PageResponse> {
-        self.post(
-            source,
-            REQUEST_PAGE,
-            &PageRequest { host: source.host.clone(), path: path.to_owned(), timeout: PAGE_TIMEOUT },
-        )
-        .await
+        let request = PageRequest { host: source.host.clone(), path: path.to_owned(), timeout: PAGE_TIMEOUT };
+        self.post(source, REQUEST_PAGE, &request).await
     }
 
     async fn kill(&self, source: &PageSource, reason: &str) {
@@ -89,6 +85,7 @@ impl Examiner {
             let response = async { request.send().await?.error_for_status()?.json().await };
             response.await.map_err(|error| host::error_chain(&error))
         };
+
         exchange
             .await
             .inspect_err(|error: &String| {
@@ -97,20 +94,23 @@ impl Examiner {
             .ok()
     }
 
-    /// True if the old release answers most of what fails in the new one. Scanners and dead databases break both.
+    /// True if the old release answers most of what fails in the new release. Scanners and dead databases break both.
     async fn is_baseline_better(&self, id: ApplicationId) -> bool {
+        // This fails only if the leadership is lost, which also ends the duty.
         let reports = self.leader.local_reports().await.unwrap_or_default();
         let checks = self.replica.read(|state| state.counter_checks(id, &reports));
-        let requests: Vec<_> = checks.iter().map(|(source, path)| self.get(source, path)).collect();
-        join_all(requests).await.iter().flatten().filter(|response| !response.is_error()).count() * 2 > checks.len()
+        let requests: Vec<_> = checks.iter().map(|check| self.get(&check.source, &check.path)).collect();
+        let responses = join_all(requests).await;
+
+        let working = responses.iter().flatten().filter(|response| !response.is_error()).count();
+        working * 2 > checks.len()
     }
 
     /// Goes back to the previous release.
     async fn roll_back(&self, application: ApplicationId, watch: ReleaseWatch, reason: String) {
         tracing::info!(%application, version = %watch.version, reason, "rolling back a release");
-        let result =
-            propose_as_platform(&self.proposer, Command::FailRelease(FailRelease { application, watch, reason })).await;
-        if let Err(error) = result {
+        let command = Command::FailRelease(FailRelease { application, watch, reason });
+        if let Err(error) = propose_as_platform(&self.proposer, command).await {
             tracing::warn!(%application, error, "could not roll back a release");
         }
     }

@@ -34,7 +34,7 @@ pub(crate) enum ResolveError {
     Sealed(#[from] OpenError),
 }
 
-/// Asks the registries for images. It leaves out those that turn out to be `pinned` already.
+/// Asks the registries for images. The result leaves out the images that turn out to be `pinned` already.
 pub(crate) async fn look_up(
     context: &ClusterContext,
     workspace: &WorkspaceStub,
@@ -44,20 +44,21 @@ pub(crate) async fn look_up(
     let registries = registries(context, workspace)?;
     let answers = lookups.into_iter().map(async |lookup| match describe(&lookup, &registries, pinned).await {
         Ok(image) => Ok(image.map(|image| (lookup, image))),
-        Err(error) => Err(ResolveError::Registry(lookup.0, error)),
+        Err(error) => Err(ResolveError::Registry(lookup.name, error)),
     });
     let answers = try_join_all(answers.collect::<Vec<_>>()).await?;
     Ok(answers.into_iter().flatten().collect())
 }
 
 async fn describe(
-    (name, held): &ImageLookup,
+    lookup: &ImageLookup,
     registries: &[RegistryAccess],
     pinned: &BTreeSet<&ImageSource>,
 ) -> Result<Option<ResolvedImage>, RegistryError> {
+    let ImageLookup { name, digest: given_digest } = lookup;
     let image = RemoteImage::new(name, registries)?;
     let asking = async {
-        let digest = match held {
+        let digest = match given_digest {
             Some(digest) => digest.clone(),
             None => image.digest().await?,
         };
@@ -68,6 +69,7 @@ async fn describe(
         let config = image.config(&digest).await?;
         Ok(Some(ResolvedImage { digest, config }))
     };
+
     let limit = TIMEOUT.get();
     tokio::time::timeout(limit, asking).await.unwrap_or_else(|_| {
         let reason = format!("the pacemaker got no response within {}s", limit.as_secs());
@@ -75,23 +77,27 @@ async fn describe(
     })
 }
 
-/// Pins the images with these names to the given digests, or else to those that they have now.
+/// Pins the images with these names to the given digests, or else to the digests that they have now.
 pub(crate) async fn resolve(
     context: &ClusterContext,
     workspace: &WorkspaceStub,
     names: BTreeMap<String, Option<String>>,
     spec: &mut VersionSpec,
 ) -> Result<(), ResolveError> {
-    let images = look_up(context, workspace, names.into_iter().collect(), &spec.image_sources()).await?;
+    let lookups = names.into_iter().map(|(name, digest)| ImageLookup { name, digest }).collect();
+    let images = look_up(context, workspace, lookups, &spec.image_sources()).await?;
     Ok(pin_images(spec, &images)?)
 }
 
 fn registries(context: &ClusterContext, workspace: &WorkspaceStub) -> Result<Vec<RegistryAccess>, OpenError> {
     context.read(|state| {
-        let opened = state.registries(workspace).map(|(view, sealed)| {
-            let text = context.sealer.open(&RegistryAccess::variable(&view.registry), &sealed.0)?;
-            Ok(serde_json::from_str(&text).ok())
-        });
-        opened.filter_map(Result::transpose).collect()
+        state
+            .registries(workspace)
+            .map(|(view, sealed)| {
+                let text = context.sealer.open(&RegistryAccess::variable(&view.registry), &sealed.0)?;
+                Ok(serde_json::from_str(&text).ok())
+            })
+            .filter_map(Result::transpose)
+            .collect()
     })
 }

@@ -19,12 +19,14 @@ pub(crate) struct IsolationRestarts {
 
 impl Duty for IsolationRestarts {
     type Key = ();
-    /// None once it has been proposed.
+    /// None once the command has been proposed.
     type Task = Option<ContinueIsolation>;
 
     fn due(&mut self, state: &State) -> Vec<((), Self::Task)> {
-        let next = state.next_isolation_restart();
-        next.map(|next| ((), Some(next))).into_iter().collect()
+        match state.next_isolation_restart() {
+            Some(next) => vec![((), Some(next))],
+            None => Vec::new(),
+        }
     }
 
     async fn attempt(&self, task: &mut Self::Task) -> AttemptOutcome {
@@ -34,7 +36,11 @@ impl Duty for IsolationRestarts {
         match propose_as_platform(&self.proposer, Command::ContinueIsolation(next)).await {
             Ok(()) => AttemptOutcome::Done,
             Err(reason) => {
-                tracing::debug!(application = %next.application, reason, "could not begin a restart for the isolation: trying again");
+                tracing::debug!(
+                    application = %next.application,
+                    reason,
+                    "could not begin a restart for the isolation: trying again"
+                );
                 AttemptOutcome::RetryAfter(RETRY_DELAY)
             }
         }

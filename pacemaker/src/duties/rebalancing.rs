@@ -26,13 +26,15 @@ impl Duty for RebalanceDuty {
     type Task = ();
 
     fn due(&mut self, state: &State) -> Vec<((), ())> {
-        Vec::from_iter(state.due_rebalancing().map(|_| ((), ())))
+        if state.due_rebalancing().is_some() { vec![((), ())] } else { Vec::new() }
     }
 
     async fn attempt(&self, (): &mut ()) -> AttemptOutcome {
         if self.replica.read(State::due_rebalancing).is_none() {
             return AttemptOutcome::Done;
         }
+
+        // This fails only if the leadership is lost, which also ends this duty.
         let reports = self.leader.local_reports().await.unwrap_or_default();
         if let Some(next) = self.replica.read(|state| state.continue_rebalancing(&reports)) {
             match propose_as_platform(&self.proposer, Command::ContinueRebalancing(next)).await {

@@ -1,7 +1,7 @@
 //! Repositories: the leader fetches and deploys what they want deployed.
 //!
 //! ```text
-//! wanted ──► a workspace, for a pull request ──► a token ──► pm git fetch, on a heart ──► NoteFetch
+//! wanted ──► a workspace, for a pull request ──► a token ──► pm git fetch, on a heart ──► RecordFetch
 //! ```
 //! Everything can be repeated: a commit that is already current is not deployed again. So if a leader dies, only time
 //! is lost.
@@ -107,20 +107,20 @@ impl Duty for Repositories {
     type Key = (ApplicationId, u64);
     /// A fetch, and how often it was tried.
     type Task = (DueFetch, u32);
-    /// Each ends in a build, and a heart runs two builds at a time by default.
+    /// Each fetch ends in a build, and a heart runs two builds at a time by default.
     const CONCURRENCY: usize = 4;
 
     fn due(&mut self, state: &State) -> Vec<(Self::Key, Self::Task)> {
-        let due = state.due_fetches().into_iter();
-        due.map(|due| ((due.application, due.pull_request), (due, 0))).collect()
+        state.due_fetches().into_iter().map(|due| ((due.application, due.pull_request), (due, 0))).collect()
     }
 
     async fn attempt(&self, (due, tries): &mut Self::Task) -> AttemptOutcome {
         let error = match self.fetch_once(due).await {
-            // This continues when something has changed. Others have their turn in the meantime.
+            // A removal continues when something has changed. Other fetches have their turn in the meantime.
             Ok(()) | Err(RetryReason::Removing) => return AttemptOutcome::Done,
             Err(error) => error,
         };
+
         *tries += if matches!(error, RetryReason::Failed(_)) { TRIES } else { 1 };
         let reason = host::error_chain(&error);
         tracing::debug!(application = %due.application, reason, "could not fetch a repository: trying again");
@@ -140,12 +140,14 @@ impl Repositories {
         let Some((workspace, name)) = self.target(due) else {
             return Ok(());
         };
+
         if due.wanted.is_closed {
             if self.owns_preview(due, &workspace) {
                 self.remove_workspace(&workspace).await?;
             }
             return self.record(due, FetchResult::default()).await;
         }
+
         if due.pull_request != BRANCH {
             self.create_preview(due, &workspace, &name).await?;
         }
@@ -153,14 +155,13 @@ impl Repositories {
         self.record(due, outcome).await
     }
 
-    /// The workspace and name under which it is deployed; none if it is not wanted now.
+    /// The workspace and name under which a fetch is deployed; none if the fetch is not wanted now.
     fn target(&self, due: &DueFetch) -> Option<(WorkspaceStub, ApplicationName)> {
         self.context.read(|state| {
             state.repository(due.application).ok()?;
             let application = state.applications().get(&due.application)?;
             let name = application.name.clone();
-            let workspaces = state.workspaces();
-            let workspace = workspaces.into_iter().find(|one| one.id == application.workspace)?;
+            let workspace = state.workspaces().into_iter().find(|workspace| workspace.id == application.workspace)?;
             let stub = match due.pull_request {
                 BRANCH => workspace.stub,
                 number => preview_of(&name, &workspace.stub, number)?,
@@ -195,21 +196,24 @@ impl Repositories {
         let Some(request) = request else {
             return Ok(failed(KEYS_LOST));
         };
+
         let url = request.url.clone();
         // An older `pm` would ignore the folder and deploy the whole repository, but it refuses this flag.
-        let guard = (!request.folder.is_default()).then(|| "--folder".to_owned());
+        let folder_flag = (!request.folder.is_default()).then(|| "--folder".to_owned());
         // The same goes for a commit whose checks have passed.
-        let commit = due.wanted.commit.as_ref().map(|commit| format!("--commit={commit}"));
+        let commit_flag = due.wanted.commit.as_ref().map(|hash| format!("--commit={hash}"));
         let request = serde_json::to_string(&request).map_err(|error| RetryReason::Lost(error.to_string()))?;
+
         let token = self.issue_token(&workspace, &application).await?;
         let arguments = ["git", "fetch", application.as_str()];
         let task = DelegatedTask {
-            arguments: arguments.map(str::to_owned).into_iter().chain(guard).chain(commit).collect(),
+            arguments: arguments.map(str::to_owned).into_iter().chain(folder_flag).chain(commit_flag).collect(),
             secrets: BTreeMap::from([("PM_TOKEN", token.clone()), (FETCH_VARIABLE, Secret::new(request))]),
             workspace,
             application,
             tools: Vec::new(),
         };
+
         let outcome = tokio::select! {
             outcome = self.run_task(task) => outcome,
             () = self.until_disconnected(due.application, &url) => {
@@ -223,19 +227,19 @@ impl Repositories {
     /// Resolves when the application is disconnected from this address.
     async fn until_disconnected(&self, application: ApplicationId, url: &str) {
         let check = |state: &State| {
-            let repository = state.repository(application);
-            let is_connected = repository.is_ok_and(|repository| repository.url == url);
+            let is_connected = state.repository(application).is_ok_and(|repository| repository.url == url);
             (!is_connected).then_some(())
         };
         self.context.replica.wait_for(check).await;
     }
 
     async fn run_task(&self, task: DelegatedTask) -> Result<FetchResult, RetryReason> {
-        let result = self.one_offs.run_task(task, stream::empty()).await?;
-        let result = result.finish().await;
+        let result = self.one_offs.run_task(task, stream::empty()).await?.finish().await;
         let Some(code) = result.end.code else {
             return Err(RetryReason::Lost(result.end.message.unwrap_or_default()));
         };
+
+        // A task that has failed may have printed no result. Its error output is used below.
         let mut outcome: FetchResult = serde_json::from_slice(&result.output).unwrap_or_default();
         if code != 0 && outcome.error.is_none() {
             let errors = String::from_utf8_lossy(&result.errors);
@@ -250,13 +254,16 @@ impl Repositories {
         workspace: &WorkspaceStub,
         application: &ApplicationName,
     ) -> Result<Secret, RetryReason> {
-        let find_scope = |state: &State| state.deployment_scope(workspace, application);
-        let scope = self.context.read(find_scope);
-        let scope = scope.ok_or_else(|| RetryReason::Lost("its workspace was just deleted".to_owned()))?;
+        let scope = self
+            .context
+            .read(|state| state.deployment_scope(workspace, application))
+            .ok_or_else(|| RetryReason::Lost("its workspace was just deleted".to_owned()))?;
+
         let no_entropy = || RetryReason::Lost("could not generate random bytes".to_owned());
-        let (token, suffix) = (random_key(), random_key());
-        let (token, suffix) = token.zip(suffix).ok_or_else(no_entropy)?;
+        let token = random_key().ok_or_else(no_entropy)?;
+        let suffix = random_key().ok_or_else(no_entropy)?;
         let suffix: String = suffix.chars().take(6).collect();
+
         let command = Command::CreateToken(CreateToken {
             name: common::repository::token_name(&application.to_string(), &suffix),
             hash: Digest::of(token.as_bytes()),
@@ -271,8 +278,8 @@ impl Repositories {
 
     async fn revoke_token(&self, token: &Secret) {
         let hash = Digest::of(token.reveal().as_bytes());
-        let find = |state: &State| Some(state.access_token(hash.as_str())?.id);
-        let Some(token) = self.context.read(find) else {
+        let token_id = |state: &State| Some(state.access_token(hash.as_str())?.id);
+        let Some(token) = self.context.read(token_id) else {
             return;
         };
         if let Err(error) = self.propose(Command::RevokeToken(RevokeToken { token })).await {
@@ -282,15 +289,16 @@ impl Repositories {
 
     async fn record(&self, due: &DueFetch, outcome: FetchResult) -> Result<(), RetryReason> {
         let FetchResult { fetched, error } = outcome;
-        let has_fields = self.context.read(|state| state.supports(Feature::FailureFields));
+        let supports_error_field = self.context.read(|state| state.supports(Feature::FailureFields));
         let command = Command::RecordFetch(RecordFetch {
             application: due.application,
             pull_request: due.pull_request,
             asked: due.wanted.asked,
             fetched,
             failure: error.as_ref().map(FetchError::older_text),
-            error: if has_fields { error } else { None },
+            error: if supports_error_field { error } else { None },
         });
+
         match self.propose(command).await {
             // The result is not needed any longer.
             Ok(_) | Err(RetryReason::Refused(_)) => Ok(()),

@@ -22,7 +22,7 @@ use crate::auth::random::random_key;
 
 /// The longest time between two looks at the state: some tasks become due without a change.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
-/// The pause before a new leader tries again to catch up with earlier ones.
+/// The pause before a new leader tries again to catch up with earlier leaders.
 const CATCH_UP_DELAY: Duration = Duration::from_millis(100);
 /// The pause after a panic: long, because it probably happens again.
 const PANIC_DELAY: Duration = Duration::from_secs(60);
@@ -42,7 +42,7 @@ pub(crate) trait Duty: Clone + Send + Sync + 'static {
     /// Called on a new clone whenever this pacemaker begins to lead.
     fn begin(&mut self, _term: u64) {}
 
-    /// Finds the tasks that are due. Those that are already running may be among them.
+    /// Finds the tasks that are due. Tasks that are already running may be among them.
     fn due(&mut self, state: &State) -> Vec<(Self::Key, Self::Task)>;
 
     /// Tries to complete a task. After a pause, it may no longer be due.
@@ -85,11 +85,14 @@ impl Duties<'_> {
     pub(crate) fn start(&mut self, duty: impl Duty) {
         let replica = Arc::clone(self.replica);
         let work: TermWork = Box::new(move |term| {
-            let (mut duty, replica) = (duty.clone(), Arc::clone(&replica));
+            let mut duty = duty.clone();
+            let replica = Arc::clone(&replica);
             duty.begin(term);
             Box::pin(async move { work(duty, &replica).await })
         });
-        let (proposer, shutdown) = (self.proposer.clone(), self.shutdown.clone());
+
+        let proposer = self.proposer.clone();
+        let shutdown = self.shutdown.clone();
         self.tasks.spawn(boxed(run(work, proposer, shutdown)));
     }
 }
@@ -111,6 +114,7 @@ async fn lead(work: &TermWork, proposer: &Proposer, term: u64) {
         tracing::debug!(%error, "could not catch up with earlier leaders yet: trying again");
         host::delay(CATCH_UP_DELAY).await;
     }
+
     // The panic hook has logged the bug. Afterwards, the duty begins again.
     if contain(work(term)).await.is_err() {
         host::delay(PANIC_DELAY).await;
@@ -123,15 +127,18 @@ async fn work<D: Duty>(mut duty: D, replica: &Replica) {
     let mut clock = host::ticker(POLL_INTERVAL);
     let mut tasks = JoinSet::new();
     let mut running = BTreeMap::<D::Key, AbortHandle>::new();
+
     loop {
         // A task that has ended may be due again, and a duty may name it only once.
         while tasks.try_join_next().is_some() {}
         running.retain(|_, task| !task.is_finished());
+
         for (key, task) in replica.read(|state| duty.due(state)) {
             if running.len() < D::CONCURRENCY && !running.contains_key(&key) {
                 running.insert(key, tasks.spawn(boxed(complete(duty.clone(), task))));
             }
         }
+
         tokio::select! {
             Some(_) = tasks.join_next() => {}
             _ = changes.changed() => {}
@@ -171,9 +178,12 @@ mod tests {
         const CONCURRENCY: usize = 2;
 
         fn due(&mut self, _: &State) -> Vec<(usize, usize)> {
-            let attempts = self.0.iter().enumerate();
-            let due = attempts.filter(|(_, attempts)| attempts.load(Ordering::Relaxed) < 3);
-            due.map(|(number, _)| (number, number)).collect()
+            self.0
+                .iter()
+                .enumerate()
+                .filter(|(_, attempts)| attempts.load(Ordering::Relaxed) < 3)
+                .map(|(number, _)| (number, number))
+                .collect()
         }
 
         async fn attempt(&self, task: &mut usize) -> AttemptOutcome {
@@ -188,10 +198,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn tasks_are_retried_until_done_with_limited_concurrency() {
         let duty = FailingDuty(Arc::default());
-        let attempts = || {
-            let attempts = duty.0.iter();
-            attempts.map(|attempts| attempts.load(Ordering::Relaxed)).collect::<Vec<_>>()
-        };
+        let attempts = || duty.0.iter().map(|attempts| attempts.load(Ordering::Relaxed)).collect::<Vec<_>>();
         let replica = Replica::default();
         let mut working = std::pin::pin!(work(duty.clone(), &replica));
 

@@ -36,8 +36,12 @@ pub(crate) struct SpreadDuty {
     tried: Arc<Mutex<BTreeMap<TypeKey, Instant>>>,
 }
 
-/// The spreading of one type, with the instance that was last moved, and when.
-pub(crate) type SpreadingTask = (TypeKey, Option<(InstanceId, Instant)>);
+/// The spreading of one type.
+pub(crate) struct SpreadingTask {
+    key: TypeKey,
+    /// The instance that was last moved, and when.
+    last_move: Option<(InstanceId, Instant)>,
+}
 
 impl SpreadDuty {
     pub(crate) fn new(proposer: &Proposer, leader: &Leader, replica: &Arc<Replica>) -> Self {
@@ -61,18 +65,26 @@ impl Duty for SpreadDuty {
 
     fn due(&mut self, state: &State) -> Vec<(TypeKey, SpreadingTask)> {
         let now = Instant::now();
-        let settled = now + state.settings().node_ttl.duration() * SETTLED_TTLS;
-        let crowded = state.crowded_types().into_iter();
-        let crowded = crowded.map(|key| (self.due_at.get(&key).copied().unwrap_or(settled), key));
-        self.due_at = crowded.map(|(at, key)| (key, at)).collect();
+        let settled_at = now + state.settings().node_ttl.duration() * SETTLED_TTLS;
+        let mut due_at = BTreeMap::new();
+        for key in state.crowded_types() {
+            let at = self.due_at.get(&key).copied().unwrap_or(settled_at);
+            due_at.insert(key, at);
+        }
+        self.due_at = due_at;
+
         let mut tried = self.tried.lock();
         tried.retain(|_, at| at.elapsed() < RETRY_DELAY);
-        let due = self.due_at.iter().filter(|(key, at)| **at <= now && !tried.contains_key(*key));
-        due.map(|(key, _)| (key.clone(), (key.clone(), None))).collect()
+
+        self.due_at
+            .iter()
+            .filter(|(key, at)| **at <= now && !tried.contains_key(*key))
+            .map(|(key, _)| (key.clone(), SpreadingTask { key: key.clone(), last_move: None }))
+            .collect()
     }
 
-    async fn attempt(&self, (key, last): &mut SpreadingTask) -> AttemptOutcome {
-        if let Some((instance, since)) = *last {
+    async fn attempt(&self, SpreadingTask { key, last_move }: &mut SpreadingTask) -> AttemptOutcome {
+        if let Some((instance, since)) = *last_move {
             match self.replica.read(|state| state.move_progress(instance)) {
                 MoveProgress::Moving if since.elapsed() < MOVE_TIMEOUT => {
                     return AttemptOutcome::RetryAfter(MOVE_DELAY);
@@ -81,23 +93,27 @@ impl Duty for SpreadDuty {
                 MoveProgress::Moved => {}
             }
         }
+
         let Ok(reports) = self.leader.local_reports().await else {
             return AttemptOutcome::Done;
         };
-        // Also if nothing can move now, so that the other types get their turn.
+        // The type counts as tried even if nothing can move now, so that the other types get their turn.
         let now = Instant::now();
         self.tried.lock().insert(key.clone(), now);
         let Some(next) = self.replica.read(|state| state.next_spreading_move(key, &reports)) else {
             return AttemptOutcome::Done;
         };
-        let (instance, to) = (next.instance, next.to);
+
+        let instance = next.instance;
+        let to = next.to;
         let command = Command::MoveInstance(MoveInstance { instance, to });
         if let Err(reason) = propose_as_platform(&self.proposer, command).await {
             tracing::debug!(%instance, reason, "could not move an instance");
             return AttemptOutcome::Done;
         }
+
         tracing::info!(%instance, %to, "moving an instance, because all of its type were on one node");
-        *last = Some((instance, now));
+        *last_move = Some((instance, now));
         AttemptOutcome::RetryAfter(MOVE_DELAY)
     }
 }

@@ -30,8 +30,9 @@ use crate::services::password;
 const RESPONSE_LIMIT: Duration = Duration::from_secs(1);
 /// The pause between two rounds.
 const ROUND_DELAY: Duration = Duration::from_millis(250);
-/// The same for a short time after a decision, because clients may be waiting.
+/// The pause between two rounds soon after a decision, because clients may be waiting.
 const SHORT_DELAY: Duration = Duration::from_millis(30);
+/// For how long after a decision the rounds use [`SHORT_DELAY`].
 const SHORT_DELAYS_FOR: Duration = Duration::from_secs(1);
 
 /// The longest time for which the archive may delay a standby.
@@ -40,7 +41,8 @@ const ARCHIVE_TIMEOUT: Duration = Duration::from_secs(15);
 /// The time between two attempts to end unencrypted replication.
 const RECONNECT_INTERVAL: Duration = Duration::from_secs(10);
 
-/// A statement that ends the connections of standbys that are older than some seconds. A first copy may finish.
+/// A statement that ends the connections of standbys that are older than `$1` seconds. A standby's first copy may
+/// finish.
 const END_REPLICATION: &str = "SELECT pg_terminate_backend(pid) FROM pg_stat_replication \
     WHERE application_name LIKE 'standby%' AND backend_start < now() - make_interval(secs => $1)";
 
@@ -55,16 +57,27 @@ pub(crate) struct Standbys {
 /// The watch over one database.
 #[derive(Debug)]
 pub(crate) struct WatchState {
+    /// The application that runs the database's servers.
     server: ApplicationId,
-    seen: ServerNodeReports,
+    /// What the supervisors have answered.
+    reports: ServerNodeReports,
+    /// The start of the watch. The times in `reports` count from here.
     started: Instant,
+    /// When the last decision was recorded.
     decided_at: Instant,
-    /// The round of the archive that precedes a confirmation, with its epoch.
-    archiving: Option<(u64, JoinHandle<()>)>,
+    archiving: Option<ArchiveRound>,
     /// Since when the servers have had unencrypted connections although their nodes encrypt.
     plain_since: Option<Instant>,
-    /// When to end those of standbys next.
+    /// When to end the unencrypted connections of standbys next.
     next_reconnect: Instant,
+}
+
+/// The round of the archive that precedes the confirmation of a standby.
+#[derive(Debug)]
+struct ArchiveRound {
+    /// The epoch of the confirmation that waits for this round.
+    epoch: u64,
+    task: JoinHandle<()>,
 }
 
 impl Duty for Standbys {
@@ -78,7 +91,7 @@ impl Duty for Standbys {
         let now = Instant::now();
         let watch = |server| WatchState {
             server,
-            seen: ServerNodeReports::default(),
+            reports: ServerNodeReports::default(),
             started: now,
             decided_at: now,
             archiving: None,
@@ -89,25 +102,33 @@ impl Duty for Standbys {
     }
 
     async fn attempt(&self, watch: &mut WatchState) -> AttemptOutcome {
-        let (ClusterContext { replica, sealer, .. }, server) = (&self.context, watch.server);
+        let ClusterContext { replica, sealer, .. } = &self.context;
+        let server = watch.server;
         let round = replica.read(|state| {
-            let known = state.applications().get(&server).filter(|one| one.replication.is_some())?;
-            Some((known.serves.clone()?, state.instructions(server, &watch.seen)))
+            let application =
+                state.applications().get(&server).filter(|application| application.replication.is_some())?;
+            Some((application.serves.clone()?, state.instructions(server, &watch.reports)))
         });
         let Some((served, instructions)) = round else {
             return AttemptOutcome::Done;
         };
+
         let password = &password(sealer, served.application, &served.service);
-        let servers: Vec<_> = instructions.iter().filter_map(|one| Some((one.node, one.address?))).collect();
+        let servers: Vec<_> =
+            instructions.iter().filter_map(|instruction| Some((instruction.node, instruction.address?))).collect();
         self.end_plain_replication(watch, &servers, password);
-        let responses = instructions.iter().map(|one| async move {
-            let status = async { call(one.address?, password, &one.request, RESPONSE_LIMIT).await.ok() };
-            (one.node, status.await)
+
+        // A server that has no address or does not answer gets no status, which the core takes into account.
+        let requests = instructions.iter().map(|instruction| async move {
+            let status =
+                async { call(instruction.address?, password, &instruction.request, RESPONSE_LIMIT).await.ok() };
+            (instruction.node, status.await)
         });
-        let responses = join_all(responses).await;
-        let now = u64::try_from(watch.started.elapsed().as_millis()).unwrap_or(u64::MAX);
-        watch.seen.record(Timestamp(now), responses);
-        let Some(command) = replica.read(|state| state.replication_step(server, &watch.seen)) else {
+        let responses = join_all(requests).await;
+        let elapsed_ms = u64::try_from(watch.started.elapsed().as_millis()).unwrap_or(u64::MAX);
+        watch.reports.record(Timestamp(elapsed_ms), responses);
+
+        let Some(command) = replica.read(|state| state.replication_step(server, &watch.reports)) else {
             let is_recent = watch.decided_at.elapsed() < SHORT_DELAYS_FOR;
             return AttemptOutcome::RetryAfter(if is_recent { SHORT_DELAY } else { ROUND_DELAY });
         };
@@ -115,13 +136,15 @@ impl Duty for Standbys {
         if step == ReplicationStep::Confirm && !self.has_archived(watch, served, command.epoch) {
             return AttemptOutcome::RetryAfter(SHORT_DELAY);
         }
+
         if let Err(reason) = propose_as_platform(&self.proposer, Command::StepReplication(command)).await {
             tracing::debug!(%server, reason, "could not record a decision about a standby");
             return AttemptOutcome::RetryAfter(ROUND_DELAY);
         }
+
         tracing::info!(%server, ?step, "recorded a decision about the standby of a database");
         if matches!(step, ReplicationStep::Promote(_) | ReplicationStep::Place(_) | ReplicationStep::EndUpdate(_)) {
-            watch.seen.restart_clocks();
+            watch.reports.restart_clocks();
         }
         watch.decided_at = Instant::now();
         AttemptOutcome::RetryAfter(Duration::ZERO)
@@ -131,18 +154,26 @@ impl Duty for Standbys {
 impl Standbys {
     /// Makes a standby connect again after encryption was turned on. Otherwise, it would keep its connection forever.
     fn end_plain_replication(&self, watch: &mut WatchState, servers: &[(NodeId, SocketAddr)], password: &Secret) {
-        let plain: Vec<_> = self.context.replica.read(|state| {
-            let is_due = servers.iter().all(|(node, _)| state.is_encrypting(*node));
-            servers.iter().filter(|(node, address)| is_due && state.has_plain_connections(*node, *address)).collect()
+        let plain_servers: Vec<_> = self.context.replica.read(|state| {
+            let all_encrypt = servers.iter().all(|(node, _)| state.is_encrypting(*node));
+            servers
+                .iter()
+                .filter(|(node, address)| all_encrypt && state.has_plain_connections(*node, *address))
+                .collect()
         });
+
         let now = Instant::now();
-        watch.plain_since.take_if(|_| plain.is_empty());
-        if plain.is_empty() || now < watch.next_reconnect {
+        if plain_servers.is_empty() {
+            watch.plain_since = None;
             return;
         }
+        if now < watch.next_reconnect {
+            return;
+        }
+
         watch.next_reconnect = now + RECONNECT_INTERVAL;
         let age = watch.plain_since.get_or_insert(now).elapsed().as_secs_f64();
-        for (_, address) in plain {
+        for (_, address) in plain_servers {
             let mut config = tokio_postgres::Config::new();
             config
                 .hostaddr(address.ip())
@@ -150,34 +181,40 @@ impl Standbys {
                 .user(ADMINISTRATOR)
                 .password(password.reveal())
                 .dbname("postgres");
-            let ended = async move {
+
+            let ending = async move {
                 let (client, connection) = config.connect(tokio_postgres::NoTls).await?;
-                // The query reports its errors.
+                // The connection's result is not needed, because the query reports its errors.
                 host::spawn(connection);
                 client.execute(END_REPLICATION, &[&age]).await
             };
             host::spawn(tokio::time::timeout(RECONNECT_INTERVAL, async move {
-                if let Err(error) = ended.await {
+                if let Err(error) = ending.await {
                     tracing::warn!(%error, "could not end the unencrypted connection of a standby");
                 }
             }));
         }
     }
 
-    /// A new standby lacks the log from before its copy, so that is archived before it may take over. Returns false while
-    /// this is in progress.
+    /// A new standby lacks the log from before its copy, so that log is archived before the standby may take over.
+    /// Starts the archiving once for each epoch, and returns false while it is in progress.
     fn has_archived(&self, watch: &mut WatchState, served: ServiceReference, epoch: u64) -> bool {
-        watch.archiving.take_if(|(begun, _)| *begun != epoch);
-        let (_, task) = watch.archiving.get_or_insert_with(|| {
-let (backups, now) = (self.backups.clone(), self.context.replica.now());
-let key = (served.application, served.service);
-(epoch, host::spawn(async move {
-let archived = tokio::time::timeout(ARCHIVE_TIMEOUT, contain(backups.archive_until(&key, now))).await;
-if let Err(error) = archived.map_err(io::Error::from).flatten().flatten() {
-tracing::warn!(application = %key.0, %error, "could not archive the log that a new standby lacks");
-}
-}))
-});
-        task.is_finished()
+        watch.archiving.take_if(|round| round.epoch != epoch);
+        let round = watch.archiving.get_or_insert_with(|| ArchiveRound { epoch, task: self.start_archiving(served) });
+        round.task.is_finished()
+    }
+
+    /// Archives the log of a database up to now, in a task that ends after [`ARCHIVE_TIMEOUT`] at the latest.
+    fn start_archiving(&self, served: ServiceReference) -> JoinHandle<()> {
+        let backups = self.backups.clone();
+        let now = self.context.replica.now();
+        let key = (served.application, served.service);
+
+        host::spawn(async move {
+            let archived = tokio::time::timeout(ARCHIVE_TIMEOUT, contain(backups.archive_until(&key, now))).await;
+            if let Err(error) = archived.map_err(io::Error::from).flatten().flatten() {
+                tracing::warn!(application = %key.0, %error, "could not archive the log that a new standby lacks");
+            }
+        })
     }
 }

@@ -19,10 +19,10 @@ use pacemaker_raft::{Proposer, Replica};
 use tokio::time::Instant;
 
 use super::runner::{AttemptOutcome, Duty};
-use crate::monitoring::statistics::{Rounds, Subjects};
+use crate::monitoring::statistics::{StatisticsCollector, StatisticsRequest};
 use crate::nodes::requests::NodeRequests;
 
-/// The timeout for the disks of all nodes together: less than that of a request.
+/// The timeout for the disks of all nodes together: less than the timeout of a request.
 const TIMEOUT: Duration = Duration::from_secs(8);
 
 /// Nodes that are asked at once.
@@ -36,7 +36,7 @@ const DELAY: Span = Span::seconds(10 * 60);
 pub(crate) struct Meter {
     pub(crate) proposer: Proposer,
     pub(crate) replica: Arc<Replica>,
-    pub(crate) statistics: Arc<Rounds>,
+    pub(crate) statistics: Arc<StatisticsCollector>,
     pub(crate) nodes: NodeRequests,
 }
 
@@ -48,18 +48,20 @@ impl Duty for Meter {
     const POLL_DELAY: Duration = Duration::from_secs(60);
 
     fn due(&mut self, state: &State) -> Vec<((), Self::Task)> {
-        Vec::from_iter(due_hour(state).map(|_| ((), None)))
+        if due_hour(state).is_some() { vec![((), None)] } else { Vec::new() }
     }
 
     async fn attempt(&self, disks: &mut Self::Task) -> AttemptOutcome {
         let Some(from) = self.replica.read(due_hour) else {
             return AttemptOutcome::Done;
         };
+
         if disks.is_none() {
             // A node that needs longer to count its files keeps the result for the second request.
             self.disks().await;
             *disks = Some(self.disks().await);
         }
+
         let amounts = self.usage_between(from, from.after(HOUR), disks.get_or_insert_default()).await;
         match self.proposer.propose(Command::RecordUsage(RecordUsage { from, amounts })).await {
             Ok(Ok(_)) => AttemptOutcome::RetryAfter(Duration::ZERO),
@@ -72,8 +74,12 @@ impl Duty for Meter {
 }
 
 fn due_hour(state: &State) -> Option<Timestamp> {
+    if !state.supports(Feature::Usage) {
+        return None;
+    }
+
     let now = wall_clock();
-    state.unrecorded_since(now).filter(|from| from.after(HOUR).after(DELAY) <= now && state.supports(Feature::Usage))
+    state.unrecorded_since(now).filter(|from| from.after(HOUR).after(DELAY) <= now)
 }
 
 impl Meter {
@@ -81,8 +87,9 @@ impl Meter {
     pub(crate) async fn usage_between(&self, from: Timestamp, until: Timestamp, disks: &[NodeDisk]) -> Amounts {
         let minutes = until.since(from).0.div_ceil(60_000).min(POINTS_MAX);
         let window = Window { from: from.0 / 1000, step: 60, count: minutes };
-        let subjects = Subjects { window, by: Some(SeriesGrouping::Application), application: None };
+        let subjects = StatisticsRequest { window, by: Some(SeriesGrouping::Application), application: None };
         let measured = self.statistics.query(subjects, self.replica.read(State::nodes)).await;
+
         let mut amounts = Amounts::new();
         for (subject, steps) in &measured.applications {
             for amount in steps.values() {
@@ -94,6 +101,7 @@ impl Meter {
                 });
             }
         }
+
         self.replica.read(|state| {
             for disk in disks.iter().flat_map(|node| &node.applications) {
                 if let Some(application) = state.deployed_to(&disk.workspace, &disk.name) {
@@ -105,10 +113,11 @@ impl Meter {
                 }
             }
         });
+
         amounts
     }
 
-    /// The use of each node's disk. Every node measures its data directory, and the state says whose the parts are.
+    /// The use of each node's disk. Every node measures its data directory, and the state says who owns each part.
     pub(crate) async fn disks(&self) -> Vec<NodeDisk> {
         let deadline = Instant::now() + TIMEOUT;
         let requests = stream::iter(self.replica.read(State::nodes)).map(|node| async move {
@@ -120,11 +129,11 @@ impl Meter {
     }
 }
 
-/// An error says why the node has no measurement.
+/// Asks a node for the use of its disk. An error says why the node has no measurement.
 async fn measure(nodes: &NodeRequests, node: &Node, deadline: Instant) -> Result<DiskMeasurement, String> {
-    let request = nodes.get(node, MEASURE_NODE.path)?;
-    let request = request.timeout(deadline.saturating_duration_since(Instant::now()));
+    let request = nodes.get(node, MEASURE_NODE.path)?.timeout(deadline.saturating_duration_since(Instant::now()));
     let answer = async { request.send().await?.error_for_status()?.json().await };
+
     answer.await.map_err(|error: reqwest::Error| {
         tracing::debug!(node = node.id.0, %error, "could not get the disk usage of a node");
         let reason = if error.status() == Some(http::StatusCode::NOT_FOUND) {

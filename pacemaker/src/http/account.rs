@@ -21,21 +21,30 @@ pub(crate) fn endpoints() -> Vec<Route> {
 
 /// The user and the session of a request. Tokens for programs have no access to the account of their creator.
 pub(super) fn session_of(caller: &Caller) -> ApiResult<(&UserName, TokenId)> {
-    let holder = caller.user().map(|user| &user.holder);
-    let login = holder.filter(|holder| holder.is_login);
-    let session = login.and_then(|holder| holder.user.as_ref().zip(holder.token));
-    session.ok_or_else(|| {
-        Failure::conflict("no_session", "This token is not a login.", "Only users have an account: log in as a user.")
-    })
+    caller
+        .user()
+        .map(|user| &user.holder)
+        .filter(|holder| holder.is_login)
+        .and_then(|holder| holder.user.as_ref().zip(holder.token))
+        .ok_or_else(|| {
+            Failure::conflict(
+                "no_session",
+                "This token is not a login.",
+                "Only users have an account: log in as a user.",
+            )
+        })
 }
 
 fn account(api: &Api, caller: &Caller) -> ApiResult<AccountView> {
     let (name, current) = session_of(caller)?;
     let now = wall_clock();
+
     Ok(api.read(|state| {
         let user = state.users().persons.get(name);
-        let all = state.users().sessions.values();
-        let mut sessions: Vec<AccountSession> = all
+        let mut sessions: Vec<AccountSession> = state
+            .users()
+            .sessions
+            .values()
             .filter(|session| session.person == *name && now < session.expires)
             .map(|session| AccountSession {
                 id: session.id,
@@ -47,6 +56,7 @@ fn account(api: &Api, caller: &Caller) -> ApiResult<AccountView> {
             })
             .collect();
         sessions.sort_by_key(|session| Reverse(session.id));
+
         AccountView {
             has_password: user.is_some_and(|user| user.password.is_some()),
             has_second_factor: user.is_some_and(|user| user.second_factor.is_some()),
@@ -74,6 +84,7 @@ async fn end(api: &Api, caller: &Caller, is_selected: impl Fn(&AccountSession) -
     api.proposer.barrier().await?;
     let mut sessions = account(api, caller)?.sessions;
     sessions.retain(is_selected);
+
     let mut proposals = Vec::new();
     for AccountSession { id, .. } in sessions {
         proposals.push(api.propose(Command::LogOut(LogOut { session: id })));

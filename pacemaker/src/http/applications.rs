@@ -17,13 +17,13 @@ use pacemaker_core::command::{
 use pacemaker_core::records::applications::VersionTarget;
 use pacemaker_core::records::users::Scope;
 
-use super::definitions::retry;
+use super::definitions::{RetryRequest, retry};
 use crate::http::Api;
 use crate::http::authentication::Caller;
 use crate::http::deployments::{self, job_started};
 use crate::http::endpoint::{Call, Route, typed};
 use crate::http::error::{ApiResult, Failure};
-use crate::http::extract::Key;
+use crate::http::extract::IdempotencyKey;
 
 /// Replaces the name of an application that the caller may not see.
 const HIDDEN: &str = "another-application";
@@ -48,20 +48,18 @@ async fn list(api: Arc<Api>, call: Call<(), ApplicationFilter>) -> ApiResult<Vec
     let filter = call.query;
     let mut views = api.read(|state| state.application_views(api.routers));
     // Names of applications are not case-sensitive, like the hostnames that are made from them.
-    let is_named = |view: &ApplicationView| {
-        let name = filter.name.as_ref();
-        name.is_none_or(|name| name.eq_ignore_ascii_case(&view.name))
-    };
+    let is_named =
+        |view: &ApplicationView| filter.name.as_ref().is_none_or(|name| name.eq_ignore_ascii_case(&view.name));
+    let is_in_workspace = |view: &ApplicationView| filter.workspace.as_ref().is_none_or(|stub| *stub == view.workspace);
+
     api.read(|state| {
-        views.retain(|view| {
-            let scope = Scope::Application(view.id);
-            call.caller.has_role(state, UserRole::Viewer, scope)
-        });
+        views.retain(|view| call.caller.has_role(state, UserRole::Viewer, Scope::Application(view.id)));
         adapt_to_caller(state, &call.caller, &mut views);
     });
-    views.retain(|view| filter.workspace.as_ref().is_none_or(|stub| *stub == view.workspace) && is_named(view));
+    views.retain(|view| is_in_workspace(view) && is_named(view));
+
     add_overdue(&api, &mut views);
-    // Lists of all applications do not need it.
+    // Lists of all applications do not need the usage.
     if filter.name.is_some() {
         add_usage(&api, &mut views).await;
     }
@@ -84,8 +82,8 @@ fn add_overdue(api: &Api, views: &mut [ApplicationView]) {
     api.read(|state| {
         for view in views {
             view.failing_backups = state.failing_backups(view.id, now);
-            for used in view.versions.iter_mut().flat_map(|version| &mut version.tools) {
-                state.assess_tool(view.id, used, now);
+            for tool in view.versions.iter_mut().flat_map(|version| &mut version.tools) {
+                state.assess_tool(view.id, tool, now);
             }
         }
     });
@@ -99,38 +97,46 @@ pub(super) fn held_commit(state: &State, caller: &Caller, id: ApplicationId) -> 
     state.redacted_held_commit(id)
 }
 
-/// Adds held commits. Hides the names of other applications whose services these use, unless the caller may see them.
+/// Adds held commits. Hides the names of other applications whose services these applications use, unless the caller
+/// may see them.
 fn adapt_to_caller(state: &State, caller: &Caller, views: &mut [ApplicationView]) {
     for view in views {
         view.held_commit = held_commit(state, caller, view.id);
         let application = state.applications().get(&view.id);
         for service in &mut view.services {
-            let origin = application.and_then(|one| one.borrowed.get(&service.name));
+            let origin = application.and_then(|application| application.borrowed.get(&service.name));
             let scope = origin.map(|origin| Scope::Application(origin.application));
             if scope.is_some_and(|scope| !caller.has_role(state, UserRole::Viewer, scope)) {
-                let hidden = |_| ApplicationName::parse(HIDDEN).ok();
-                service.of = service.of.take().and_then(hidden);
+                if service.of.is_some() {
+                    // `HIDDEN` is a valid name, so parsing it does not fail.
+                    service.of = ApplicationName::parse(HIDDEN).ok();
+                }
                 service.server = None;
             }
         }
     }
 }
 
-/// Adds what nodes report: the usage of instances, and newer tools. Without a leader, the rest of the view is still useful.
+/// Adds what nodes report: the usage of instances, and newer tools. Without a leader, the rest of the view is still
+/// useful.
 async fn add_usage(api: &Api, views: &mut [ApplicationView]) {
     let Ok(node_reports) = api.leader.node_reports().await else {
         return;
     };
-    let newer = pacemaker_core::cluster::outdated::NewerTools::of(&node_reports);
+
+    let newer_tools = pacemaker_core::cluster::outdated::NewerTools::of(&node_reports);
     for tool in views.iter_mut().flat_map(|view| &mut view.versions).flat_map(|version| &mut version.tools) {
-        tool.newer = newer.find(tool);
+        tool.newer = newer_tools.find(tool);
     }
-    let versions = views.iter_mut().flat_map(|view| &mut view.versions);
-    let types = versions.flat_map(|version| &mut version.instance_types);
-    for instance in types.flat_map(|one| &mut one.instances) {
+
+    let instances = views
+        .iter_mut()
+        .flat_map(|view| &mut view.versions)
+        .flat_map(|version| &mut version.instance_types)
+        .flat_map(|instance_type| &mut instance_type.instances);
+    for instance in instances {
         let heart = node_reports.hearts.get(&instance.node);
-        let mut reports = heart.iter().flat_map(|heart| &heart.report.instances);
-        let report = reports.find(|report| report.id == instance.id);
+        let report = heart.iter().flat_map(|heart| &heart.report.instances).find(|report| report.id == instance.id);
         instance.usage = report.and_then(|report| report.usage.clone());
     }
 }
@@ -150,8 +156,8 @@ fn find_view(api: &Api, caller: &Caller, application: ApplicationId) -> ApiResul
 }
 
 /// Proposes a command that starts a job.
-async fn start_job(api: &Api, key: Key, command: Command) -> ApiResult<JobStarted> {
-    job_started(&api.propose(key.once(command)).await?, Vec::new())
+async fn start_job(api: &Api, key: IdempotencyKey, command: Command) -> ApiResult<JobStarted> {
+    job_started(&api.propose(key.attach_to(command)).await?, Vec::new())
 }
 
 async fn remove(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<JobStarted> {
@@ -173,14 +179,16 @@ async fn roll_back(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<JobSta
 
 async fn restart(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<JobStarted> {
     let application = call.path;
-    if let Some(started) = retry(&api, (&call.key, &call.headers), application, None).await? {
+    let request = RetryRequest { key: &call.key, headers: &call.headers, application, number: None };
+    if let Some(started) = retry(&api, request).await? {
         return Ok(started);
     }
     start_job(&api, call.key, Command::Restart(Restart { application })).await
 }
 
 async fn scale(api: Arc<Api>, call: Call<ApplicationId, NoQuery, ScaleRequest>) -> ApiResult<ApplicationView> {
-    let command = call.key.once(Command::Scale(Scale { application: call.path, quantities: call.body.quantities }));
+    let command =
+        call.key.attach_to(Command::Scale(Scale { application: call.path, quantities: call.body.quantities }));
     api.propose(command).await?;
     find_view(&api, &call.caller, call.path)
 }
@@ -190,11 +198,13 @@ async fn act_on_version(
     call: Call<(ApplicationId, VersionNumber, VersionAction)>,
 ) -> ApiResult<JobStarted> {
     let (application, version, action) = call.path;
-    if action == VersionAction::Promote
-        && let Some(started) = retry(&api, (&call.key, &call.headers), application, Some(version)).await?
-    {
-        return Ok(started);
+    if action == VersionAction::Promote {
+        let request = RetryRequest { key: &call.key, headers: &call.headers, application, number: Some(version) };
+        if let Some(started) = retry(&api, request).await? {
+            return Ok(started);
+        }
     }
+
     let target = VersionTarget::new(application, version);
     let command = match action {
         VersionAction::Start => Command::StartVersion(StartVersion(target)),

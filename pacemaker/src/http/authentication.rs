@@ -48,7 +48,7 @@ pub(crate) use self::user::{TokenUses, User};
 pub(crate) struct Gate {
     pub(crate) api: Arc<Api>,
     pub(crate) access: Access,
-    /// True if the endpoint waits or streams, and limits that itself.
+    /// True if the endpoint waits or streams, and limits its own duration.
     pub(crate) waits: bool,
     pub(crate) route: &'static str,
 }
@@ -58,15 +58,17 @@ pub(crate) async fn middleware(State(gate): State<Gate>, mut request: Request, n
     let method = method_name(request.method());
     let parts = RequestParts::from_request(&request);
     let client_ip = parts.address;
+
     let response = match gate.check(parts).await {
         Err(failure) if gate.is_for_git() => failure.for_git(),
         Err(failure) => failure.into_response(),
         Ok(caller) => {
             request.extensions_mut().insert(caller.clone());
-            request.extensions_mut().insert(Sender(client_ip));
+            request.extensions_mut().insert(ClientAddress(client_ip));
             gate.run_handler(&caller, next.run(request)).await
         }
     };
+
     gate.api
         .metrics
         .requests
@@ -75,16 +77,25 @@ pub(crate) async fn middleware(State(gate): State<Gate>, mut request: Request, n
     response
 }
 
-/// The secret in an `Authorization` header; git sends it as a password.
-pub(crate) fn secret_of(header: &HeaderValue, takes_password: bool) -> Option<String> {
+/// The schemes in which an `Authorization` header may carry a token.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum AcceptedSchemes {
+    Bearer,
+    /// For git, which sends the token as a password.
+    BearerOrBasic,
+}
+
+/// The secret in an `Authorization` header.
+pub(crate) fn secret_of(header: &HeaderValue, accepted: AcceptedSchemes) -> Option<String> {
     let (scheme, secret) = header.to_str().ok()?.split_once(' ')?;
     let secret = secret.trim();
     if scheme.eq_ignore_ascii_case("bearer") {
         return Some(secret.to_owned());
     }
-    if !takes_password || !scheme.eq_ignore_ascii_case("basic") {
+    if accepted != AcceptedSchemes::BearerOrBasic || !scheme.eq_ignore_ascii_case("basic") {
         return None;
     }
+
     let login = String::from_utf8(STANDARD.decode(secret).ok()?).ok()?;
     // In a URL, a token may stand alone, in place of the user name.
     let (name, password) = login.split_once(':')?;
@@ -124,14 +135,15 @@ impl Gate {
             Access::Peer => return self.check_peer(identity),
             Access::Renewal
             | Access::Node
-            | Access::Known
+            | Access::Authenticated
             | Access::Roles(_)
             | Access::RolesAnd(..)
-            | Access::Keepers(_)
+            | Access::UserOrPacemaker(_)
             | Access::User(_)
             | Access::Anywhere(_) => {}
         }
-        // Its state is frozen, and the other pacemakers have a newer one.
+
+        // The state of a removed pacemaker is frozen, and the other pacemakers have a newer state.
         if self.api.proposer.is_removed() {
             return Err(Failure::unavailable(
                 "member_removed",
@@ -145,10 +157,12 @@ impl Gate {
                 if self.api.proposer.has_leader() {
                     "This pacemaker has just started and is catching up with its log."
                 } else {
-                    "This pacemaker has just started and is waiting for a leader. If that lasts, most pacemakers are down or unreachable, or have slow disks or wrong clocks: see pm.log."
+                    "This pacemaker has just started and is waiting for a leader. If that lasts, most pacemakers are \
+                     down or unreachable, or have slow disks or wrong clocks: see pm.log."
                 },
             ));
         }
+
         let caller = match (identity, &parts.token) {
             (Some(identity), None) => self.identify_node(identity)?,
             (_, Some(token)) => self.bearer(token, parts.address).await?,
@@ -158,6 +172,7 @@ impl Gate {
                 ));
             }
         };
+
         if let Err(failure) = self.authorize(&caller, &parts.path).await {
             tracing::warn!(
                 caller = caller.author().map(|author| author.name),
@@ -167,6 +182,7 @@ impl Gate {
             );
             return Err(failure);
         }
+
         if let Caller::User(user) = &caller {
             self.record_use(user);
         }
@@ -177,6 +193,7 @@ impl Gate {
         let Some(token) = self.api.token_uses.is_due(user, wall_clock()) else {
             return;
         };
+
         let proposer = self.api.proposer.clone();
         host::spawn(async move {
             let command = Command::RecordTokenUse(RecordTokenUse { token });
@@ -190,15 +207,18 @@ impl Gate {
     async fn authorize(&self, caller: &Caller, path: &str) -> ApiResult<()> {
         let is_allowed = match (self.access, caller) {
             (Access::Public, _)
-            | (Access::Known, Caller::Node(_) | Caller::AnyNode | Caller::User(_))
+            | (Access::Authenticated, Caller::Node(_) | Caller::AnyNode | Caller::User(_))
             | (Access::Node, Caller::Node(_) | Caller::AnyNode)
             | (Access::Roles(_) | Access::RolesAnd(..), Caller::AnyNode)
             | (Access::Renewal, Caller::Node(_)) => true,
             (Access::Roles(roles) | Access::RolesAnd(roles, _), Caller::Node(identity)) => {
                 roles.iter().any(|role| identity.roles.contains(role))
             }
-            (Access::Keepers(_), Caller::Node(identity)) => identity.roles.contains(&Role::Pacemaker),
-            (Access::Anywhere(role) | Access::RolesAnd(_, role) | Access::Keepers(role), Caller::User(user)) => {
+            (Access::UserOrPacemaker(_), Caller::Node(identity)) => identity.roles.contains(&Role::Pacemaker),
+            (
+                Access::Anywhere(role) | Access::RolesAnd(_, role) | Access::UserOrPacemaker(role),
+                Caller::User(user),
+            ) => {
                 if user.holder.rights.has_in_any_scope(role) {
                     return Ok(());
                 }
@@ -212,10 +232,11 @@ impl Gate {
             }
             (Access::Peer, _)
             | (Access::Renewal, Caller::User(_) | Caller::AnyNode)
-            | (Access::Keepers(_), Caller::AnyNode)
+            | (Access::UserOrPacemaker(_), Caller::AnyNode)
             | (Access::User(_) | Access::Anywhere(_), Caller::Node(_) | Caller::AnyNode)
             | (_, Caller::Nobody) => false,
         };
+
         if is_allowed { Ok(()) } else { Err(caller.forbidden()) }
     }
 
@@ -225,11 +246,11 @@ impl Gate {
         let check_role = || {
             self.api.read(|state| {
                 let scope = match resource::from_path(state, self.route, path) {
-                    Resource::Nothing => Scope::Cluster,
-                    Resource::Place(scope) if state.allows(rights, UserRole::Viewer, scope) => scope,
+                    Resource::Cluster => Scope::Cluster,
+                    Resource::Existing(scope) if state.allows(rights, UserRole::Viewer, scope) => scope,
                     // The endpoint says what does not exist.
                     Resource::Unknown if rights.can_see_all() => Scope::Cluster,
-                    Resource::Place(_) | Resource::Unknown => return Err(user::not_visible()),
+                    Resource::Existing(_) | Resource::Unknown => return Err(user::not_visible()),
                 };
                 if state.allows(rights, role, scope) {
                     return Ok(());
@@ -237,11 +258,12 @@ impl Gate {
                 Err(user.missing_role(state, role, Some(scope)))
             })
         };
-        let first = check_role();
-        if first.is_ok() || rights.can_see_all() {
-            return first;
+
+        let first_result = check_role();
+        if first_result.is_ok() || rights.can_see_all() {
+            return first_result;
         }
-        // It may have been created a moment ago, through another pacemaker.
+        // The resource may have been created a moment ago, through another pacemaker.
         self.api.catch_up().await;
         check_role()
     }
@@ -257,8 +279,9 @@ impl Gate {
         Ok(Caller::Node(identity.clone()))
     }
 
-    /// A pacemaker may know a newer state than this one, and one that was removed must be told so in a way that
-    /// pacemakers understand. So the endpoint checks both.
+    /// Checks the certificate of another pacemaker, but not its membership. That pacemaker may know a newer state than
+    /// this pacemaker, and a removed pacemaker must be told so in a way that pacemakers understand. So the endpoint
+    /// checks both cases.
     fn check_peer(&self, identity: Option<&PeerIdentity>) -> Result<Caller, Failure> {
         let Some(identity) = identity else {
             if self.api.tls.is_none() {
@@ -266,6 +289,7 @@ impl Gate {
             }
             return Err(Failure::unauthenticated("Present the certificate of a pacemaker."));
         };
+
         if identity.is_expired_at(wall_clock()) {
             return Err(caller::expired(identity));
         }
@@ -273,6 +297,7 @@ impl Gate {
         if identity.roles.contains(&Role::Pacemaker) {
             return Ok(caller);
         }
+
         tracing::warn!(
             caller = caller.author().map(|author| author.name),
             route = self.route,
@@ -284,9 +309,11 @@ impl Gate {
     /// The caller that a token identifies. The comparison uses the token's SHA-256, which an attacker cannot steer, so
     /// its duration reveals nothing about a token.
     async fn bearer(&self, header: &HeaderValue, address: Option<IpAddr>) -> Result<Caller, Failure> {
-        let token = secret_of(header, self.is_for_git())
+        let accepted = if self.is_for_git() { AcceptedSchemes::BearerOrBasic } else { AcceptedSchemes::Bearer };
+        let token = secret_of(header, accepted)
             .filter(|token| token.len() <= TOKEN_MAX_CHARACTERS)
             .ok_or_else(|| Failure::unauthenticated("Send `Authorization: Bearer <token>`."))?;
+
         let hash = token_hash(&token);
         let lookup = || {
             self.api.read(|state| {
@@ -297,15 +324,17 @@ impl Gate {
                 Some(Caller::User(Arc::new(user)))
             })
         };
-        let mut known = lookup();
-        if known.is_none() {
+
+        let mut caller = lookup();
+        if caller.is_none() {
             self.api.attempts.take()?;
-            // It may have been created a moment ago, through another pacemaker.
+            // The token may have been created a moment ago, through another pacemaker.
             self.api.catch_up().await;
-            known = lookup();
+            caller = lookup();
         }
-        match known {
-            Some(Caller::User(user)) if user.has_expired(wall_clock()) => Err(user::ended(&user)),
+
+        match caller {
+            Some(Caller::User(user)) if user.has_expired(wall_clock()) => Err(user::expired(&user)),
             Some(caller) => Ok(caller),
             None => Err(Failure::unauthenticated("The token is not known; log in again.")),
         }
@@ -314,7 +343,7 @@ impl Gate {
 
 /// The address that a request comes from.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Sender(pub(crate) Option<IpAddr>);
+pub(crate) struct ClientAddress(pub(crate) Option<IpAddr>);
 
 /// The parts of a request that the gate checks.
 struct RequestParts {
@@ -338,7 +367,7 @@ impl RequestParts {
     }
 }
 
-/// A fixed set, so that clients cannot make the metrics grow.
+/// The name of a method in the metrics. The names are a fixed set, so that clients cannot make the metrics grow.
 fn method_name(method: &http::Method) -> &'static str {
     match method.as_str() {
         "GET" => "GET",

@@ -30,36 +30,40 @@ type Service = (ApplicationId, ServiceName);
 
 pub(crate) fn endpoints() -> Vec<Route> {
     vec![
-        typed(&TEMPORARY, temporary),
+        typed(&TEMPORARY, make_temporary_backup),
         typed(&BACK_UP_SET, back_up_set),
         typed(&RESTORE_SET, restore_set),
         raw(&UPLOAD, post(upload)),
     ]
 }
 
-async fn temporary(api: Arc<Api>, call: Call<Service, NoQuery, TemporaryRequest>) -> ApiResult<OrderAccepted> {
+async fn make_temporary_backup(
+    api: Arc<Api>,
+    call: Call<Service, NoQuery, TemporaryRequest>,
+) -> ApiResult<OrderAccepted> {
     let (application, service) = call.path;
     let command = backup_command(call.body.occasion, (application, service.clone()));
-    api.propose(call.key.once(command)).await?;
+    api.propose(call.key.attach_to(command)).await?;
     Ok(last_order(&api, application, &service))
 }
 
 async fn back_up_set(api: Arc<Api>, call: Call<ApplicationId, NoQuery, SetRequest>) -> ApiResult<SetAccepted> {
     let command = BackUpSet { application: call.path, is_for_cluster: call.body.is_for_cluster };
-    api.propose(call.key.once(Command::BackUpSet(command))).await?;
+    api.propose(call.key.attach_to(Command::BackUpSet(command))).await?;
     Ok(last_set(&api, call.path))
 }
 
 async fn restore_set(api: Arc<Api>, call: Call<ApplicationId, NoQuery, RestoreSetRequest>) -> ApiResult<SetAccepted> {
     let command = RestoreSet { application: call.path, set: call.body.set };
-    api.propose(call.key.once(Command::RestoreSet(command))).await?;
+    api.propose(call.key.attach_to(Command::RestoreSet(command))).await?;
     Ok(last_set(&api, call.path))
 }
 
 fn last_set(api: &Api, application: ApplicationId) -> SetAccepted {
-    let last = api.read(|state| state.applications().get(&application)?.last_set.clone());
-    let services = last.unwrap_or_default().services.into_iter();
-    SetAccepted { orders: services.map(|service| (service.clone(), last_order(api, application, &service))).collect() }
+    let set = api.read(|state| state.applications().get(&application)?.last_set.clone()).unwrap_or_default();
+    let orders =
+        set.services.into_iter().map(|service| (service.clone(), last_order(api, application, &service))).collect();
+    SetAccepted { orders }
 }
 
 async fn upload(
@@ -69,20 +73,24 @@ async fn upload(
     request: Request,
 ) -> ApiResult<Json<BackupUploaded>> {
     api.read(|state| state.check_upload(application, &service))?;
-    let content = request.into_body().into_data_stream();
-    let content = Box::pin(content.map_err(io::Error::other));
+
+    let content = Box::pin(request.into_body().into_data_stream().map_err(io::Error::other));
     let backups = api.backups();
-    let stored = backups.store_upload(application, service.clone(), content);
-    let command = stored.await.map_err(|error| copy_failed(&service, &error))?;
+    let command = backups
+        .store_upload(application, service.clone(), content)
+        .await
+        .map_err(|error| copy_failed(&service, &error))?;
     let digest = command.content.digest.clone();
     propose_as(&api, &caller, Command::AddUpload(command)).await?;
+
     let number = api.read(|state| {
         let backups = state.backups_of(application, &service)?;
         let matching = backups.kept.iter().filter(|backup| backup.content.digest == digest);
         // A command that is repeated after an interruption joins the restore that it has begun.
         let source = backups.wanted.as_ref().and_then(|order| order.source());
-        let running = matching.clone().find(|backup| source.is_some_and(|source| source.number == backup.number));
-        running.or_else(|| matching.max_by_key(|backup| backup.number)).map(|backup| backup.number)
+        let being_restored =
+            matching.clone().find(|backup| source.is_some_and(|source| source.number == backup.number));
+        being_restored.or_else(|| matching.max_by_key(|backup| backup.number)).map(|backup| backup.number)
     });
     let number = number.ok_or_else(|| deleted(&service))?;
     Ok(Json(BackupUploaded { number }))
@@ -112,10 +120,7 @@ pub(super) async fn propose_as(api: &Api, caller: &Caller, command: Command) -> 
 
 /// The last accepted order.
 pub(super) fn last_order(api: &Api, application: ApplicationId, service: &ServiceName) -> OrderAccepted {
-    let order = api.read(|state| {
-        let backups = state.backups_of(application, service);
-        backups.map_or(0, |backups| backups.orders)
-    });
+    let order = api.read(|state| state.backups_of(application, service).map_or(0, |backups| backups.orders));
     let job = api.read(|state| state.job_of_order(application, service, Some(order)));
     OrderAccepted { order, at: None, job }
 }
@@ -128,13 +133,18 @@ pub(super) async fn wait_for_order(
     order: u64,
 ) -> ApiResult<()> {
     let mut changes = api.replica.changes();
-    let ended = |state: &State| Some(state.backups_of(application, service)?.ended.clone());
+    let last_ended = |state: &State| Some(state.backups_of(application, service)?.ended.clone());
+
     loop {
-        let ended = api.read(ended).ok_or_else(|| deleted(service))?;
-        if let Some(ended) = ended.filter(|ended| ended.order >= order) {
-            let failure = ended.failure.map(io::Error::other);
-            return failure.map_or(Ok(()), |reason| Err(copy_failed(service, &reason)));
+        if let Some(ended) = api.read(last_ended).ok_or_else(|| deleted(service))?
+            && ended.order >= order
+        {
+            return match ended.failure {
+                Some(reason) => Err(copy_failed(service, &io::Error::other(reason))),
+                None => Ok(()),
+            };
         }
+
         if changes.changed().await.is_err() {
             let reason = "This pacemaker is stopping, but the work continues.".to_owned();
             let status = StatusCode::SERVICE_UNAVAILABLE;
@@ -148,7 +158,7 @@ fn deleted(service: &ServiceName) -> Failure {
     copy_failed(service, &reason)
 }
 
-/// The status depends on what caused the error.
+/// The failure of copying a service's data. Its status depends on what caused the error.
 pub(super) fn copy_failed(service: &ServiceName, error: &io::Error) -> Failure {
     let detail = format!("`{service}`: {error}.");
     match error.kind() {

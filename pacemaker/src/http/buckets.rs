@@ -16,7 +16,7 @@ use pacemaker_core::command::{AdoptBackup, Command, KeepBackups};
 use pacemaker_core::records::backups::{BackupLocation, Bucket, UnknownObject};
 
 use crate::auth::sealing::Sealer;
-use crate::data::bucket::{SECRET, SHORT_TIMEOUT, Store};
+use crate::data::bucket::{BucketStore, SECRET, SHORT_TIMEOUT};
 use crate::http::Api;
 use crate::http::backups::last_order;
 use crate::http::endpoint::{Call, Route, typed};
@@ -27,7 +27,7 @@ use crate::storage::s3_endpoint::parse_endpoint;
 const UNKNOWN_SHOWN: usize = 1_000;
 
 pub(crate) fn endpoints() -> Vec<Route> {
-    vec![typed(&BUCKET, view), typed(&SET_BUCKET, set_bucket), typed(&UNKNOWN, unknown), typed(&ADOPT, adopt)]
+    vec![typed(&BUCKET, view), typed(&SET_BUCKET, set_bucket), typed(&UNKNOWN, list_unknown), typed(&ADOPT, adopt)]
 }
 
 async fn view(api: Arc<Api>, _: Call) -> ApiResult<BucketView> {
@@ -41,14 +41,19 @@ async fn view(api: Arc<Api>, _: Call) -> ApiResult<BucketView> {
     }))
 }
 
-/// Tries the bucket out first: the first backup would be too late to find out.
+/// Tests the bucket before it is stored: the first backup would be too late to find out that it does not work.
 async fn set_bucket(api: Arc<Api>, call: Call<(), NoQuery, BucketRequest>) -> ApiResult<()> {
     let sealer = &api.context.sealer;
-    let bucket = call.body.bucket.map(|bucket| parse(bucket, sealer)).transpose();
-    let mut bucket = bucket.map_err(|reason| Failure::bad_request("bucket_invalid", reason))?;
+    let mut bucket = call
+        .body
+        .bucket
+        .map(|bucket| parse(bucket, sealer))
+        .transpose()
+        .map_err(|reason| Failure::bad_request("bucket_invalid", reason))?;
+
     let matching = match &mut bucket {
         Some(bucket) => {
-            let (store, keeps_versions) = verify(bucket, sealer).await.map_err(|error| {
+            let VerifiedBucket { store, keeps_versions } = verify(bucket, sealer).await.map_err(|error| {
                 Failure::bad_gateway(
                     "server_unusable",
                     "The bucket cannot be used.",
@@ -60,20 +65,22 @@ async fn set_bucket(api: Arc<Api>, call: Call<(), NoQuery, BucketRequest>) -> Ap
         }
         None => BTreeSet::new(),
     };
+
     let command = Command::KeepBackups(KeepBackups { bucket, same: matching });
-    api.submit(call.key.once(command)).await
+    api.submit(call.key.attach_to(command)).await
 }
 
 /// True if a request names the bucket and the key that the cluster already uses.
 pub(super) fn is_current(api: &Api, request: BucketRequest) -> bool {
     let sealer = &api.context.sealer;
-    let access = |bucket: Bucket| {
+    let access_of = |bucket: Bucket| {
         let secret = Digest::of(sealer.open(SECRET, &bucket.secret.0).ok()?.as_bytes());
         Some((bucket.url, bucket.endpoint, bucket.region, bucket.access_key, secret))
     };
+
     let current = api.read(|state| state.buckets().known.get(&state.buckets().current?).cloned());
-    let wanted = request.bucket.and_then(|bucket| access(parse(bucket, sealer).ok()?));
-    wanted.is_some() && wanted == current.and_then(access)
+    let requested = request.bucket.and_then(|bucket| access_of(parse(bucket, sealer).ok()?));
+    requested.is_some() && requested == current.and_then(access_of)
 }
 
 fn parse(bucket: common::api::buckets::Bucket, sealer: &Sealer) -> Result<Bucket, &'static str> {
@@ -88,19 +95,27 @@ fn parse(bucket: common::api::buckets::Bucket, sealer: &Sealer) -> Result<Bucket
     })
 }
 
-async fn verify(bucket: &Bucket, sealer: &Sealer) -> io::Result<(Store, bool)> {
-    let store = Store::open(bucket, sealer, SHORT_TIMEOUT)?;
-    let keeps_versions = store.probe().await?;
-    Ok((store, keeps_versions))
+/// A bucket that has passed the probe.
+struct VerifiedBucket {
+    store: BucketStore,
+    keeps_versions: bool,
 }
 
-/// The known buckets that are this one under another address: it has a backup of theirs.
-async fn matching_buckets(api: &Api, store: &Store) -> BTreeSet<u32> {
+async fn verify(bucket: &Bucket, sealer: &Sealer) -> io::Result<VerifiedBucket> {
+    let store = BucketStore::open(bucket, sealer, SHORT_TIMEOUT)?;
+    let keeps_versions = store.probe().await?;
+    Ok(VerifiedBucket { store, keeps_versions })
+}
+
+/// The known buckets that are really `store` under another address: `store` contains one of their backups.
+async fn matching_buckets(api: &Api, store: &BucketStore) -> BTreeSet<u32> {
     let samples: BTreeMap<u32, String> = api.read(|state| {
-        let needed = state.needed_objects().into_iter();
-        let needed = needed.filter(|_| state.supports(Feature::BucketObjects));
-        needed.map(|(number, key)| (number, key.to_owned())).collect()
+        if !state.supports(Feature::BucketObjects) {
+            return BTreeMap::new();
+        }
+        state.needed_objects().into_iter().map(|(number, key)| (number, key.to_owned())).collect()
     });
+
     let mut matching = BTreeSet::new();
     for (number, key) in samples {
         if store.written(&key).await.is_some() {
@@ -112,57 +127,68 @@ async fn matching_buckets(api: &Api, store: &Store) -> BTreeSet<u32> {
 
 async fn adopt(api: Arc<Api>, call: Call<(), NoQuery, AdoptRequest>) -> ApiResult<OrderAccepted> {
     let AdoptRequest { application, service, object: key } = call.body;
-    let (known, cluster) = buckets(&api);
-    let mut found = None;
-    // Backups of other clusters are theirs to delete.
+    let KnownBuckets { buckets, cluster } = known_buckets(&api);
+
+    let mut first_match = None;
+    // Only this cluster's backups can be adopted: another cluster deletes its backups itself.
     if key.starts_with(&format!("{cluster}/")) {
-        for (number, bucket) in known {
-            let store = Store::open(&bucket, &api.context.sealer, SHORT_TIMEOUT).ok();
-            let written = match store {
-                Some(store) => store.written(&key).await,
-                None => None,
+        for (number, bucket) in buckets {
+            let written = match BucketStore::open(&bucket, &api.context.sealer, SHORT_TIMEOUT) {
+                Ok(store) => store.written(&key).await,
+                Err(_) => None,
             };
-            found = found.or_else(|| written.map(|at| (number, at)));
+            first_match = first_match.or_else(|| written.map(|at| (number, at)));
         }
     }
-    let (number, at) = found.ok_or_else(|| {
+
+    let (number, at) = first_match.ok_or_else(|| {
         let reason = format!("No bucket has a backup `{key}` of this cluster.");
         Failure::not_found("backup_not_found", reason)
     })?;
+
     let command = Command::AdoptBackup(AdoptBackup {
         application,
         service: service.clone(),
         object: UnknownObject { place: BackupLocation::Bucket { number, key }, at },
     });
-    api.propose(call.key.once(command)).await?;
+    api.propose(call.key.attach_to(command)).await?;
     Ok(last_order(&api, application, &service))
 }
 
-/// The known buckets, and this cluster's name in them.
-fn buckets(api: &Api) -> (BTreeMap<u32, Bucket>, String) {
-    api.read(|state| {
-        let cluster = state.cluster().map(|(id, _)| id.to_owned());
-        (state.buckets().known.clone(), cluster.unwrap_or_default())
+/// The buckets that the cluster knows.
+struct KnownBuckets {
+    /// The buckets, by their numbers.
+    buckets: BTreeMap<u32, Bucket>,
+    /// This cluster's name in the buckets.
+    cluster: String,
+}
+
+fn known_buckets(api: &Api) -> KnownBuckets {
+    api.read(|state| KnownBuckets {
+        buckets: state.buckets().known.clone(),
+        cluster: state.cluster().map(|cluster| cluster.id.to_owned()).unwrap_or_default(),
     })
 }
 
-async fn unknown(api: Arc<Api>, _: Call) -> ApiResult<UnknownBackups> {
-    let (buckets, cluster) = buckets(&api);
-    let known = || api.read(State::known_objects);
-    let mut all = UnknownBackups::default();
+async fn list_unknown(api: Arc<Api>, _: Call) -> ApiResult<UnknownBackups> {
+    let KnownBuckets { buckets, cluster } = known_buckets(&api);
+    let known_objects = || api.read(State::known_objects);
+
+    let mut backups = UnknownBackups::default();
     for bucket in buckets.values() {
-        let found = match Store::open(bucket, &api.context.sealer, SHORT_TIMEOUT) {
-            Ok(store) => store.unknown(&cluster, known).await,
+        let listing = match BucketStore::open(bucket, &api.context.sealer, SHORT_TIMEOUT) {
+            Ok(store) => store.unknown_objects(&cluster, known_objects).await,
             Err(error) => Err(error),
         };
-        match found {
-            Ok(found) => all.unknown.extend(found),
-            Err(error) => all.failures.push(format!("could not read {}: {error}", bucket.url)),
+        match listing {
+            Ok(unknown) => backups.unknown.extend(unknown),
+            Err(error) => backups.failures.push(format!("could not read {}: {error}", bucket.url)),
         }
     }
-    all.unknown.sort_by(|one, other| (other.at, &other.object).cmp(&(one.at, &one.object)));
+
+    backups.unknown.sort_by(|left, right| (right.at, &right.object).cmp(&(left.at, &left.object)));
     // One bucket may be known under two addresses.
-    all.unknown.dedup();
-    all.unknown.truncate(UNKNOWN_SHOWN);
-    Ok(all)
+    backups.unknown.dedup();
+    backups.unknown.truncate(UNKNOWN_SHOWN);
+    Ok(backups)
 }

@@ -20,7 +20,7 @@ use crate::http::{Api, visitor};
 /// The most nodes whose expiry dates are remembered: as many as a cluster may have.
 const SEEN_MAX: usize = 10_000;
 
-/// When the certificates expire that nodes have shown to this pacemaker. Only information for people.
+/// The expiry dates of the certificates that nodes have presented to this pacemaker. They are only shown to people.
 #[derive(Debug, Default)]
 pub(crate) struct Certificates {
     seen: Mutex<BTreeMap<NodeId, Timestamp>>,
@@ -36,10 +36,9 @@ impl Certificates {
         seen.insert(identity.node, identity.expires);
     }
 
-    /// When the certificate expires that this node showed last.
+    /// The expiry date of the last certificate that this node presented.
     pub(crate) fn expiry(&self, node: NodeId) -> Option<Timestamp> {
-        let seen = self.seen.lock();
-        seen.get(&node).copied()
+        self.seen.lock().get(&node).copied()
     }
 }
 
@@ -48,50 +47,63 @@ pub(crate) fn endpoints() -> Vec<Route> {
 }
 
 async fn renew(api: Arc<Api>, call: Call<(), NoQuery, CertificateRequest>) -> ApiResult<CertificateAnswer> {
-    let (caller, request) = (call.caller, call.body);
+    let caller = call.caller;
+    let request = call.body;
     let node = caller.node().ok_or_else(|| caller.forbidden())?;
     let authority = authority(&api)?;
-    // If this pacemaker has not heard of the node's removal yet, a new certificate would outlive it by a day.
+
+    // This pacemaker may not know yet that the node was removed. A new certificate would outlive the removal by a day.
     api.proposer.barrier().await?;
-    let (_, certificate) = sign(&api, authority, node, &request.signing_request)?;
+    let certificate = sign(&api, authority, node, &request.signing_request)?.pem;
     tracing::info!(node = node.0, "renewed a node's certificate");
     Ok(CertificateAnswer { certificate, pacemakers: pacemakers(&api) })
 }
 
 /// Clients that come through a router keep using it, because they may not reach the pacemakers directly.
 async fn list_pacemakers(api: Arc<Api>, call: Call) -> ApiResult<Vec<String>> {
-    Ok(match visitor::is_proxied(&call.headers) {
-        true => Vec::new(),
-        false if call.caller.user().is_some() => with_public_urls(&api, pacemakers(&api)),
-        false => pacemakers(&api),
-    })
+    if visitor::is_proxied(&call.headers) {
+        return Ok(Vec::new());
+    }
+
+    let urls = pacemakers(&api);
+    let is_user = call.caller.user().is_some();
+    Ok(if is_user { with_public_urls(&api, urls) } else { urls })
 }
 
 /// The authority that signs certificates of nodes.
 pub(crate) fn authority(api: &Api) -> ApiResult<&Authority> {
     api.authority.as_deref().ok_or_else(|| {
-        Failure::conflict("no_authority",
+        Failure::conflict(
+            "no_authority",
             "This cluster has no certificates.",
-            "A cluster of `pm dev` has only one machine, and no certificates; to use several machines, create a cluster with `pm cluster init`.",
+            "A cluster of `pm dev` has only one machine, and no certificates; \
+             to use several machines, create a cluster with `pm cluster init`.",
         )
     })
 }
 
-/// Signs a certificate for a node, with its roles in the state.
+/// A node's new certificate, and its subject.
+pub(crate) struct SignedCertificate {
+    pub(crate) subject: Subject,
+    pub(crate) pem: String,
+}
+
+/// Signs a certificate for a node, with the roles that it has in the state.
 pub(crate) fn sign(
     api: &Api,
     authority: &Authority,
     node: NodeId,
     signing_request: &str,
-) -> ApiResult<(Subject, String)> {
-    let found = api.read(|state| {
-        let (cluster, _) = state.cluster()?;
+) -> ApiResult<SignedCertificate> {
+    let subject_and_ttl = api.read(|state| {
+        let cluster = state.cluster()?.id;
         let subject = Subject { cluster: cluster.to_owned(), node, roles: state.node(node)?.description.roles.clone() };
         Some((subject, state.settings().certificate_ttl))
     });
-    let (subject, ttl) = found.ok_or_else(|| missing(node))?;
-    let certificate = authority.sign(signing_request, &subject, wall_clock(), ttl).map_err(|error| refused(&error))?;
-    Ok((subject, certificate))
+    let (subject, ttl) = subject_and_ttl.ok_or_else(|| missing(node))?;
+
+    let pem = authority.sign(signing_request, &subject, wall_clock(), ttl).map_err(|error| refused(&error))?;
+    Ok(SignedCertificate { subject, pem })
 }
 
 /// The refusal of a signing request, or an internal error.
@@ -107,8 +119,7 @@ pub(crate) fn refused(error: &AuthorityError) -> Failure {
 /// The addresses of the pacemakers' APIs.
 pub(crate) fn pacemakers(api: &Api) -> Vec<String> {
     let members: BTreeSet<u64> = api.proposer.group().members.iter().map(|member| member.number).collect();
-    let nodes = api.read(pacemaker_core::State::nodes);
-    nodes
+    api.read(pacemaker_core::State::nodes)
         .into_iter()
         .filter(|node| members.contains(&node.id.0))
         .filter(|node| node.description.roles.contains(&Role::Pacemaker))
@@ -116,11 +127,14 @@ pub(crate) fn pacemakers(api: &Api) -> Vec<String> {
         .collect()
 }
 
-/// Puts the public URLs of these pacemakers first. The others stay, for users in the servers' own network.
+/// Puts the public URLs of these pacemakers first. The other URLs stay, for users in the servers' own network.
 fn with_public_urls(api: &Api, mut urls: Vec<String>) -> Vec<String> {
     let nodes = api.read(pacemaker_core::State::nodes);
-    let listed = nodes.iter().filter(|node| urls.contains(&node.description.api));
-    let public: Vec<String> = listed.filter_map(common::node::Node::public_api).collect();
-    urls.retain(|url| !public.contains(url));
-    [public, urls].concat()
+    let public_urls: Vec<String> = nodes
+        .iter()
+        .filter(|node| urls.contains(&node.description.api))
+        .filter_map(common::node::Node::public_api)
+        .collect();
+    urls.retain(|url| !public_urls.contains(url));
+    [public_urls, urls].concat()
 }

@@ -14,9 +14,12 @@ pub(crate) fn endpoints() -> Vec<Route> {
 }
 
 async fn current_time(api: Arc<Api>, call: Call<(), NoQuery, ClockRequest>) -> ApiResult<ClockAnswer> {
-    if let (Some(node), Some(ahead_ms)) = (call.caller.node(), call.body.ahead_ms) {
+    if let Some(node) = call.caller.node()
+        && let Some(ahead_ms) = call.body.ahead_ms
+    {
         api.members.record_clock(node, ahead_ms);
     }
+
     let now = api.members.leaders_clock().await.ok_or_else(|| {
         Failure::unavailable("clock_unknown", "The leader did not answer in time when asked for the time.")
     })?;

@@ -44,19 +44,21 @@ async fn ready(State(api): State<Arc<Api>>) -> ApiResult<&'static str> {
     if !api.proposer.has_leader() {
         return Err(Failure::unavailable("no_leader", "There is no leader: too few pacemakers can reach each other."));
     }
+
     Ok("ready\n")
 }
 
 async fn view(api: Arc<Api>, _: Call) -> ApiResult<ClusterView> {
     let status = api.proposer.status();
     let applied = api.replica.applied();
+
     api.read(|state| {
-        let (id, hostname) = state
+        let cluster = state
             .cluster()
             .ok_or_else(|| Failure::unavailable("not_ready", "The cluster has not been created yet."))?;
         Ok(ClusterView {
-            id: id.to_owned(),
-            hostname: hostname.to_owned(),
+            id: cluster.id.to_owned(),
+            hostname: cluster.hostname.to_owned(),
             console_url: state.console_url(api.routers),
             public_api: state.node_by_key(&api.node_key).and_then(|node| state.node(node)?.public_api()),
             former_hostnames: state.old_hostnames().map(str::to_owned).collect(),
@@ -77,22 +79,27 @@ async fn protocol(api: Arc<Api>, _: Call) -> ApiResult<ProtocolView> {
 }
 
 async fn status(api: Arc<Api>, _: Call) -> ApiResult<ClusterStatus> {
-    let status = api.members.status().await;
-    let mut status =
-        status.ok_or_else(|| Failure::unavailable("not_ready", "The cluster has not been created yet."))?;
-    // Without a leader, asking would only wait in vain.
+    let mut status = api
+        .members
+        .status()
+        .await
+        .ok_or_else(|| Failure::unavailable("not_ready", "The cluster has not been created yet."))?;
+
+    // Without a leader, asking for the reports would only wait in vain.
     let reports = match status.leader {
         Some(_) => api.leader.node_reports().await.unwrap_or_default(),
         None => NodeReports::default(),
     };
+
     api.read(|state| {
         for application in state.applications().values() {
             let condition = state.condition(application);
             if condition.state.is_problem() {
-                let line = format!("`{}` is {condition}", state.typed(application.id));
+                let line = format!("`{}` is {condition}", state.application_argument(application.id));
                 status.application_problems.push(line);
             }
         }
+
         status.outdated = state.outdated(&reports, api.replica.now());
         let problems = &mut status.problems;
         problems.extend(state.problems_of_data());
@@ -112,35 +119,38 @@ async fn status(api: Arc<Api>, _: Call) -> ApiResult<ClusterStatus> {
         problems.extend(state.network_view(&reports).problems);
         problems.extend(state.isolation_problems());
     });
+
     Ok(status)
 }
 
 async fn set_hostname(api: Arc<Api>, call: Call<HostPattern>) -> ApiResult<()> {
     let hostname = call.path;
     let command = Command::SetHostname(SetHostname { hostname });
-    api.submit(call.key.once(command)).await
+    api.submit(call.key.attach_to(command)).await
 }
 
 async fn forget_hostname(api: Arc<Api>, call: Call<HostPattern>) -> ApiResult<()> {
     let hostname = call.path;
     let command = Command::ForgetHostname(ForgetHostname { hostname });
-    api.submit(call.key.once(command)).await
+    api.submit(call.key.attach_to(command)).await
 }
 
 async fn remove_member(api: Arc<Api>, call: Call<NodeId>) -> ApiResult<()> {
-    let by = call.caller.author().map(|by| by.name);
+    let by = call.caller.author().map(|author| author.name);
     tracing::info!(node = %call.path, by, "removing a pacemaker from the group");
     let node = call.path;
     api.members.remove(node).await.map_err(removal_failure)?;
-    // It has been removed, even if this fails.
+
+    // The pacemaker has been removed, so the request succeeds even if the audit log cannot be written.
     let record = Command::RecordMemberRemoved(RecordMemberRemoved { node });
     let recorded = tokio::select! {
-        recorded = api.propose(call.key.without_key().once(record)) => recorded.map(drop),
+        recorded = api.propose(call.key.without_key().attach_to(record)) => recorded.map(drop),
         () = api.proposer.until_removed() => Err(ProposeError::NoLeader.into()),
     };
     if let Err(error) = recorded {
         tracing::warn!(%node, ?error, "could not add the removal of a pacemaker to the audit log");
     }
+
     Ok(())
 }
 
@@ -161,7 +171,5 @@ fn node_of(api: &Api, state: &pacemaker_core::State, member: u64) -> Option<Node
     if member != api.member {
         return Some(NodeId(member));
     }
-    let nodes = state.nodes();
-    let local_node = nodes.iter().find(|node| node.description.key == api.node_key);
-    local_node.map(|node| node.id)
+    state.nodes().iter().find(|node| node.description.key == api.node_key).map(|node| node.id)
 }

@@ -43,13 +43,15 @@ fn writer(api: &Api) -> ApiResult<BackupWriter> {
 
 async fn download(State(api): State<Arc<Api>>, caller: Caller) -> ApiResult<Body> {
     let writer = writer(&api)?;
+
     // Once this entry is applied here, so is everything that was acknowledged before the request.
-    let record = Command::RecordClusterDownload(RecordClusterDownload {});
-    let record = record.with_key(random_key().unwrap_or_default());
-    api.propose(record.with_author(caller.author())).await?;
+    let record = Command::RecordClusterDownload(RecordClusterDownload {})
+        .with_key(random_key().unwrap_or_default())
+        .with_author(caller.author());
+    api.propose(record).await?;
+
     let key = AuthorityKey::Plain(Secret::new(writer.authority.key_pem()));
-    let bytes = writer.whole(key).await;
-    let bytes = bytes.map_err(|error| Failure::internal("copying the state", &error))?;
+    let bytes = writer.whole(key).await.map_err(|error| Failure::internal("copying the state", &error))?;
     Ok(Body::from_stream(futures_util::StreamExt::fuse(bytes)))
 }
 
@@ -64,13 +66,15 @@ async fn list(api: Arc<Api>, _: Call) -> ApiResult<ClusterBackupsView> {
 async fn request_backup(api: Arc<Api>, call: Call<(), NoQuery, ClusterBackupRequest>) -> ApiResult<()> {
     let ClusterBackupRequest { passphrase, every, with_services } = call.body;
     let authority = writer(&api)?.authority;
+
     let key = match passphrase {
         Some(passphrase) => Some(lock_key(authority, passphrase).await?),
         None => None,
     };
-    // The salt differs if the request is repeated.
+
+    // The idempotency key is left out, because a repeated request locks the key with another salt.
     let command = Command::OrderClusterBackup(OrderClusterBackup { key, every, with_services });
-    api.submit(call.key.without_key().once(command)).await
+    api.submit(call.key.without_key().attach_to(command)).await
 }
 
 async fn lock_key(authority: Arc<Authority>, passphrase: Secret) -> ApiResult<LockedKey> {
@@ -78,18 +82,21 @@ async fn lock_key(authority: Arc<Authority>, passphrase: Secret) -> ApiResult<Lo
         let reason = format!("A passphrase needs at least {PASSWORD_MIN_CHARACTERS} characters.");
         return Err(Failure::bad_request("passphrase_invalid", reason));
     }
-    let locking = pacemaker_raft::thread::spawn_blocking(move || lock(&authority, &passphrase));
-    let locked = locking.await.map_err(io::Error::other).flatten();
-    locked.map_err(|error| Failure::internal("locking the authority's key", &error))
+
+    pacemaker_raft::thread::spawn_blocking(move || lock(&authority, &passphrase))
+        .await
+        .map_err(io::Error::other)
+        .flatten()
+        .map_err(|error| Failure::internal("locking the authority's key", &error))
 }
 
 async fn end_schedule(api: Arc<Api>, call: Call) -> ApiResult<()> {
     let command = Command::EndClusterBackups(EndClusterBackups {});
-    api.submit(call.key.once(command)).await
+    api.submit(call.key.attach_to(command)).await
 }
 
 async fn accept_risk(api: Arc<Api>, call: Call<(), NoQuery, RiskRequest>) -> ApiResult<()> {
     let RiskRequest { is_accepted } = call.body;
     let command = Command::AcceptRisk(AcceptRisk { is_accepted });
-    api.submit(call.key.once(command)).await
+    api.submit(call.key.attach_to(command)).await
 }

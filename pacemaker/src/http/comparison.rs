@@ -31,7 +31,7 @@ tokio::task_local! {
     static BASELINES: RefCell<Vec<Baseline>>;
     /// The state of a dry run.
     static COPY: RefCell<State>;
-    /// The story of its job.
+    /// The story of the job that a dry run would begin.
     static STORY: RefCell<JobStory>;
     /// Set if the real request follows the dry run.
     static TRY_OUT: ();
@@ -64,7 +64,8 @@ impl Api {
         if !is_compared || is_dry_run() || !self.read(State::protocol).supports(Feature::JobStories) {
             return self.send(command).await;
         }
-        // Only the leader refuses a command, because this pacemaker may be behind.
+
+        // A refusal in the rehearsal is ignored: this pacemaker may be behind, so only the leader refuses a command.
         let rehearsal = self.rehearse(std::slice::from_ref(&command)).await.ok();
         let Some(comparison) = rehearsal.and_then(|rehearsal| rehearsal.of_job) else {
             return self.send(command).await;
@@ -73,8 +74,8 @@ impl Api {
         self.send(command.with_story(story)).await
     }
 
-    /// Proposes the commands of one change, of which the last begins a job. Nothing is proposed if one of them would be
-    /// refused, or if the comparison is not the one that the request `confirms`.
+    /// Proposes the commands of one change, of which the last begins a job. Nothing is proposed if any command would be
+    /// refused, or if the comparison differs from the one that the request `confirms`.
     pub(super) async fn propose_job(
         &self,
         mut commands: Vec<Command>,
@@ -82,22 +83,26 @@ impl Api {
         confirms: Option<&Digest>,
     ) -> ApiResult<Outcome> {
         if is_dry_run() {
-            STORY.with(|own| own.replace(story));
+            STORY.with(|stored_story| stored_story.replace(story));
         } else {
             let rehearsal = self.rehearse(&commands).await?;
             if confirms.is_some_and(|id| *id != comparison_id(&rehearsal.comparison)) {
                 return Err(Failure::conflict(
                     ProblemCode::ComparisonStale.as_str(),
                     "The comparison is out of date.",
-                    "The application has changed since the comparison that this request confirms: do the dry run again.",
+                    "The application has changed since the comparison that this request confirms: \
+                     do the dry run again.",
                 ));
             }
+
             if self.read(State::protocol).supports(Feature::JobStories) {
                 story.comparison = rehearsal.of_job.unwrap_or_default();
-                let last = commands.pop();
-                commands.extend(last.map(|command| command.with_story(story)));
+                if let Some(last) = commands.pop() {
+                    commands.push(last.with_story(story));
+                }
             }
         }
+
         let mut outcome = Outcome::Done;
         for command in commands {
             outcome = self.send(command).await?;
@@ -112,12 +117,13 @@ impl Api {
     }
 
     async fn send(&self, command: Command) -> ApiResult<Outcome> {
-        // Other endpoints have no baselines.
+        // `BASELINES` is not set for endpoints without comparisons, so there is nothing to record for them.
         BASELINES
-            .try_with(|known| {
-                self.read(|state| Baseline::record(&mut known.borrow_mut(), state, &command));
+            .try_with(|baselines| {
+                self.read(|state| Baseline::record(&mut baselines.borrow_mut(), state, &command));
             })
             .unwrap_or_default();
+
         match Self::change_copy(|state| state.apply_next(&command, self.replica.now())) {
             Some(result) => Ok(result?),
             None => Ok(self.proposer.propose(command).await??),
@@ -128,12 +134,14 @@ impl Api {
 /// Answers a request with nothing but its plan and its comparison.
 pub(super) async fn dry_run(extract::State(api): extract::State<Arc<Api>>, request: Request, next: Next) -> Response {
     api.catch_up().await;
+
     let copy = RefCell::new(api.replica.copy().state);
     let handled = async { (compare(&api, request, next).await, STORY.with(RefCell::take)) };
     let ((response, comparison), story) = COPY.scope(copy, STORY.scope(RefCell::default(), handled)).await;
     let Some(comparison) = comparison else {
         return response;
     };
+
     axum::Json(DryRun {
         id: Some(comparison_id(&comparison)),
         comparison,
@@ -147,19 +155,25 @@ pub(super) async fn dry_run(extract::State(api): extract::State<Arc<Api>>, reque
 #[derive(Clone)]
 struct Compared(Vec<Difference>);
 
-/// Runs a real request on a copy of the state. Returns the points that it needs, the state after it, and its
-/// comparison; or else the response that refuses it.
-pub(super) async fn try_out(
-    api: &Api,
-    request: Request,
-    next: Next,
-) -> Result<(BTreeMap<ApplicationId, NeededPoint>, State, Vec<Difference>), Response> {
+/// What a real request would need and do.
+pub(super) struct TryOut {
+    /// The points to return to that the request needs.
+    pub(super) points: BTreeMap<ApplicationId, NeededPoint>,
+    /// The state after the request.
+    pub(super) after: State,
+    pub(super) comparison: Vec<Difference>,
+}
+
+/// Runs a real request on a copy of the state. The error is the response that refuses the request.
+pub(super) async fn try_out(api: &Api, request: Request, next: Next) -> Result<TryOut, Response> {
     let before = api.replica.copy().state;
     let copy = before.clone();
+
     let handled = TRY_OUT.scope((), async { (next.run(request).await, COPY.with(RefCell::take)) });
     let (mut response, after) = COPY.scope(RefCell::new(copy), STORY.scope(RefCell::default(), handled)).await;
+
     match response.extensions_mut().remove() {
-        Some(Compared(comparison)) => Ok((before.points_before(&after), after, comparison)),
+        Some(Compared(comparison)) => Ok(TryOut { points: before.points_before(&after), after, comparison }),
         None => Err(response),
     }
 }
@@ -174,12 +188,14 @@ pub(super) async fn report(
     let Some(comparison) = comparison else {
         return Ok(response);
     };
+
     let (mut parts, body) = response.into_parts();
     parts.extensions.insert(Compared(comparison.clone()));
     let bytes = to_bytes(body, usize::MAX).await.map_err(|error| Failure::internal("adding a comparison", &error))?;
     let Ok(Value::Object(mut members)) = serde_json::from_slice(&bytes) else {
         return Ok(Response::from_parts(parts, bytes.into()));
     };
+
     members.insert("comparison".to_owned(), json!(comparison));
     parts.headers.remove(http::header::CONTENT_LENGTH);
     Ok(Response::from_parts(parts, Value::Object(members).to_string().into()))
@@ -192,8 +208,10 @@ async fn compare(api: &Api, request: Request, next: Next) -> (Response, Option<V
     if !response.status().is_success() {
         return (response, None);
     }
+
     // Without a leader, only the written files are unknown.
     let reports = api.leader.node_reports().await.unwrap_or_default();
-    let comparison = api.read(|state| baselines.iter().flat_map(|one| one.compare(state, &reports)).collect());
+    let comparison =
+        api.read(|state| baselines.iter().flat_map(|baseline| baseline.compare(state, &reports)).collect());
     (response, Some(comparison))
 }

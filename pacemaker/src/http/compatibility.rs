@@ -1,6 +1,6 @@
 //! Adapts what the API stores and sends to pacemakers, hearts and routers that lack a [`Feature`].
 
-use common::api::RELEASE;
+use common::api::PROTOCOL_HEADER;
 use common::application::ShellScript;
 use common::assignment::Assignment;
 use common::protocol::{Feature, ProtocolVersion};
@@ -10,30 +10,32 @@ use http::HeaderMap;
 
 /// The protocol version of the program that sent a request.
 pub(super) fn protocol_of(request: &HeaderMap) -> ProtocolVersion {
-    ProtocolVersion::from_header(request.get(RELEASE).and_then(|value| value.to_str().ok()))
+    ProtocolVersion::from_header(request.get(PROTOCOL_HEADER).and_then(|value| value.to_str().ok()))
 }
 
 /// True for a request from a `pm` that lacks a feature. Other programs name no protocol version.
 pub(super) fn is_from_older_pm(request: &HeaderMap, feature: Feature) -> bool {
-    request.contains_key(RELEASE) && !protocol_of(request).supports(feature)
+    request.contains_key(PROTOCOL_HEADER) && !protocol_of(request).supports(feature)
 }
 
 /// An old heart ignores `shared_directories` and `keep`, but it runs scripts, and reports their output.
 const REFUSAL: &str =
     "echo 'the pm of this node is too old for shared directories and kept paths: upgrade it' >&2; exit 1";
 
-/// Makes every process with such directories fail at its start, if the heart that sent this request is too old.
+/// Makes processes with shared directories or kept paths fail to start, if the heart that sent the request is too old.
 pub(super) fn refuse_new_directories(assignment: &mut Assignment, request: &HeaderMap) {
     if protocol_of(request).supports(Feature::KeptPaths) {
         return;
     }
-    let instances = assignment.instances.iter_mut();
-    let instances = instances.map(|one| (one.keep.is_some() || !one.shared_directories.is_empty(), &mut one.startup));
-    let builds = assignment.builds.iter_mut();
-    let builds = builds.map(|one| (one.keep.is_some() || !one.shared_directories.is_empty(), &mut one.scripts));
-    for (is_too_new, scripts) in instances.chain(builds) {
-        if is_too_new {
-            *scripts = vec![ShellScript::single(REFUSAL)];
+
+    for instance in &mut assignment.instances {
+        if instance.keep.is_some() || !instance.shared_directories.is_empty() {
+            instance.startup = vec![ShellScript::single(REFUSAL)];
+        }
+    }
+    for build in &mut assignment.builds {
+        if build.keep.is_some() || !build.shared_directories.is_empty() {
+            build.scripts = vec![ShellScript::single(REFUSAL)];
         }
     }
 }

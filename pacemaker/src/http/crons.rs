@@ -39,7 +39,7 @@ pub(crate) fn endpoints() -> Vec<Route> {
 }
 
 async fn list(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<Vec<CronView>> {
-    all(&api, call.path)
+    crons_of(&api, call.path)
 }
 
 async fn add(api: Arc<Api>, call: Call<ApplicationId, NoQuery, NewCron>) -> ApiResult<()> {
@@ -49,25 +49,29 @@ async fn add(api: Arc<Api>, call: Call<ApplicationId, NoQuery, NewCron>) -> ApiR
         instance_type: call.body.instance_type,
         spec: Box::new(spec.map_err(|error| invalid(error.to_string()))?),
     });
-    api.submit(call.key.once(command)).await
+    api.submit(call.key.attach_to(command)).await
 }
 
 async fn remove(api: Arc<Api>, call: Call<ApplicationId, NoQuery, CronRequest>) -> ApiResult<()> {
-    let (application, cron) = (call.path, call.body.cron);
+    let application = call.path;
+    let cron = call.body.cron;
     let command = Command::RemoveCron(RemoveCron { application, cron });
-    api.submit(call.key.once(command)).await
+    api.submit(call.key.attach_to(command)).await
 }
 
 async fn runs(api: Arc<Api>, call: Call<ApplicationId, RunFilter>) -> ApiResult<Vec<CronRunView>> {
-    let (application, filter) = (call.path, call.query);
+    let application = call.path;
+    let filter = call.query;
     let cron = match &filter.cron {
         Some(text) => Some(find(&api, application, text)?),
         None => None,
     };
+
     let limit = list_length(filter.limit);
     let runs = api.read(|state| state.cron_runs(application, cron.as_ref(), filter.before, limit));
     if runs.is_empty() {
-        all(&api, application)?;
+        // This fails if the list is empty because the application does not exist.
+        crons_of(&api, application)?;
     }
     Ok(runs)
 }
@@ -80,7 +84,7 @@ async fn start(api: Arc<Api>, call: Call<ApplicationId, NoQuery, CronRequest>) -
     let application = call.path;
     let cron = find_newest(&api, application, &call.body.cron).await?;
     let command = Command::StartCronRun(StartCronRun { application, cron });
-    let Outcome::CronRun(run) = api.propose(call.key.once(command)).await? else {
+    let Outcome::CronRun(run) = api.propose(call.key.attach_to(command)).await? else {
         return Err(unexpected_outcome());
     };
     find_run(&api, run)
@@ -90,14 +94,14 @@ async fn suspend(api: Arc<Api>, call: Call<ApplicationId, NoQuery, CronRequest>)
     let application = call.path;
     let cron = find_newest(&api, application, &call.body.cron).await?;
     let command = Command::SuspendCron(SuspendCron { application, cron });
-    api.submit(call.key.once(command)).await
+    api.submit(call.key.attach_to(command)).await
 }
 
 async fn resume(api: Arc<Api>, call: Call<ApplicationId, NoQuery, CronRequest>) -> ApiResult<()> {
     let application = call.path;
     let cron = find_newest(&api, application, &call.body.cron).await?;
     let command = Command::ResumeCron(ResumeCron { application, cron });
-    api.submit(call.key.once(command)).await
+    api.submit(call.key.attach_to(command)).await
 }
 
 async fn log(
@@ -109,18 +113,21 @@ async fn log(
     let Some(node) = view.node else {
         return Ok(log_response(Vec::new(), query.after, view.state.is_final()));
     };
+
     let log = if node.0 == api.member {
         read(&api, run, query.after).await?
     } else {
         fetch(&api, node, run, query.after).await?
     };
+
     match log {
         Some(bytes) => Ok(log_response(bytes, query.after, view.state.is_final())),
         None if !view.state.is_final() => Ok(log_response(Vec::new(), query.after, false)),
         None => Err(Failure::not_found(
             "cron_log_not_found",
             format!(
-                "Run {run} has no log: it ended before an answer began, or pacemaker {node} deleted the log to make room. The run ended with: {}.",
+                "Run {run} has no log: it ended before an answer began, or pacemaker {node} deleted the log to make \
+                 room. The run ended with: {}.",
                 view.outcome
             ),
         )),
@@ -159,6 +166,7 @@ async fn fetch(api: &Api, node: NodeId, run: RunId, after: u64) -> ApiResult<Opt
             format!("The log of run {run} was on pacemaker {node}, which has left the cluster."),
         ));
     };
+
     let unreachable = |reason: String| {
         tracing::debug!(%run, node = node.0, reason, "could not fetch the log of a cron run");
         Failure::unavailable(
@@ -166,15 +174,20 @@ async fn fetch(api: &Api, node: NodeId, run: RunId, after: u64) -> ApiResult<Opt
             format!("The log of run {run} is on pacemaker {node}, which does not answer; try again when it runs."),
         )
     };
+
     let path = format!("{}?after={after}", cron_log_path(run));
-    let request = api.pacemakers.request(&peer, Method::GET, &path);
-    let request = request.map_err(|error| Failure::internal("making a client for a peer", &error))?;
-    let fetched = request.timeout(ANSWER_TIMEOUT).send().await;
-    let fetched = fetched.map_err(|error| unreachable(error_chain(&error)))?;
-    match fetched.status() {
+    let response = api
+        .pacemakers
+        .request(&peer, Method::GET, &path)
+        .map_err(|error| Failure::internal("making a client for a peer", &error))?
+        .timeout(ANSWER_TIMEOUT)
+        .send()
+        .await
+        .map_err(|error| unreachable(error_chain(&error)))?;
+
+    match response.status() {
         StatusCode::OK => {
-            let bytes = fetched.bytes().await;
-            let bytes = bytes.map_err(|error| unreachable(error_chain(&error)))?;
+            let bytes = response.bytes().await.map_err(|error| unreachable(error_chain(&error)))?;
             Ok(Some(bytes.to_vec()))
         }
         StatusCode::NOT_FOUND => Ok(None),
@@ -185,18 +198,20 @@ async fn fetch(api: &Api, node: NodeId, run: RunId, after: u64) -> ApiResult<Opt
 fn log_response(bytes: Vec<u8>, after: u64, is_end: bool) -> Response {
     let next = after.saturating_add(bytes.len() as u64);
     let mut response = bytes.into_response();
+
     let headers = response.headers_mut();
-    // The application's words: a browser must not take them for a page of ours.
+    // The application wrote this text, so a browser must not treat it as one of our pages.
     let text_plain = HeaderValue::from_static("text/plain; charset=utf-8");
     headers.insert(CONTENT_TYPE, text_plain);
     headers.insert(LOG_OFFSET, HeaderValue::from(next));
     if is_end {
         headers.insert(LOG_END, HeaderValue::from_static("true"));
     }
+
     response
 }
 
-fn all(api: &Api, application: ApplicationId) -> ApiResult<Vec<CronView>> {
+fn crons_of(api: &Api, application: ApplicationId) -> ApiResult<Vec<CronView>> {
     let wall_time = api.wall_clock.now();
     api.read(|state| state.crons(application, wall_time)).ok_or_else(|| no_application(application))
 }
@@ -214,16 +229,17 @@ async fn find_newest(api: &Api, application: ApplicationId, text: &str) -> ApiRe
 
 /// The cron that `text` names: `TYPE/NAME`, or a name that only one instance type has.
 fn find(api: &Api, application: ApplicationId, text: &str) -> ApiResult<CronKey> {
-    let found = api.read(|state| state.find_crons(application, text));
-    match &*found {
+    let matches = api.read(|state| state.find_crons(application, text));
+    match &*matches {
         [key] => Ok(key.clone()),
-        [one, other, ..] => Err(Failure::conflict(
+        [first, second, ..] => Err(Failure::conflict(
             "cron_ambiguous",
             "Several instance types have a cron with this name.",
-            format!("Several instance types have a cron with this name: use `{one}` or `{other}`."),
+            format!("Several instance types have a cron with this name: use `{first}` or `{second}`."),
         )),
         [] => {
-            all(api, application)?;
+            // This fails if the application itself does not exist.
+            crons_of(api, application)?;
             Err(Failure::not_found(
                 "cron_not_found",
                 format!("Application {application} has no cron `{text}`; `pm cron list` lists all."),

@@ -1,4 +1,7 @@
-//! Deployments. This gathers what needs IO, and [`State::derive_deployment`] decides everything else.
+//! The endpoints that deploy an application: from an upload, as a copy, or as a rebuild.
+//!
+//! Each endpoint builds a [`Submission`] and passes it to [`deploy`], so start reading there. This module gathers the
+//! facts that need IO, and [`State::derive_deployment`] decides everything else.
 
 mod request;
 
@@ -15,7 +18,7 @@ use common::protocol::Feature;
 use common::rights::UserRole;
 use common::secret::Secret;
 use pacemaker_core::State;
-use pacemaker_core::command::{Command, CommitPackage, Deployed, Outcome};
+use pacemaker_core::command::{Command, CommitPackage, DeployedSource, Outcome};
 use pacemaker_core::deployment::{
     CodeSource, DeploymentError, DeploymentOptions, DeploymentRequest, DerivedDeployment, ResolvedImages, Surroundings,
 };
@@ -29,11 +32,12 @@ use crate::http::authentication::Caller;
 use crate::http::compatibility::is_from_older_pm;
 use crate::http::endpoint::Call;
 use crate::http::error::{ApiResult, Failure};
-use crate::http::extract::Key;
+use crate::http::extract::IdempotencyKey;
 use crate::http::workspaces::unexpected_outcome;
 use crate::http::{Api, definitions, images, packages};
 
-/// How often to derive a deployment if concurrent changes, such as the autoscaler's, keep making it stale.
+/// The most attempts to derive and propose a deployment. Concurrent changes, such as the autoscaler's, can make a
+/// derived deployment stale.
 const ATTEMPTS: usize = 3;
 
 /// Deploys an uploaded source.
@@ -45,16 +49,23 @@ pub(crate) async fn create(api: Arc<Api>, call: Call<(), NoQuery, DeployRequest>
 
 /// Deploys the current version to another workspace, without building it again.
 pub(crate) async fn copy(api: Arc<Api>, call: Call<ApplicationId, NoQuery, CopyRequest>) -> ApiResult<JobStarted> {
-    let (id, body) = (call.path, call.body);
-    let source = if body.with_settings { CodeSource::PromotionWithSettings(id) } else { CodeSource::Promotion(id) };
+    let application = call.path;
+    let body = call.body;
+    let source = if body.with_settings {
+        CodeSource::PromotionWithSettings(application)
+    } else {
+        CodeSource::Promotion(application)
+    };
+
     let submission = Submission {
-        id: request::id_of(&("copy", id, &body))?,
+        id: request::id_of(&("copy", application, &body))?,
         workspace: body.workspace,
-        content: current(&api, id)?,
+        content: current_content(&api, application)?,
         options: DeploymentOptions { source, promote: true, ..DeploymentOptions::default() },
         plan: Vec::new(),
         confirms: body.confirms,
     };
+
     deploy(&api, &call.caller, call.key, submission).await
 }
 
@@ -63,11 +74,13 @@ pub(crate) async fn rebuild(
     api: Arc<Api>,
     call: Call<ApplicationId, NoQuery, RebuildRequest>,
 ) -> ApiResult<JobStarted> {
-    let (id, body) = (call.path, call.body);
+    let application = call.path;
+    let body = call.body;
+
     let submission = Submission {
-        id: request::id_of(&("rebuild", id, &body))?,
-        content: Deployed { package: None, ..current(&api, id)? },
-        workspace: api.read(|state| definitions::find(state, id).map(|(_, workspace)| workspace))?,
+        id: request::id_of(&("rebuild", application, &body))?,
+        content: DeployedSource { package: None, ..current_content(&api, application)? },
+        workspace: api.read(|state| definitions::find(state, application).map(|(_, workspace)| workspace))?,
         options: DeploymentOptions {
             source: if body.pull { CodeSource::Pull } else { CodeSource::Rebuild },
             promote: body.promote,
@@ -80,76 +93,103 @@ pub(crate) async fn rebuild(
         plan: Vec::new(),
         confirms: body.confirms,
     };
+
     deploy(&api, &call.caller, call.key, submission).await
 }
 
-fn current(api: &Api, application: ApplicationId) -> ApiResult<Deployed> {
+/// What was deployed as the application's current release.
+fn current_content(api: &Api, application: ApplicationId) -> ApiResult<DeployedSource> {
     api.read(|state| state.deployed(application)).ok_or_else(|| {
         let detail = "The application has no current release to deploy: promote a release, or deploy a new one first.";
         Failure::conflict("version_state", "The application has no current release.", detail)
     })
 }
 
-/// Checks a deployment, derives it, and proposes it.
-async fn deploy(api: &Api, caller: &Caller, key: Key, mut submission: Submission) -> ApiResult<JobStarted> {
+/// Checks a deployment, derives its commands from the state, and proposes them.
+async fn deploy(api: &Api, caller: &Caller, key: IdempotencyKey, mut submission: Submission) -> ApiResult<JobStarted> {
     let mut plan = std::mem::take(&mut submission.plan);
     let confirms = submission.confirms.take();
     let request = submission.complete(api).await?;
-    let (workspace, name) = (&request.workspace, &request.checked.spec.application);
+    let workspace = &request.workspace;
+    let name = &request.checked.spec.application;
+
     api.catch_up().await;
     api.read(|state| may_deploy(state, caller, workspace, name))?;
-    let repeated = api.read(|state| state.outcome_of(&key.scoped()?, &request.id).cloned());
-    if let Some(outcome) = repeated {
+
+    // A request that is repeated with the same idempotency key gets the job that it started the first time.
+    let earlier_outcome = api.read(|state| state.outcome_of(&key.scoped()?, &request.id).cloned());
+    if let Some(outcome) = earlier_outcome {
         return job_started(&outcome, Vec::new());
     }
-    check_source(api, caller, &request).await?;
-    let running = Api::change_copy(|state| state.set_aside_job(workspace, name)).flatten();
-    plan.extend(running.map(|job| {
-        PlanItem::notice(format!("job {job} is still running, so this compares with the release before it"))
-    }));
 
-    let (mut images, mut attempts) = (ResolvedImages::new(), 1);
+    check_source(api, caller, &request).await?;
+
+    // Only a dry run has a copy of the state. In the copy, a running job is set aside.
+    if let Some(job) = Api::change_copy(|state| state.set_aside_job(workspace, name)).flatten() {
+        plan.push(PlanItem::notice(format!("job {job} is still running, so this compares with the release before it")));
+    }
+
+    let mut images = ResolvedImages::new();
+    let mut attempts = 1;
     loop {
-        let DerivedDeployment { mut commands, notices, mut story } = derive(api, &request, &mut images).await?;
+        let DerivedDeployment { commands, notices, mut story } = derive(api, &request, &mut images).await?;
+        // The caller's plan comes before the decisions of the core.
         story.plan.splice(..0, plan.clone());
-        let last = commands.pop().map(|command| key.clone().once(command));
-        let earlier = commands.into_iter().map(|command| key.clone().without_key().once(command));
-        match api.propose_job(earlier.chain(last).collect(), story, confirms.as_ref()).await {
+
+        match api.propose_job(with_keys(commands, &key), story, confirms.as_ref()).await {
             Err(failure) if failure.is_stale() && attempts < ATTEMPTS => attempts += 1,
             outcome => return job_started(&outcome?, notices),
         }
+
+        // The state has changed since the deployment was derived, so the next attempt needs the newest state.
         api.catch_up().await;
     }
+}
+
+/// Adds the author and a key to each command. Only the last command, which begins the job, gets the client's
+/// idempotency key.
+fn with_keys(mut commands: Vec<Command>, key: &IdempotencyKey) -> Vec<Command> {
+    let last = commands.pop().map(|command| key.clone().attach_to(command));
+    commands.into_iter().map(|command| key.clone().without_key().attach_to(command)).chain(last).collect()
 }
 
 /// Refuses a source that the caller must upload first, or whose upload would be in vain. A dry run needs no upload.
 async fn check_source(api: &Api, caller: &Caller, request: &DeploymentRequest) -> ApiResult<()> {
     let source = &request.content.source;
     api.read(|state| state.check_before_upload(source, &request.checked.spec))?;
-    // A request that only leads to the upload must not use up an approval.
-    if !is_dry_run() || is_try_out() {
+
+    // A try-out checks the source too: a request that only leads to the upload must not use up an approval.
+    let must_be_uploaded = !is_dry_run() || is_try_out();
+    if must_be_uploaded {
         packages::check_usable(api, caller, source).await?;
     } else if !api.read(|state| state.has_package(source)) {
+        // The dry run continues as if the source had been uploaded. This only changes its copy of the state.
         let package = PackageReference { digest: source.clone(), size: 1 };
         api.propose(Command::CommitPackage(CommitPackage { package })).await?;
     }
+
     Ok(())
 }
 
-/// Derives a deployment from the state as it is now, and looks up the images that this asks for.
+/// Derives a deployment from the state as it is now, and looks up the images that the core asks for.
+/// They are added to `images`, so that another attempt does not look them up again.
 async fn derive(api: &Api, request: &DeploymentRequest, images: &mut ResolvedImages) -> ApiResult<DerivedDeployment> {
-    // Without a leader, the proposal fails with the better message.
+    // Without a leader there are no reports. That error is ignored, because the proposal fails with a better message.
     let reports = &api.reports().await.unwrap_or_default();
+
     loop {
         let derived = api.read(|state| {
             let open = &|name: &str, Sealed(sealed): &Sealed| api.context.sealer.open(name, sealed).ok();
             state.derive_deployment(request, Surroundings { reports, images, open })
         });
+
         match derived {
             Ok(derived) => return Ok(derived),
             Err(DeploymentError::ImagesNeeded(lookups)) => {
-                let found = Box::pin(look_up(&api.context, &request.workspace, lookups, &BTreeSet::new())).await;
-                images.extend(found.map_err(|error| images::refusal(&error))?);
+                let resolved = Box::pin(look_up(&api.context, &request.workspace, lookups, &BTreeSet::new()))
+                    .await
+                    .map_err(|error| images::refusal(&error))?;
+                images.extend(resolved);
             }
             Err(DeploymentError::Refused(rejection)) => return Err(rejection.into()),
             Err(DeploymentError::Volumes(error)) => return Err(images::refusal(&error)),
@@ -167,21 +207,25 @@ pub(crate) fn may_deploy(
     workspace: &WorkspaceStub,
     name: &ApplicationName,
 ) -> ApiResult<()> {
-    let scope = state.deployment_scope(workspace, name);
-    if caller.has_role(state, UserRole::Developer, scope.unwrap_or(Scope::Cluster)) {
+    let scope = state.deployment_scope(workspace, name).unwrap_or(Scope::Cluster);
+    if caller.has_role(state, UserRole::Developer, scope) {
         return Ok(());
     }
-    // This does not reveal whether the application exists.
+
+    // The message does not reveal whether the application exists.
     Err(Failure::token_forbids(format!(
         "To deploy `{name}` to workspace `{workspace}`, you need the role `developer` for one of them."
     )))
 }
 
-/// The key that signs requests of the application's crons, if this is its first deployment; see
-/// [`Sealer::cron_key`](crate::auth::sealing::Sealer::cron_key).
+/// Generates a key that signs the requests of an application's crons. Only the first deployment uses it.
+///
+/// Upper case marks it as a seed, from which [`Sealer::cron_key`](crate::auth::sealing::Sealer::cron_key) derives the
+/// real key.
 pub(super) fn cron_key(is_seed: bool) -> ApiResult<Secret> {
     let mut bytes = [0; 32];
     getrandom::fill(&mut bytes).map_err(|error| Failure::internal("making a key", &error))?;
+
     let mut digits: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
     if is_seed {
         digits.make_ascii_uppercase();
@@ -189,7 +233,7 @@ pub(super) fn cron_key(is_seed: bool) -> ApiResult<Secret> {
     Ok(Secret::new(digits))
 }
 
-/// The answer to a command that started a job.
+/// The response to a command that started a job.
 pub(crate) fn job_started(outcome: &Outcome, notices: Vec<Notice>) -> ApiResult<JobStarted> {
     let &Outcome::Job { job, application, version } = outcome else {
         return Err(unexpected_outcome());

@@ -20,19 +20,23 @@ pub(crate) fn endpoints() -> Vec<Route> {
 
 async fn list(api: Arc<Api>, _: Call) -> ApiResult<Vec<DnsZoneView>> {
     Ok(api.read(|state| {
-        let zones = state.certificates().zones.iter();
-        let views =
-            zones.map(|(name, zone)| DnsZoneView { zone: name.clone(), provider: zone.provider.name().to_owned() });
-        views.collect()
+        state
+            .certificates()
+            .zones
+            .iter()
+            .map(|(name, zone)| DnsZoneView { zone: name.clone(), provider: zone.provider.name().to_owned() })
+            .collect()
     }))
 }
 
 async fn set(api: Arc<Api>, call: Call<HostPattern, NoQuery, DnsZoneRequest>) -> ApiResult<()> {
-    let (name, sealer) = (call.path, &api.context.sealer);
+    let name = call.path;
+    let sealer = &api.context.sealer;
     if name.is_wildcard() {
         let reason = "Name the zone without `*.`, as the provider lists it.";
         return Err(Failure::bad_request("zone_invalid", reason));
     }
+
     let zone = DnsZone {
         provider: call.body.provider,
         secret: sealer.seal(SECRET, call.body.secret.reveal().trim()),
@@ -40,17 +44,18 @@ async fn set(api: Arc<Api>, call: Call<HostPattern, NoQuery, DnsZoneRequest>) ->
     };
     let check = async { Zone::open(name.as_str(), &zone, sealer)?.probe().await };
     check.await.map_err(|error| {
-        let (status, title) = (StatusCode::UNPROCESSABLE_ENTITY, "The zone cannot be used.");
+        let status = StatusCode::UNPROCESSABLE_ENTITY;
+        let title = "The zone cannot be used.";
         let reason = format!("Could not create and remove a test record at {error}.");
         Failure::new(status, "zone_unusable", title, reason)
     })?;
-    let zone = Some(zone);
-    let command = Command::SetDnsZone(SetDnsZone { name, zone });
-    api.submit(call.key.once(command)).await
+
+    let command = Command::SetDnsZone(SetDnsZone { name, zone: Some(zone) });
+    api.submit(call.key.attach_to(command)).await
 }
 
 async fn remove(api: Arc<Api>, call: Call<HostPattern>) -> ApiResult<()> {
     let name = call.path;
     let command = Command::SetDnsZone(SetDnsZone { name, zone: None });
-    api.submit(call.key.once(command)).await
+    api.submit(call.key.attach_to(command)).await
 }

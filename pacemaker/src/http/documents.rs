@@ -15,7 +15,7 @@ use pacemaker_core::records::users::Scope;
 
 use super::Api;
 use super::authentication::Caller;
-use super::definitions::{check_scrub, defined, invalid, propose};
+use super::definitions::{check_scrub, invalid, propose, to_response};
 use super::deployments::may_deploy;
 use super::endpoint::{Call, Route, typed};
 use super::error::ApiResult;
@@ -26,57 +26,70 @@ pub(crate) fn endpoints() -> Vec<Route> {
 
 /// The applications for which the caller is a developer, without managed servers.
 fn readable<'a>(state: &'a State, caller: &'a Caller) -> impl Iterator<Item = &'a Application> {
-    state
-        .applications()
-        .values()
-        .filter(|one| one.serves.is_none() && caller.has_role(state, UserRole::Developer, Scope::Application(one.id)))
+    state.applications().values().filter(|application| {
+        application.serves.is_none() && caller.has_role(state, UserRole::Developer, Scope::Application(application.id))
+    })
 }
 
 async fn export(api: Arc<Api>, call: Call<(), ApplicationFilter>) -> ApiResult<Document> {
     let ApplicationFilter { workspace, name } = call.query;
     let workspace = workspace.ok_or_else(|| invalid("The parameter `workspace` is missing."))?;
+
     api.read(|state| {
         let scope = state.workspace_scope(&workspace);
-        let chosen = readable(state, &call.caller).filter(|one| {
-            scope == Some(Scope::Workspace(one.workspace)) && name.as_ref().is_none_or(|name| one.name.is_same(name))
-        });
-        Ok(Document { applications: chosen.map(|one| (one.name.clone(), state.definition_of(one).export())).collect() })
+        let applications = readable(state, &call.caller)
+            .filter(|application| scope == Some(Scope::Workspace(application.workspace)))
+            .filter(|application| name.as_ref().is_none_or(|name| application.name.is_same(name)))
+            .map(|application| (application.name.clone(), state.definition_of(application).export()))
+            .collect();
+        Ok(Document { applications })
     })
 }
 
-/// Reads all definitions before it changes any. Repeating the request completes one that has failed halfway.
+/// Reads all definitions before it changes any. If a request fails halfway, repeating it applies the rest.
 async fn apply(api: Arc<Api>, call: Call<(), NoQuery, ApplyRequest>) -> ApiResult<Defined> {
     api.catch_up().await;
-    let names = call.body.document.applications.keys();
-    let commands: Vec<Define> =
-        names.map(|name| api.read(|state| derive(state, &call.caller, &call.body, name))).collect::<ApiResult<_>>()?;
+    let commands: Vec<Define> = call
+        .body
+        .document
+        .applications
+        .keys()
+        .map(|name| api.read(|state| derive(state, &call.caller, &call.body, name)))
+        .collect::<ApiResult<_>>()?;
+
     let mut jobs = Vec::new();
     for define in commands {
-        jobs.extend(defined(&propose(&api, call.key.clone().without_key(), define).await?).jobs);
+        let outcome = propose(&api, call.key.clone().without_key(), define).await?;
+        jobs.extend(to_response(&outcome).jobs);
     }
     Ok(Defined { jobs })
 }
 
 fn derive(state: &State, caller: &Caller, request: &ApplyRequest, name: &ApplicationName) -> ApiResult<Define> {
-    let (workspace, document) = (&request.workspace, request.document.applications[name].clone());
+    let workspace = &request.workspace;
+    let document = request.document.applications[name].clone();
     may_deploy(state, caller, workspace, name)?;
+
     let mut wanted = state.definition(workspace, name);
     if let Some(id) = &document.code
         && wanted.code.as_ref().is_none_or(|code| code.id() != *id)
     {
-        let releases = readable(state, caller)
-            .filter(|one| one.name.is_same(name.as_str()))
-            .flat_map(|one| one.versions.values().rev());
-        let found = releases.map(Version::code).find(|code| code.package.is_some() && code.id() == *id);
-        wanted.code = Some(found.ok_or_else(|| {
-            invalid(format!("No release of `{name}` has the code {id:.16}: deploy it, or leave out `code`."))
-        })?);
+        let code = readable(state, caller)
+            .filter(|application| application.name.is_same(name.as_str()))
+            .flat_map(|application| application.versions.values().rev())
+            .map(Version::code)
+            .find(|code| code.package.is_some() && code.id() == *id)
+            .ok_or_else(|| {
+                invalid(format!("No release of `{name}` has the code {id:.16}: deploy it, or leave out `code`."))
+            })?;
+        wanted.code = Some(code);
     }
+
     let unmentioned = if request.prune { Unmentioned::Prune } else { Unmentioned::Keep };
-    let define =
-        wanted.applied(document, unmentioned).and_then(|wanted| state.define(workspace, name, wanted, Operation::Edit));
-    let define =
-        define.map_err(|rejection| Rejection { message: format!("`{name}`: {}", rejection.message), ..rejection })?;
+    let define = wanted
+        .applied(document, unmentioned)
+        .and_then(|wanted| state.define(workspace, name, wanted, Operation::Edit))
+        .map_err(|rejection| Rejection { message: format!("`{name}`: {}", rejection.message), ..rejection })?;
     check_scrub(state, caller, &define)?;
     Ok(define)
 }

@@ -25,8 +25,7 @@ async fn list(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<Vec<DomainV
 }
 
 fn find(api: &Api, application: ApplicationId) -> ApiResult<Vec<DomainView>> {
-    let domains = api.read(|state| state.domains_view(application));
-    domains.ok_or_else(|| {
+    api.read(|state| state.domains_view(application)).ok_or_else(|| {
         let reason = format!("There is no application {application}.");
         Failure::not_found("application_not_found", reason)
     })
@@ -40,51 +39,56 @@ async fn add(api: Arc<Api>, call: Call<(ApplicationId, HostPattern), NoQuery, Ad
         instance_type: call.body.instance_type,
         redirect_to: call.body.redirect_to,
     });
-    api.submit(call.key.once(command)).await
+    api.submit(call.key.attach_to(command)).await
 }
 
 async fn remove(api: Arc<Api>, call: Call<(ApplicationId, HostPattern)>) -> ApiResult<()> {
     let (application, name) = call.path;
     let command = Command::RemoveDomain(RemoveDomain { application, name });
-    api.submit(call.key.once(command)).await
+    api.submit(call.key.attach_to(command)).await
 }
 
 async fn check(api: Arc<Api>, call: Call<(ApplicationId, HostPattern)>) -> ApiResult<DomainChecked> {
     let (application, name) = call.path;
     let name = name.as_str();
-    // It may have been added a moment ago, through another pacemaker.
+
+    // The domain may have been added a moment ago, through another pacemaker.
     api.proposer.barrier().await?;
     // Only domains that were added are checked, so that callers cannot make this cluster look up other names.
-    let mut domains = find(&api, application)?.into_iter();
-    let Some(domain) = domains.find(|one| one.name == name) else {
+    let Some(domain) = find(&api, application)?.into_iter().find(|domain| domain.name == name) else {
         let reason = format!("The application has no domain `{name}`.");
         return Err(Failure::not_found("domain_not_found", reason));
     };
     if domain.is_unanswered {
         return Ok(DomainChecked { addresses: Vec::new(), routers: Vec::new(), missing: domain.failure });
     }
+
     let (cluster, port, routers) = api.read(|state| {
         let port = match &state.certificates().authority {
             Some(Authority::Acme(acme)) => acme.port,
             Some(Authority::Own(_)) | None => HTTP_PORT,
         };
-        let cluster = state.cluster().map(|(id, _)| id.to_owned());
+        let cluster = state.cluster().map(|cluster| cluster.id.to_owned());
         (cluster.unwrap_or_default(), port, state.router_addresses())
     });
-    let ports = api.read(|state| state.router_ports(api.routers)).http;
+    let router_port = api.read(|state| state.router_ports(api.routers)).http;
+
     // A lookup can take ten seconds, so clients would not wait for two in a row.
-    let (found, is_at_other_port) = tokio::join!(resolve(name, port, &cluster), async {
-        ports != port && matches!(resolve(name, ports, &cluster).await.resolution, Resolution::Here(_))
+    let (lookup, is_at_other_port) = tokio::join!(resolve(name, port, &cluster), async {
+        router_port != port && matches!(resolve(name, router_port, &cluster).await.resolution, Resolution::Here(_))
     });
-    let mut missing = found.missing(name, port, &routers);
+
+    let mut missing = lookup.missing(name, port, &routers);
     if missing.is_some() && is_at_other_port {
         missing = Some(format!(
-            "`{name}` leads to a router that listens on port {ports}, but browsers use port {port}: set `router_port: {port}` in paasmaker.yml, or put a proxy in front"
+            "`{name}` leads to a router that listens on port {router_port}, but browsers use port {port}: \
+             set `router_port: {port}` in paasmaker.yml, or put a proxy in front"
         ));
     }
+
     Ok(DomainChecked {
-        addresses: found.addresses,
-        routers: missing.as_ref().map_or_else(Vec::new, |_| routers),
+        addresses: lookup.addresses,
+        routers: if missing.is_some() { routers } else { Vec::new() },
         missing,
     })
 }

@@ -1,14 +1,14 @@
 //! Connects the endpoints that [`common::api`] declares with their handlers.
 //!
-//! A [`typed`] handler gets its input parsed and checked, and returns its output, in the declared types; others do not
-//! compile. A [`raw`] handler speaks HTTP itself: it streams, waits or upgrades.
+//! A [`typed`] handler gets its input parsed and checked, and returns its output, in the declared types. A handler with
+//! other types does not compile. A [`raw`] handler speaks HTTP itself: it streams, waits or upgrades.
 
 use std::sync::Arc;
 
 use axum::extract::{DefaultBodyLimit, FromRequest as _, FromRequestParts as _, Request, State};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::{MethodFilter, MethodRouter, on};
-use common::api::{self, Access, AnyJson, Content, Endpoint, Form, Method, Octets, Text, Watch};
+use common::api::{self, Access, AnyJson, Content, Endpoint, Form, Method, Octets, RequestHeader, Text, Watch};
 use futures_util::future::BoxFuture;
 use http::{HeaderMap, StatusCode};
 use pacemaker_console::LocalRead;
@@ -18,9 +18,9 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::http::Api;
-use crate::http::authentication::{Caller, Sender};
+use crate::http::authentication::{Caller, ClientAddress};
 use crate::http::error::{ApiResult, Failure};
-use crate::http::extract::{Json, Key, Path, Query};
+use crate::http::extract::{IdempotencyKey, Json, Path, Query};
 
 /// An endpoint and its handler.
 #[derive(Debug)]
@@ -50,7 +50,7 @@ pub(crate) struct EndpointDeclaration {
     pub(crate) is_compared: bool,
     pub(crate) waits: bool,
     pub(crate) takes_key: bool,
-    pub(crate) headers: &'static [(&'static str, bool)],
+    pub(crate) headers: &'static [RequestHeader],
     /// The query parameters, as the properties of an object.
     pub(crate) query: fn(&mut SchemaGenerator) -> Schema,
     pub(crate) body: BodyShape,
@@ -58,7 +58,7 @@ pub(crate) struct EndpointDeclaration {
 }
 
 impl EndpointDeclaration {
-    /// Its policy for protected applications. By default, a request waits for an approver.
+    /// The endpoint's policy for protected applications. By default, a request waits for an approver.
     pub(crate) fn policy(&self) -> Policy {
         Policy::declared(self.method, self.path, self.access).unwrap_or(Policy::Waits(Subject::Cluster))
     }
@@ -129,7 +129,7 @@ impl EndpointDeclaration {
         let mut responses = vec![ResponseSpec {
             status: endpoint.status,
             body: A::SHAPE,
-            headers: endpoint.answer_headers,
+            headers: endpoint.response_headers,
             description: None,
         }];
         if A::IS_OPTIONAL {
@@ -150,6 +150,7 @@ impl EndpointDeclaration {
             headers: other.headers,
             description: Some(other.meaning),
         }));
+
         Self {
             method: endpoint.method.as_str(),
             path: endpoint.path,
@@ -169,7 +170,7 @@ impl EndpointDeclaration {
 
     /// True if `after` says what the client has, and the answer waits for something newer.
     pub(crate) fn is_watch(&self) -> bool {
-        self.waits && self.responses.iter().any(|reply| reply.status == 204)
+        self.waits && self.responses.iter().any(|response| response.status == 204)
     }
 }
 
@@ -183,8 +184,8 @@ pub(crate) struct Call<P = (), Q = api::NoQuery, B = ()> {
     pub(crate) body: B,
     pub(crate) caller: Caller,
     /// The address that the request comes from.
-    pub(crate) sender: Sender,
-    pub(crate) key: Key,
+    pub(crate) sender: ClientAddress,
+    pub(crate) key: IdempotencyKey,
     pub(crate) headers: HeaderMap,
     /// True if the request is answered from the local state, without asking the leader.
     pub(crate) is_local_read: bool,
@@ -234,14 +235,14 @@ where
     H: Fn(Arc<Api>, Call<P, Q, B::Value>) -> F + Clone + Send + Sync + 'static,
     F: Future<Output = ApiResult<A::Value>> + Send + 'static,
 {
-    let answer: ErasedHandler = Arc::new(move |api, request| {
+    let erased_handler: ErasedHandler = Arc::new(move |api, request| {
         let handler = handler.clone();
         Box::pin(async move {
-            let call = read::<P, Q, B>(request, endpoint.takes_key).await?;
+            let call = read_call::<P, Q, B>(request, endpoint.takes_key).await?;
             handler(api, call).await.map(A::write)
         })
     });
-    raw(endpoint, serve(endpoint.method, endpoint.status, answer))
+    raw(endpoint, serve(endpoint.method, endpoint.status, erased_handler))
 }
 
 /// A typed handler without its types, so that axum's code is compiled once, and not for each endpoint.
@@ -250,16 +251,18 @@ type ErasedHandler = Arc<dyn Fn(Arc<Api>, Request) -> BoxFuture<'static, ApiResu
 fn serve(method: Method, status: u16, handler: ErasedHandler) -> MethodRouter<Arc<Api>> {
     let status = StatusCode::from_u16(status).unwrap_or_default();
     let answer = move |State(api): State<Arc<Api>>, caller: Caller, request: Request| async move {
-        let mut response = handler(Arc::clone(&api), request)
-            .await
-            .map_err(|failure| api.read(|state| failure.for_caller(&caller, state)))?;
+        let outcome = handler(Arc::clone(&api), request).await;
+        let mut response = match outcome {
+            Ok(response) => response,
+            Err(failure) => return Err(api.read(|state| failure.for_caller(&caller, state))),
+        };
         *response.status_mut() = status;
         Ok::<Response, Failure>(response)
     };
-    on(filter(method), answer)
+    on(method_filter(method), answer)
 }
 
-async fn read<P, Q, B>(request: Request, takes_key: bool) -> ApiResult<Call<P, Q, B::Value>>
+async fn read_call<P, Q, B>(request: Request, takes_key: bool) -> ApiResult<Call<P, Q, B::Value>>
 where
     P: DeserializeOwned + Send,
     Q: DeserializeOwned,
@@ -269,10 +272,12 @@ where
     let Path(path) = Path::from_request_parts(&mut parts, &()).await?;
     let Query(query) = Query::from_request_parts(&mut parts, &()).await?;
     let caller = Caller::from_request_parts(&mut parts, &()).await?;
-    let key = if takes_key { Key::from_request_parts(&mut parts, &()).await? } else { Key::default() };
+    let key =
+        if takes_key { IdempotencyKey::from_request_parts(&mut parts, &()).await? } else { IdempotencyKey::default() };
     let sender = parts.extensions.get().copied().unwrap_or_default();
     let headers = parts.headers.clone();
     let is_local_read = parts.extensions.get::<LocalRead>().is_some();
+
     Ok(Call {
         path,
         query,
@@ -293,7 +298,7 @@ pub(crate) fn raw<P, Q: JsonSchema, B: BodyFormat, A: BodyFormat>(
     Route { declared: EndpointDeclaration::of(endpoint), handler }
 }
 
-fn filter(method: Method) -> MethodFilter {
+fn method_filter(method: Method) -> MethodFilter {
     match method {
         Method::Head => MethodFilter::HEAD,
         Method::Get => MethodFilter::GET,

@@ -28,7 +28,7 @@ pub(crate) struct Failure {
 pub(crate) type ApiResult<T> = Result<T, Failure>;
 
 impl Failure {
-    /// A failure with these words; `detail` may be empty.
+    /// A failure with this status, code and text; `detail` may be empty.
     pub(crate) fn new(status: StatusCode, code: &str, title: &str, detail: impl Into<String>) -> Self {
         Self {
             problem: Box::new(Problem::new(status.as_u16(), code, title, detail)),
@@ -39,9 +39,10 @@ impl Failure {
 
     /// Names the application that is in the way, if the caller may see it.
     pub(crate) fn for_caller(mut self, caller: &Caller, state: &State) -> Self {
-        let other = self.other.take().map(Scope::Application);
-        let seen = other.filter(|other| caller.has_role(state, UserRole::Viewer, *other));
-        if let Some((Some(workspace), Some(name))) = seen.map(|one| state.scope_names(one)) {
+        if let Some(scope) = self.other.take().map(Scope::Application)
+            && caller.has_role(state, UserRole::Viewer, scope)
+            && let (Some(workspace), Some(name)) = state.scope_names(scope)
+        {
             let detail = &mut self.problem.detail;
             detail.push_str(&format!(" (the other application is `{name}` in workspace `{workspace}`)"));
         }
@@ -70,9 +71,11 @@ impl Failure {
         self
     }
 
-    /// The same with a text, unless it has characters that no header may have.
+    /// Adds a header with a text, unless the text has characters that no header may have.
     pub(crate) fn with_text_header(mut self, name: HeaderName, text: &str) -> Self {
-        self.headers.extend(HeaderValue::try_from(text).map(|value| (name, value)));
+        if let Ok(value) = HeaderValue::try_from(text) {
+            self.headers.append(name, value);
+        }
         self
     }
 
@@ -172,6 +175,7 @@ impl Failure {
         let omit_title = detail.starts_with(char::is_lowercase);
         let title = if omit_title { "" } else { title.as_str() };
         let text = format!("{title} {detail}\n").trim_start().to_owned();
+
         let mut response = self.into_response();
         let headers = response.headers_mut();
         headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
@@ -222,7 +226,8 @@ impl From<ProposeError> for Failure {
             }
             ProposeError::OutcomeUnknown => Self::unavailable(
                 "outcome_unknown",
-                "The leader changed during the request, so the change may or may not have been made. Check that before you try again.",
+                "The leader changed during the request, so the change may or may not have been made. \
+                 Check that before you try again.",
             ),
             ProposeError::DiskFull => Self::storage_full("The change"),
             ProposeError::Membership(_) => Self::unavailable("group_busy", error.to_string()),
@@ -230,7 +235,8 @@ impl From<ProposeError> for Failure {
                 tracing::error!(error = %error_chain(&error), "a proposal failed");
                 Self::unavailable(
                     "log_failed",
-                    "The pacemaker's replicated log failed, so it is restarting. The change may have been made. Check that before you try again.",
+                    "The pacemaker's replicated log failed, so it is restarting. The change may have been made. \
+                     Check that before you try again.",
                 )
             }
         }
@@ -265,7 +271,7 @@ fn describe(code: RejectionCode) -> (StatusCode, &'static str) {
         RejectionCode::PersonNotFound => (NOT_FOUND, "There is no such user."),
         RejectionCode::LoginRefused => (StatusCode::UNAUTHORIZED, "The login was refused."),
         RejectionCode::TokenNotFound => (NOT_FOUND, "There is no such token."),
-        RejectionCode::ReleaseNotInForce => (CONFLICT, "Not every pacemaker supports this yet."),
+        RejectionCode::ProtocolNotActive => (CONFLICT, "Not every pacemaker supports this yet."),
         RejectionCode::OnlyCopy => (CONFLICT, "The node has the only copy of some data."),
         RejectionCode::DataLost => (CONFLICT, "The data of a service is missing."),
         RejectionCode::Invalid => (INVALID, "A value is not allowed."),

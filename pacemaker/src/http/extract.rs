@@ -86,6 +86,7 @@ fn describe_error(error: &JsonRejection) -> String {
     if matches!(error, JsonRejection::JsonSyntaxError(_)) {
         return "The body is not valid JSON.".to_owned();
     }
+
     let mut location = None;
     let mut cause = error.source();
     while let Some(error) = cause {
@@ -94,6 +95,7 @@ fn describe_error(error: &JsonRejection) -> String {
         }
         cause = error.source();
     }
+
     let location = location.map_or_else(|| "The body".to_owned(), |path| format!("`{path}` in the body"));
     format!("{location} is incomplete or has a value that is not valid; /v1/openapi.json has its schema.")
 }
@@ -142,14 +144,14 @@ pub(crate) fn list_length(requested: Option<u64>) -> usize {
 
 /// The `Idempotency-Key`, if the client gave one, and the caller.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Key {
+pub(crate) struct IdempotencyKey {
     client_key: Option<String>,
     by: Option<Author>,
-    /// Separates the caller's keys from those of others.
+    /// Separates the caller's keys from the keys of other callers.
     token: Option<TokenId>,
 }
 
-impl Key {
+impl IdempotencyKey {
     /// The key as the client gave it.
     pub(crate) fn text(&self) -> Option<&str> {
         self.client_key.as_deref()
@@ -160,7 +162,7 @@ impl Key {
         Self { client_key: None, ..self }
     }
 
-    /// The client's key as the state stores it, apart from those of other tokens.
+    /// The client's key as the state stores it. It is combined with the token, so that different callers cannot clash.
     pub(crate) fn scoped(&self) -> Option<String> {
         let key = self.client_key.as_ref()?;
         Some(match self.token {
@@ -170,7 +172,7 @@ impl Key {
     }
 
     /// Adds the author and a key, under which the command takes effect only once.
-    pub(crate) fn once(self, command: Command) -> Command {
+    pub(crate) fn attach_to(self, command: Command) -> Command {
         let key = self.scoped().or_else(|| {
             // A command can only carry its author together with a key.
             self.by.as_ref()?;
@@ -183,7 +185,7 @@ impl Key {
     }
 }
 
-impl<S: Send + Sync> FromRequestParts<S> for Key {
+impl<S: Send + Sync> FromRequestParts<S> for IdempotencyKey {
     type Rejection = Failure;
 
     async fn from_request_parts(parts: &mut Parts, _state: &S) -> Result<Self, Failure> {
@@ -192,6 +194,7 @@ impl<S: Send + Sync> FromRequestParts<S> for Key {
         let Some(value) = parts.headers.get(IDEMPOTENCY_KEY) else {
             return Ok(Self { client_key: None, by, token });
         };
+
         match value.to_str() {
             Ok(key) if !key.is_empty() && key.len() <= KEY_MAX_CHARACTERS => {
                 Ok(Self { client_key: Some(key.to_owned()), by, token })

@@ -26,14 +26,16 @@ pub(super) struct ReadBarrier {
 }
 
 /// Waits until everything that was acknowledged anywhere has been applied here, and passes the request on.
-pub(super) async fn middleware(State(fresh): State<ReadBarrier>, request: Request, next: Next) -> Response {
-    // A watching client says what it has, and never gets anything older.
+pub(super) async fn middleware(State(barrier): State<ReadBarrier>, request: Request, next: Next) -> Response {
+    // A watching client says which state it has, and never gets an older state.
     let has_cursor = request.uri().query().is_some_and(has_after_param);
+    let is_watching = barrier.is_watch && has_cursor;
     let is_open_page = request.extensions().get::<LocalRead>().is_some();
-    if request.method() != Method::GET || is_open_page || fresh.is_watch && has_cursor {
+    if request.method() != Method::GET || is_open_page || is_watching {
         return next.run(request).await;
     }
-    let confirmed = tokio::time::timeout(TIMEOUT, fresh.api.proposer.barrier()).await;
+
+    let confirmed = tokio::time::timeout(TIMEOUT, barrier.api.proposer.barrier()).await;
     let mut response = next.run(request).await;
     if !matches!(confirmed, Ok(Ok(()))) {
         let value = HeaderValue::from_static("no leader confirmed that this is the newest state");

@@ -21,7 +21,7 @@ use http::header::{AUTHORIZATION, CACHE_CONTROL, CONTENT_TYPE};
 use http::{HeaderMap, StatusCode};
 
 use crate::http::Api;
-use crate::http::authentication::{Caller, secret_of};
+use crate::http::authentication::{AcceptedSchemes, Caller, secret_of};
 use crate::http::deployments::may_deploy;
 use crate::http::endpoint::{Route, raw};
 use crate::http::error::{ApiResult, Failure};
@@ -40,7 +40,7 @@ pub(crate) fn endpoints() -> Vec<Route> {
 async fn references(
     State(api): State<Arc<Api>>,
     caller: Caller,
-    Path(target): Path<(WorkspaceStub, String)>,
+    Path((workspace, name)): Path<(WorkspaceStub, String)>,
     Query(query): Query<ServiceQuery>,
     headers: HeaderMap,
 ) -> Response {
@@ -52,34 +52,41 @@ async fn references(
                 "Fetch the source from where it was pushed.",
             ));
         }
-        let mut task = task(&api, &caller, PushTarget { workspace: target.0, name: target.1 }, &headers)?;
+
+        let mut task = task(&api, &caller, PushTarget { workspace, name }, &headers)?;
         task.arguments.push("--advertise".to_owned());
-        let mut action = api.one_offs.run_task(task, stream::empty()).await?;
-        let first = first_chunk(&mut action).await?;
+
+        let mut running_task = api.one_offs.run_task(task, stream::empty()).await?;
+        let first = first_chunk(&mut running_task).await?;
         let greeting = stream::iter([GREETING.into(), first]);
-        Ok(git_response("advertisement", greeting.chain(rest(action))))
+        Ok(git_response("advertisement", greeting.chain(rest(running_task))))
     };
+
     handler.await.unwrap_or_else(Failure::for_git)
 }
 
 async fn receive(
     State(api): State<Arc<Api>>,
     caller: Caller,
-    Path(target): Path<(WorkspaceStub, String)>,
+    Path((workspace, name)): Path<(WorkspaceStub, String)>,
     request: Request,
 ) -> Response {
     let handler = async {
         let (parts, body) = request.into_parts();
-        let task = task(&api, &caller, PushTarget { workspace: target.0, name: target.1 }, &parts.headers)?;
+        let task = task(&api, &caller, PushTarget { workspace, name }, &parts.headers)?;
+
         // If the body breaks off, the pack is incomplete, which git notices.
-        let chunks = body.into_data_stream();
-        let chunks = chunks.take_while(|piece| std::future::ready(piece.is_ok()));
-        let chunks = chunks.filter_map(|piece| std::future::ready(piece.ok()));
-        let mut action = api.one_offs.run_task(task, chunks).await?;
-        let first = first_chunk(&mut action).await?;
-        let all = stream::iter([first]).chain(rest(action));
-        Ok(git_response("result", all))
+        let chunks = body
+            .into_data_stream()
+            .take_while(|chunk| std::future::ready(chunk.is_ok()))
+            .filter_map(|chunk| std::future::ready(chunk.ok()));
+
+        let mut running_task = api.one_offs.run_task(task, chunks).await?;
+        let first = first_chunk(&mut running_task).await?;
+        let output = stream::iter([first]).chain(rest(running_task));
+        Ok(git_response("result", output))
     };
+
     handler.await.unwrap_or_else(Failure::for_git)
 }
 
@@ -100,16 +107,19 @@ fn task(
     let application = ApplicationName::parse(name)
         .map_err(|error| Failure::not_found("application_not_found", format!("{error}.")))?;
     api.read(|state| may_deploy(state, caller, &workspace, &application))?;
-    let token = headers.get(AUTHORIZATION);
-    let token = token.and_then(|header| secret_of(header, true));
-    let token = token.ok_or_else(|| Failure::unauthenticated("Use a token as the password."))?;
-    let guard = api.read(|state| {
+
+    let token = headers
+        .get(AUTHORIZATION)
+        .and_then(|header| secret_of(header, AcceptedSchemes::BearerOrBasic))
+        .ok_or_else(|| Failure::unauthenticated("Use a token as the password."))?;
+    let folder_flag = api.read(|state| {
         let repository = state.deployed_to(&workspace, &application)?.repository.as_ref()?;
         (!repository.folder.is_default()).then(|| "--folder".to_owned())
     });
+
     let arguments = ["git", "answer", application.as_str()];
     Ok(DelegatedTask {
-        arguments: arguments.map(str::to_owned).into_iter().chain(guard).collect(),
+        arguments: arguments.map(str::to_owned).into_iter().chain(folder_flag).collect(),
         secrets: BTreeMap::from([("PM_TOKEN", Secret::new(token))]),
         workspace,
         application,
@@ -117,11 +127,11 @@ fn task(
     })
 }
 
-/// The first bytes of the output. Until they arrive, a failure can still be reported as one.
-async fn first_chunk(action: &mut RunningTask) -> ApiResult<Bytes> {
+/// The first bytes of the output. Until they arrive, a failure can still be reported with an error status.
+async fn first_chunk(task: &mut RunningTask) -> ApiResult<Bytes> {
     let mut errors = Vec::new();
     loop {
-        match action.next().await {
+        match task.next().await {
             TaskEvent::Output(bytes) => return Ok(bytes.into()),
             TaskEvent::Errors(bytes) => {
                 errors.extend_from_slice(&bytes);
@@ -140,11 +150,11 @@ async fn first_chunk(action: &mut RunningTask) -> ApiResult<Bytes> {
 }
 
 /// The rest of the output, until the task ends.
-fn rest(action: RunningTask) -> impl Stream<Item = Bytes> + Send {
-    stream::unfold(action, |mut action| async move {
+fn rest(task: RunningTask) -> impl Stream<Item = Bytes> + Send {
+    stream::unfold(task, |mut task| async move {
         loop {
-            match action.next().await {
-                TaskEvent::Output(bytes) => return Some((bytes.into(), action)),
+            match task.next().await {
+                TaskEvent::Output(bytes) => return Some((bytes.into(), task)),
                 TaskEvent::Errors(bytes) => {
                     let output = String::from_utf8_lossy(&bytes);
                     tracing::debug!(%output, "a push wrote to its error output");

@@ -9,7 +9,7 @@ use aws_lc_rs::constant_time::verify_slices_are_equal;
 use aws_lc_rs::hmac;
 use axum::extract::State;
 use axum::response::{IntoResponse as _, Response};
-use common::forge::{Delivery, Event, Forge, PullRequest, is_at};
+use common::forge::{Delivery, Event, Forge, PullRequest, matches_url};
 use common::id::ApplicationId;
 use common::repository::ForgeAction;
 use http::header::CONTENT_TYPE;
@@ -23,7 +23,7 @@ use crate::http::Api;
 use crate::http::error::{ApiResult, Failure};
 use crate::http::extract::{Path, Raw};
 
-/// The largest webhook that is accepted; GitHub sends no larger ones.
+/// The largest webhook that is accepted; GitHub never sends more.
 pub(super) const HOOK_MAX_BYTES: usize = 25 * 1024 * 1024;
 /// The field that contains the payload in a form, which is what GitHub sends by default.
 const PAYLOAD: &str = "payload";
@@ -42,32 +42,36 @@ pub(super) async fn receive(
             "The headers do not name an event of GitHub, GitLab, Gitea or Forgejo, whose webhooks are supported.",
         ));
     };
+
     let repository = find(&api, application).await?;
-    let secrets = Secrets::open(&repository.secrets, &api.context);
-    let is_signed = secrets.is_some_and(|secrets| is_signed(forge, header, secrets.hook.reveal(), &body));
+    let is_signed = Secrets::open(&repository.secrets, &api.context)
+        .is_some_and(|secrets| is_signed(forge, header, secrets.hook.reveal(), &body));
     if !is_signed {
         api.attempts.take()?;
         return Err(unsigned());
     }
-    let is_form = header(CONTENT_TYPE.as_str()).is_some_and(|kind| kind.contains("form"));
+
+    let is_form = header(CONTENT_TYPE.as_str()).is_some_and(|content_type| content_type.contains("form"));
     let delivery = payload(&body, is_form).and_then(|payload| forge.delivery(event, &payload));
     let Some(Delivery { repository: name, event }) = delivery else {
         return Err(Failure::bad_request("hook_invalid", "The webhook does not say which repository it is about."));
     };
-    if !is_at(&name, &repository.url)
-        && !new_url(&api, application, &repository, forge).await.is_some_and(|url| is_at(&name, &url))
+    if !matches_url(&name, &repository.url)
+        && !new_url(&api, application, &repository, forge).await.is_some_and(|url| matches_url(&name, &url))
     {
         return Err(Failure::unprocessable(
             "other_repository",
             "The webhook is about another repository.",
             format!(
-                "The webhook is about {name}, but the application is deployed from {}. If the repository was renamed, give its new address to `pm repository connect`.",
+                "The webhook is about {name}, but the application is deployed from {}. \
+                 If the repository was renamed, give its new address to `pm repository connect`.",
                 repository.url
             ),
         ));
     }
-    let (status, message, wanted) = decide(&repository, event);
-    if let Some((pull_request, branch, is_closed)) = wanted {
+
+    let Decision { status, message, fetch } = decide(&repository, event);
+    if let Some(FetchTarget { pull_request, branch, is_closed }) = fetch {
         let command = WantFetch { application, pull_request, branch, is_closed, forge: Some(forge) };
         api.propose(Command::WantFetch(command)).await?;
     }
@@ -76,12 +80,12 @@ pub(super) async fn receive(
 
 /// Asks the forge whether the repository was renamed. A signature does not prove that: the webhook of an organization
 /// signs the events of all its repositories.
-async fn new_url(api: &Api, id: ApplicationId, known: &Repository, forge: Forge) -> Option<String> {
-    let mut repository = known.clone();
+async fn new_url(api: &Api, id: ApplicationId, connected: &Repository, forge: Forge) -> Option<String> {
+    let mut repository = connected.clone();
     repository.watch.hook_forge = Some(forge);
+
     let repositories = Repositories::new(&api.proposer, &api.context, &api.one_offs);
-    let result = repositories.ask_forge(id, &repository, ForgeAction::FindCommit);
-    result.await.renamed_to
+    repositories.ask_forge(id, &repository, ForgeAction::FindCommit).await.renamed_to
 }
 
 /// The repository of an application, which may have been connected a moment ago.
@@ -90,6 +94,7 @@ async fn find(api: &Api, application: ApplicationId) -> ApiResult<Repository> {
         let reason = "This pacemaker has just started and is catching up with its log.";
         return Err(Failure::unavailable("not_ready", reason));
     }
+
     let lookup = || api.read(|state| state.repository(application).cloned());
     if lookup().is_err() {
         api.attempts.take()?;
@@ -103,7 +108,8 @@ fn unsigned() -> Failure {
     Failure::denied(
         "signature_wrong",
         "The webhook is not signed with the repository's secret.",
-        "The webhook is not signed with the repository's secret: `pm repository connect` prints it, and `pm repository show` the address for webhooks.",
+        "The webhook is not signed with the repository's secret: \
+         `pm repository connect` prints it, and `pm repository show` the address for webhooks.",
     )
 }
 
@@ -111,19 +117,21 @@ fn is_signed<'a>(forge: Forge, header: impl Fn(&str) -> Option<&'a str>, secret:
     let digits = match forge {
         // GitLab sends the secret itself.
         Forge::GitLab => {
-            let shown = header("x-gitlab-token").unwrap_or_default();
-            return verify_slices_are_equal(shown.as_bytes(), secret.as_bytes()).is_ok();
+            let token = header("x-gitlab-token").unwrap_or_default();
+            return verify_slices_are_equal(token.as_bytes(), secret.as_bytes()).is_ok();
         }
         Forge::GitHub => header("x-hub-signature-256").and_then(|text| text.strip_prefix("sha256=")),
         Forge::Gitea => header("x-gitea-signature").or_else(|| header("x-forgejo-signature")),
     };
-    let bytes = digits.unwrap_or_default().as_bytes().chunks(2);
-    let bytes = bytes.map(|digits| {
-        let digits = std::str::from_utf8(digits).ok()?;
-        u8::from_str_radix(digits, 16).ok()
-    });
+
+    // A missing header gives an empty signature, which never matches.
+    let signature: Option<Vec<u8>> = digits
+        .unwrap_or_default()
+        .as_bytes()
+        .chunks(2)
+        .map(|pair| u8::from_str_radix(std::str::from_utf8(pair).ok()?, 16).ok())
+        .collect();
     let key = hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes());
-    let signature: Option<Vec<u8>> = bytes.collect();
     signature.is_some_and(|signature| hmac::verify(&key, body, &signature).is_ok())
 }
 
@@ -131,31 +139,47 @@ fn payload(body: &[u8], is_form: bool) -> Option<Value> {
     if !is_form {
         return serde_json::from_slice(body).ok();
     }
+
+    // A form is encoded like the query of a URL.
     let mut url = reqwest::Url::parse("form:/").ok()?;
     url.set_query(Some(std::str::from_utf8(body).ok()?));
-    let mut fields = url.query_pairs();
-    let (_, text) = fields.find(|(name, _)| name == PAYLOAD)?;
+    let (_, text) = url.query_pairs().find(|(name, _)| name == PAYLOAD)?;
     serde_json::from_str(&text).ok()
 }
 
-/// What to fetch: a pull request or the branch, the pull request's branch, and whether it is closed.
-type FetchTarget = (u64, Option<String>, bool);
+/// What to fetch.
+struct FetchTarget {
+    /// The number of a pull request, or [`BRANCH`] for the deployed branch.
+    pull_request: u64,
+    /// The pull request's branch.
+    branch: Option<String>,
+    is_closed: bool,
+}
 
-/// Decides what to answer, and what to fetch.
-fn decide(repository: &Repository, event: Event) -> (StatusCode, String, Option<FetchTarget>) {
-    let ignore = |message: String| (StatusCode::OK, message, None);
+/// The response to a webhook, and what to fetch because of it.
+struct Decision {
+    status: StatusCode,
+    message: String,
+    fetch: Option<FetchTarget>,
+}
+
+fn decide(repository: &Repository, event: Event) -> Decision {
+    let ignore = |message: String| Decision { status: StatusCode::OK, message, fetch: None };
+
     match event {
         Event::Other => ignore("There is nothing to deploy.".to_owned()),
         Event::Push { branch, is_default } => {
             let is_deployed = match &repository.branch {
-                Some(wanted) => *wanted == branch,
+                Some(deployed_branch) => *deployed_branch == branch,
                 None => is_default,
             };
             if !is_deployed {
                 return ignore(format!("`{branch}` is not deployed."));
             }
+
             let message = format!("`{branch}` will be fetched and deployed.");
-            (StatusCode::ACCEPTED, message, Some((BRANCH, None, false)))
+            let target = FetchTarget { pull_request: BRANCH, branch: None, is_closed: false };
+            Decision { status: StatusCode::ACCEPTED, message, fetch: Some(target) }
         }
         // Previews that were deployed earlier are still removed when their pull request is closed.
         Event::PullRequest(request) if !repository.has_previews && !request.is_closed => {
@@ -166,10 +190,10 @@ fn decide(repository: &Repository, event: Event) -> (StatusCode, String, Option<
             ignore("Pull requests from other repositories are not deployed.".to_owned())
         }
         Event::PullRequest(PullRequest { number, branch, is_closed, .. }) => {
-            let what = if is_closed { "removed" } else { "deployed" };
-            let message = format!("#{number} will be {what}.");
-            let wanted = Some((number, Some(branch), is_closed));
-            (StatusCode::ACCEPTED, message, wanted)
+            let action = if is_closed { "removed" } else { "deployed" };
+            let message = format!("#{number} will be {action}.");
+            let target = FetchTarget { pull_request: number, branch: Some(branch), is_closed };
+            Decision { status: StatusCode::ACCEPTED, message, fetch: Some(target) }
         }
     }
 }
@@ -181,7 +205,8 @@ mod tests {
     /// The example from GitHub's documentation.
     #[test]
     fn webhook_signatures_are_verified_in_the_format_of_each_forge() {
-        let (secret, body) = ("It's a Secret to Everybody", b"Hello, World!");
+        let secret = "It's a Secret to Everybody";
+        let body = b"Hello, World!";
         let digits = "757107ea0eb2509fc211221cce984b8a37570b6d7586c22c46f4379c8b043e17";
         let signed = |forge, name: &'static str, value: &str| {
             is_signed(forge, |requested| (requested == name).then_some(value), secret, body)

@@ -45,26 +45,24 @@ async fn list_for_routers(
     Query(query): Query<WatchQuery>,
 ) -> ApiResult<Response> {
     watch(&api, &query, |api, after| {
-        let found = api.read(|state| {
-            let is_news = state.certificates().generation > after;
-            is_news.then(|| for_routers(state, &api.context.sealer))
+        let certificates = api.read(|state| {
+            let has_changed = state.certificates().generation > after;
+            has_changed.then(|| for_routers(state, &api.context.sealer))
         });
-        Ok(found.map(|found| match caller.user() {
-            Some(_) => without_keys(found),
-            None => found,
-        }))
+        let is_user = caller.user().is_some();
+        Ok(if is_user { certificates.map(without_keys) } else { certificates })
     })
     .await
 }
 
 /// The certificates as people may see them.
-fn without_keys(mut all: Certificates) -> Certificates {
+fn without_keys(mut certificates: Certificates) -> Certificates {
     let mask = || Secret::new(MASK.to_owned());
-    all.tickets = mask();
-    for certificate in &mut all.certificates {
+    certificates.tickets = mask();
+    for certificate in &mut certificates.certificates {
         certificate.key = mask();
     }
-    all
+    certificates
 }
 
 async fn list(api: Arc<Api>, _: Call) -> ApiResult<CertificatesView> {
@@ -74,15 +72,16 @@ async fn list(api: Arc<Api>, _: Call) -> ApiResult<CertificatesView> {
 
 async fn add(api: Arc<Api>, call: Call<(), NoQuery, NewCertificate>) -> ApiResult<CertificateView> {
     let NewCertificate { chain, key } = call.body;
-    let read = pem::read(&chain, key.reveal()).map_err(|error| unusable(&error.to_string()))?;
+    let parsed = pem::read(&chain, key.reveal()).map_err(|error| unusable(&error.to_string()))?;
     let at = wall_clock();
-    if let Some(reason) = validity_error(read.from, read.until, at) {
+    if let Some(reason) = validity_error(parsed.from, parsed.until, at) {
         return Err(unusable(&reason));
     }
-    let certificate = seal_certificate(&api.context.sealer, read, None);
+
+    let certificate = seal_certificate(&api.context.sealer, parsed, None);
     let view = certificate.view();
     let command = Command::KeepCertificate(KeepCertificate { certificate, at });
-    api.propose(call.key.once(command)).await?;
+    api.propose(call.key.attach_to(command)).await?;
     Ok(view)
 }
 
@@ -105,7 +104,7 @@ fn unusable(reason: &str) -> Failure {
 async fn remove(api: Arc<Api>, call: Call<HostPattern>) -> ApiResult<()> {
     let name = call.path.to_string();
     let command = Command::RemoveCertificate(RemoveCertificate { name, until: None });
-    api.submit(call.key.once(command)).await
+    api.submit(call.key.attach_to(command)).await
 }
 
 async fn set_authority(api: Arc<Api>, call: Call<(), NoQuery, AuthorityRequest>) -> ApiResult<()> {
@@ -127,9 +126,10 @@ async fn set_authority(api: Arc<Api>, call: Call<(), NoQuery, AuthorityRequest>)
         }
         Some(NewAuthority::Cluster {}) => Some(Authority::Own(own_authority(&api)?)),
     };
+
     let at = wall_clock();
     let command = Command::SetAuthority(SetAuthority { authority, at });
-    api.submit(call.key.once(command)).await
+    api.submit(call.key.attach_to(command)).await
 }
 
 fn seal_account(api: &Api, new_account: NewExternalAccount) -> ApiResult<ExternalAccount> {
@@ -142,20 +142,23 @@ fn seal_account(api: &Api, new_account: NewExternalAccount) -> ApiResult<Externa
 
 /// The cluster's current or earlier authority, so that browsers that trust it continue to do so, or a new one.
 fn own_authority(api: &Api) -> ApiResult<OwnAuthority> {
-    let (known, hostname) = api.read(|state| {
-        let hostname = state.cluster().map(|(_, hostname)| hostname.to_owned());
-        let known = state.certificates().own_authority().cloned();
-        (known, hostname.unwrap_or_default())
+    let (existing, hostname) = api.read(|state| {
+        let hostname = state.cluster().map(|cluster| cluster.hostname.to_owned());
+        let existing = state.certificates().own_authority().cloned();
+        (existing, hostname.unwrap_or_default())
     });
-    let since = wall_clock();
-    // Browsers refuse an authority that begins in the future, because a fast clock has dated it.
-    let counts = |known: &OwnAuthority| known.since <= since.after(own::BACKDATED);
-    if let Some(known) = known.filter(counts) {
-        return Ok(known);
+
+    let now = wall_clock();
+    // Browsers refuse an authority that begins in the future, which happens if a fast clock has dated it.
+    if let Some(existing) = existing
+        && existing.since <= now.after(own::BACKDATED)
+    {
+        return Ok(existing);
     }
+
     let (certificate, key) =
-        own::create(&hostname, since).map_err(|error| Failure::internal("creating an authority", &error))?;
-    Ok(OwnAuthority { since, certificate, key: seal_key(&api.context.sealer, &key) })
+        own::create(&hostname, now).map_err(|error| Failure::internal("creating an authority", &error))?;
+    Ok(OwnAuthority { since: now, certificate, key: seal_key(&api.context.sealer, &key) })
 }
 
 #[cfg(test)]

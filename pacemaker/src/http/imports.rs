@@ -8,6 +8,7 @@ use common::api::imports::{ABANDON, BEGIN, FINISH, ImportStarted};
 use common::id::{ApplicationId, ServiceName};
 use common::protocol::Feature;
 use pacemaker_core::State;
+use pacemaker_core::command::{OrderBackup, RecordTransfer};
 use pacemaker_core::data::BackupTask;
 use pacemaker_core::records::backups::{Backup, BackupLocation};
 
@@ -15,10 +16,11 @@ use crate::http::Api;
 use crate::http::backups::{copy_failed, wait_for_order};
 use crate::http::endpoint::{Call, Route, typed};
 use crate::http::error::{ApiResult, Failure};
-use crate::http::services::{record_access, request_backup};
+use crate::http::services::{propose_order, record_access};
 use crate::services::{SideDatabase, Transfer};
 
-type Import = (ApplicationId, ServiceName, u64);
+/// The path parameters of an import: the application, the service, and the import's number.
+type ImportPath = (ApplicationId, ServiceName, u64);
 
 pub(crate) fn endpoints() -> Vec<Route> {
     vec![typed(&BEGIN, start), typed(&FINISH, finish), typed(&ABANDON, abandon)]
@@ -27,51 +29,48 @@ pub(crate) fn endpoints() -> Vec<Route> {
 async fn start(api: Arc<Api>, call: Call<(ApplicationId, ServiceName)>) -> ApiResult<ImportStarted> {
     let (application, service) = call.path;
     let transfer = transfer(&api, application, &service)?;
-    let is_import = true;
-    record_access(&api, &call.caller, (application, service.clone()), is_import).await?;
+    let access = RecordTransfer { application, service: service.clone(), is_import: true };
+    record_access(&api, &call.caller, access).await?;
+
     let number = api.replica.now().0;
-    let database = transfer.prepare(number, "").await;
-    let database = database.map_err(|error| copy_failed(&service, &error))?;
-    let database = database.ok_or_else(|| {
-        let reason = io::Error::other("another import started at the same moment: try again");
-        copy_failed(&service, &reason)
-    })?;
+    let database =
+        transfer.prepare(number, "").await.map_err(|error| copy_failed(&service, &error))?.ok_or_else(|| {
+            let reason = io::Error::other("another import started at the same moment: try again");
+            copy_failed(&service, &reason)
+        })?;
     Ok(ImportStarted { number, database })
 }
 
 /// Answers when the leader has moved the tables, which happens even if the client disconnects.
-async fn finish(api: Arc<Api>, call: Call<Import>) -> ApiResult<()> {
+async fn finish(api: Arc<Api>, call: Call<ImportPath>) -> ApiResult<()> {
     let (application, service, number) = call.path;
     let (owner, name) = transfer(&api, application, &service)?.origin();
     check_not_a_copy(&api, owner, &name, number)?;
+
     let mut changes = api.replica.changes();
-    let is_busy = |state: &State| {
-        let backups = state.backups_of(owner, &name);
-        backups.is_some_and(|backups| backups.wanted.is_some())
-    };
+    let is_busy = |state: &State| state.backups_of(owner, &name).is_some_and(|backups| backups.wanted.is_some());
     // Loading may have taken hours, so a backup in progress must not make the import fail.
     while api.read(is_busy) && changes.changed().await.is_ok() {}
-    let task = BackupTask::Import(number);
-    let accepted = request_backup(&api, call.key, (owner, name.clone()), task).await?;
+
+    let order = OrderBackup::new(owner, name.clone(), BackupTask::Import(number));
+    let accepted = propose_order(&api, call.key, order).await?;
     wait_for_order(&api, owner, &name, accepted.order).await
 }
 
-async fn abandon(api: Arc<Api>, call: Call<Import, NoQuery>) -> ApiResult<()> {
+async fn abandon(api: Arc<Api>, call: Call<ImportPath, NoQuery>) -> ApiResult<()> {
     let (application, service, number) = call.path;
     let transfer = transfer(&api, application, &service)?;
     let (owner, name) = transfer.origin();
     check_not_a_copy(&api, owner, &name, number)?;
-    let deleted = transfer.discard(SideDatabase::Loaded(number)).await;
-    deleted.map_err(|error| copy_failed(&service, &error))
+    transfer.discard(SideDatabase::Loaded(number)).await.map_err(|error| copy_failed(&service, &error))
 }
 
-/// Refuses the number of a restored copy, whose database is named like that of an import.
+/// Refuses the number of a restored copy, whose database is named in the same way as an import's.
 fn check_not_a_copy(api: &Api, owner: ApplicationId, service: &ServiceName, number: u64) -> ApiResult<()> {
     let has_number = |backup: &Backup| matches!(backup.place, BackupLocation::Beside { order, .. } if order == number);
-    let is_copy = api.read(|state| {
-        let backups = state.backups_of(owner, service);
-        backups.is_some_and(|backups| backups.kept.iter().any(has_number))
-    });
+    let is_copy =
+        api.read(|state| state.backups_of(owner, service).is_some_and(|backups| backups.kept.iter().any(has_number)));
+
     if is_copy {
         let reason = format!("{number} is not the number of an import into `{service}`.");
         return Err(Failure::bad_request("service_invalid", reason));
@@ -81,12 +80,12 @@ fn check_not_a_copy(api: &Api, owner: ApplicationId, service: &ServiceName, numb
 
 /// The service, if dumps are loaded next to its data.
 fn transfer(api: &Api, application: ApplicationId, service: &ServiceName) -> ApiResult<Transfer> {
-    let transfer = Transfer::new(application, service, &api.context);
-    let transfer = transfer.map_err(|error| copy_failed(service, &error))?;
-    let is_new = api.read(State::protocol).supports(Feature::ReplacedData);
-    if is_new && transfer.merges_databases() {
+    let transfer = Transfer::new(application, service, &api.context).map_err(|error| copy_failed(service, &error))?;
+    let is_supported = api.read(State::protocol).supports(Feature::ReplacedData);
+    if is_supported && transfer.merges_databases() {
         return Ok(transfer);
     }
+
     let reason =
         format!("Dumps cannot be loaded next to the data of `{service}`: its client imports into the live data.");
     Err(Failure::bad_request("service_invalid", reason))

@@ -21,5 +21,5 @@ async fn view(api: Arc<Api>, _: Call) -> ApiResult<IsolationView> {
 
 async fn change(api: Arc<Api>, call: Call<(), NoQuery, IsolationChange>) -> ApiResult<()> {
     let command = Command::ChangeIsolation(ChangeIsolation { change: call.body });
-    api.submit(call.key.once(command)).await
+    api.submit(call.key.attach_to(command)).await
 }

@@ -49,13 +49,16 @@ pub(crate) fn endpoints() -> Vec<Route> {
 async fn list(api: Arc<Api>, call: Call<(), JobFilter>) -> ApiResult<Vec<Job>> {
     let filter = call.query;
     let limit = list_length(filter.limit);
+
     let jobs = api.read(|state| {
         let can_view = |application| {
             let scope = Scope::Application(application);
             call.caller.has_role(state, UserRole::Viewer, scope)
         };
         let is_listed = |kind: JobKind| {
-            (kind != JobKind::Run || filter.runs == Some(true)) && (!kind.is_about_data() || filter.data == Some(true))
+            let shows_runs = filter.runs == Some(true);
+            let shows_data_jobs = filter.data == Some(true);
+            (shows_runs || kind != JobKind::Run) && (shows_data_jobs || !kind.is_about_data())
         };
         state.visible_jobs(filter.application, filter.before, is_listed, limit, can_view)
     });
@@ -75,18 +78,23 @@ async fn view(
             if generation <= after {
                 return Ok(None);
             }
-            let view = state.job_view(job, api.routers);
-            let mut view = view.ok_or_else(|| missing(job))?;
-            let application = state.applications().get(&view.job.application);
-            let version = application.and_then(|one| one.versions.get(&view.job.version_number));
-            if version.is_some_and(|one| one.spec.starts_at_handover()) {
+
+            let mut view = state.job_view(job, api.routers).ok_or_else(|| missing(job))?;
+            let version = state
+                .applications()
+                .get(&view.job.application)
+                .and_then(|application| application.versions.get(&view.job.version_number));
+            if version.is_some_and(|version| version.spec.starts_at_handover()) {
                 view.job.hide_empty_start();
             }
-            // Like the settings, these may have commands and names that are not for viewers.
+
+            // Like the settings, the story may have commands and names that are not for viewers.
             if !caller.has_role(state, UserRole::Developer, Scope::Application(view.job.application)) {
-                (view.story.plan, view.story.findings, view.story.first_steps) = Default::default();
-                let hidden = [Part::Override, Part::Repository, Part::LogDrain, Part::Channel];
-                view.story.comparison.retain(|effect| !hidden.contains(&effect.part));
+                view.story.plan = Default::default();
+                view.story.findings = Default::default();
+                view.story.first_steps = Default::default();
+                let hidden_parts = [Part::Override, Part::Repository, Part::LogDrain, Part::Channel];
+                view.story.comparison.retain(|effect| !hidden_parts.contains(&effect.part));
             }
             Ok(Some(view))
         })
@@ -96,11 +104,12 @@ async fn view(
 
 async fn abort(api: Arc<Api>, call: Call<JobId>) -> ApiResult<()> {
     let command = Command::AbortJob(AbortJob { job: call.path });
-    api.submit(call.key.once(command)).await
+    api.submit(call.key.attach_to(command)).await
 }
 
 async fn set_findings(api: Arc<Api>, call: Call<JobId, NoQuery, Vec<PlanItem>>) -> ApiResult<()> {
-    let (job, findings) = (call.path, call.body);
+    let job = call.path;
+    let findings = call.body;
     api.submit(Command::SetFindings(SetFindings { job, findings })).await
 }
 
@@ -110,17 +119,20 @@ async fn read_log(
     Query(query): Query<JobLogQuery>,
 ) -> ApiResult<Response> {
     sync_if_unknown(&api, job).await?;
-    let until = Instant::now() + Duration::from_secs(WATCH_SECONDS);
+    let deadline = Instant::now() + Duration::from_secs(WATCH_SECONDS);
     let mut appended = api.job_logs.follow(job);
+
     loop {
         appended.mark_unchanged();
         // Checked before the log is read: a builder sends the end of its log before its last report.
         let is_final = is_final(&api, job)?;
         let mut chunk = read(&api, job, query.after).await?;
+
         let mut is_complete = false;
-        let read_to_end = is_final || !query.follow;
-        if chunk.bytes.is_empty() || read_to_end && chunk.is_last {
-            // Other pacemakers have what a builder wrote while this one was down.
+        let reads_to_end = is_final || !query.follow;
+        let may_be_incomplete = chunk.bytes.is_empty() || (reads_to_end && chunk.is_last);
+        if may_be_incomplete {
+            // Other pacemakers have what a builder wrote while this pacemaker was down.
             match api.job_logs.refresh(job).await {
                 Ok(()) => is_complete = true,
                 Err(error) => {
@@ -129,17 +141,19 @@ async fn read_log(
             }
             chunk = read(&api, job, query.after).await?;
         }
+
         let is_end = is_final && is_complete && chunk.is_last;
         if !chunk.bytes.is_empty() || is_end || !query.follow {
             return Ok(log_response(chunk, is_end));
         }
-        let retry = if is_final { RETRY_DELAY } else { until - Instant::now() };
+
+        let delay = if is_final { RETRY_DELAY } else { deadline - Instant::now() };
         tokio::select! {
             _ = appended.changed() => {}
-            () = tokio::time::sleep_until(until.min(Instant::now() + retry)) => {}
+            () = tokio::time::sleep_until(deadline.min(Instant::now() + delay)) => {}
             () = api.shutdown.cancelled() => return Ok(log_response(chunk, is_end)),
         }
-        if Instant::now() >= until {
+        if Instant::now() >= deadline {
             return Ok(log_response(chunk, is_end));
         }
     }
@@ -154,18 +168,16 @@ async fn append_log(
     headers: HeaderMap,
     Raw(chunk): Raw,
 ) -> ApiResult<Response> {
-    let until = Instant::now() + LEADER_TIMEOUT;
+    let deadline = Instant::now() + LEADER_TIMEOUT;
     loop {
         let group = api.pacemakers.group();
         match group.leader {
-            Some(leader) if leader == group.local_id => {
-                let appended = append(&api, job, query.offset, chunk.clone()).await;
-                match appended {
-                    Err(Refusal::Later) => {}
-                    Err(Refusal::Failure(failure)) => return Err(failure),
-                    Ok(answer) => return Ok(answer),
-                }
-            }
+            Some(leader) if leader == group.local_id => match append(&api, job, query.offset, chunk.clone()).await {
+                Ok(response) => return Ok(response),
+                Err(Refusal::Failure(failure)) => return Err(failure),
+                Err(Refusal::Later) => {}
+            },
+            // A piece that was already forwarded is not forwarded again.
             _ if headers.contains_key(FORWARDED) => {}
             Some(leader) => {
                 if let Some(peer) = group.other(leader)
@@ -177,7 +189,8 @@ async fn append_log(
             }
             None => {}
         }
-        if headers.contains_key(FORWARDED) || Instant::now() + RETRY_DELAY >= until {
+
+        if headers.contains_key(FORWARDED) || Instant::now() + RETRY_DELAY >= deadline {
             return Err(Failure::unavailable(
                 "log_not_taken",
                 "No leader with a majority accepted this piece of the log; send it again.",
@@ -204,11 +217,11 @@ pub(crate) async fn read_replica_log(
                 "This pacemaker is not the leader, which has the complete log.",
             ));
         }
-        let refreshed = api.job_logs.refresh(job).await;
-        refreshed.map_err(|error| Failure::unavailable("log_incomplete", error.to_string()))?;
+        api.job_logs.refresh(job).await.map_err(|error| Failure::unavailable("log_incomplete", error.to_string()))?;
     }
-    let (chunk, length) =
-        api.job_logs.read(job, query.after).await.map_err(|error| Failure::internal("reading a job's log", &error))?;
+
+    let chunk = read(&api, job, query.after).await?;
+    let length = chunk.log_length;
     let mut response = log_response(chunk, false);
     response.headers_mut().insert(LOG_LENGTH, HeaderValue::from(length));
     Ok(response)
@@ -221,8 +234,7 @@ pub(crate) async fn put_replica_log(
     Query(query): Query<PutQuery>,
     Raw(chunk): Raw,
 ) -> ApiResult<Response> {
-    let put = api.job_logs.put(job, query.offset, query.term, chunk);
-    match put.await {
+    match api.job_logs.put(job, query.offset, query.term, chunk).await {
         Ok(length) => Ok(offset_response(length)),
         Err(error) => match refusal(error) {
             Refusal::Failure(failure) => Err(failure),
@@ -253,6 +265,7 @@ async fn append(api: &Api, job: JobId, offset: u64, chunk: Bytes) -> Result<Resp
             format!("Job {job} has ended, and its log is closed."),
         )));
     }
+
     match api.job_logs.append(job, offset, chunk).await {
         Ok(next) => Ok(offset_response(next)),
         Err(error) => Err(refusal(error)),
@@ -292,9 +305,7 @@ fn relay(outcome: ForwardOutcome) -> Response {
 }
 
 async fn read(api: &Api, job: JobId, after: u64) -> ApiResult<Chunk> {
-    let read = api.job_logs.read(job, after).await;
-    let (chunk, _) = read.map_err(|error| Failure::internal("reading a job's log", &error))?;
-    Ok(chunk)
+    api.job_logs.read(job, after).await.map_err(|error| Failure::internal("reading a job's log", &error))
 }
 
 /// Waits for the newest state if the job is unknown here: another pacemaker may have acknowledged it a moment ago.

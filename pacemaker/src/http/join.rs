@@ -9,7 +9,7 @@ use pacemaker_core::command::{Command, JoinNode, Outcome};
 
 use crate::config::token_hash;
 use crate::http::Api;
-use crate::http::certificates::{authority, pacemakers, sign};
+use crate::http::certificates::{SignedCertificate, authority, pacemakers, sign};
 use crate::http::endpoint::{Call, Route, typed};
 use crate::http::error::{ApiResult, Failure};
 use crate::http::protocol::check_pacemaker;
@@ -19,10 +19,11 @@ pub(crate) fn endpoints() -> Vec<Route> {
     vec![typed(&JOIN, join)]
 }
 
-/// The log checks the token, so that it works only once, however many pacemakers are asked. An unknown token does not
-/// get that far, so strangers cannot make the log grow.
+/// The token is checked when the command is applied, so that it works only once, however many pacemakers are asked. An
+/// unknown token is refused before anything is proposed, so strangers cannot make the log grow.
 async fn join(api: Arc<Api>, call: Call<(), NoQuery, JoinRequest>) -> ApiResult<JoinAnswer> {
-    let (headers, request) = (call.headers, call.body);
+    let headers = call.headers;
+    let request = call.body;
     let authority = authority(&api)?;
     if !api.is_ready() {
         return Err(Failure::unavailable(
@@ -30,28 +31,32 @@ async fn join(api: Arc<Api>, call: Call<(), NoQuery, JoinRequest>) -> ApiResult<
             "This pacemaker has just started and is catching up with its log.",
         ));
     }
+
     let token = token_hash(&request.secret);
     if !is_known(&api, &token) {
         api.attempts.take()?;
-        // It may have been created a moment ago, through another pacemaker.
+        // The token may have been created a moment ago, through another pacemaker.
         api.proposer.barrier().await?;
         if !is_known(&api, &token) {
             tracing::warn!(name = %request.description.name, "refused to let a machine join: unknown token");
             return Err(unknown_token());
         }
     }
+
     check_pacemaker(&api, &headers, &request.description)?;
     authority.check_request(&request.signing_request).map_err(|error| super::certificates::refused(&error))?;
+
     let name = request.description.name.clone();
     let command = Command::JoinNode(JoinNode { token, description: request.description });
     let Outcome::Node(node) = api.propose(command).await? else {
         return Err(unexpected_outcome());
     };
-    let (subject, certificate) = sign(&api, authority, node, &request.signing_request)?;
+
+    let SignedCertificate { subject, pem } = sign(&api, authority, node, &request.signing_request)?;
     tracing::info!(node = node.0, name, roles = ?subject.roles, "a node joined the cluster");
     Ok(JoinAnswer {
         node,
-        certificate,
+        certificate: pem,
         authority: authority.certificate().to_owned(),
         authority_key: subject.roles.contains(&Role::Pacemaker).then(|| authority.key_pem()),
         pacemakers: pacemakers(&api),

@@ -38,7 +38,8 @@ pub(crate) fn endpoints() -> Vec<Route> {
 }
 
 async fn change(api: Arc<Api>, call: Call<ApplicationId, NoQuery, KeepRequest>) -> ApiResult<KeepChanged> {
-    let (id, request) = (call.path, &call.body);
+    let id = call.path;
+    let request = &call.body;
     let mut command = KeepPaths {
         application: id,
         paths: parse(&api, id, &request.paths)?,
@@ -47,33 +48,41 @@ async fn change(api: Arc<Api>, call: Call<ApplicationId, NoQuery, KeepRequest>) 
         instead_of: parse(&api, id, &request.instead_of)?,
         from: request.from,
     };
+
     if !command.remove {
         command.node = examine_files(&api, &call, &mut command.paths).await?;
         check_new_paths(&api, Some(id), &command.paths).await?;
     }
-    let outcome = api.propose(call.key.once(Command::KeepPaths(command))).await?;
+
+    let outcome = api.propose(call.key.attach_to(Command::KeepPaths(command))).await?;
     let notices = Vec::from_iter(api.read(|state| state.cost_of_keeping(call.path)).map(notice));
-    let job = matches!(outcome, Outcome::Job { .. }).then(|| job_started(&outcome, notices));
-    Ok(KeepChanged { job: job.transpose()? })
+    let job = if matches!(outcome, Outcome::Job { .. }) { Some(job_started(&outcome, notices)?) } else { None };
+    Ok(KeepChanged { job })
 }
 
 fn parse(api: &Api, id: ApplicationId, texts: &[String]) -> ApiResult<Vec<KeptPath>> {
     api.read(|state| {
         let application = state.applications().get(&id);
-        let version = application.and_then(Application::current_or_newest);
-        let paths = texts.iter().map(|text| {
-            // The path may be from before the application changed to or from an image.
-            let mut added = application.into_iter().flat_map(|own| &own.keep);
-            let known = added.find(|known| known.path() == Path::new(text));
-            match (known, version.map(|own| own.spec.parse_kept_path(text))) {
-                (Some(known), Some(Err(_)) | None) => Ok(known.clone()),
-                (_, Some(Err(KeepError::FileInImage(_)))) => KeptPath::found_in_image(text),
-                (_, parsed) => parsed.unwrap_or_else(|| KeptPath::parse(text, HOME)),
-            }
-        });
-        let paths: Result<_, _> = paths.collect();
-        paths.map_err(|error| refusal(&error.to_string()))
+        texts
+            .iter()
+            .map(|text| parse_path(application, text))
+            .collect::<Result<_, KeepError>>()
+            .map_err(|error| refusal(&error.to_string()))
     })
+}
+
+fn parse_path(application: Option<&Application>, text: &str) -> Result<KeptPath, KeepError> {
+    // The path may be from before the application changed to or from an image.
+    let already_kept =
+        application.into_iter().flat_map(|application| &application.keep).find(|kept| kept.path() == Path::new(text));
+    let parsed = application.and_then(Application::current_or_newest).map(|version| version.spec.parse_kept_path(text));
+
+    match (already_kept, parsed) {
+        (Some(kept), Some(Err(_)) | None) => Ok(kept.clone()),
+        (_, Some(Err(KeepError::FileInImage(_)))) => KeptPath::found_in_image(text),
+        (_, Some(parsed)) => parsed,
+        (None, None) => KeptPath::parse(text, HOME),
+    }
 }
 
 /// Marks the paths that are files, and refuses to choose among the versions of a file. Returns the node of the chosen
@@ -83,53 +92,66 @@ async fn examine_files(
     call: &Call<ApplicationId, NoQuery, KeepRequest>,
     paths: &mut [KeptPath],
 ) -> ApiResult<Option<NodeId>> {
-    let (nodes, running, kept) = api.read(|state| {
-        let application = super::definitions::find(state, call.path)?.0;
+    let (nodes, running_nodes, kept_paths) = api.read(|state| {
+        let (application, _) = super::definitions::find(state, call.path)?;
         let mut nodes = Vec::from_iter(state.nodes().iter().map(|node| node.id));
         nodes.retain(|node| !application.has_files || application.data_node == Some(*node));
         nodes.retain(|node| !state.is_silent(*node));
-        let kept = state.definition_of(application).kept_paths().to_vec();
-        ApiResult::Ok((nodes, state.nodes_of_writers(application), kept))
+        let kept_paths = state.definition_of(application).kept_paths().to_vec();
+        ApiResult::Ok((nodes, state.nodes_of_writers(application), kept_paths))
     })?;
-    let new = Vec::from_iter(paths.iter().filter(|path| !path.is_in(&kept)));
-    let (route, body) = (keep::FILE_VERSIONS, json!([call.path, new]));
-    let answers = join_all(nodes.iter().map(|node| ask(api, *node, route, &body))).await;
-    let (mut versions, mut best) = (Vec::new(), None);
+
+    let new_paths = Vec::from_iter(paths.iter().filter(|path| !path.is_in(&kept_paths)));
+    let body = json!([call.path, new_paths]);
+    let answers = join_all(nodes.iter().map(|node| ask(api, *node, keep::FILE_VERSIONS, &body))).await;
+
+    let mut versions = Vec::new();
+    let mut best_node = None;
     let is_chosen = |file: &FileVersion| Some(file.instance) == call.body.from;
     for (node, answer) in nodes.into_iter().zip(answers) {
-        // A running instance may have files although its node does not say so.
-        let (is_running, is_unknown) = (running.contains(&node), answer.is_none());
+        let is_running = running_nodes.contains(&node);
+        let is_silent = answer.is_none();
         let files: Vec<FileVersion> = answer.unwrap_or_default();
-        let bytes: u128 = files.iter().map(|file| u128::from(file.bytes)).sum();
-        let rank = (files.iter().any(is_chosen), is_running, is_unknown, bytes);
-        if !files.is_empty() || is_running && is_unknown {
-            best = best.max(Some((rank, (!is_unknown).then_some(node))));
+        // A running instance may have files although its node does not answer.
+        let may_have_files = !files.is_empty() || (is_running && is_silent);
+        if may_have_files {
+            let bytes: u128 = files.iter().map(|file| u128::from(file.bytes)).sum();
+            let rank = (files.iter().any(is_chosen), is_running, is_silent, bytes);
+            best_node = best_node.max(Some((rank, (!is_silent).then_some(node))));
         }
         versions.extend(files);
     }
+
     let is_upgraded = api.read(|state| state.supports(Feature::FoundData));
     for path in paths {
         let is_written = versions.iter().any(|file| path.relative() == &file.path);
-        let is_known = path.is_directory() || path.is_database() || call.body.are_found;
-        if is_written && (is_upgraded || path.is_in_image()) || kept.contains(&path.to_file()) {
+        let can_be_file = is_upgraded || path.is_in_image();
+        let is_file = (is_written && can_be_file) || kept_paths.contains(&path.to_file());
+        let has_known_kind = path.is_directory() || path.is_database() || call.body.are_found;
+        if is_file {
             *path = path.to_file();
-        } else if path.is_in_image() && !is_known && !path.is_in(&kept) {
+        } else if path.is_in_image() && !has_known_kind && !path.is_in(&kept_paths) {
             let error = KeepError::FileInImage(path.to_string());
             return Err(refusal(&error.to_string()));
         }
     }
-    let node = best.and_then(|(_, node)| node);
+
+    let node = best_node.and_then(|(_, node)| node);
     // The first kept paths would be created on another node, without these files.
-    let status = api.read(|state| Some(state.node(node?)?.state));
-    if let (Some(node), Some(NodeState::Draining), []) = (node, status, kept.as_slice()) {
+    if let Some(node) = node
+        && kept_paths.is_empty()
+        && api.read(|state| state.node(node).is_some_and(|node| node.state == NodeState::Draining))
+    {
         let reason = format!("its files are on a drained node: run `pm node undrain {node}` first");
         return Err(refusal(&reason));
     }
+
     // Programs that were written before `from` existed rely on getting the newest version.
     let can_choose = is_upgraded && protocol_of(&call.headers).supports(Feature::FoundData);
     match (call.body.from, describe_conflicts(&mut versions)) {
         (Some(from), _) if !versions.iter().any(is_chosen) => Err(refusal(&format!(
-            "no files of instance {from} were found there. If the path is already kept, other versions are in `.pm-not-carried-*`"
+            "no files of instance {from} were found there. If the path is already kept, other versions are in \
+             `.pm-not-carried-*`"
         ))),
         (None, conflicts) if can_choose && !conflicts.is_empty() => Err(refusal(&format!(
             "{conflicts}. Choose a version with `--from INSTANCE`; the others are set aside, not deleted"
@@ -142,31 +164,41 @@ async fn examine_files(
 /// Lists the versions of the first files whose contents differ; empty if there are none.
 fn describe_conflicts(versions: &mut [FileVersion]) -> String {
     versions.sort_by_cached_key(|file| (file.path.clone(), file.owner.clone(), file.instance));
-    let files = versions.chunk_by(|a, b| (&a.path, &a.owner) == (&b.path, &b.owner));
-    let files = files.filter(|all| all.iter().any(|own| own.fingerprint != all[0].fingerprint));
-    let texts = files.take(NAMED_MAX).map(|all| {
-        let each = Vec::from_iter(all.iter().map(|file| {
-            let (size, time) = (ByteSize(file.bytes), file.modified);
-            format!("instance {} ({size}, written {time})", file.instance)
-        }));
-        format!("`{}` differs in {}", all[0].path, each.join(" and "))
-    });
-    host::printable(&Vec::from_iter(texts).join("; "))
+
+    let conflicts: Vec<String> = versions
+        .chunk_by(|left, right| (&left.path, &left.owner) == (&right.path, &right.owner))
+        .filter(|same_file| same_file.iter().any(|version| version.fingerprint != same_file[0].fingerprint))
+        .take(NAMED_MAX)
+        .map(describe_conflict)
+        .collect();
+    host::printable(&conflicts.join("; "))
 }
 
-/// The command with the data of the instances that a job is about to replace; none if the job does not wait for it.
+/// Describes the different versions of one file.
+fn describe_conflict(versions: &[FileVersion]) -> String {
+    let descriptions = Vec::from_iter(versions.iter().map(|file| {
+        let size = ByteSize(file.bytes);
+        let time = file.modified;
+        format!("instance {} ({size}, written {time})", file.instance)
+    }));
+    format!("`{}` differs in {}", versions[0].path, descriptions.join(" and "))
+}
+
+/// Searches the instances that a job is about to replace for data, and returns the command that records the results.
+/// Returns none if the job is not waiting for a search.
 pub(crate) async fn search_data(api: &Api, job: JobId) -> Option<Command> {
     let mut results = Vec::new();
     for (id, node) in api.read(|state| state.due_search(job))?.1 {
         let body = json!(id);
         let mut paths: Option<Vec<KeptPath>> = ask(api, node, keep::DATA_PATHS, &body).await;
         if paths.is_none() {
+            // The node did not answer, so its last report is used, if there is one.
             let reports = api.leader.local_reports().await.unwrap_or_default();
-            let usage = reports.usage_of(id, node);
-            paths = usage.and_then(|usage| usage.data_paths.clone());
+            paths = reports.usage_of(id, node).and_then(|usage| usage.data_paths.clone());
         }
-        results.push((id, node, paths.filter(|all| all.len() <= keep::PATHS_MAX)));
+        results.push((id, node, paths.filter(|paths| paths.len() <= keep::PATHS_MAX)));
     }
+
     Some(Command::KeepFoundData(KeepFoundData { job, results }))
 }
 
@@ -178,10 +210,17 @@ pub(crate) async fn hidden_files(api: &Api, id: ApplicationId) -> Option<String>
         let instances = releases.map(|number| Some(&application.versions.get(&number)?.instances));
         Some((application.data_node?, json!(instances)))
     })?;
+
     let mut files: Vec<String> = ask(api, node, keep::HIDDEN_FILES, &body).await?;
     files.truncate(NAMED_MAX);
+
     let names = host::printable(&files.join("`, `"));
-    (!files.is_empty()).then(|| format!("this release changes files that a kept path hides, such as `{names}`, so the application does not see the changes: keep only the paths with data (see `pm keep --help`)"))
+    (!files.is_empty()).then(|| {
+        format!(
+            "this release changes files that a kept path hides, such as `{names}`, so the application does not see the \
+             changes: keep only the paths with data (see `pm keep --help`)"
+        )
+    })
 }
 
 fn notice(message: String) -> Notice {
@@ -192,8 +231,7 @@ fn notice(message: String) -> Notice {
 async fn ask<T: DeserializeOwned>(api: &Api, node: NodeId, route: &str, body: &Value) -> Option<T> {
     let node = api.read(|state| state.node(node).cloned())?;
     let request = api.nodes.request(&node, Method::POST, route).ok()?;
-    let request = request.json(body).timeout(MEASURE_TIMEOUT);
-    request.send().await.ok()?.json().await.ok()
+    request.json(body).timeout(MEASURE_TIMEOUT).send().await.ok()?.json().await.ok()
 }
 
 fn refusal(reason: &str) -> Failure {
@@ -205,14 +243,18 @@ pub(crate) async fn check_new_paths(api: &Api, id: Option<ApplicationId>, paths:
     let reports = api.reports().await?;
     api.read(|state| {
         state.check_hearts_keep_paths(&reports, paths, None)?;
-        Ok(id.map_or(Ok(()), |id| state.check_space_to_keep(&reports, id))?)
+        if let Some(id) = id {
+            state.check_space_to_keep(&reports, id)?;
+        }
+        Ok(())
     })
 }
 
 /// Refuses to move an application with kept paths to a node that would ignore them.
 pub(super) async fn check_move(api: &Api, id: ApplicationId, node: NodeId) -> ApiResult<()> {
-    let paths = api.read(|state| Some(state.deployed(id)?.suggested_keep));
-    if let Some(paths) = paths.filter(|paths| !paths.is_empty()) {
+    if let Some(paths) = api.read(|state| Some(state.deployed(id)?.suggested_keep))
+        && !paths.is_empty()
+    {
         let reports = api.reports().await?;
         api.read(|state| state.check_hearts_keep_paths(&reports, &paths, Some(node)))?;
     }

@@ -1,4 +1,4 @@
-//! Serves HTTPS, and tells each request whose certificate the client has shown.
+//! Serves HTTPS, and adds the identity from the client's certificate to each request.
 
 use std::io;
 

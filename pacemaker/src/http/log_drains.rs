@@ -32,14 +32,13 @@ async fn list(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<Vec<LogDrai
     } else {
         NodeReports::default()
     };
+
     api.read(|state| {
-        state.application_name(call.path).ok_or_else(|| {
+        if state.application_name(call.path).is_none() {
             let reason = format!("There is no application {}.", call.path);
-            Failure::not_found("application_not_found", reason)
-        })?;
-        let drains = state.log_drains(call.path).iter();
-        let views = drains.map(|drain| state.log_drain_view(drain, &reports));
-        Ok(views.collect())
+            return Err(Failure::not_found("application_not_found", reason));
+        }
+        Ok(state.log_drains(call.path).iter().map(|drain| state.log_drain_view(drain, &reports)).collect())
     })
 }
 
@@ -47,6 +46,7 @@ async fn add(api: Arc<Api>, call: Call<ApplicationId, NoQuery, NewLogDrain>) -> 
     let invalid = |reason: &str| Failure::bad_request("log_drain_invalid", reason);
     let text = call.body.url.reveal().trim();
     let (scheme, receiver) = check_url(text).map_err(invalid)?;
+
     let is_operator = api.read(|state| call.caller.has_role(state, UserRole::Operator, Scope::Cluster));
     // A verified certificate keeps the hearts from being used to reach internal services.
     if !scheme.has_tls() && !is_operator {
@@ -54,42 +54,43 @@ async fn add(api: Arc<Api>, call: Call<ApplicationId, NoQuery, NewLogDrain>) -> 
             "Only an operator of the whole cluster may add a drain without TLS: use syslog+tls:// or https://.",
         ));
     }
+
     let url = api.context.sealer.seal(SEALED_URL, text);
     let command = Command::AddLogDrain(AddLogDrain { application: call.path, url: url.clone(), receiver });
-    api.propose(call.key.once(command)).await?;
-    let added = api.read(|state| {
-        let mut drains = state.log_drains(call.path).iter();
-        Some(drains.find(|drain| drain.url == url)?.id)
-    });
+    api.propose(call.key.attach_to(command)).await?;
+
+    let drain_id = api.read(|state| Some(state.log_drains(call.path).iter().find(|drain| drain.url == url)?.id));
     let reason = "The log drain was removed in the meantime.";
-    added.ok_or_else(|| Failure::not_found("log_drain_not_found", reason))
+    drain_id.ok_or_else(|| Failure::not_found("log_drain_not_found", reason))
 }
 
 async fn remove(api: Arc<Api>, call: Call<(ApplicationId, LogDrainId)>) -> ApiResult<()> {
     let (application, drain) = call.path;
     let command = Command::RemoveLogDrain(RemoveLogDrain { application, drain });
-    api.submit(call.key.once(command)).await
+    api.submit(call.key.attach_to(command)).await
 }
 
-/// Checks a URL, and returns its part that is not secret. An error does not repeat the URL.
+/// Checks a URL, and returns its scheme and its part that is not secret. An error does not repeat the URL.
 fn check_url(text: &str) -> Result<(DrainScheme, String), &'static str> {
     let expected = "The URL must start with syslog+tls://, https://, syslog:// or http://, followed by a host.";
     if text.len() > URL_MAX_BYTES {
         return Err("The URL is longer than 2,000 bytes.");
     }
+
     let url = Url::parse(text).map_err(|_| expected)?;
     let scheme = DrainScheme::parse(url.scheme()).ok_or(expected)?;
     let host = url.host_str().ok_or(expected)?;
+
     if matches!(scheme, DrainScheme::SyslogTls | DrainScheme::Syslog) {
         let is_element = |text: &str| text.starts_with('[') && text.ends_with(']') && !text.contains(char::is_control);
-        let mut query = url.query_pairs();
         let is_valid = !url.authority().contains('@')
             && matches!(url.path(), "" | "/")
-            && query.all(|(name, value)| name == STRUCTURED_DATA && is_element(&value));
+            && url.query_pairs().all(|(name, value)| name == STRUCTURED_DATA && is_element(&value));
         if !is_valid {
             return Err("A syslog URL has only a host, a port, and optionally ?structured_data=[…].");
         }
     }
+
     let port = url.port().map(|port| format!(":{port}"));
     let receiver = format!("{}://{host}{}", url.scheme(), port.unwrap_or_default());
     Ok((scheme, receiver))
@@ -101,12 +102,12 @@ mod tests {
 
     #[test]
     fn only_the_scheme_host_and_port_of_a_url_are_shown() {
-        for (url, shown) in [
+        for (url, receiver) in [
             ("https://u:key@a.test/key?key#key", "https://a.test"),
             ("syslog://[::1]:514", "syslog://[::1]:514"),
             ("syslog+tls://a.test?structured_data=[t@1 key=\"x\"]", "syslog+tls://a.test"),
         ] {
-            assert_eq!(check_url(url).unwrap().1, shown);
+            assert_eq!(check_url(url).unwrap().1, receiver);
         }
     }
 

@@ -32,19 +32,24 @@ async fn search(
     Query(mut search): Query<LogSearch>,
 ) -> ApiResult<Response> {
     check(&search).map_err(|reason| Failure::bad_request("search_invalid", reason))?;
+
     let has_requests = search.requests || search.request.is_some();
     let secrets = api.read(|state| {
-        let found = state.applications().get(&application)?;
-        Some(if has_requests { masking::secrets_of(found, &api.context.sealer) } else { Vec::new() })
+        let application = state.applications().get(&application)?;
+        Some(if has_requests { masking::secrets_of(application, &api.context.sealer) } else { Vec::new() })
     });
     let Some(secrets) = secrets else {
         let detail = format!("There is no application {application}.");
         return Err(Failure::not_found("application_not_found", detail));
     };
-    let grep = search.grep.as_deref().filter(|_| !secrets.is_empty() && search.request.is_none());
+
+    let must_match_after_masking = !secrets.is_empty() && search.request.is_none();
+    let grep = if must_match_after_masking { search.grep.as_deref() } else { None };
     let pattern = Pattern::new(grep).map_err(|error| Failure::internal("preparing a search", &error))?;
-    // Routers would count the matches in secrets, and the missing lines would give them away.
-    let tail = search.tail.take_if(|_| grep.is_some());
+    // The tail is then taken here. Routers would count the matches in secrets, and the missing lines would give the
+    // secrets away.
+    let tail = if grep.is_some() { search.tail.take() } else { None };
+
     let logs = api.instance_logs.clone();
     let entries = match search.request.clone() {
         None => logs.search(application, search),
@@ -57,6 +62,7 @@ async fn search(
     if let Some(count) = tail {
         entries = masking::tail(entries, count);
     }
+
     let chunks = entries.ready_chunks(CHUNK_ENTRIES).map(|chunk| json_lines(&chunk));
     let body = Body::from_stream(chunks);
     Ok(([(CONTENT_TYPE, "text/plain; charset=utf-8")], body).into_response())
@@ -68,8 +74,7 @@ fn check(search: &LogSearch) -> Result<(), String> {
             "A search returns the last {TAIL_MAX} lines at most; for more, give the time at which to begin."
         ));
     }
-    let mut texts = search.grep.iter().chain(&search.request);
-    if texts.any(|text| text.len() > GREP_MAX_BYTES || text.contains('\n')) {
+    if search.grep.iter().chain(&search.request).any(|text| text.len() > GREP_MAX_BYTES || text.contains('\n')) {
         return Err(format!("The text to search for must be one line of at most {GREP_MAX_BYTES} bytes."));
     }
     Ok(())

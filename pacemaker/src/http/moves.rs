@@ -27,23 +27,25 @@ async fn plan(api: Arc<Api>, _: Call) -> ApiResult<Vec<InstanceMove>> {
 async fn start(api: Arc<Api>, call: Call<(), NoQuery, InstanceMoveRequest>) -> ApiResult<()> {
     let InstanceMoveRequest { instance, to } = call.body;
     let command = Command::MoveInstance(MoveInstance { instance, to });
-    api.submit(call.key.once(command)).await
+    api.submit(call.key.attach_to(command)).await
 }
 
 async fn rebalance(api: Arc<Api>, call: Call) -> ApiResult<JobStarted> {
     let reports = node_reports(&api).await?;
     let moves = api.read(|state| state.rebalancing(&reports)).len();
     let command = Command::Rebalance(Rebalance { moves });
-    job_started(&api.propose(call.key.once(command)).await?, Vec::new())
+    job_started(&api.propose(call.key.attach_to(command)).await?, Vec::new())
 }
 
 async fn loss(api: Arc<Api>, call: Call<NodeId>) -> ApiResult<NodeLoss> {
     let reports = node_reports(&api).await?;
     let group = api.proposer.group();
     let voters = group.voters();
-    let live = api.members.live_members(&group).await.into_iter();
-    let reachable: BTreeSet<NodeId> = live.filter(|node| voters.contains(&node.0)).collect();
-    let (node, now) = (call.path, api.replica.now());
+    let live_members = api.members.live_members(&group).await;
+    let reachable: BTreeSet<NodeId> = live_members.into_iter().filter(|node| voters.contains(&node.0)).collect();
+
+    let node = call.path;
+    let now = api.replica.now();
     let loss = api.read(|state| {
         let mut loss = state.consequences_of_losing(node, &reports, voters.len(), &reachable)?;
         loss.suffers.extend(state.standbys_after_losing(node, now));
@@ -53,6 +55,5 @@ async fn loss(api: Arc<Api>, call: Call<NodeId>) -> ApiResult<NodeLoss> {
 }
 
 async fn node_reports(api: &Api) -> ApiResult<NodeReports> {
-    let reports = api.leader.node_reports().await;
-    reports.map_err(|error| Failure::unavailable("no_leader", error.to_string()))
+    api.leader.node_reports().await.map_err(|error| Failure::unavailable("no_leader", error.to_string()))
 }

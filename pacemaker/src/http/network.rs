@@ -38,32 +38,42 @@ async fn view(api: Arc<Api>, _: Call) -> ApiResult<NetworkView> {
 
 async fn change(api: Arc<Api>, call: Call<(), NoQuery, NetworkChange>) -> ApiResult<()> {
     let command = Command::ChangeNetwork(ChangeNetwork { change: call.body });
-    api.submit(call.key.once(command)).await
+    api.submit(call.key.attach_to(command)).await
 }
 
 async fn set_addresses(api: Arc<Api>, call: Call<NodeId, NoQuery, PublicAddresses>) -> ApiResult<()> {
     let command = Command::SetPublicAddresses(SetPublicAddresses { node: call.path, addresses: call.body.addresses });
-    api.submit(call.key.once(command)).await
+    api.submit(call.key.attach_to(command)).await
 }
 
 async fn mesh(State(api): State<Arc<Api>>, Query(query): Query<WatchQuery>) -> ApiResult<Response> {
-    // A node is ahead if this pacemaker lags, or after a restore. Only in the second case should it go back.
+    // A node is ahead if this pacemaker lags, or after a restore. Only after a restore should the node go back to an
+    // older mesh.
     if api.read(|state| state.mesh_generation().unwrap_or_default()) < query.after {
         api.proposer.barrier().await?;
     }
-    watch(&api, &query, |api, known| Ok(api.read(|state| (state.mesh_generation()? != known).then(|| state.mesh())?)))
-        .await
+
+    watch(&api, &query, |api, after| {
+        Ok(api.read(|state| {
+            let has_changed = state.mesh_generation()? != after;
+            if has_changed { state.mesh() } else { None }
+        }))
+    })
+    .await
 }
 
 async fn report_tunnel(api: Arc<Api>, call: Call<NodeId, NoQuery, TunnelStatus>) -> ApiResult<()> {
-    let (node, mut status) = (call.path, call.body);
+    let node = call.path;
+    let mut status = call.body;
     call.caller.check_acts_for(node)?;
+
     api.proposer.barrier().await?;
     if !api.read(|state| state.supports(Feature::Isolation)) {
         status.addresses.clear();
     }
+
     if api.read(|state| state.tunnel_of(node) != Some(&status)) {
-        api.propose(call.key.once(Command::ReportTunnel(ReportTunnel { node, status }))).await?;
+        api.propose(call.key.attach_to(Command::ReportTunnel(ReportTunnel { node, status }))).await?;
     }
     Ok(())
 }

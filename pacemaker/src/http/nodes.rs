@@ -33,20 +33,20 @@ use crate::http::{Api, visitor};
 const HEART_TIMEOUT: Duration = Duration::from_secs(WATCH_SECONDS + 5);
 
 pub(crate) fn endpoints() -> Vec<Route> {
-    let mut all = administration::endpoints();
-    all.extend([
+    let mut routes = administration::endpoints();
+    routes.extend([
         typed(&LIST, list),
         typed(&REGISTER, register),
         typed(&API_PROXY_KEY, visitor::proxy_key),
         raw(&ASSIGNMENT, get(assignment)),
         raw(&instances::LOG, get(instance_log)),
     ]);
-    all
+    routes
 }
 
 async fn list(api: Arc<Api>, _: Call) -> ApiResult<Vec<NodeEntry>> {
     let nodes = api.read(pacemaker_core::State::nodes);
-    // Without a leader, asking would only wait in vain, and the nodes can be listed anyway.
+    // Without a leader, asking for the reports would only wait in vain, and the nodes can be listed anyway.
     let reports = if api.proposer.has_leader() { api.leader.node_reports().await.ok() } else { None };
     let entry = |node: Node| NodeEntry { protocol: protocol_of(&api, reports.as_ref(), node.id), node };
     Ok(nodes.into_iter().map(entry).collect())
@@ -56,11 +56,12 @@ async fn register(api: Arc<Api>, call: Call<(), NoQuery, NodeDescription>) -> Ap
     let description = call.body;
     check_pacemaker(&api, &call.headers, &description)?;
     let command = match call.caller.node() {
-        // It has already joined, and its certificate says which node it is.
+        // The machine has already joined, and its certificate says which node it is.
         Some(node) => Command::DescribeNode(DescribeNode { node, description }),
         None => Command::RegisterNode(RegisterNode { description }),
     };
-    let Outcome::Node(node) = api.propose(call.key.once(command)).await? else {
+
+    let Outcome::Node(node) = api.propose(call.key.attach_to(command)).await? else {
         return Err(unexpected_outcome());
     };
     Ok(NodeRegistered { node })
@@ -74,11 +75,13 @@ async fn assignment(
     headers: HeaderMap,
 ) -> ApiResult<Response> {
     caller.check_acts_for(node)?;
+
     // A heart that was silent asks from the beginning, and takes the answer for the truth. If this pacemaker were
     // behind, the heart would start an exclusive instance that already runs elsewhere.
     if query.after == Generation(0) {
         api.proposer.barrier().await?;
     }
+
     watch(&api, &query, |api, after| {
         let term = api.proposer.status().term;
         let assignment = api.read(|state| {
@@ -89,22 +92,22 @@ async fn assignment(
             if generation <= after {
                 return Ok(None);
             }
-            let assignment = state.assignment(node, term);
-            let mut assignment = assignment.ok_or_else(|| missing(node))?;
+
+            let mut assignment = state.assignment(node, term).ok_or_else(|| missing(node))?;
             let addresses = state.addresses(api.routers);
-            let instances = assignment.instances.iter_mut().map(|one| &mut one.subject);
-            let builds = assignment.builds.iter_mut().map(|one| &mut one.subject);
+            let instances = assignment.instances.iter_mut().map(|instance| &mut instance.subject);
+            let builds = assignment.builds.iter_mut().map(|build| &mut build.subject);
             for subject in instances.chain(builds) {
                 addresses.complete_urls(subject);
             }
+
             if caller.user().is_none() {
                 super::compatibility::refuse_new_directories(&mut assignment, &headers);
             }
             Ok(Some(assignment))
         })?;
-        let sealer = &api.context.sealer;
-        let disclosed = assignment.map(|one| secrets::disclose(one, &caller, sealer));
-        disclosed.transpose()
+
+        assignment.map(|assignment| secrets::disclose(assignment, &caller, &api.context.sealer)).transpose()
     })
     .await
 }
@@ -125,39 +128,47 @@ async fn instance_log(
         let node = state.log_node(instance).ok_or_else(|| {
             Failure::not_found(
                 "instance_not_found",
-                format!("There is no instance {instance}, or it was removed long ago; `pm status APP` lists the instances, and `pm logs APP --since 1d` finds older logs."),
+                format!(
+                    "There is no instance {instance}, or it was removed long ago; \
+                     `pm status APP` lists the instances, and `pm logs APP --since 1d` finds older logs."
+                ),
             )
         })?;
         state.node(node).cloned().ok_or_else(|| {
             Failure::not_found(
                 "node_gone",
-                format!("Instance {instance} was on node {node}, which has left the cluster; `pm logs APP --instance {instance} --since 1d` reads the copy of its log."),
+                format!(
+                    "Instance {instance} was on node {node}, which has left the cluster; \
+                     `pm logs APP --instance {instance} --since 1d` reads the copy of its log."
+                ),
             )
         })
     })?;
+
     let path = instances::HEART_LOG.path_to(&instance);
     let base = node.description.api.trim_end_matches('/');
-    let request = api.nodes.get(&node, &format!("{path}?{}", query.unwrap_or_default()));
-    let mut request = request
+    let mut request = api
+        .nodes
+        .get(&node, &format!("{path}?{}", query.unwrap_or_default()))
         .map_err(|reason| Failure::internal("making a client for a node", &std::io::Error::other(reason)))?
         .timeout(HEART_TIMEOUT);
     if let Some(limit) = request_headers.remove(LOG_TIMES) {
         request = request.header(LOG_TIMES, limit);
     }
-    let answer = request
-        .send()
-        .await
-        .map_err(|error| {
-            tracing::debug!(node = node.id.0, error = %error_chain(&error), "could not reach a heart");
-            Failure::bad_gateway(
-                "node_unreachable",
-                "The node does not answer.",
-                format!(
-                    "Instance {instance} is on node {} ({}), which does not answer at {base}; `pm node list` shows its state, and `pm logs APP --since 1h` reads the copy of its logs.",
-                    node.id, node.description.name
-                ),
-            )
-        })?;
+
+    let answer = request.send().await.map_err(|error| {
+        tracing::debug!(node = node.id.0, error = %error_chain(&error), "could not reach a heart");
+        Failure::bad_gateway(
+            "node_unreachable",
+            "The node does not answer.",
+            format!(
+                "Instance {instance} is on node {} ({}), which does not answer at {base}; \
+                 `pm node list` shows its state, and `pm logs APP --since 1h` reads the copy of its logs.",
+                node.id, node.description.name
+            ),
+        )
+    })?;
+
     let status = answer.status();
     if matches!(status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) {
         // The heart refuses this pacemaker, not the caller.
@@ -170,6 +181,7 @@ async fn instance_log(
             ),
         ));
     }
+
     let headers: Vec<_> = [CONTENT_TYPE.as_str(), LOG_OFFSET, LOG_END, LOG_TIMES]
         .into_iter()
         .filter_map(|name| Some((HeaderName::from_static(name), answer.headers().get(name)?.clone())))

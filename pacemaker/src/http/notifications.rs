@@ -21,7 +21,7 @@ use crate::http::authentication::Caller;
 use crate::http::endpoint::{Call, Route, typed};
 use crate::http::error::{ApiResult, Failure};
 
-/// The timeout for a test message: less than that of a request to the API.
+/// The timeout for a test message: shorter than the timeout of the API request that sends it.
 const TEST_TIMEOUT: Duration = Duration::from_secs(8);
 
 pub(crate) fn endpoints() -> Vec<Route> {
@@ -36,8 +36,8 @@ pub(crate) fn endpoints() -> Vec<Route> {
     ]
 }
 
-/// True if the caller has this role for a channel. Users have every role for their own, and otherwise only
-/// administrators see those.
+/// True if the caller has this role for a channel. A user has every role for their personal channels, which only
+/// administrators can see otherwise.
 fn has_role(state: &State, caller: &Caller, role: UserRole, channel: &Subscription) -> bool {
     let login = caller.user().filter(|user| user.holder.is_login);
     match &channel.user {
@@ -57,15 +57,18 @@ fn missing_role(state: &State, caller: &Caller, channel: &Subscription) -> Failu
 
 async fn list(api: Arc<Api>, call: Call) -> ApiResult<Vec<ChannelView>> {
     Ok(api.read(|state| {
-        let seen =
-            state.channels().filter(|(_, one)| has_role(state, &call.caller, UserRole::Viewer, &one.subscription));
-        seen.filter_map(|(id, _)| state.channel_view(id)).collect()
+        state
+            .channels()
+            .filter(|(_, channel)| has_role(state, &call.caller, UserRole::Viewer, &channel.subscription))
+            .filter_map(|(id, _)| state.channel_view(id))
+            .collect()
     }))
 }
 
 async fn add(api: Arc<Api>, call: Call<(), NoQuery, NewChannel>) -> ApiResult<ChannelView> {
     let invalid = |reason: &str| Failure::bad_request("channel_invalid", reason);
-    let (kind, address) = (call.body.kind, call.body.address.reveal().trim());
+    let kind = call.body.kind;
+    let address = call.body.address.reveal().trim();
     let caller = &call.caller;
     let mut subscription = Subscription {
         kind,
@@ -74,11 +77,11 @@ async fn add(api: Arc<Api>, call: Call<(), NoQuery, NewChannel>) -> ApiResult<Ch
         scope: Scope::Cluster,
         user: None,
     };
+
     api.read(|state| {
         let scope = match &call.body.scope {
             ChannelScope::User => {
-                let login = caller.user().filter(|user| user.holder.is_login);
-                let user = login.and_then(|user| user.holder.user.clone());
+                let user = caller.user().filter(|user| user.holder.is_login).and_then(|user| user.holder.user.clone());
                 subscription.user = Some(user.ok_or_else(|| {
                     invalid("A token is not a user: choose an application, a workspace or the cluster.")
                 })?);
@@ -88,14 +91,16 @@ async fn add(api: Arc<Api>, call: Call<(), NoQuery, NewChannel>) -> ApiResult<Ch
             ChannelScope::Workspace(stub) => state.workspace_scope(stub),
             ChannelScope::Application(id) => state.application_name(*id).map(|_| Scope::Application(*id)),
         };
-        let unknown = || Failure::not_found("scope_not_found", "There is no such workspace or application.");
-        subscription.scope = scope.ok_or_else(unknown)?;
+        let scope_not_found = || Failure::not_found("scope_not_found", "There is no such workspace or application.");
+        subscription.scope = scope.ok_or_else(scope_not_found)?;
+
         if subscription.scope != Scope::Cluster && !has_role(state, caller, UserRole::Viewer, &subscription) {
-            return Err(unknown());
+            return Err(scope_not_found());
         }
         if !has_role(state, caller, UserRole::Developer, &subscription) {
             return Err(missing_role(state, caller, &subscription));
         }
+
         // A verified certificate keeps the pacemakers from being used to reach internal services.
         let is_email_or_https = kind == ChannelKind::Email || address.to_ascii_lowercase().starts_with("https://");
         if !is_email_or_https && !caller.has_role(state, UserRole::Operator, Scope::Cluster) {
@@ -103,17 +108,18 @@ async fn add(api: Arc<Api>, call: Call<(), NoQuery, NewChannel>) -> ApiResult<Ch
         }
         Ok(())
     })?;
-    api.propose(call.key.once(Command::AddChannel(AddChannel(subscription.clone())))).await?;
-    let view = api.read(|state| state.channel_view(state.channel_of(&subscription)?));
-    view.ok_or_else(|| Failure::not_found("channel_not_found", "The channel was removed in the meantime."))
+
+    api.propose(call.key.attach_to(Command::AddChannel(AddChannel(subscription.clone())))).await?;
+    api.read(|state| state.channel_view(state.channel_of(&subscription)?))
+        .ok_or_else(|| Failure::not_found("channel_not_found", "The channel was removed in the meantime."))
 }
 
 /// A channel that the caller may change.
 fn find(api: &Api, call: &Call<ChannelId>) -> ApiResult<Channel> {
     api.read(|state| {
-        let has = |role, channel: &Channel| has_role(state, &call.caller, role, &channel.subscription);
-        match state.channel(call.path).filter(|channel| has(UserRole::Viewer, channel)) {
-            Some(channel) if has(UserRole::Developer, channel) => Ok(channel.clone()),
+        let caller_has = |role, channel: &Channel| has_role(state, &call.caller, role, &channel.subscription);
+        match state.channel(call.path).filter(|channel| caller_has(UserRole::Viewer, channel)) {
+            Some(channel) if caller_has(UserRole::Developer, channel) => Ok(channel.clone()),
             Some(channel) => Err(missing_role(state, &call.caller, &channel.subscription)),
             None => Err(Failure::not_found(
                 "channel_not_found",
@@ -126,27 +132,31 @@ fn find(api: &Api, call: &Call<ChannelId>) -> ApiResult<Channel> {
 async fn remove(api: Arc<Api>, call: Call<ChannelId>) -> ApiResult<()> {
     api.catch_up().await;
     find(&api, &call)?;
-    api.propose(call.key.once(Command::RemoveChannel(RemoveChannel(call.path)))).await.map(drop)
+    api.propose(call.key.attach_to(Command::RemoveChannel(RemoveChannel(call.path)))).await.map(drop)
 }
 
 async fn test(api: Arc<Api>, call: Call<ChannelId>) -> ApiResult<()> {
     api.catch_up().await;
     let channel = find(&api, &call)?;
-    let by = call.caller.author().map_or_else(String::new, |by| by.name);
+
+    let requester = call.caller.author().map_or_else(String::new, |author| author.name);
     let delivery = Delivery {
         number: 0,
         at: api.replica.now(),
         notification: Notification {
             cause: "test".to_owned(),
             title: "Test message from Paasmaker".to_owned(),
-            text: format!("Channel {} works. Requested by {by}.", call.path),
+            text: format!("Channel {} works. Requested by {requester}.", call.path),
             ..Notification::default()
         },
     };
+
     api.sender()
         .send(&channel.subscription, &delivery, TEST_TIMEOUT)
         .await
         .map_err(|reason| undelivered(&channel.subscription.receiver, &reason))?;
+
+    // The channel works again, so its recorded failure is cleared.
     if channel.failure.is_some() {
         let record = RecordDelivery { channel: call.path, done: None, failure: None };
         api.propose(Command::RecordDelivery(record)).await?;
@@ -158,19 +168,21 @@ async fn set_mail_server(api: Arc<Api>, call: Call<(), NoQuery, MailServerReques
     let invalid = |reason: &str| {
         Failure::bad_request("mail_server_invalid", format!("The mail server cannot be used: {reason}."))
     };
+
     let MailServerRequest { url, from, user, password } = call.body;
     if user.is_some() != password.is_some() {
         return Err(invalid("a name and a password belong together"));
     }
+
     let password = password.map(|password| api.context.sealer.seal(MAIL_PASSWORD, password.reveal()));
     let server = MailServer { url, from, login: user.zip(password) };
     check_mail_server(&server).map_err(|reason| invalid(&reason))?;
-    api.propose(call.key.once(Command::SetMailServer(SetMailServer(server)))).await.map(drop)
+    api.propose(call.key.attach_to(Command::SetMailServer(SetMailServer(server)))).await.map(drop)
 }
 
 async fn heartbeat(api: Arc<Api>, _: Call) -> ApiResult<HeartbeatView> {
     let heartbeat = api.read(|state| state.notifications().heartbeat.clone());
-    Ok(HeartbeatView { receiver: heartbeat.map(|one| one.receiver) })
+    Ok(HeartbeatView { receiver: heartbeat.map(|heartbeat| heartbeat.receiver) })
 }
 
 async fn set_heartbeat(api: Arc<Api>, call: Call<(), NoQuery, HeartbeatRequest>) -> ApiResult<()> {
@@ -178,10 +190,12 @@ async fn set_heartbeat(api: Arc<Api>, call: Call<(), NoQuery, HeartbeatRequest>)
     if let Some(url) = call.body.url.as_ref().map(|url| url.reveal().trim()) {
         let receiver =
             receiver_of(ChannelKind::Webhook, url).map_err(|reason| Failure::bad_request("channel_invalid", reason))?;
-        let new = heartbeat.insert(Heartbeat { address: api.context.sealer.seal(ADDRESS, url), receiver });
-        api.sender().send_heartbeat(new).await.map_err(|reason| undelivered(&new.receiver, &reason))?;
+        let candidate = Heartbeat { address: api.context.sealer.seal(ADDRESS, url), receiver };
+        api.sender().send_heartbeat(&candidate).await.map_err(|reason| undelivered(&candidate.receiver, &reason))?;
+        heartbeat = Some(candidate);
     }
-    api.propose(call.key.once(Command::SetHeartbeat(SetHeartbeat(heartbeat)))).await.map(drop)
+
+    api.propose(call.key.attach_to(Command::SetHeartbeat(SetHeartbeat(heartbeat)))).await.map(drop)
 }
 
 fn undelivered(receiver: &str, reason: &str) -> Failure {

@@ -22,12 +22,13 @@ pub(crate) fn endpoints() -> Vec<Route> {
 }
 
 async fn list(api: Arc<Api>, call: Call) -> ApiResult<Vec<OfferView>> {
-    let (mut offers, visible) = api.read(|state| (state.offer_views(), workspaces::visible(state, &call.caller)));
+    let (mut offers, visible_workspaces) =
+        api.read(|state| (state.offer_views(), workspaces::visible(state, &call.caller)));
     // An offer without workspaces is for all of them. An offer that is only for workspaces that the caller cannot see
     // is left out.
     offers.retain_mut(|offer| {
         let is_global = offer.workspaces.is_empty();
-        offer.workspaces.retain(|stub| visible.iter().any(|one| one.stub == *stub));
+        offer.workspaces.retain(|stub| visible_workspaces.iter().any(|workspace| workspace.stub == *stub));
         is_global || !offer.workspaces.is_empty()
     });
     Ok(offers)
@@ -42,14 +43,16 @@ async fn put(api: Arc<Api>, call: Call<PluginName, NoQuery, Offered>) -> ApiResu
             "Directories need the path at which all nodes mount the shared storage: add `--path /mnt/nfs`.",
         ));
     }
+
     let cluster = api.read(State::cluster_id);
     let storage = path.map(|mount_point| SharedStorage { mount_point, cluster });
     let default_port = service::kind(plugin.as_str()).map_or(0, |kind| kind.port);
-    let (hostname, port) = match (port, with_port(&hostname)) {
+    let (hostname, port) = match (port, split_port(&hostname)) {
         (Some(port), _) => (hostname, port),
         (None, Some((host, port))) => (host.to_owned(), port),
         (None, None) => (hostname, default_port),
     };
+
     let offer = Offer {
         plugin,
         hostname,
@@ -61,11 +64,11 @@ async fn put(api: Arc<Api>, call: Call<PluginName, NoQuery, Offered>) -> ApiResu
         workspaces,
     };
     let command = Command::ChangeOffer(ChangeOffer { name: call.path, offer: Some(offer), is_moved });
-    api.submit(call.key.once(command)).await
+    api.submit(call.key.attach_to(command)).await
 }
 
 /// Splits `db1:5433` or `http://s3:9000` into host and port. A literal IPv6 address has more colons.
-fn with_port(hostname: &str) -> Option<(&str, u16)> {
+fn split_port(hostname: &str) -> Option<(&str, u16)> {
     let (host, port) = hostname.rsplit_once(':')?;
     let (_, name) = host.split_once("://").unwrap_or(("", host));
     let port = port.trim_end_matches('/').parse().ok()?;
@@ -75,7 +78,7 @@ fn with_port(hostname: &str) -> Option<(&str, u16)> {
 async fn remove(api: Arc<Api>, call: Call<PluginName>) -> ApiResult<()> {
     find(&api, &call.path)?;
     let command = Command::ChangeOffer(ChangeOffer { name: call.path, offer: None, is_moved: false });
-    api.submit(call.key.once(command)).await
+    api.submit(call.key.attach_to(command)).await
 }
 
 async fn check(api: Arc<Api>, call: Call<PluginName>) -> ApiResult<OfferChecked> {
@@ -85,16 +88,15 @@ async fn check(api: Arc<Api>, call: Call<PluginName>) -> ApiResult<OfferChecked>
         FILESYSTEM => "The shared storage cannot be used".to_owned(),
         _ => format!("{}:{}", offer.hostname, offer.port),
     };
-    let checked = services::check(&call.path, offer, &api.context).await;
-    let version = checked.map_err(|error| {
+
+    let version = services::check(&call.path, offer, &api.context).await.map_err(|error| {
         Failure::bad_gateway("server_unusable", "The server cannot be used.", format!("{server}: {error}."))
     })?;
     Ok(OfferChecked { version })
 }
 
 fn find(api: &Api, name: &PluginName) -> ApiResult<Offer> {
-    let offer = api.read(|state| state.offers().get(name).cloned());
-    offer.ok_or_else(|| {
+    api.read(|state| state.offers().get(name).cloned()).ok_or_else(|| {
         let reason = format!("There is no offer `{name}`; `pm service offer list` lists all offers.");
         Failure::not_found("offer_not_found", reason)
     })

@@ -1,6 +1,6 @@
 //! Builds the OpenAPI 3.1 document from the table of endpoints and the schemas of the bodies.
 //!
-//! The authors of clients have nothing else, and programs that generate clients take every word literally.
+//! The authors of clients have only this document, and programs that generate clients take every word literally.
 
 mod parameters;
 mod schemas;
@@ -37,6 +37,7 @@ fn build() -> Value {
         .with_transform(RecursiveTransform(schemas::simplify));
     let mut generator = settings.into_generator();
     let problem = generator.subschema_for::<Problem>();
+
     let mut paths = Map::new();
     for Route { declared: endpoint, .. } in endpoints() {
         let operation = operation(&endpoint, &mut generator);
@@ -45,6 +46,7 @@ fn build() -> Value {
             methods.insert(endpoint.method.to_ascii_lowercase(), operation);
         }
     }
+
     json!({
         "openapi": "3.1.0",
         "info": {
@@ -61,7 +63,9 @@ fn build() -> Value {
                     "headers": { "Retry-After": describe_header("retry-after") },
                     "content": { PROBLEM_CONTENT_TYPE: { "schema": problem } },
                 },
-                "Refusal": { "description": "An error. Only the status says which one: an answer to HEAD has no body." },
+                "Refusal": {
+                    "description": "An error. Only the status says which one: an answer to HEAD has no body.",
+                },
             },
             "securitySchemes": {
                 "bearer": { "type": "http", "scheme": "bearer", "description": "The token of a person or a program." },
@@ -73,52 +77,24 @@ fn build() -> Value {
 
 fn operation(endpoint: &EndpointDeclaration, generator: &mut SchemaGenerator) -> Value {
     let mut responses = Map::new();
-    for reply in &endpoint.responses {
-        responses.insert(reply.status.to_string(), response(endpoint, reply, generator));
+    for spec in &endpoint.responses {
+        responses.insert(spec.status.to_string(), response(endpoint, spec, generator));
     }
     let error =
         if endpoint.method == "HEAD" { "#/components/responses/Refusal" } else { "#/components/responses/Problem" };
     responses.insert("default".to_owned(), json!({ "$ref": error }));
-    let (security, access) = match endpoint.access {
-        Access::Public => (json!([]), "Anyone."),
-        Access::Peer => (json!([{ "certificate": [] }]), "Pacemakers."),
-        Access::Renewal => (json!([{ "certificate": [] }]), "Nodes."),
-        Access::Node | Access::Roles(_) => {
-            (json!([{ "bearer": [] }, { "certificate": [] }]), "Nodes and administrators.")
-        }
-        Access::Keepers(_) => (
-            json!([{ "bearer": [] }, { "certificate": [] }]),
-            "People who have logged in, administrators and pacemakers.",
-        ),
-        Access::Known => (json!([{ "bearer": [] }, { "certificate": [] }]), "Nodes, and everyone with a token."),
-        Access::RolesAnd(_, role) => (
-            json!([{ "bearer": [] }, { "certificate": [] }]),
-            match role {
-                UserRole::Viewer => "Nodes and viewers.",
-                UserRole::Developer => "Nodes and developers.",
-                UserRole::Operator => "Nodes and operators.",
-                UserRole::Admin => "Nodes and administrators.",
-            },
-        ),
-        Access::User(role) | Access::Anywhere(role) => (
-            json!([{ "bearer": [] }]),
-            match role {
-                UserRole::Viewer => "Viewers.",
-                UserRole::Developer => "Developers.",
-                UserRole::Operator => "Operators.",
-                UserRole::Admin => "Administrators.",
-            },
-        ),
-    };
+
+    let access = describe_access(endpoint.access);
     let mut operation = json!({
-        "operationId": id(endpoint),
+        "operationId": operation_id(endpoint),
         "tags": [tag(endpoint.path)],
         "summary": endpoint.summary,
         "description": format!("May be used by: {access}"),
         "parameters": parameters(endpoint, generator),
         "responses": responses,
-        "security": security,
+        "security": security(endpoint.access),
     });
+
     operation["x-protection"] = endpoint.policy().name().into();
     if endpoint.is_compared {
         let schema = generator.subschema_for::<DryRun>();
@@ -130,24 +106,60 @@ fn operation(endpoint: &EndpointDeclaration, generator: &mut SchemaGenerator) ->
     operation
 }
 
-fn response(endpoint: &EndpointDeclaration, reply: &ResponseSpec, generator: &mut SchemaGenerator) -> Value {
-    let mut headers = reply.headers.to_vec();
-    if reply.status == 200 && endpoint.is_fresh {
+/// The credentials that an endpoint accepts.
+fn security(access: Access) -> Value {
+    match access {
+        Access::Public => json!([]),
+        Access::Peer | Access::Renewal => json!([{ "certificate": [] }]),
+        Access::User(_) | Access::Anywhere(_) => json!([{ "bearer": [] }]),
+        Access::Node | Access::Roles(_) | Access::UserOrPacemaker(_) | Access::Authenticated | Access::RolesAnd(..) => {
+            json!([{ "bearer": [] }, { "certificate": [] }])
+        }
+    }
+}
+
+/// Says who may use an endpoint.
+fn describe_access(access: Access) -> &'static str {
+    match access {
+        Access::Public => "Anyone.",
+        Access::Peer => "Pacemakers.",
+        Access::Renewal => "Nodes.",
+        Access::Node | Access::Roles(_) => "Nodes and administrators.",
+        Access::UserOrPacemaker(_) => "People who have logged in, administrators and pacemakers.",
+        Access::Authenticated => "Nodes, and everyone with a token.",
+        Access::RolesAnd(_, role) => match role {
+            UserRole::Viewer => "Nodes and viewers.",
+            UserRole::Developer => "Nodes and developers.",
+            UserRole::Operator => "Nodes and operators.",
+            UserRole::Admin => "Nodes and administrators.",
+        },
+        Access::User(role) | Access::Anywhere(role) => match role {
+            UserRole::Viewer => "Viewers.",
+            UserRole::Developer => "Developers.",
+            UserRole::Operator => "Operators.",
+            UserRole::Admin => "Administrators.",
+        },
+    }
+}
+
+fn response(endpoint: &EndpointDeclaration, spec: &ResponseSpec, generator: &mut SchemaGenerator) -> Value {
+    let mut headers = spec.headers.to_vec();
+    if spec.status == 200 && endpoint.is_fresh {
         headers.push(STALE);
     }
-    let mut response = json!({ "description": reply.description.unwrap_or_else(|| describe(reply.status)) });
+
+    let mut response = json!({ "description": spec.description.unwrap_or_else(|| describe_status(spec.status)) });
     if !headers.is_empty() {
-        let headers = headers.iter().map(|name| (canonical_name(name), describe_header(name)));
-        response["headers"] = headers.collect();
+        response["headers"] = headers.iter().map(|name| (canonical_name(name), describe_header(name))).collect();
     }
-    if let Some(content) = content(reply.body, generator) {
+    if let Some(content) = content(spec.body, generator) {
         response["content"] = content;
     }
     response
 }
 
 fn content(shape: BodyShape, generator: &mut SchemaGenerator) -> Option<Value> {
-    let (kind, schema) = match shape {
+    let (media_type, schema) = match shape {
         BodyShape::Nothing => return None,
         BodyShape::Json(schema) => ("application/json", json!(schema(generator))),
         BodyShape::AnyJson => ("application/json", json!({ "type": "object" })),
@@ -156,10 +168,10 @@ fn content(shape: BodyShape, generator: &mut SchemaGenerator) -> Option<Value> {
         BodyShape::Text => ("text/plain", json!({ "type": "string" })),
         BodyShape::Problem => (PROBLEM_CONTENT_TYPE, json!(generator.subschema_for::<Problem>())),
     };
-    Some(json!({ kind: { "schema": schema } }))
+    Some(json!({ media_type: { "schema": schema } }))
 }
 
-fn describe(status: u16) -> &'static str {
+fn describe_status(status: u16) -> &'static str {
     match status {
         200 => "Done.",
         201 => "Created.",
@@ -170,9 +182,9 @@ fn describe(status: u16) -> &'static str {
     }
 }
 
-/// The name of the operation in clients: method and path, in the singular for one thing of many. `DELETE
-/// /v1/applications/{application}` is `delete_application`.
-fn id(endpoint: &EndpointDeclaration) -> String {
+/// The name of the operation in clients: its method and path, in the singular where the path names one thing of many.
+/// For example, `DELETE /v1/applications/{application}` is `delete_application`.
+fn operation_id(endpoint: &EndpointDeclaration) -> String {
     let mut words = vec![endpoint.method.to_ascii_lowercase()];
     for part in endpoint.path.trim_start_matches("/v1/").split('/') {
         if !part.starts_with('{') {
@@ -185,6 +197,7 @@ fn id(endpoint: &EndpointDeclaration) -> String {
             words.push(part.trim_matches(['{', '}']).to_owned());
         }
     }
+
     words.retain(|word| !word.is_empty());
     words.join("_")
 }

@@ -39,9 +39,9 @@ use crate::storage::blobs::{Incoming, UploadProgress};
 
 /// How long the rest of an unwanted body is read, so that its sender gets the answer.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(20);
-/// How often a package is reported to the cluster: the leader does not change more often in a row.
+/// The most attempts to report a package to the cluster. The leader does not change more often than this in a row.
 const ATTEMPTS_MAX: u32 = 5;
-/// The most packages in one answer to a peer that asks what is missing. It asks again.
+/// The most packages in one answer to a peer that asks what is missing. The peer asks again for the rest.
 const MISSING_MAX: usize = 1_000;
 
 pub(crate) fn endpoints() -> Vec<Route> {
@@ -59,6 +59,7 @@ async fn lookup(State(api): State<Arc<Api>>, caller: Caller, Path(digest): Path<
     if !file.is_shared() {
         return Err(not_found(&digest, received_bytes(&api, file).await?));
     }
+
     let stored = stored(&api, &digest).await?;
     match (stored, committed_size(&api, &digest)) {
         (None, Some(size)) if api.packages.fetches.is_on_peer(&digest).await => {
@@ -75,12 +76,13 @@ async fn lookup(State(api): State<Arc<Api>>, caller: Caller, Path(digest): Path<
     }
 }
 
-/// Refuses a package that does not exist for the caller, and one that the cluster knows but every pacemaker has lost,
-/// so that it is uploaded again.
+/// Refuses a package that does not exist for the caller. Also refuses a package that the cluster knows but every
+/// pacemaker has lost, so that it is uploaded again.
 pub(crate) async fn check_usable(api: &Api, caller: &Caller, digest: &Digest) -> ApiResult<()> {
     if !may_use(api, caller, digest).await {
         return Err(no_package(digest).into());
     }
+
     let is_known = committed_size(api, digest).is_some();
     if is_known && stored(api, digest).await?.is_none() && !api.packages.fetches.is_on_peer(digest).await {
         return Err(not_found(digest, received_bytes(api, digest).await?));
@@ -91,13 +93,14 @@ pub(crate) async fn check_usable(api: &Api, caller: &Caller, digest: &Digest) ->
 async fn download(State(api): State<Arc<Api>>, Path(digest): Path<Digest>, headers: HeaderMap) -> ApiResult<Response> {
     let local_size = stored(&api, &digest).await?;
     if local_size.is_none() && committed_size(&api, &digest).is_none() {
-        // It may have been committed a moment ago, through another pacemaker.
+        // The package may have been committed a moment ago, through another pacemaker.
         api.proposer.barrier().await?;
     }
     let Some(size) = committed_size(&api, &digest).or(local_size) else {
         return Err(not_found(&digest, 0));
     };
-    let offset = offset_of(&headers, size)?;
+
+    let offset = requested_offset(&headers, size)?;
     let content = read(&api, &digest, size, offset).await?;
     let package = PackageReference { digest, size };
     match content {
@@ -122,12 +125,14 @@ async fn upload(
 ) -> ApiResult<Response> {
     // The garbage collector must not delete the package between its last byte and the log entry.
     let gc_guard = api.packages.store.pin(&digest);
+
     let file = incoming(&api, &caller, &digest).await;
-    let uploader = caller.author().filter(|_| !file.is_shared());
+    let uploader = if file.is_shared() { None } else { caller.author() };
     let received = receive_body(&api, file, request).await?;
     if let UploadProgress::Part(length) = received {
         return Ok(partial(length));
     }
+
     let was_committed = commit(&api, digest, received, uploader).await?;
     drop(gc_guard);
     let status = if was_committed { StatusCode::OK } else { StatusCode::CREATED };
@@ -140,6 +145,7 @@ pub(crate) async fn replica_lookup(State(api): State<Arc<Api>>, Path(digest): Pa
     let Some(size) = stored(&api, &digest).await? else {
         return Err(not_found(&digest, received_bytes(&api, &digest).await?));
     };
+
     if committed_size(&api, &digest).is_none() {
         make_durable(&api, &digest).await?;
     }
@@ -157,7 +163,7 @@ pub(crate) async fn replica_download(
         return Err(not_found(&digest, 0));
     };
     let size = committed_size(&api, &digest).unwrap_or(local_size);
-    let offset = offset_of(&headers, size)?;
+    let offset = requested_offset(&headers, size)?;
     match read(&api, &digest, size, offset).await? {
         Some(bytes) => Ok(respond(&api, bytes, size, offset)),
         None => Err(not_found(&digest, 0)),
@@ -172,34 +178,33 @@ pub(crate) async fn replica_upload(
 ) -> ApiResult<Response> {
     let gc_guard = api.packages.store.pin(&digest);
     let received = receive_body(&api, Incoming::from(&digest), request).await?;
-    if received == UploadProgress::Already {
+    if received == UploadProgress::AlreadyStored {
         make_durable(&api, &digest).await?;
     }
     drop(gc_guard);
     Ok(match received {
         UploadProgress::Part(length) => partial(length),
         UploadProgress::Whole => StatusCode::CREATED.into_response(),
-        UploadProgress::Already => StatusCode::OK.into_response(),
+        UploadProgress::AlreadyStored => StatusCode::OK.into_response(),
     })
 }
 
-/// GET [`REPLICA_PACKAGES`](crate::consensus::peer_requests::REPLICA_PACKAGES): the packages that this pacemaker lacks, or some of them
-/// if there are many.
+/// GET [`REPLICA_PACKAGES`](crate::consensus::peer_requests::REPLICA_PACKAGES): the packages that this pacemaker lacks,
+/// or some of them if there are many.
 pub(crate) async fn replica_missing(State(api): State<Arc<Api>>) -> axum::Json<Vec<Digest>> {
     let missing = api.packages.fetches.missing(&api.replica);
-    let batch = missing.into_iter().take(MISSING_MAX);
-    axum::Json(batch.map(|package| package.digest).collect())
+    axum::Json(missing.into_iter().take(MISSING_MAX).map(|package| package.digest).collect())
 }
 
 /// Receives the body. If it is refused, the rest is read and dropped.
 async fn receive_body(api: &Api, file: Incoming, request: Request) -> ApiResult<UploadProgress> {
     let (parts, body) = request.into_parts();
     let mut body = body.into_data_stream();
-    let answer = receive(api, file, &parts.headers, &mut body).await;
-    if !matches!(answer, Ok(UploadProgress::Whole | UploadProgress::Part(_))) {
+    let progress = receive(api, file, &parts.headers, &mut body).await;
+    if !matches!(progress, Ok(UploadProgress::Whole | UploadProgress::Part(_))) {
         drain(body).await;
     }
-    answer
+    progress
 }
 
 async fn receive<E>(
@@ -209,10 +214,11 @@ async fn receive<E>(
     body: &mut (impl Stream<Item = Result<Bytes, E>> + Unpin),
 ) -> ApiResult<UploadProgress> {
     if file.is_shared() && stored(api, file.digest()).await?.is_some() {
-        return Ok(UploadProgress::Already);
+        return Ok(UploadProgress::AlreadyStored);
     }
-    let offset = number(headers, UPLOAD_OFFSET)?;
-    let total = number(headers, UPLOAD_LENGTH)?;
+
+    let offset = number_header(headers, UPLOAD_OFFSET)?;
+    let total = number_header(headers, UPLOAD_LENGTH)?;
     if total > PACKAGE_MAX_BYTES {
         return Err(Failure::new(
             StatusCode::PAYLOAD_TOO_LARGE,
@@ -221,13 +227,14 @@ async fn receive<E>(
             format!("The package has {total} bytes; at most {PACKAGE_MAX_BYTES} are allowed."),
         ));
     }
+
     let counter = api.metrics.package_bytes_received.clone();
-    let counted = body.inspect(move |chunk| {
+    let counted_body = body.inspect(move |chunk| {
         if let Ok(chunk) = chunk {
             counter.inc_by(chunk.len() as u64);
         }
     });
-    api.packages.store.receive(file, offset, total, counted).await.map_err(|error| refusal(error, total))
+    api.packages.store.receive(file, offset, total, counted_body).await.map_err(|error| refusal(error, total))
 }
 
 /// Copies a complete package to a majority, and adds it to the state. Returns true if it was there before.
@@ -238,19 +245,21 @@ async fn commit(api: &Api, digest: Digest, received: UploadProgress, uploader: O
     let Some(size) = stored(api, &digest).await? else {
         return Err(not_found(&digest, 0));
     };
+
     let is_committed = committed_size(api, &digest) == Some(size);
     if is_committed && uploader.is_none() {
         renew(api, &digest, size).await?;
         return Ok(true);
     }
-    if received == UploadProgress::Already {
+
+    if received == UploadProgress::AlreadyStored {
         make_durable(api, &digest).await?;
     }
     let package = PackageReference { digest, size };
     if !is_committed {
-        let pushed = api.packages.pushes.to_majority(&package).await;
-        pushed.map_err(|error| push_failed(&error, &package))?;
+        api.packages.pushes.to_majority(&package).await.map_err(|error| push_failed(&error, &package))?;
     }
+
     let mut command = Command::CommitPackage(CommitPackage { package });
     if uploader.is_some() {
         let key = random_key().ok_or_else(|| {
@@ -276,11 +285,12 @@ async fn may_use(api: &Api, caller: &Caller, digest: &Digest) -> bool {
     let Some(user) = caller.user() else {
         return true;
     };
+
     let check = || api.read(|state| state.may_use_package(&user.holder, digest));
     if check() {
         return true;
     }
-    // It may have been uploaded a moment ago, through another pacemaker.
+    // The package may have been uploaded a moment ago, through another pacemaker.
     api.catch_up().await;
     check()
 }
@@ -288,14 +298,14 @@ async fn may_use(api: &Api, caller: &Caller, digest: &Digest) -> bool {
 /// A package that was looked up may be deployed next, so its grace period starts again before it ends.
 async fn renew(api: &Api, digest: &Digest, size: u64) -> ApiResult<()> {
     let now = api.replica.now();
-    let is_old = api.read(|state| {
-        let record = state.packages().get(digest);
-        record.is_some_and(|record| {
+    let needs_renewal = api.read(|state| {
+        state.packages().get(digest).is_some_and(|record| {
             let is_released = record.was_used && !state.is_referenced(digest);
             is_released || now.since(record.committed).0 > PACKAGE_GRACE.0 / 2
         })
     });
-    if is_old {
+
+    if needs_renewal {
         let package = PackageReference { digest: digest.clone(), size };
         propose(api, Command::CommitPackage(CommitPackage { package })).await?;
     }
@@ -308,8 +318,8 @@ async fn propose(api: &Api, command: Command) -> ApiResult<()> {
     for _ in 0..ATTEMPTS_MAX {
         match api.proposer.propose(command.clone()).await {
             Err(ProposeError::OutcomeUnknown) => {}
-            reported => {
-                reported??;
+            result => {
+                result??;
                 return Ok(());
             }
         }
@@ -360,17 +370,19 @@ fn respond(
     size: u64,
     offset: u64,
 ) -> Response {
-    let sent = api.metrics.package_bytes_sent.clone();
+    let counter = api.metrics.package_bytes_sent.clone();
     let bytes = bytes.inspect(move |chunk| {
         if let Ok(chunk) = chunk {
-            sent.inc_by(chunk.len() as u64);
+            counter.inc_by(chunk.len() as u64);
         }
     });
+
     let mut response = Body::from_stream(bytes).into_response();
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"));
     headers.insert(ACCEPT_RANGES, HeaderValue::from_static("bytes"));
     headers.insert(CONTENT_LENGTH, HeaderValue::from(size - offset));
+
     if offset > 0 {
         let range = format!("bytes {offset}-{}/{size}", size.saturating_sub(1));
         let range = HeaderValue::try_from(range).expect("digits and signs are a header value");
@@ -380,14 +392,14 @@ fn respond(
     response
 }
 
-fn number(headers: &HeaderMap, name: &'static str) -> ApiResult<u64> {
+fn number_header(headers: &HeaderMap, name: &'static str) -> ApiResult<u64> {
     headers.get(name).and_then(|value| value.to_str().ok()).and_then(|value| value.parse().ok()).ok_or_else(|| {
         Failure::bad_request("upload_headers", format!("An upload needs the header `{name}` with a number of bytes."))
     })
 }
 
 /// The offset at which the answer begins.
-fn offset_of(headers: &HeaderMap, size: u64) -> ApiResult<u64> {
+fn requested_offset(headers: &HeaderMap, size: u64) -> ApiResult<u64> {
     let Some(range) = headers.get(RANGE) else {
         return Ok(0);
     };
@@ -402,14 +414,13 @@ fn offset_of(headers: &HeaderMap, size: u64) -> ApiResult<u64> {
 }
 
 fn range_start(range: &HeaderValue) -> Option<u64> {
-    let number = range.to_str().ok()?.strip_prefix("bytes=")?.strip_suffix('-')?;
-    number.parse().ok()
+    range.to_str().ok()?.strip_prefix("bytes=")?.strip_suffix('-')?.parse().ok()
 }
 
 /// Reads the rest of a body: if the connection is closed while the client is still sending, the client may lose the
 /// answer.
 async fn drain<E>(mut body: impl Stream<Item = Result<Bytes, E>> + Unpin) {
-    let rest = async {
+    let read_rest = async {
         let mut remaining = PACKAGE_MAX_BYTES;
         while let Some(Ok(chunk)) = body.next().await {
             remaining = remaining.saturating_sub(chunk.len() as u64);
@@ -418,7 +429,7 @@ async fn drain<E>(mut body: impl Stream<Item = Result<Bytes, E>> + Unpin) {
             }
         }
     };
-    if tokio::time::timeout(DRAIN_TIMEOUT, rest).await.is_err() {
+    if tokio::time::timeout(DRAIN_TIMEOUT, read_rest).await.is_err() {
         tracing::debug!("the rest of an unwanted body did not arrive in time");
     }
 }

@@ -12,7 +12,7 @@ use common::node::Role;
 use http::header::{AUTHORIZATION, CONNECTION, UPGRADE};
 use http::{HeaderMap, HeaderValue, StatusCode};
 use node::tls::{PeerIdentity, wall_clock};
-use pacemaker_raft::peer::{self, Hello, MEMBER_REMOVED, PROTOCOL, RELEASE_TOO_OLD, headers};
+use pacemaker_raft::peer::{self, Hello, MEMBER_REMOVED, PROTOCOL, PROTOCOL_TOO_OLD, headers};
 
 use crate::consensus::peer_server::{self, Service};
 use crate::http::Api;
@@ -25,33 +25,35 @@ pub(crate) async fn connect(State(api): State<Arc<Api>>, mut request: Request) -
         Ok(hello) => hello,
         Err(refusal) => return refusal.into_response(),
     };
+
     let upgrading = hyper::upgrade::on(&mut request);
     let service = Service { proposer: api.proposer.clone(), leader: api.leader.clone(), members: api.members.clone() };
-    let mut removed = api.proposer.removed();
-    let (proposer, replica) = (api.proposer.clone(), Arc::clone(&api.replica));
+    let mut removed = api.proposer.removed_members();
+    let proposer = api.proposer.clone();
+    let replica = Arc::clone(&api.replica);
     let stop = api.peer_shutdown.clone();
     let session = async move {
-        let upgraded = stop.run_until_cancelled(upgrading).await;
-        let adopted = upgraded.map(|stream| peer::adopt(stream.map_err(io::Error::other)?));
-        match adopted {
-            None => {}
-            Some(Ok(stream)) => {
-                let serving = peer_server::serve(stream, service, stop);
-                // The peer is told the reason when it connects again.
-                let removal = removed.wait_for(|removed| removed.contains(&hello.member));
-                tokio::select! {
-                    () = serving => {}
-                    _ = removal => {}
-                    () = replica.protocol_after(hello.protocol) => {}
-                    () = proposer.until_removed() => {}
-                }
-            }
-            Some(Err(error)) => {
+        let Some(upgraded) = stop.run_until_cancelled(upgrading).await else { return };
+        let stream = match upgraded.map_err(io::Error::other).and_then(peer::adopt) {
+            Ok(stream) => stream,
+            Err(error) => {
                 tracing::debug!(%error, "could not take over a pacemaker's connection");
+                return;
             }
+        };
+
+        let serving = peer_server::serve(stream, service, stop);
+        // The peer is told the reason when it connects again.
+        let removal = removed.wait_for(|removed| removed.contains(&hello.member));
+        tokio::select! {
+            () = serving => {}
+            _ = removal => {}
+            () = replica.protocol_after(hello.protocol) => {}
+            () = proposer.until_removed() => {}
         }
     };
     api.connections.spawn_on(session, &api.raft_thread);
+
     let mut response = StatusCode::SWITCHING_PROTOCOLS.into_response();
     let headers = response.headers_mut();
     headers.insert(CONNECTION, HeaderValue::from_static("upgrade"));
@@ -71,6 +73,7 @@ fn admit(api: &Api, request: &HeaderMap, identity: Option<&PeerIdentity>) -> Res
         let failure = Failure::denied(code, title, detail);
         Err(Refusal { code, failure: Box::new(failure) })
     };
+
     if identity.is_some_and(|identity| identity.node.0 != hello.member) {
         let detail = format!("The certificate does not belong to node {}.", hello.member);
         return refuse("not_this_node", detail);
@@ -88,18 +91,21 @@ fn admit(api: &Api, request: &HeaderMap, identity: Option<&PeerIdentity>) -> Res
         let detail = "This pacemaker was itself removed from the cluster.".to_owned();
         return refuse("taken_out", detail);
     }
-    if api.proposer.removed().borrow().contains(&hello.member) {
+    if api.proposer.removed_members().borrow().contains(&hello.member) {
         let detail = format!("Member {} was removed from the cluster.", hello.member);
         return refuse(MEMBER_REMOVED, detail);
     }
+
     let active = api.read(pacemaker_core::State::protocol);
     if hello.protocol < active {
         let detail = format!(
-            "The pm of member {} supports protocol version {}, but the cluster uses version {active}: install the new pm there, and restart its agent.",
+            "The pm of member {} supports protocol version {}, but the cluster uses version {active}: \
+             install the new pm there, and restart its agent.",
             hello.member, hello.protocol
         );
-        return refuse(RELEASE_TOO_OLD, detail);
+        return refuse(PROTOCOL_TOO_OLD, detail);
     }
+
     match api.proposer.address_of(hello.member) {
         Some(location) if !location.incarnation.is_empty() && location.incarnation != hello.incarnation => {
             let detail = format!("Member {} has lost its log; it must join again as a new node.", hello.member);
@@ -113,18 +119,22 @@ fn admit(api: &Api, request: &HeaderMap, identity: Option<&PeerIdentity>) -> Res
 
 /// Reads how a pacemaker of this cluster introduces itself.
 fn handshake(api: &Api, request: &HeaderMap, identity: Option<&PeerIdentity>) -> Result<Hello, Refusal> {
-    let is_known = match &api.tls {
+    let is_authenticated = match &api.tls {
         Some(_) => identity.is_some_and(|identity| identity.is_pacemaker_at(wall_clock())),
         None => has_token(api, request),
     };
-    if !is_known {
+    if !is_authenticated {
         return Err(Refusal {
             code: "unauthenticated",
             failure: Box::new(Failure::unauthenticated("Only pacemakers of this cluster may connect here.")),
         });
     }
+
     let is_upgrade = request.get(UPGRADE).is_some_and(|protocol| protocol == PROTOCOL);
-    Hello::read(request).filter(|_| is_upgrade).ok_or_else(|| Refusal {
+    if is_upgrade && let Some(hello) = Hello::read(request) {
+        return Ok(hello);
+    }
+    Err(Refusal {
         code: "upgrade_needed",
         failure: Box::new(Failure::bad_request(
             "upgrade_needed",
@@ -145,9 +155,9 @@ fn may_be_unknown(api: &Api, member: u64) -> bool {
 
 /// True if the request has the token that nodes share in clusters without TLS.
 fn has_token(api: &Api, request: &HeaderMap) -> bool {
-    let shown = request.get(AUTHORIZATION).and_then(|value| value.to_str().ok()?.strip_prefix("Bearer "));
+    let token = request.get(AUTHORIZATION).and_then(|value| value.to_str().ok()?.strip_prefix("Bearer "));
     // Hashes are compared, so that the duration reveals nothing about the token.
-    shown.is_some_and(|shown| crate::config::token_hash(shown) == crate::config::token_hash(&api.node_token))
+    token.is_some_and(|token| crate::config::token_hash(token) == crate::config::token_hash(&api.node_token))
 }
 
 /// A refusal whose code a peer can read without the body.

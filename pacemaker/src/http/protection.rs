@@ -1,4 +1,4 @@
-//! Protected applications: their endpoints, and the guard in front of all others.
+//! Protected applications: their endpoints, and the guard in front of all other endpoints.
 //!
 //! The core's [`Policy`](pacemaker_core::protection::Policy) says how protection applies to each endpoint, and `guard`
 //! enforces that.
@@ -54,13 +54,14 @@ async fn begin(api: Arc<Api>, call: Call<ApplicationId, NoQuery, Approvers>) -> 
         }
         Some(_) | None => Ok(()),
     })?;
+
     let command = Command::Protect(Protect { application: call.path, approvers: Some(call.body.approvers) });
-    api.submit(call.key.once(command)).await
+    api.submit(call.key.attach_to(command)).await
 }
 
 async fn end(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<()> {
     let command = Command::Protect(Protect { application: call.path, approvers: None });
-    api.submit(call.key.once(command)).await
+    api.submit(call.key.attach_to(command)).await
 }
 
 async fn return_to_point(api: Arc<Api>, call: Call<ApplicationId, NoQuery, ReturnRequest>) -> ApiResult<JobStarted> {
@@ -72,12 +73,13 @@ async fn return_to_point(api: Arc<Api>, call: Call<ApplicationId, NoQuery, Retur
     for (service, _) in services.iter().flatten().filter(|(_, backup)| backup.is_none()) {
         super::recovery::complete_archive(&api, call.path, service).await?;
     }
+
     let command = Command::ReturnToPoint(ReturnToPoint {
         application: call.path,
         point: call.body.point,
         keeps_data: call.body.no_data,
     });
-    job_started(&api.propose(call.key.once(command)).await?, Vec::new())
+    job_started(&api.propose(call.key.attach_to(command)).await?, Vec::new())
 }
 
 async fn set_approvers(api: Arc<Api>, call: Call<(), NoQuery, Approvers>) -> ApiResult<()> {
@@ -86,18 +88,21 @@ async fn set_approvers(api: Arc<Api>, call: Call<(), NoQuery, Approvers>) -> Api
     api.submit(authored(command, &call.caller)).await
 }
 
-/// Approvers see all requests, and other users those about what they may see. Nodes see none.
+/// Approvers see all requests. Other users see the requests in whose scope they are developers. Nodes see none.
 fn visible_requests(api: &Api, caller: &Caller) -> Vec<ApprovalView> {
     let Some(user) = caller.user() else {
         return Vec::new();
     };
-    let (now, holder) = (api.replica.now(), &user.holder);
+    let now = api.replica.now();
+    let holder = &user.holder;
+
     api.read(|state| {
-        let name = holder.user.as_ref();
-        let is_approver = holder.is_login && name.is_some_and(|name| state.is_approver(name));
-        let all = state.open_requests(now);
-        let visible = all.filter(|request| is_approver || caller.has_role(state, UserRole::Developer, request.scope));
-        visible.map(|request| request.view.clone()).collect()
+        let is_approver = holder.is_login && holder.user.as_ref().is_some_and(|name| state.is_approver(name));
+        state
+            .open_requests(now)
+            .filter(|request| is_approver || caller.has_role(state, UserRole::Developer, request.scope))
+            .map(|request| request.view.clone())
+            .collect()
     })
 }
 
@@ -105,7 +110,7 @@ async fn approve(api: Arc<Api>, call: Call<u64, NoQuery, LogInRequest>) -> ApiRe
     let Some(login) = sessions::verify(&api, call.body, call.sender.0).await? else {
         return Err(Failure::bad_request("body_invalid", "`hash` must be that of a new secret."));
     };
-    let command = sessions::by_user(login, |login| {
+    let command = sessions::authored_by_user(login, |login| {
         Command::DecideApproval(DecideApproval { number: call.path, login: Some(Box::new(login)) })
     });
     api.submit(command).await

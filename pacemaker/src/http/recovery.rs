@@ -5,7 +5,6 @@ use std::sync::Arc;
 use common::api::NoQuery;
 use common::api::recovery::{ARCHIVE, ArchiveView, RECOVER, RecoverRequest};
 use common::id::{ApplicationId, ServiceName};
-use pacemaker_core::State;
 use pacemaker_core::command::{Command, OrderRecovery};
 
 use super::backups::copy_failed;
@@ -18,16 +17,16 @@ pub(crate) fn endpoints() -> Vec<Route> {
 }
 
 async fn archive(api: Arc<Api>, call: Call<(ApplicationId, ServiceName)>) -> ApiResult<ArchiveView> {
-    let ((application, service), now) = (call.path, api.replica.now());
+    let (application, service) = call.path;
+    let now = api.replica.now();
     complete_archive(&api, application, &service).await?;
-    let view = |state: &State| state.archive_view(application, &service, now);
-    Ok(api.read(view)?)
+    Ok(api.read(|state| state.archive_view(application, &service, now))?)
 }
 
 async fn recover(api: Arc<Api>, call: Call<(ApplicationId, ServiceName), NoQuery, RecoverRequest>) -> ApiResult<()> {
     let (application, service) = call.path;
     let command = Command::OrderRecovery(OrderRecovery { application, service, to: call.body.to });
-    api.submit(call.key.once(command)).await
+    api.submit(call.key.attach_to(command)).await
 }
 
 /// Adds what only the bucket knows to the archive of a lost service, before a source is chosen.
@@ -35,6 +34,5 @@ pub(super) async fn complete_archive(api: &Api, application: ApplicationId, serv
     if !api.read(|state| state.is_lost(application, service)) {
         return Ok(());
     }
-    let read = api.backups().read_index(&(application, service.clone())).await;
-    read.map_err(|error| copy_failed(service, &error))
+    api.backups().read_index(&(application, service.clone())).await.map_err(|error| copy_failed(service, &error))
 }

@@ -15,7 +15,7 @@ use crate::http::endpoint::{Call, Route, raw, typed};
 use crate::http::error::{ApiResult, Failure};
 use crate::http::extract::Raw;
 
-/// The largest webhook. GitHub's, the largest, have about 20 kB.
+/// The largest webhook. GitHub sends the largest, of about 20 kB.
 const HOOK_MAX_BYTES: usize = 256 << 10;
 
 /// The most bytes of a user name and its password. Google's password is a key file of 2 kB.
@@ -36,7 +36,8 @@ async fn list(api: Arc<Api>, call: Call<WorkspaceStub>) -> ApiResult<Vec<Registr
 
 async fn add(api: Arc<Api>, call: Call<WorkspaceStub, NoQuery, NewRegistry>) -> ApiResult<RegistryView> {
     let NewRegistry { registry, mirror, username, password } = call.body;
-    let (registry, mirror) = (host(&registry)?, mirror.as_deref().map(host).transpose()?);
+    let registry = parse_host(&registry)?;
+    let mirror = mirror.as_deref().map(parse_host).transpose()?;
     let login = match (username.clone(), password) {
         (None, None) => None,
         (Some(name), Some(password)) if name.len() + password.reveal().len() <= LOGIN_MAX_BYTES => {
@@ -47,6 +48,7 @@ async fn add(api: Arc<Api>, call: Call<WorkspaceStub, NoQuery, NewRegistry>) -> 
             return Err(Failure::bad_request("registry_invalid", reason));
         }
     };
+
     let access = RegistryAccess { registry: registry.clone(), mirror: mirror.clone(), login };
     let text = serde_json::to_string(&access).map_err(|error| Failure::internal("storing a login", &error))?;
     let command = SetRegistry {
@@ -58,14 +60,15 @@ async fn add(api: Arc<Api>, call: Call<WorkspaceStub, NoQuery, NewRegistry>) -> 
             access: api.context.sealer.seal(&RegistryAccess::variable(&registry), &text),
         }),
     };
-    api.propose(call.key.once(Command::SetRegistry(command))).await?;
+
+    api.propose(call.key.attach_to(Command::SetRegistry(command))).await?;
     Ok(RegistryView { registry, mirror, username })
 }
 
 async fn remove(api: Arc<Api>, call: Call<(WorkspaceStub, String)>) -> ApiResult<()> {
     let (workspace, name) = call.path;
-    let command = SetRegistry { workspace, host: host(&name)?, registry: None };
-    api.submit(call.key.once(Command::SetRegistry(command))).await
+    let command = SetRegistry { workspace, host: parse_host(&name)?, registry: None };
+    api.submit(call.key.attach_to(Command::SetRegistry(command))).await
 }
 
 /// The response is always the same, so it reveals nothing.
@@ -74,7 +77,7 @@ async fn hook(State(api): State<Arc<Api>>, Raw(body): Raw) -> &'static str {
     "Applications with `auto_update` will look for a newer image.\n"
 }
 
-fn host(text: &str) -> ApiResult<String> {
+fn parse_host(text: &str) -> ApiResult<String> {
     let reason = "A registry is a hostname with an optional port, such as ghcr.io or registry.example.com:5000.";
     registry_name(text).ok_or_else(|| Failure::bad_request("registry_invalid", reason))
 }

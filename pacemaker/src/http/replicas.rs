@@ -1,11 +1,11 @@
-//! Endpoints for other pacemakers: packages and logs from this one's disk.
+//! Endpoints for other pacemakers: packages and logs from this pacemaker's disk.
 //!
 //! Only pacemakers may use them, so they are declared here and not in [`common::api`].
 
 use axum::routing::{get, head, post, put};
 use common::api::logs::NodeLogSearch;
 use common::api::packages::{ABSENT, PARTIAL, UPLOAD_HEADERS, UPLOAD_REPLIES};
-use common::api::{Access, Endpoint, Json, NoQuery, Octets, Text};
+use common::api::{Access, Endpoint, Json, NoQuery, Octets, RequestHeader, Text};
 use common::digest::Digest;
 use common::id::{JobId, RunId};
 use common::node::Role;
@@ -34,13 +34,13 @@ const LOOKUP: Endpoint<Digest, NoQuery, (), ()> = Endpoint::head(
 )
 .access(PACEMAKERS)
 .or(ABSENT)
-.answers(200);
+.success_status(200);
 
 const DOWNLOAD: Endpoint<Digest, NoQuery, (), Octets> =
     Endpoint::get(REPLICA_PACKAGE, "download the package", "Between pacemakers: a package from this pacemaker's disk")
         .access(PACEMAKERS)
         .waits()
-        .headers(&[("range", false)])
+        .headers(&[RequestHeader { name: "range", is_required: false }])
         .or(PARTIAL);
 
 const UPLOAD: Endpoint<Digest, NoQuery, Octets, ()> = Endpoint::put(
@@ -52,7 +52,7 @@ const UPLOAD: Endpoint<Digest, NoQuery, Octets, ()> = Endpoint::put(
 .waits()
 .headers(UPLOAD_HEADERS)
 .or(UPLOAD_REPLIES)
-.answers(200);
+.success_status(200);
 
 const JOB_LOG: Endpoint<JobId, CopyQuery, (), Text> =
     Endpoint::get(REPLICA_JOB_LOG, "read the job's log", "Between pacemakers: a job's log from this pacemaker's disk")

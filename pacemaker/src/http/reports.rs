@@ -26,17 +26,19 @@ pub(crate) fn endpoints() -> Vec<Route> {
 async fn receive(State(api): State<Arc<Api>>, caller: Caller, Json(report): Json<Report>) -> ApiResult<Response> {
     let node = report.node;
     caller.check_acts_for(node)?;
-    let (is_known, is_draining, other_cluster) = api.read(|state| {
-        let cluster_id = state.cluster().map_or("", |(id, _)| id);
-        let other = is_other_cluster(cluster_id, &report.cluster).then(|| cluster_id.to_owned());
-        (state.is_node(node), state.is_draining(node), other)
+
+    let (is_known, is_draining, id_if_mismatch) = api.read(|state| {
+        let cluster_id = state.cluster().map_or("", |cluster| cluster.id);
+        let id_if_mismatch = is_other_cluster(cluster_id, &report.cluster).then(|| cluster_id.to_owned());
+        (state.is_node(node), state.is_draining(node), id_if_mismatch)
     });
-    if let Some(cluster_id) = other_cluster {
+    if let Some(cluster_id) = id_if_mismatch {
         return Err(wrong_cluster(&cluster_id, &report.cluster));
     }
     if !is_known {
         return Err(missing(node));
     }
+
     let record = api.read(|state| RecordRouterPorts::if_new(state, node, report.router.as_ref()?));
     api.leader.report(report).await.map_err(|error| Failure::unavailable("no_leader", error.to_string()))?;
     if let Some(record) = record
@@ -44,6 +46,7 @@ async fn receive(State(api): State<Arc<Api>>, caller: Caller, Json(report): Json
     {
         tracing::debug!(%node, ?failure, "could not record a router's ports: its next report tries again");
     }
+
     let mut answer = StatusCode::NO_CONTENT.into_response();
     if is_draining {
         answer.headers_mut().insert(DRAINING, HeaderValue::from_static("true"));
@@ -51,13 +54,15 @@ async fn receive(State(api): State<Arc<Api>>, caller: Caller, Json(report): Json
     Ok(answer)
 }
 
-/// The node joined another cluster, or this one was created again. Either way, its number means a different node here.
-fn wrong_cluster(cluster_id: &str, found: &str) -> Failure {
+/// The node joined another cluster, or this cluster was created again. Either way, the node's number means a different
+/// node here.
+fn wrong_cluster(cluster_id: &str, reported_cluster_id: &str) -> Failure {
     Failure::conflict(
         "wrong_cluster",
         "The node belongs to another cluster.",
         format!(
-            "This is cluster {cluster_id}, but the report is from a node of cluster {found}. Point that node at its own pacemakers, or let it join this cluster with a new data directory."
+            "This is cluster {cluster_id}, but the report is from a node of cluster {reported_cluster_id}. \
+             Point that node at its own pacemakers, or let it join this cluster with a new data directory."
         ),
     )
 }

@@ -38,40 +38,44 @@ pub(crate) fn endpoints() -> Vec<Route> {
 
 async fn connect(api: Arc<Api>, call: Call<(), NoQuery, ConnectRepository>) -> ApiResult<ConnectedRepository> {
     let mut wanted = call.body;
-    let (workspace, name) = (&wanted.workspace, &wanted.application);
+    let workspace = &wanted.workspace;
+    let name = &wanted.application;
     api.read(|state| may_deploy(state, &call.caller, workspace, name))?;
     check_url(&wanted.url)?;
+
     let before = api.read(|state| known_repository(state, &wanted).cloned());
-    let branch = wanted.branch.or_else(|| before.as_ref()?.branch.clone());
-    wanted.branch = branch.filter(|branch| branch != HEAD);
+    wanted.branch = wanted.branch.or_else(|| before.as_ref()?.branch.clone()).filter(|branch| branch != HEAD);
     let mut watch = api.read(|state| watch_of(state, &wanted))?;
     let is_replaced = |state: &State| Some(state.deployed_to(workspace, name)?.is_branch_replaced());
     let keeps_release = api.read(is_replaced) == Some(true);
     if keeps_release {
-        // No fetch follows, so a look must find a newer commit. An older leader's look would undo the rollback.
+        // No fetch follows, so the next look must find a newer commit. An older leader's look would undo the rollback.
         watch.is_asked = api.read(|state| state.supports(Feature::HeldCommits));
     }
+
     let secrets = secrets_of(&api, before.as_ref(), &wanted)?;
     let has_private_previews = api.read(|state| has_private_previews(state, &wanted));
     let hook_secret = secrets.keys.password.is_some().then(|| secrets.hook.clone());
-    let secrets = secrets.seal(&api.context);
+    let secrets = secrets.seal(&api.context).map_err(|error| Failure::internal("sealing keys", &error))?;
     let repository = Repository {
         url: wanted.url,
         branch: wanted.branch,
         has_previews: wanted.has_previews,
         has_private_previews,
         folder: wanted.folder,
-        secrets: secrets.map_err(|error| Failure::internal("sealing keys", &error))?,
+        secrets,
         wanted: std::collections::BTreeMap::new(),
         fetches: Vec::new(),
         watch,
     };
+
     let connect = Command::ConnectRepository(command::ConnectRepository {
         workspace: workspace.clone(),
         application: name.clone(),
         repository: Some(repository.clone()),
     });
-    api.propose(call.key.once(connect)).await?;
+    api.propose(call.key.attach_to(connect)).await?;
+
     let id = find(&api, workspace, name)?;
     let mut hook_failure = None;
     if !is_dry_run() {
@@ -82,32 +86,37 @@ async fn connect(api: Arc<Api>, call: Call<(), NoQuery, ConnectRepository>) -> A
             hook_failure = add_hook(&api, id, &repository, secret).await?;
         }
     }
+
     let mut view = show(&api, id)?;
     view.hook_failure = hook_failure;
     Ok(ConnectedRepository { view, keeps_release })
 }
 
 async fn renew(api: Arc<Api>, call: Call<ApplicationId, NoQuery, Keys>) -> ApiResult<()> {
-    let (application, mut keys) = (call.path, call.body);
+    let application = call.path;
+    let mut keys = call.body;
     let repository = api.read(|state| state.repository(application).cloned())?;
     let refuse = |reason: &'static str| Err(Failure::bad_request("repository_invalid", reason));
-    let Some(Secrets { keys: old, hook }) = Secrets::open(&repository.secrets, &api.context) else {
+    let Some(Secrets { keys: old_keys, hook }) = Secrets::open(&repository.secrets, &api.context) else {
         return refuse("Could not decrypt its keys: disconnect the repository, then connect it.");
     };
-    keys.user = keys.user.or(old.user);
-    keys.known_hosts = keys.known_hosts.or(old.known_hosts);
+
+    keys.user = keys.user.or(old_keys.user);
+    keys.known_hosts = keys.known_hosts.or(old_keys.known_hosts);
+
     let is_http = repository.url.starts_with("https://") || repository.url.starts_with("http://");
-    if is_http && (keys.user.is_none() || keys.password.is_none()) {
+    let has_login = keys.user.is_some() && keys.password.is_some();
+    if is_http && !has_login {
         return refuse("This repository needs a user (`--user NAME`) and a token.");
-    } else if !is_http && keys.private_key.is_none() {
+    }
+    if !is_http && keys.private_key.is_none() {
         return refuse("This repository needs a private key.");
     }
-    let secrets = Secrets { keys, hook }.seal(&api.context);
-    let command = Command::RenewRepositoryKeys(RenewRepositoryKeys {
-        application,
-        secrets: secrets.map_err(|error| Failure::internal("sealing keys", &error))?,
-    });
-    api.propose(call.key.once(command)).await.map(drop)
+
+    let secrets =
+        Secrets { keys, hook }.seal(&api.context).map_err(|error| Failure::internal("sealing keys", &error))?;
+    let command = Command::RenewRepositoryKeys(RenewRepositoryKeys { application, secrets });
+    api.propose(call.key.attach_to(command)).await.map(drop)
 }
 
 /// Creates the webhook. Returns the reason if the forge does not allow that.
@@ -120,10 +129,13 @@ async fn add_hook(
     if !api.read(|state| state.supports(Feature::RepositoryWatches)) {
         return Ok(None);
     }
+
     let url = api.public_url(&HOOK.path_to(&application));
     let action = ForgeAction::SetHook { url: url.clone(), secret: Some(secret) };
     let result = ask_forge(api, application, repository, action).await;
-    if let (None, Some(forge)) = (&result.error, result.forge) {
+    if result.error.is_none()
+        && let Some(forge) = result.forge
+    {
         if repository.watch.hook_url.as_ref() != Some(&url) {
             remove_hook(api, application, repository).await;
         }
@@ -140,24 +152,27 @@ fn known_repository<'a>(state: &'a State, wanted: &ConnectRepository) -> Option<
     }
 }
 
-/// A new connection polls. An old one keeps its options, and what it knows about its branch.
+/// A new connection polls. An existing connection keeps its options, and what it knows about its branch.
 fn watch_of(state: &State, wanted: &ConnectRepository) -> ApiResult<Watch> {
-    let known = known_repository(state, wanted).filter(|known| known.url == wanted.url);
+    let existing = known_repository(state, wanted).filter(|existing| existing.url == wanted.url);
     let polls = state.supports(Feature::RepositoryWatches);
-    let mut watch = known.map_or_else(|| Watch { polls, ..Watch::default() }, |known| known.watch.clone());
+    let mut watch = existing.map_or_else(|| Watch { polls, ..Watch::default() }, |existing| existing.watch.clone());
     watch.polls = wanted.polls.unwrap_or(watch.polls);
     watch.waits_for_checks = wanted.waits_for_checks.unwrap_or(watch.waits_for_checks);
+
     if watch.waits_for_checks && Forge::GitHub.api_of(&wanted.url).is_none() {
         let reason = "Checks are read with the forge's API, so connect the repository by its https address.";
         return Err(Failure::bad_request("repository_invalid", reason));
     }
-    let needs_deployment = known.is_some_and(|known| {
-        known.branch != wanted.branch || known.folder != wanted.folder || known.last_error().is_some()
+
+    let needs_deployment = existing.is_some_and(|existing| {
+        existing.branch != wanted.branch || existing.folder != wanted.folder || existing.last_error().is_some()
     });
     if !watch.waits_for_checks || needs_deployment {
         watch.head = None;
     }
-    (watch.is_asked, watch.failing) = (watch.waits_for_checks, None);
+    watch.is_asked = watch.waits_for_checks;
+    watch.failing = None;
     Ok(watch)
 }
 
@@ -177,28 +192,30 @@ async fn remove_hook(api: &Api, id: ApplicationId, repository: &Repository) {
     }
 }
 
-/// Previews are private, unless the request says otherwise or this repository already has public ones.
+/// Previews are private, unless the request says otherwise or this repository already has public previews.
 fn has_private_previews(state: &State, wanted: &ConnectRepository) -> bool {
-    let known = known_repository(state, wanted);
-    let were_public =
-        known.is_some_and(|known| known.url == wanted.url && known.has_previews && !known.has_private_previews);
+    let existing = known_repository(state, wanted);
+    let were_public = existing
+        .is_some_and(|existing| existing.url == wanted.url && existing.has_previews && !existing.has_private_previews);
     let is_public_by_default = were_public || !state.supports(Feature::Rules);
     !wanted.has_public_previews.unwrap_or(is_public_by_default)
 }
 
-/// The secrets of a request, completed by those stored for the same address; another host must not get them.
+/// The secrets of a request, completed by the stored secrets. Those are only used for the same address, because another
+/// host must not get them.
 fn secrets_of(api: &Api, before: Option<&Repository>, wanted: &ConnectRepository) -> ApiResult<Secrets> {
-    let (known_keys, known_hook) = before
+    let (stored_keys, stored_hook) = before
         .filter(|before| before.url == wanted.url)
         .and_then(|before| Secrets::open(&before.secrets, &api.context))
-        .map(|known| (known.keys, known.hook))
+        .map(|stored| (stored.keys, stored.hook))
         .unzip();
+
     let is_long = |secret: &Secret| secret.reveal().chars().count() >= HOOK_SECRET_MIN_CHARACTERS;
-    let Some(hook) = wanted.hook_secret.clone().filter(is_long).or(known_hook) else {
+    let Some(hook) = wanted.hook_secret.clone().filter(is_long).or(stored_hook) else {
         let reason = format!("`hook_secret` must have at least {HOOK_SECRET_MIN_CHARACTERS} random characters.");
         return Err(Failure::bad_request("hook_secret_short", reason));
     };
-    let keys = wanted.keys.clone().or(known_keys).unwrap_or_default();
+    let keys = wanted.keys.clone().or(stored_keys).unwrap_or_default();
     Ok(Secrets { keys, hook })
 }
 
@@ -208,6 +225,7 @@ fn check_url(url: &str) -> ApiResult<()> {
     let is_scp_style = url
         .split_once(':')
         .is_some_and(|(host, path)| host.contains('@') && !host.starts_with('-') && !path.starts_with(':'));
+
     let login = url.split_once("://").and_then(|(scheme, rest)| {
         let (login, _) = rest.split('/').next()?.rsplit_once('@')?;
         Some((scheme, login))
@@ -218,19 +236,21 @@ fn check_url(url: &str) -> ApiResult<()> {
             "The address contains a login, which everyone could read: send the login as `keys`.",
         ));
     }
-    let is_plain = !url.contains(|one: char| one.is_whitespace() || one.is_control());
-    if (is_address || is_scp_style) && is_plain && !forge::path_of(url).is_empty() {
+
+    let is_plain = !url.contains(|character: char| character.is_whitespace() || character.is_control());
+    let has_known_form = is_address || is_scp_style;
+    if has_known_form && is_plain && !forge::path_of(url).is_empty() {
         return Ok(());
     }
     Err(Failure::bad_request(
         "repository_invalid",
-        "This is not the address of a repository, such as https://example.com/acme/shop.git or git@example.com:acme/shop.git.",
+        "This is not the address of a repository, such as https://example.com/acme/shop.git or \
+         git@example.com:acme/shop.git.",
     ))
 }
 
 fn find(api: &Api, workspace: &WorkspaceStub, name: &ApplicationName) -> ApiResult<ApplicationId> {
-    let scope = |state: &State| state.deployment_scope(workspace, name);
-    match api.read(scope) {
+    match api.read(|state| state.deployment_scope(workspace, name)) {
         Some(Scope::Application(id)) => Ok(id),
         _ => Err(Failure::not_found("application_not_found", "The application was deleted in the meantime.")),
     }
@@ -246,12 +266,13 @@ async fn view(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<RepositoryV
 
 fn show(api: &Api, application: ApplicationId) -> ApiResult<RepositoryView> {
     let hook = api.public_url(&HOOK.path_to(&application));
-    let view = api.read(|state| state.repository(application).map(|known| known.view(state, application, hook)));
+    let view =
+        api.read(|state| state.repository(application).map(|repository| repository.view(state, application, hook)));
     Ok(view?)
 }
 
 async fn fetch(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<()> {
-    api.propose(call.key.once(fetch_command(call.path))).await?;
+    api.propose(call.key.attach_to(fetch_command(call.path))).await?;
     Ok(())
 }
 
@@ -260,11 +281,13 @@ async fn disconnect(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<()> {
     let (Some(workspace), Some(application)) = (workspace, name) else {
         return Ok(());
     };
-    // First, because an application without a release goes with its repository.
+
+    // The webhook is removed first, because an application without a release is deleted with its repository.
     if let Some(repository) = api.read(|state| state.repository(call.path).ok().cloned()) {
         remove_hook(&api, call.path, &repository).await;
     }
+
     let command = Command::ConnectRepository(command::ConnectRepository { workspace, application, repository: None });
-    api.propose(call.key.once(command)).await?;
+    api.propose(call.key.attach_to(command)).await?;
     Ok(())
 }

@@ -32,10 +32,12 @@ async fn table(
     // A client that does not wait gets an empty table too: a new cluster has no hostnames yet.
     let is_one_shot = query.wait == Some(false) && query.after == Generation(0);
     let protocol = compatibility::protocol_of(&headers);
+
     watch(&api, &query, |api, after| {
         let mut table = api.read(|state| {
-            let is_news = state.routes_generation() > after;
-            (is_news || (is_one_shot && state.is_initialized())).then(|| state.routes())
+            let has_changed = state.routes_generation() > after;
+            let is_wanted_anyway = is_one_shot && state.is_initialized();
+            (has_changed || is_wanted_anyway).then(|| state.routes())
         });
         match &mut table {
             Some(table) if caller.user().is_some() => hide_passwords(table),
@@ -50,8 +52,7 @@ async fn table(
 fn hide_passwords(table: &mut RoutingTable) {
     for route in table.routes.values_mut() {
         route.change_all(&|route| {
-            let guards = route.rules.restrictions.guards.iter_mut();
-            for signature in guards.flat_map(|guard| guard.passwords.values_mut()) {
+            for signature in route.rules.restrictions.guards.iter_mut().flat_map(|guard| guard.passwords.values_mut()) {
                 *signature = Secret::new(MASK.to_owned());
             }
         });

@@ -24,7 +24,7 @@ use crate::http::deployments::job_started;
 use crate::http::endpoint::{Call, Route, typed};
 use crate::http::error::{ApiResult, Failure};
 
-/// The longest wait for routers to confirm a change. By then, a dead one no longer counts.
+/// The longest wait for routers to confirm a change. By then, a dead router no longer counts.
 const ROUTER_TIMEOUT: Duration = Duration::from_secs(5);
 const ROUTER_POLL_INTERVAL: Duration = Duration::from_millis(25);
 
@@ -32,7 +32,7 @@ const ROUTER_POLL_INTERVAL: Duration = Duration::from_millis(25);
 const TICKET_TTL: Span = Span::seconds(120);
 /// The length of a user's session: a working day, so that it rarely expires while a form is open.
 const USER_SESSION: Span = Span::seconds(12 * 3600);
-/// Shorter, because revoking a token does not end it.
+/// The length of a token's session. It is shorter, because revoking a token does not end its session.
 const TOKEN_SESSION: Span = Span::seconds(3600);
 
 pub(crate) fn endpoints() -> Vec<Route> {
@@ -53,15 +53,17 @@ async fn view(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<RulesView> 
 }
 
 async fn change(api: Arc<Api>, call: Call<ApplicationId, NoQuery, RuleChange>) -> ApiResult<RulesView> {
-    let (application, mut change) = (call.path, call.body);
+    let application = call.path;
+    let mut change = call.body;
     if let RuleChange::Password { user, password: Some(password) } = &mut change {
         if password.reveal().is_empty() {
             return Err(Failure::bad_request("password_empty", "The password is empty."));
         }
         *password = Secret::new(key(&api).signature(SignedFor::Password(user), password.reveal()));
     }
-    api.propose(call.key.once(Command::ChangeRule(ChangeRule { application, change }))).await?;
-    // The caller may begin a migration next.
+
+    api.propose(call.key.attach_to(Command::ChangeRule(ChangeRule { application, change }))).await?;
+    // The response waits for the routers, because the caller may begin a migration next.
     let is_pending =
         !super::comparison::is_dry_run() && timeout(ROUTER_TIMEOUT, wait_for_routers(&api, application)).await.is_err();
     let view = api.read(|state| state.rules_view(application))?;
@@ -84,22 +86,26 @@ async fn set_weight(api: Arc<Api>, call: Call<ApplicationId, NoQuery, Weight>) -
     let Weight { version, percent } = call.body;
     let target = VersionTarget::new(call.path, version);
     let command = Command::WeighVersion(WeighVersion { target, percent });
-    job_started(&api.propose(call.key.once(command)).await?, Vec::new())
+    job_started(&api.propose(call.key.attach_to(command)).await?, Vec::new())
 }
 
 async fn issue_ticket(api: Arc<Api>, call: Call<(), NoQuery, EntryRequest>) -> ApiResult<EntryTicket> {
     let holder = &call.caller.user().ok_or_else(|| call.caller.forbidden())?.holder;
     let request = call.body;
-    let found = api.read(|state| {
+
+    let url_and_login = api.read(|state| {
         let url = Url::parse(&request.origin).ok()?.join(TICKET_PATH).ok()?;
         // Any other port could be the TCP service of another application.
         let routers = state.router_ports(api.routers);
         let is_router = matches!(url.scheme(), "http" | "https")
             && url.port().is_none_or(|port| port == routers.http || Some(port) == routers.https);
-        let login = state.login_at(request.application, url.host_str().filter(|_| is_router)?, holder)?;
+        if !is_router {
+            return None;
+        }
+        let login = state.login_at(request.application, url.host_str()?, holder)?;
         Some((url, login))
     });
-    let (mut url, login) = found.ok_or_else(|| {
+    let (mut url, login) = url_and_login.ok_or_else(|| {
         Failure::new(
             StatusCode::NOT_FOUND,
             "not_found",
@@ -107,7 +113,8 @@ async fn issue_ticket(api: Arc<Api>, call: Call<(), NoQuery, EntryRequest>) -> A
             "You have no role for it, or this is not one of its addresses. Ask an administrator for the role `viewer`.",
         )
     })?;
-    // The creator of a token chooses its name, which must not pass for that of a user.
+
+    // The creator of a token chooses its name, which must not be mistaken for a user's name.
     let (user, length) = if holder.is_login {
         (holder.name.clone(), USER_SESSION)
     } else {
@@ -120,6 +127,7 @@ async fn issue_ticket(api: Arc<Api>, call: Call<(), NoQuery, EntryRequest>) -> A
         login,
         expires: holder.expires.unwrap_or(max_expiry).min(max_expiry),
     };
+
     let ticket = key(&api).sign(
         SignedFor::Ticket(&request.origin, &request.state),
         &(session, request.next, wall_clock().after(TICKET_TTL)),

@@ -27,12 +27,13 @@ use serde::de::DeserializeOwned;
 
 use crate::auth::random::random_key;
 use crate::http::Api;
-use crate::http::authentication::{Caller, secret_of};
+use crate::http::authentication::{AcceptedSchemes, Caller, secret_of};
 use crate::http::deployments::job_started;
 use crate::http::endpoint::{Call, Route, raw, typed};
 use crate::http::error::{ApiResult, Failure};
 use crate::http::extract::Path;
-use crate::nodes::one_off::{OneOffError, SEALED_COMMAND, start_frame};
+use crate::nodes::one_off::{OneOffError, PreparedInstance, SEALED_COMMAND, start_frame};
+use crate::nodes::task::{SessionRequest, SessionUser};
 use crate::services::MONGODB_SHELL;
 use crate::ssh::COMMANDS_PER_USER_MAX;
 
@@ -50,45 +51,50 @@ async fn run(
     request: Request,
 ) -> ApiResult<Response> {
     let mut chunks = request.into_body().into_data_stream();
-    let (mut wanted, rest) = first_frame::<RunRequest>(&mut chunks).await?;
-    let program = program_of(&wanted.command)?;
-    let (release, instance_type) = ((application, wanted.release), wanted.instance_type.as_ref());
-    let (node, mut assigned) = if let Some(resident) = wanted.instance {
+    let (mut run_request, rest) = first_frame::<RunRequest>(&mut chunks).await?;
+    let program = program_of(&run_request.command)?;
+
+    let instance_type = run_request.instance_type.as_ref();
+    let PreparedInstance { node, mut assigned } = if let Some(resident) = run_request.instance {
         api.one_offs.copy_instance(application, resident)?
-    } else if let Some(arguments) = client_arguments(&wanted.command) {
+    } else if let Some(arguments) = client_arguments(&run_request.command) {
         let purpose = client_purpose(&api, application, arguments);
         api.one_offs.prepare_client(application, purpose, &[])?
     } else {
-        api.one_offs.prepare(release, instance_type, &[])?
+        api.one_offs.prepare(application, run_request.release, instance_type, &[])?
     };
-    if wanted.skips_startup {
+    if run_request.skips_startup {
         assigned.startup.clear();
     }
-    // The audit log names the user before the command runs.
+
+    // The run is recorded first, so that the audit log names the user before the command runs.
     let mut record = run_record(node, &assigned, program, None);
     // The shell of a MongoDB is a command of the application, but runs beside the server, whose image has the program.
-    if let Some((server, instance)) = shell_instance(&api, application, &wanted)? {
-        (record.node, assigned) = api.one_offs.copy_instance(server, instance)?;
-        wanted.instance = Some(instance);
-        wanted.command = MONGODB_SHELL.map(str::to_owned).to_vec();
+    if let Some((server, instance)) = shell_instance(&api, application, &run_request)? {
+        let server_copy = api.one_offs.copy_instance(server, instance)?;
+        record.node = server_copy.node;
+        assigned = server_copy.assigned;
+        run_request.instance = Some(instance);
+        run_request.command = MONGODB_SHELL.map(str::to_owned).to_vec();
     }
     let node = record.node;
+
     let command = Command::StartRun(record);
     let key = random_key().unwrap_or_else(|| format!("run {}", assigned.id));
     let outcome = api.propose(command.with_key(key).with_author(caller.author())).await?;
     let job = job_started(&outcome, Vec::new())?.job;
+
     let heart_run = HeartRun {
         assigned,
-        command: wanted.command,
-        terminal: wanted.terminal,
-        keeps_output: wanted.keeps_output,
-        beside: wanted.instance,
+        command: run_request.command,
+        terminal: run_request.terminal,
+        keeps_output: run_request.keeps_output,
+        beside: run_request.instance,
         job: Some(job),
         is_delegated: false,
     };
-    let first = [start_frame(&heart_run)?.into(), Bytes::from(rest)];
-    let input = stream::iter(first.map(Ok)).chain(chunks);
-    let input = reqwest::Body::wrap_stream(input);
+    let first_chunks = [start_frame(&heart_run)?.into(), Bytes::from(rest)];
+    let input = reqwest::Body::wrap_stream(stream::iter(first_chunks.map(Ok)).chain(chunks));
     match api.one_offs.start(node, input).await {
         Ok(output) => Ok(Body::from_stream(output).into_response()),
         Err(error) => {
@@ -104,24 +110,30 @@ async fn run(
 
 async fn session(State(api): State<Arc<Api>>, caller: Caller, request: Request) -> ApiResult<Response> {
     let (parts, body) = request.into_parts();
-    let token = parts.headers.get(AUTHORIZATION).and_then(|header| secret_of(header, false));
+    let token = parts.headers.get(AUTHORIZATION).and_then(|header| secret_of(header, AcceptedSchemes::Bearer));
     let (user, token) = caller.user().zip(token).ok_or_else(|| Failure::unauthenticated("Use a token."))?;
+
     let failed = |reason| Failure::conflict("run_failed", "Could not run the command.", reason);
-    let owner = user.holder.user.as_ref();
-    let owner = owner.map_or_else(|| user.holder.name.clone(), ToString::to_string);
+    let owner = user.holder.user.as_ref().map_or_else(|| user.holder.name.clone(), ToString::to_string);
     let permit = api
         .sessions
         .acquire(owner)
         .ok_or_else(|| failed(format!("You run {COMMANDS_PER_USER_MAX} commands, which is the limit.")))?;
+
     let mut chunks = body.into_data_stream();
     let (arguments, rest) = first_frame::<Vec<String>>(&mut chunks).await?;
     program_of(&arguments)?;
-    let line: Vec<String> = arguments.iter().map(|word| quoted(word)).collect();
+    let words: Vec<String> = arguments.iter().map(|word| quoted(word)).collect();
+
     // A body that breaks off stops the command, because no frame ends its input.
     let chunks = chunks.scan((), |(), chunk| std::future::ready(chunk.ok().map(Vec::from)));
-    let (user, input) = ((&user.holder.rights, Secret::new(token)), stream::iter([rest]).chain(chunks));
-    let task = api.one_offs.run_session(user, (line.join(" "), None), input).await;
-    let frames = task.map_err(failed)?.into_frames().map(move |frame| {
+    let session_user = SessionUser { rights: &user.holder.rights, token: Secret::new(token) };
+    let session = SessionRequest { line: words.join(" "), terminal: None };
+    let input = stream::iter([rest]).chain(chunks);
+    let task = api.one_offs.run_session(session_user, session, input).await.map_err(failed)?;
+
+    let frames = task.into_frames().map(move |frame| {
+        // The command counts against the user's limit until the response is dropped.
         let _held = &permit;
         Ok::<_, std::io::Error>(frame)
     });
@@ -129,15 +141,17 @@ async fn session(State(api): State<Arc<Api>>, caller: Caller, request: Request) 
 }
 
 async fn start(api: Arc<Api>, call: Call<ApplicationId, NoQuery, StartRun>) -> ApiResult<JobStarted> {
-    let wanted = call.body;
-    let program = program_of(&wanted.command)?;
-    let (release, instance_type) = ((call.path, wanted.release), wanted.instance_type.as_ref());
-    let (node, assigned) = api.one_offs.prepare(release, instance_type, &[])?;
-    let json = serde_json::to_string(&wanted.command);
-    let json = json.map_err(|error| Failure::internal("serializing a command", &error))?;
+    let run_request = call.body;
+    let program = program_of(&run_request.command)?;
+    let instance_type = run_request.instance_type.as_ref();
+    let PreparedInstance { node, assigned } =
+        api.one_offs.prepare(call.path, run_request.release, instance_type, &[])?;
+
+    let json = serde_json::to_string(&run_request.command)
+        .map_err(|error| Failure::internal("serializing a command", &error))?;
     let sealed = api.context.sealer.seal(SEALED_COMMAND, &json);
     let command = Command::StartRun(run_record(node, &assigned, program, Some(sealed)));
-    job_started(&api.propose(call.key.once(command)).await?, Vec::new())
+    job_started(&api.propose(call.key.attach_to(command)).await?, Vec::new())
 }
 
 /// What is recorded of a command.
@@ -175,34 +189,39 @@ fn client_purpose(api: &Api, application: ApplicationId, arguments: &[String]) -
 fn shell_instance(
     api: &Api,
     application: ApplicationId,
-    wanted: &RunRequest,
+    run_request: &RunRequest,
 ) -> ApiResult<Option<(ApplicationId, InstanceId)>> {
-    let words: Vec<&str> = wanted.command.iter().map(String::as_str).collect();
+    let words: Vec<&str> = run_request.command.iter().map(String::as_str).collect();
     let [_, "service", "client", "shell", name @ ..] = words.as_slice() else {
         return Ok(None);
     };
-    let found = api.read(|state| {
-        let known = state.applications().get(&application)?;
-        let used = &known.current_version()?.spec.services;
+
+    let server_instance = api.read(|state| {
+        let record = state.applications().get(&application)?;
+        let used = &record.current_version()?.spec.services;
         // Without a name, the only database that the application uses is meant.
-        let mut services = known.services.iter().filter(|service| match name {
+        let mut candidates = record.services.iter().filter(|service| match name {
             [] => {
                 let kind = state.kind_of(application, service);
-                used.iter().any(|one| one.name == service.name)
+                used.iter().any(|spec| spec.name == service.name)
                     && kind.is_some_and(|kind| database(kind.as_str()).is_some())
             }
             name => name == [service.name.as_str()],
         });
-        let service = services.next().filter(|_| services.next().is_none())?;
+
+        let service = candidates.next()?;
+        let is_ambiguous = candidates.next().is_some();
+        if is_ambiguous {
+            return None;
+        }
         state.shell_instance(application, &service.name).transpose()
     });
-    Ok(found.transpose()?)
+    Ok(server_instance.transpose()?)
 }
 
 fn has_images(api: &Api, application: ApplicationId) -> bool {
     api.read(|state| {
-        let version = state.current_version_of(application);
-        version.is_some_and(|version| version.spec.images().next().is_some())
+        state.current_version_of(application).is_some_and(|version| version.spec.images().next().is_some())
     })
 }
 
@@ -210,6 +229,7 @@ fn has_images(api: &Api, application: ApplicationId) -> bool {
 fn program_of(command: &[String]) -> ApiResult<String> {
     let length = command.iter().map(String::len).sum::<usize>();
     let is_valid = length <= COMMAND_MAX_BYTES && !command.iter().any(|word| word.contains('\0'));
+
     match command.first() {
         // Other arguments may be secrets, but these are a task and the name of a service.
         Some(_) if is_valid && client_arguments(command).is_some_and(|arguments| arguments.len() <= 1) => {
@@ -231,6 +251,7 @@ pub(super) async fn first_frame<T: DeserializeOwned>(chunks: &mut BodyDataStream
             "The body must consist of frames, the first of which says what to run; /v1/openapi.json has its schema.",
         )
     };
+
     let mut frames = Frames::default();
     loop {
         match frames.next_frame() {
@@ -256,7 +277,7 @@ impl From<OneOffError> for Failure {
                 let detail = format!("{error}.");
                 Self::new(StatusCode::BAD_GATEWAY, "node_unreachable", title, detail)
             }
-            OneOffError::Sealed(_) | OneOffError::Number(_) | OneOffError::Unwritten(_) => {
+            OneOffError::Sealed(_) | OneOffError::Number(_) | OneOffError::Serialize(_) => {
                 Self::internal("preparing an instance for a command", &error)
             }
         }

@@ -38,9 +38,10 @@ async fn versions(api: Arc<Api>, call: Call<String>) -> ApiResult<ToolVersions> 
     let Some(node) = api.read(|state| state.toolchain_builder().cloned()) else {
         return Ok(ToolVersions { is_finished: true, versions: Vec::new() });
     };
+
     let path = format!("{VERSIONS_HERE}/{}", tool.name);
-    let request = api.nodes.request(&node, Method::GET, &path);
-    forward(&node, request.map_err(|reason| unreachable(&node, &reason))?).await
+    let request = api.nodes.request(&node, Method::GET, &path).map_err(|reason| unreachable(&node, &reason))?;
+    forward(&node, request).await
 }
 
 async fn install(api: Arc<Api>, call: Call<NodeId, NoQuery, InstallRequest>) -> ApiResult<Installation> {
@@ -48,13 +49,14 @@ async fn install(api: Arc<Api>, call: Call<NodeId, NoQuery, InstallRequest>) -> 
     for name in &call.body.names {
         Software::find(name).map_err(|reason| Failure::bad_request("software_unknown", reason))?;
     }
-    let request = api.nodes.request(&node, Method::POST, INSTALL_HERE);
-    let request = request.map_err(|reason| unreachable(&node, &reason))?;
+
+    let request = api.nodes.request(&node, Method::POST, INSTALL_HERE).map_err(|reason| unreachable(&node, &reason))?;
     let installation: Installation = forward(&node, request.json(&call.body)).await?;
+
     if !installation.packages.is_empty() {
         let record =
             Command::RecordInstallation(RecordInstallation { node: node.id, packages: installation.packages.clone() });
-        if let Err(error) = api.propose(call.key.without_key().once(record)).await {
+        if let Err(error) = api.propose(call.key.without_key().attach_to(record)).await {
             tracing::warn!(node = %node.id, ?error, "could not add an installation to the audit log");
         }
     }
@@ -62,8 +64,7 @@ async fn install(api: Arc<Api>, call: Call<NodeId, NoQuery, InstallRequest>) -> 
 }
 
 async fn forward<T: DeserializeOwned>(node: &Node, request: reqwest::RequestBuilder) -> ApiResult<T> {
-    let request = request.timeout(NODE_TIMEOUT);
-    let response = async { request.send().await?.error_for_status()?.json().await };
+    let response = async { request.timeout(NODE_TIMEOUT).send().await?.error_for_status()?.json().await };
     response.await.map_err(|error: reqwest::Error| match error.status() {
         Some(StatusCode::NOT_FOUND) => unreachable(node, "its pm is too old for this: run `pm cluster upgrade`"),
         _ => unreachable(node, &host::error_chain(&error)),

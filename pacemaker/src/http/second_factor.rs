@@ -23,8 +23,9 @@ use crate::http::sessions::check_password;
 
 /// The name under which keys are sealed.
 const KEY: &str = "PM_SECOND_FACTOR";
-/// The shortest recovery code, whose 66 bits need no slow hash, and the most that a user has.
+/// The fewest digits of a recovery code. They have 66 bits, so they need no slow hash.
 const RECOVERY_DIGITS_MIN: usize = 20;
+/// The most recovery codes that a user has.
 const RECOVERY_CODES_MAX: usize = 20;
 const WRONG_CODE: &str =
     "The code is wrong. Enter the current one from your authenticator app, and check the clock of its device.";
@@ -36,16 +37,13 @@ pub(crate) fn endpoints() -> Vec<Route> {
 async fn set(api: Arc<Api>, call: Call<(), NoQuery, SecondFactorRequest>) -> ApiResult<()> {
     let (user, session) = session_of(&call.caller)?;
     let request = &call.body;
-    let password = check_password(&api, user, &request.password, call.sender.0).await?;
-    let password = password.ok_or_else(|| invalid(PASSWORD_REFUSED, "The password is wrong."))?;
-    let factor = request.authenticator.as_ref();
-    let command = Command::SetSecondFactor(SetSecondFactor {
-        person: user.clone(),
-        password,
-        factor: factor.map(|one| confirm(&api, one)).transpose()?,
-        session,
-    });
-    api.propose(call.key.once(command)).await?;
+    let password = check_password(&api, user, &request.password, call.sender.0)
+        .await?
+        .ok_or_else(|| invalid(PASSWORD_REFUSED, "The password is wrong."))?;
+    let factor = request.authenticator.as_ref().map(|authenticator| confirm(&api, authenticator)).transpose()?;
+
+    let command = Command::SetSecondFactor(SetSecondFactor { person: user.clone(), password, factor, session });
+    api.propose(call.key.attach_to(command)).await?;
     api.logins.guesses.reset_codes(user);
     Ok(())
 }
@@ -53,21 +51,21 @@ async fn set(api: Arc<Api>, call: Call<(), NoQuery, SecondFactorRequest>) -> Api
 /// Seals a new key, if the code shows that the app has it.
 fn confirm(api: &Api, authenticator: &Authenticator) -> ApiResult<SecondFactor> {
     let Authenticator { key, code, recovery_codes } = authenticator;
-    let recovery: Option<Vec<Secret>> = recovery_codes.iter().map(recovery_digest).collect();
-    let recovery = recovery.filter(|all| all.len() <= RECOVERY_CODES_MAX);
-    let reason = "There can be 20 recovery codes, each with at least 20 digits.";
-    let recovery = recovery.ok_or_else(|| invalid("invalid", reason))?;
-    let reason = "The key must have 16 to 64 bytes, in upper-case Base32 without padding.";
-    let parsed = TotpKey::parse(key.reveal()).ok_or_else(|| invalid("invalid", reason))?;
-    let step = parsed.step_of(code.reveal(), wall_clock());
-    Ok(SecondFactor {
-        step: step.ok_or_else(|| invalid(CODE_REFUSED, WRONG_CODE))?,
-        key: api.context.sealer.seal(KEY, key.reveal()),
-        recovery,
-    })
+    let recovery = recovery_codes
+        .iter()
+        .map(recovery_digest)
+        .collect::<Option<Vec<Secret>>>()
+        .filter(|digests| digests.len() <= RECOVERY_CODES_MAX)
+        .ok_or_else(|| invalid("invalid", "There can be 20 recovery codes, each with at least 20 digits."))?;
+
+    let totp_key = TotpKey::parse(key.reveal())
+        .ok_or_else(|| invalid("invalid", "The key must have 16 to 64 bytes, in upper-case Base32 without padding."))?;
+    let step = totp_key.step_of(code.reveal(), wall_clock()).ok_or_else(|| invalid(CODE_REFUSED, WRONG_CODE))?;
+
+    Ok(SecondFactor { step, key: api.context.sealer.seal(KEY, key.reveal()), recovery })
 }
 
-/// The digest of a recovery code, however it was grouped. None if it is too short to be one.
+/// The digest of a recovery code, however it was grouped. None if it is too short to be a recovery code.
 fn recovery_digest(code: &Secret) -> Option<Secret> {
     let digits: Vec<u8> = code.reveal().bytes().filter(u8::is_ascii_digit).collect();
     (digits.len() >= RECOVERY_DIGITS_MIN).then(|| Secret::new(Digest::of(&digits).to_string()))
@@ -75,26 +73,28 @@ fn recovery_digest(code: &Secret) -> Option<Secret> {
 
 /// Checks the code of a user whose password was right. Returns none if the user has no second factor.
 pub(super) fn check_code(api: &Api, account: &UserName, code: Option<&Secret>) -> ApiResult<Option<SecondFactor>> {
-    let factor = api.read(|state| {
-        let known = state.users().persons.get(account)?;
-        known.second_factor.clone()
-    });
-    let Some(factor) = factor else {
+    let Some(factor) = api.read(|state| state.users().persons.get(account)?.second_factor.clone()) else {
         return Ok(None);
     };
     let code = code.ok_or_else(|| {
         refused(
             CODE_REQUIRED,
-            "This user has two-factor authentication, so a code is needed too. If `pm login` does not ask for it, upgrade `pm`.",
+            "This user has two-factor authentication, so a code is needed too. \
+             If `pm login` does not ask for it, upgrade `pm`.",
         )
     })?;
+
     api.logins.guesses.take_code(account)?;
     if let Some(digest) = recovery_digest(code).filter(|digest| factor.recovery.contains(digest)) {
         api.logins.guesses.reset_codes(account);
         return Ok(Some(SecondFactor { recovery: vec![digest], ..factor }));
     }
-    let key = api.context.sealer.open(KEY, &factor.key.0);
-    let key = key.map_err(|error| Failure::internal("decrypting a second factor", &error))?;
+
+    let key = api
+        .context
+        .sealer
+        .open(KEY, &factor.key.0)
+        .map_err(|error| Failure::internal("decrypting a second factor", &error))?;
     match TotpKey::parse(&key).and_then(|key| key.step_of(code.reveal(), wall_clock())) {
         Some(step) if step > factor.step => {
             api.logins.guesses.reset_codes(account);

@@ -34,7 +34,7 @@ use crate::http::backups::{copy_failed, final_backup, last_order, propose_as};
 use crate::http::deployments::{job_started, may_deploy};
 use crate::http::endpoint::{Call, Route, raw, typed};
 use crate::http::error::{ApiResult, Failure};
-use crate::http::extract::{Key, Path};
+use crate::http::extract::{IdempotencyKey, Path};
 use crate::services::{self, ImportTarget, Transfer};
 
 pub(crate) fn endpoints() -> Vec<Route> {
@@ -62,7 +62,8 @@ async fn sizes(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<Vec<Servic
 }
 
 async fn back_up(api: Arc<Api>, call: Call<(ApplicationId, ServiceName)>) -> ApiResult<OrderAccepted> {
-    request_backup(&api, call.key, call.path, BackupTask::Make).await
+    let (application, service) = call.path;
+    propose_order(&api, call.key, OrderBackup::new(application, service, BackupTask::Make)).await
 }
 
 async fn restore(
@@ -72,31 +73,35 @@ async fn restore(
     if call.body.to.is_some() || call.body.clone {
         return restore_without_backup(&api, call).await;
     }
+
     let RestoreRequest { backup, of, copy, empty, .. } = call.body;
     let (application, service) = call.path;
     if empty {
         let command = Command::StartEmpty(StartEmpty { application, service });
-        api.propose(call.key.once(command)).await?;
+        api.propose(call.key.attach_to(command)).await?;
         return Ok(OrderAccepted { order: 0, at: None, job: None });
     }
+
     if let Some(name) = copy {
         if of.is_some() {
             let reason = "A copy is made next to the service that has the backup: give `copy` or `of`, not both.";
             return Err(Failure::bad_request("service_invalid", reason));
         }
         let command = Command::CopyBackup(CopyBackup { application, service: service.clone(), backup, name });
-        api.propose(call.key.once(command)).await?;
+        api.propose(call.key.attach_to(command)).await?;
         return Ok(last_order(&api, application, &service));
     }
+
     if let Some(origin) = &of {
         may_use(&api, &call.caller, origin)?;
     } else if backup.is_none() {
         api.catch_up().await;
         super::recovery::complete_archive(&api, application, &service).await?;
     }
+
     let command =
         OrderBackup { application, service, task: BackupTask::Restore(backup), of: of.map(service_reference) };
-    propose(&api, call.key, command).await
+    propose_order(&api, call.key, command).await
 }
 
 /// Begins the job that makes a backup of a time or of another service, and restores it.
@@ -104,27 +109,30 @@ async fn restore_without_backup(
     api: &Api,
     call: Call<(ApplicationId, ServiceName), NoQuery, RestoreRequest>,
 ) -> ApiResult<OrderAccepted> {
-    let ((application, service), body) = (call.path, call.body);
-    if body.backup.is_some() || body.empty || body.clone && body.to.is_some() {
+    let (application, service) = call.path;
+    let body = call.body;
+    let has_clone_and_time = body.clone && body.to.is_some();
+    if body.backup.is_some() || body.empty || has_clone_and_time {
         let reason = "Give only one of `backup`, `to`, `clone` and `empty`.";
         return Err(Failure::bad_request("service_invalid", reason));
     }
-    body.of.iter().try_for_each(|origin| may_use(api, &call.caller, origin))?;
+    if let Some(origin) = &body.of {
+        may_use(api, &call.caller, origin)?;
+    }
+
     let target = ServiceReference { application, service };
-    let source = body
-        .of
-        .map_or_else(|| target.clone(), |Origin { application, service }| ServiceReference { application, service });
+    let source = body.of.map_or_else(|| target.clone(), service_reference);
     super::recovery::complete_archive(api, source.application, &source.service).await?;
+
     let command = Command::RestoreData(RestoreData { target, source, to: body.to, copy: body.copy });
-    let started = job_started(&api.propose(call.key.once(command)).await?, Vec::new())?;
+    let started = job_started(&api.propose(call.key.attach_to(command)).await?, Vec::new())?;
     Ok(OrderAccepted { order: 0, at: None, job: Some(started.job) })
 }
 
 /// Refuses another application's service if the caller has no rights on it, as if the application did not exist.
 fn may_use(api: &Api, caller: &Caller, origin: &Origin) -> ApiResult<()> {
     let scope = Scope::Application(origin.application);
-    let is_allowed = |state: &State| caller.has_role(state, UserRole::Developer, scope);
-    if api.read(is_allowed) {
+    if api.read(|state| caller.has_role(state, UserRole::Developer, scope)) {
         return Ok(());
     }
     let reason = format!("There is no application {}.", origin.application);
@@ -138,24 +146,24 @@ async fn download(
     Path((application, service, number)): Path<(ApplicationId, ServiceName, u64)>,
 ) -> ApiResult<Response> {
     let backup = api.read(|state| {
-        let mut stored = state.backups_of(application, &service)?.kept.iter();
-        stored.find(|backup| backup.number == number).cloned()
+        state.backups_of(application, &service)?.kept.iter().find(|backup| backup.number == number).cloned()
     });
     let backup = backup.ok_or_else(|| {
         let reason = io::Error::new(io::ErrorKind::NotFound, format!("there is no backup {number}"));
         copy_failed(&service, &reason)
     })?;
-    let is_import = false;
-    record_access(&api, &caller, (application, service.clone()), is_import).await?;
-    let content = data::read(&api.context, &api.packages, &backup).await;
-    let content = content.map_err(|error| copy_failed(&service, &error))?;
+
+    let access = RecordTransfer { application, service: service.clone(), is_import: false };
+    record_access(&api, &caller, access).await?;
+    let content =
+        data::read(&api.context, &api.packages, &backup).await.map_err(|error| copy_failed(&service, &error))?;
     Ok(Body::from_stream(content).into_response())
 }
 
 async fn delete_backup(api: Arc<Api>, call: Call<(ApplicationId, ServiceName, u64)>) -> ApiResult<()> {
     let (application, service, number) = call.path;
     let command = Command::DeleteBackup(DeleteBackup { application, service, number });
-    api.submit(call.key.once(command)).await
+    api.submit(call.key.attach_to(command)).await
 }
 
 async fn export(
@@ -163,15 +171,14 @@ async fn export(
     caller: Caller,
     Path((application, service)): Path<(ApplicationId, ServiceName)>,
 ) -> ApiResult<Response> {
-    let transfer = Transfer::new(application, &service, &api.context);
-    let transfer = transfer.map_err(|error| copy_failed(&service, &error))?;
-    let is_import = false;
-    record_access(&api, &caller, (application, service.clone()), is_import).await?;
-    let content = transfer.export(None).await;
-    let content = content.map_err(|error| copy_failed(&service, &error))?;
-    let content = content.inspect_err(move |error| {
-        tracing::warn!(%application, %service, %error, "an export was interrupted");
-    });
+    let transfer = Transfer::new(application, &service, &api.context).map_err(|error| copy_failed(&service, &error))?;
+    let access = RecordTransfer { application, service: service.clone(), is_import: false };
+    record_access(&api, &caller, access).await?;
+
+    let content =
+        transfer.export(None).await.map_err(|error| copy_failed(&service, &error))?.inspect_err(move |error| {
+            tracing::warn!(%application, %service, %error, "an export was interrupted");
+        });
     Ok(Body::from_stream(content).into_response())
 }
 
@@ -181,44 +188,28 @@ async fn import(
     Path((application, service)): Path<(ApplicationId, ServiceName)>,
     request: Request,
 ) -> ApiResult<()> {
-    let transfer = Transfer::new(application, &service, &api.context);
-    let transfer = transfer.map_err(|error| copy_failed(&service, &error))?;
+    let transfer = Transfer::new(application, &service, &api.context).map_err(|error| copy_failed(&service, &error))?;
     if transfer.copies() != ExportedData::All {
         let reason = format!("Only the client of `{service}` can import into it: use `pm service import`.");
         return Err(Failure::bad_request("service_invalid", reason));
     }
-    let is_import = true;
-    record_access(&api, &caller, (application, service.clone()), is_import).await?;
-    let content = request.into_body().into_data_stream();
-    let content = Box::pin(content.map_err(io::Error::other));
-    let imported = transfer.import(content, ImportTarget::Live).await;
-    imported.map_err(|error| copy_failed(&service, &error))
+
+    let access = RecordTransfer { application, service: service.clone(), is_import: true };
+    record_access(&api, &caller, access).await?;
+
+    let content = Box::pin(request.into_body().into_data_stream().map_err(io::Error::other));
+    transfer.import(content, ImportTarget::Live).await.map_err(|error| copy_failed(&service, &error))
 }
 
 /// Records who copies data, before anything is copied.
-pub(super) async fn record_access(
-    api: &Api,
-    caller: &Caller,
-    (application, service): (ApplicationId, ServiceName),
-    is_import: bool,
-) -> ApiResult<()> {
-    let command = Command::RecordTransfer(RecordTransfer { application, service, is_import });
-    propose_as(api, caller, command).await
+pub(super) async fn record_access(api: &Api, caller: &Caller, access: RecordTransfer) -> ApiResult<()> {
+    propose_as(api, caller, Command::RecordTransfer(access)).await
 }
 
-pub(super) async fn request_backup(
-    api: &Api,
-    key: Key,
-    (application, service): (ApplicationId, ServiceName),
-    task: BackupTask,
-) -> ApiResult<OrderAccepted> {
-    let command = OrderBackup::new(application, service, task);
-    propose(api, key, command).await
-}
-
-async fn propose(api: &Api, key: Key, command: OrderBackup) -> ApiResult<OrderAccepted> {
-    let (application, service) = (command.application, command.service.clone());
-    api.propose(key.once(Command::OrderBackup(command))).await?;
+pub(super) async fn propose_order(api: &Api, key: IdempotencyKey, command: OrderBackup) -> ApiResult<OrderAccepted> {
+    let application = command.application;
+    let service = command.service.clone();
+    api.propose(key.attach_to(Command::OrderBackup(command))).await?;
     Ok(last_order(api, application, &service))
 }
 
@@ -237,8 +228,9 @@ async fn move_to(
         api.read(|state| state.check_version(application, &service, call.body.node, &version))?;
     }
     super::keep::check_move(&api, application, call.body.node).await?;
+
     let command = Command::MoveFiles(MoveFiles { application, service: service.clone(), node: call.body.node });
-    api.propose(call.key.once(command)).await?;
+    api.propose(call.key.attach_to(command)).await?;
     last_files_order(&api, application, &service)
 }
 
@@ -267,19 +259,20 @@ pub(super) fn last_files_order(
 async fn plan(api: Arc<Api>, call: Call<(ApplicationId, ServiceName), NoQuery, PlanRequest>) -> ApiResult<()> {
     let (application, service) = call.path;
     let command = Command::PlanBackups(PlanBackups { application, service, plan: call.body.plan });
-    api.submit(call.key.once(command)).await
+    api.submit(call.key.attach_to(command)).await
 }
 
 async fn rotate(api: Arc<Api>, call: Call<(ApplicationId, ServiceName)>) -> ApiResult<JobStarted> {
     let (application, service) = call.path;
     let command = Command::RenewServices(RenewServices { application, rotate: Some(service) });
-    job_started(&api.propose(call.key.once(command)).await?, Vec::new())
+    job_started(&api.propose(call.key.attach_to(command)).await?, Vec::new())
 }
 
 async fn add(api: Arc<Api>, call: Call<(), NoQuery, ServiceRequest>) -> ApiResult<ServiceAdded> {
     let ServiceRequest { workspace, application, service, plugin, version, extensions } = call.body;
     api.read(|state| may_deploy(state, &call.caller, &workspace, &application))?;
     let plugin = api.read(|state| state.full_plugin_name(plugin));
+
     let is_postgres = server(plugin.as_str()).is_some_and(|kind| kind.shared == POSTGRES);
     if version.is_some_and(|major| !is_postgres || !POSTGRES_VERSIONS.contains(&major)) {
         let oldest = POSTGRES_VERSIONS.start();
@@ -287,18 +280,20 @@ async fn add(api: Arc<Api>, call: Call<(), NoQuery, ServiceRequest>) -> ApiResul
             format!("Only a managed PostgreSQL takes a version, which must be a major version from {oldest} on.");
         return Err(Failure::bad_request("service_invalid", reason));
     }
+
     let mut service = ServiceSpec::new(service, plugin);
     service.version = version;
     let obstacle = api.read(|state| state.version_obstacle(&workspace, &application, &service));
     if let Some(reason) = obstacle {
         return Err(Failure::bad_request("service_invalid", reason));
     }
+
     let mut command = AddService { workspace, application, service };
     if !extensions.is_empty() {
         command.service = api.read(|state| command.extended(state, &extensions))?;
     }
     let command = Command::AddService(command);
-    let job = match api.propose(call.key.once(command)).await? {
+    let job = match api.propose(call.key.attach_to(command)).await? {
         Outcome::Done => None,
         outcome => Some(job_started(&outcome, Vec::new())?),
     };
@@ -313,30 +308,26 @@ async fn attach(
     if let Some(origin) = &call.body.of {
         may_use(&api, &call.caller, origin)?;
     }
+
     let of = call.body.of.map(service_reference);
-    let attached = PluginName::parse(ATTACHED).ok().filter(|_| of.is_some());
-    let Some(plugin) = attached.or(call.body.plugin) else {
+    let attached_plugin = if of.is_some() { PluginName::parse(ATTACHED).ok() } else { None };
+    let Some(plugin) = attached_plugin.or(call.body.plugin) else {
         let reason = "Give `plugin` for a new service, or `of` for another application's service.";
         return Err(Failure::bad_request("service_invalid", reason));
     };
-    let service = ServiceSpec::new(name.clone(), plugin);
-    let attached = Some((service, of));
-    change_attached(&api, call.key, (application, name), attached).await
+
+    let service = Some(ServiceSpec::new(name.clone(), plugin));
+    change_attached(&api, call.key, AttachService { application, name, service, of }).await
 }
 
 async fn detach(api: Arc<Api>, call: Call<(ApplicationId, ServiceName)>) -> ApiResult<JobStarted> {
-    change_attached(&api, call.key, call.path, None).await
+    let (application, name) = call.path;
+    change_attached(&api, call.key, AttachService { application, name, service: None, of: None }).await
 }
 
-async fn change_attached(
-    api: &Api,
-    key: Key,
-    (application, name): (ApplicationId, ServiceName),
-    attached: Option<(ServiceSpec, Option<ServiceReference>)>,
-) -> ApiResult<JobStarted> {
-    let (service, of) = attached.map_or((None, None), |(service, of)| (Some(service), of));
-    let command = Command::AttachService(AttachService { application, name, service, of });
-    job_started(&api.propose(key.once(command)).await?, Vec::new())
+async fn change_attached(api: &Api, key: IdempotencyKey, change: AttachService) -> ApiResult<JobStarted> {
+    let command = Command::AttachService(change);
+    job_started(&api.propose(key.attach_to(command)).await?, Vec::new())
 }
 
 async fn remove(api: Arc<Api>, call: Call<(ApplicationId, ServiceName)>) -> ApiResult<()> {
@@ -353,5 +344,5 @@ async fn remove(api: Arc<Api>, call: Call<(ApplicationId, ServiceName)>) -> ApiR
 async fn remove_without_backup(api: Arc<Api>, call: Call<(ApplicationId, ServiceName)>) -> ApiResult<()> {
     let (application, service) = call.path;
     let command = Command::DeleteService(DeleteService { application, service });
-    api.submit(call.key.once(command)).await
+    api.submit(call.key.attach_to(command)).await
 }

@@ -34,7 +34,7 @@ use crate::http::second_factor::check_code;
 
 /// How long a login with a password is valid.
 const PASSWORD_LOGIN_TTL: Span = Span::seconds(30 * 24 * 3600);
-/// The same for logins with a provider, so that people who leave the company lose access within a day.
+/// How long a login with a provider is valid: short, so that people who leave the company lose access within a day.
 const PROVIDER_LOGIN_TTL: Span = Span::seconds(24 * 3600);
 
 pub(crate) fn endpoints() -> Vec<Route> {
@@ -52,16 +52,17 @@ struct VerifiedLogin {
     proof: Proof,
     code: Option<SecondFactor>,
     password: Option<Secret>,
-    counts: Span,
+    ttl: Span,
 }
 
 async fn log_in(api: Arc<Api>, call: Call<(), NoQuery, LogInRequest>) -> ApiResult<SessionView> {
     let hash = call.body.hash.clone();
     let proposed = match verify(&api, call.body, call.sender.0).await? {
-        Some(login) => api.propose(by_user(login, Command::LogIn)).await.map(drop),
+        Some(login) => api.propose(authored_by_user(login, Command::LogIn)).await.map(drop),
         // The client repeats the request because it lost the answer.
         None => Ok(()),
     };
+
     find_session(&api, &hash).ok_or_else(|| {
         let ended = || Failure::not_found("session_not_found", "The login was ended in the meantime.");
         proposed.err().unwrap_or_else(ended)
@@ -69,7 +70,7 @@ async fn log_in(api: Arc<Api>, call: Call<(), NoQuery, LogInRequest>) -> ApiResu
 }
 
 /// The command for a login, with its user as the author.
-pub(super) fn by_user(login: LogIn, command: impl FnOnce(LogIn) -> Command) -> Command {
+pub(super) fn authored_by_user(login: LogIn, command: impl FnOnce(LogIn) -> Command) -> Command {
     let author = Author { name: login.person.to_string(), address: login.address };
     let key = random_key().unwrap_or_else(|| format!("login {}", login.hash.as_str()));
     command(login).with_key(key).with_author(Some(author))
@@ -83,39 +84,44 @@ pub(super) async fn verify(api: &Api, request: LogInRequest, address: Option<IpA
             "This pacemaker has just started and is catching up with its log.",
         ));
     }
-    // Always, so that the duration does not reveal which users exist.
+
+    // This always catches up, so that the duration does not reveal which users exist.
     api.catch_up().await;
     let LogInRequest { hash, proof } = request;
     if find_session(api, &hash).is_some() {
         return Ok(None);
     }
-    let checked = match proof {
+
+    let login = match proof {
         LogInProof::Password { name, password, code, new_password } => {
-            new_password.as_ref().map_or(Ok(()), check_strength)?;
-            let mut checked = with_password(api, name, &password, address).await?;
-            checked.code = check_code(api, &checked.user, code.as_ref())?;
-            if let Some(new) = &new_password {
-                checked.password = Some(hash_password(api, new).await?);
+            if let Some(new_password) = &new_password {
+                check_strength(new_password)?;
             }
-            checked
+            let mut login = with_password(api, name, &password, address).await?;
+            login.code = check_code(api, &login.user, code.as_ref())?;
+            if let Some(new_password) = &new_password {
+                login.password = Some(hash_password(api, new_password).await?);
+            }
+            login
         }
         LogInProof::Invitation { invitation, new_password } => with_invitation(api, &invitation, &new_password).await?,
         LogInProof::Provider { id_token, access_token } => {
             // Each attempt makes this pacemaker ask the provider.
             api.logins.guesses.take_address(address)?;
-            let checked = with_provider(api, &id_token, access_token.as_ref(), &hash).await?;
+            let login = with_provider(api, &id_token, access_token.as_ref(), &hash).await?;
             api.logins.guesses.refund_address(address);
-            checked
+            login
         }
     };
+
     Ok(Some(LogIn {
-        person: checked.user,
+        person: login.user,
         hash,
-        expires: wall_clock().after(checked.counts),
+        expires: wall_clock().after(login.ttl),
         address,
-        proof: checked.proof,
-        code: checked.code,
-        password: checked.password,
+        proof: login.proof,
+        code: login.code,
+        password: login.password,
     }))
 }
 
@@ -134,14 +140,18 @@ pub(super) async fn check_password(
     address: Option<IpAddr>,
 ) -> ApiResult<Option<Secret>> {
     api.logins.guesses.take(user, address)?;
-    let stored_hash = api.read(|state| {
-        let known = state.users().persons.get(user)?;
-        known.password.clone()
-    });
-    let is_valid = api.logins.passwords.verify(password, stored_hash.as_ref()).await;
-    if !is_valid.map_err(|error| Failure::internal("comparing a password", &error))? {
+
+    let stored_hash = api.read(|state| state.users().persons.get(user)?.password.clone());
+    let is_valid = api
+        .logins
+        .passwords
+        .verify(password, stored_hash.as_ref())
+        .await
+        .map_err(|error| Failure::internal("comparing a password", &error))?;
+    if !is_valid {
         return Ok(None);
     }
+
     api.logins.guesses.refund(user, address);
     Ok(stored_hash)
 }
@@ -154,41 +164,39 @@ async fn with_password(
 ) -> ApiResult<VerifiedLogin> {
     let Some(stored_hash) = check_password(api, &user, password, address).await? else {
         return Err(refused(
-            "The name or the password is wrong. If you have lost your password, ask an administrator for an invitation.",
+            "The name or the password is wrong. If you have lost your password, ask an administrator for \
+             an invitation.",
         ));
     };
-    Ok(VerifiedLogin {
-        user,
-        proof: Proof::Password(stored_hash),
-        code: None,
-        password: None,
-        counts: PASSWORD_LOGIN_TTL,
-    })
+    Ok(VerifiedLogin { user, proof: Proof::Password(stored_hash), code: None, password: None, ttl: PASSWORD_LOGIN_TTL })
 }
 
 async fn with_invitation(api: &Api, invitation: &Secret, password: &Secret) -> ApiResult<VerifiedLogin> {
     check_strength(password)?;
     let hash = Digest::of(invitation.reveal().as_bytes());
+
     let user = api.read(|state| {
-        let mut users = state.users().persons.iter();
-        let invited = users.find(|(_, user)| {
-            let pending = user.invitation.as_ref();
-            pending.is_some_and(|pending| pending.hash == hash)
-        });
-        invited.map(|(name, _)| name.clone())
+        state
+            .users()
+            .persons
+            .iter()
+            .find(|(_, user)| user.invitation.as_ref().is_some_and(|pending| pending.hash == hash))
+            .map(|(name, _)| name.clone())
     });
     let Some(user) = user else {
         api.attempts.take()?;
         return Err(refused(
-            "The invitation is unknown, or was already used or replaced; an administrator can create another one with `pm user invite`.",
+            "The invitation is unknown, or was already used or replaced; \
+             an administrator can create another one with `pm user invite`.",
         ));
     };
+
     Ok(VerifiedLogin {
         user,
         proof: Proof::Invitation(hash),
         code: None,
         password: Some(hash_password(api, password).await?),
-        counts: PASSWORD_LOGIN_TTL,
+        ttl: PASSWORD_LOGIN_TTL,
     })
 }
 
@@ -198,25 +206,24 @@ async fn with_provider(
     access_token: Option<&Secret>,
     login: &Digest,
 ) -> ApiResult<VerifiedLogin> {
-    let provider = api.read(|state| state.users().provider.clone());
-    let Some(provider) = provider else {
+    let Some(provider) = api.read(|state| state.users().provider.clone()) else {
         return Err(refused("This cluster has no login provider: log in with a password."));
     };
-    let checked = openid::check(&provider, id_token, access_token, login).await;
-    let (user, claims) = checked.map_err(|error| match error {
-        LoginRefusal::Provider(error) => Failure::bad_gateway(
-            "provider_failed",
-            "The login provider failed.",
-            format!("Could not check the login with {}: {error}.", provider.issuer),
-        ),
-        LoginRefusal::Token(_) | LoginRefusal::Nameless => refused(format!("{error}; log in again")),
-    })?;
-    Ok(VerifiedLogin { user, proof: Proof::Provider(claims), code: None, password: None, counts: PROVIDER_LOGIN_TTL })
+
+    let (user, claims) =
+        openid::check(&provider, id_token, access_token, login).await.map_err(|error| match error {
+            LoginRefusal::Provider(error) => Failure::bad_gateway(
+                "provider_failed",
+                "The login provider failed.",
+                format!("Could not check the login with {}: {error}.", provider.issuer),
+            ),
+            LoginRefusal::Token(_) | LoginRefusal::Nameless => refused(format!("{error}; log in again")),
+        })?;
+    Ok(VerifiedLogin { user, proof: Proof::Provider(claims), code: None, password: None, ttl: PROVIDER_LOGIN_TTL })
 }
 
 async fn hash_password(api: &Api, password: &Secret) -> ApiResult<Secret> {
-    let hash = api.logins.passwords.hash(password).await;
-    hash.map_err(|error| Failure::internal("hashing a password", &error))
+    api.logins.passwords.hash(password).await.map_err(|error| Failure::internal("hashing a password", &error))
 }
 
 fn check_strength(password: &Secret) -> ApiResult<()> {
@@ -228,7 +235,8 @@ fn check_strength(password: &Secret) -> ApiResult<()> {
         "password_invalid",
         "The password is not allowed.",
         format!(
-            "A password must have {PASSWORD_MIN_CHARACTERS} to {PASSWORD_MAX_CHARACTERS} characters; four unrelated words are a good choice."
+            "A password must have {PASSWORD_MIN_CHARACTERS} to {PASSWORD_MAX_CHARACTERS} characters; \
+             four unrelated words are a good choice."
         ),
     ))
 }
@@ -245,6 +253,7 @@ async fn log_out(api: Arc<Api>, call: Call) -> ApiResult<()> {
             "This token is not a login; revoke it with `pm user token revoke`.",
         ));
     };
+
     if let Some(session) = user.holder.token {
         api.propose(Command::LogOut(LogOut { session })).await?;
     }
@@ -258,16 +267,21 @@ async fn open_console(
     address: Option<Extension<ConnectInfo<SocketAddr>>>,
     headers: HeaderMap,
 ) -> ApiResult<Response> {
-    let token = headers.get(AUTHORIZATION).filter(|_| caller.user().is_some());
-    let token = token.ok_or_else(|| Failure::unauthenticated("Use a user's token."))?;
-    let address = address.map(|Extension(ConnectInfo(address))| address);
-    let path = address.and_then(|address| api.logins.tickets.issue(token, address));
-    let path = path.ok_or_else(|| {
-        Failure::conflict("not_on_this_machine",
-            "This only works on the pacemaker's own machine.",
-            "This only works on the pacemaker's own machine. Elsewhere, open the console in the browser, and sign in there.",
-        )
-    })?;
+    let token = if caller.user().is_some() { headers.get(AUTHORIZATION) } else { None };
+    let Some(token) = token else {
+        return Err(Failure::unauthenticated("Use a user's token."));
+    };
+
+    let path = address
+        .and_then(|Extension(ConnectInfo(address))| api.logins.tickets.issue(token, address))
+        .ok_or_else(|| {
+            Failure::conflict(
+                "not_on_this_machine",
+                "This only works on the pacemaker's own machine.",
+                "This only works on the pacemaker's own machine. Elsewhere, open the console in the browser, and \
+                 sign in there.",
+            )
+        })?;
     Ok((StatusCode::CREATED, Json(ConsoleOpened { path })).into_response())
 }
 
@@ -276,6 +290,7 @@ async fn whoami(api: Arc<Api>, call: Call) -> ApiResult<WhoamiView> {
         let node = call.caller.author().map(|author| author.name);
         return Ok(WhoamiView { name: node.unwrap_or_else(|| "a node".to_owned()), ..WhoamiView::default() });
     };
+
     let holder = &user.holder;
     Ok(WhoamiView {
         name: holder.name.clone(),

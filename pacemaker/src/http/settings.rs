@@ -28,38 +28,40 @@ use crate::http::Api;
 use crate::http::deployments::{job_started, may_deploy};
 use crate::http::endpoint::{Call, Route, typed};
 use crate::http::error::{ApiResult, Failure};
-use crate::http::extract::Key;
+use crate::http::extract::IdempotencyKey;
 
 pub(crate) fn endpoints() -> Vec<Route> {
     vec![typed(&LIST, list), typed(&LIST_MANIFEST, list_manifest), typed(&CHANGE, change), typed(&REVEAL, reveal)]
 }
 
 async fn list(api: Arc<Api>, call: Call<ApplicationId, SettingFilter>) -> ApiResult<Vec<SettingView>> {
-    let view = api.read(|state| {
+    let views = api.read(|state| {
         let application = state.applications().get(&call.path)?;
         let settings = match call.query.release {
             Some(release) => &application.versions.get(&release)?.settings,
             None => application.settings(),
         };
-        let settings = settings.iter();
-        let views = settings.map(|(instance_type, name, value)| SettingView {
-            name: name.clone(),
-            instance_type: instance_type.cloned(),
-            value: match value {
-                Value::Plain(text) => Some(text.clone()),
-                Value::Secret(_) => None,
-            },
-            source: None,
-            service: None,
-        });
-        let mut views: Vec<_> = views.collect();
+
+        let mut views: Vec<_> = settings
+            .iter()
+            .map(|setting| SettingView {
+                name: setting.name.clone(),
+                instance_type: setting.instance_type.cloned(),
+                value: match setting.value {
+                    Value::Plain(text) => Some(text.clone()),
+                    Value::Secret(_) => None,
+                },
+                source: None,
+                service: None,
+            })
+            .collect();
         if call.query.inherited == Some(true) {
             views.extend(inherited(state, application));
             views.extend(from_original(state, application));
         }
         Some(views)
     });
-    view.ok_or_else(|| {
+    views.ok_or_else(|| {
         let text = format!("There is no application {}, or no such release.", call.path);
         Failure::not_found("application_not_found", text)
     })
@@ -74,30 +76,34 @@ async fn list_manifest(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<Ve
 async fn reveal(api: Arc<Api>, call: Call<ApplicationId, NoQuery, RevealRequest>) -> ApiResult<RevealedVariable> {
     let RevealRequest { name, instance_type } = call.body;
     api.catch_up().await;
-    let found = api.read(|state| {
+    let variables = api.read(|state| {
         let application = state.applications().get(&call.path)?;
         application.variables_with(&name, instance_type.as_ref())
     });
-    let Some(SealedVariables { instance_type, mut env, mut secrets, mut services }) = found else {
+    let Some(SealedVariables { instance_type, mut env, mut secrets, mut services }) = variables else {
         let text = format!("There is no variable `{name}`; `pm env list` shows the names.");
         return Err(Failure::not_found("variable_not_found", text));
     };
+
     let command = Command::RevealVariable(command::RevealVariable { application: call.path, name: name.clone() });
-    api.propose(call.key.without_key().once(command)).await?;
+    api.propose(call.key.without_key().attach_to(command)).await?;
+
     let sealer = &api.context.sealer;
-    let opened = sealer.open_all(&mut env, &secrets);
-    let opened = opened.and_then(|()| sealer.open_services(&mut services, &mut env, &mut secrets));
-    opened.map_err(|error| Failure::internal("opening a secret", &error))?;
+    sealer
+        .open_all(&mut env, &secrets)
+        .and_then(|()| sealer.open_services(&mut services, &mut env, &mut secrets))
+        .map_err(|error| Failure::internal("opening a secret", &error))?;
     let value = Secret::new(env.remove(name.as_str()).unwrap_or_default());
     Ok(RevealedVariable { name, instance_type, value })
 }
 
-/// The variables of the current release that are not settings. Those of services count as secrets.
+/// The variables of the current release that are not settings. The variables of services count as secrets.
 fn inherited(state: &State, application: &Application) -> Vec<SettingView> {
     let services = state.service_variables(application, application.current_or_newest());
     let mut views = type_variables(state, application);
     let version = application.current_or_newest();
-    for name in version.into_iter().flat_map(|one| one.workspace_secrets.keys()) {
+
+    for name in version.into_iter().flat_map(|version| version.workspace_secrets.keys()) {
         views.retain(|view| view.name != *name);
         views.push(SettingView {
             name: name.clone(),
@@ -107,6 +113,7 @@ fn inherited(state: &State, application: &Application) -> Vec<SettingView> {
             service: None,
         });
     }
+
     views.retain(|view| !services.contains_key(view.name.as_str()));
     views.extend(services.iter().filter_map(|(name, service)| {
         Some(SettingView {
@@ -122,68 +129,73 @@ fn inherited(state: &State, application: &Application) -> Vec<SettingView> {
 
 /// The variables that a new preview inherits from its original, which its deployment has no right to read.
 fn from_original(state: &State, preview: &Application) -> Vec<SettingView> {
-    let original = state.preview_source(preview).filter(|_| preview.current_or_newest().is_none());
-    let mut views = original.map_or_else(Vec::new, |original| inherited(state, original));
+    let is_new = preview.current_or_newest().is_none();
+    let original = if is_new { state.preview_source(preview) } else { None };
+    let Some(original) = original else { return Vec::new() };
+
+    let mut views = inherited(state, original);
     views.retain(|view| {
         [PLAN, RULES, GENERATION].contains(&view.name.as_str()) || view.source.as_deref() == Some("workspace")
     });
     views
 }
 
-/// The variables of each instance type. A deployment merges those of the workspace into the manifest's.
+/// The variables of each instance type. A deployment merges the workspace's variables into the manifest's.
 fn type_variables(state: &State, application: &Application) -> Vec<SettingView> {
     let workspace = state.home_workspace(application);
     let source = |name: &str| {
-        let mut names = workspace.iter().flat_map(|one| one.variables.keys());
-        if names.any(|one| one.as_str() == name) { "workspace" } else { "manifest" }
+        let is_from_workspace =
+            workspace.iter().flat_map(|workspace| workspace.variables.keys()).any(|key| key.as_str() == name);
+        if is_from_workspace { "workspace" } else { "manifest" }
     };
-    let version = application.current_or_newest();
-    let types = version.into_iter().flat_map(|one| &one.spec.instance_types);
-    let views = types.flat_map(|spec| {
-        spec.env.iter().filter_map(|(name, value)| {
-            Some(SettingView {
-                name: name.parse().ok()?,
-                instance_type: Some(spec.name.clone()),
-                value: (!is_secret_name(name)).then(|| value.clone()),
-                source: Some(source(name).to_owned()),
-                service: None,
+
+    application
+        .current_or_newest()
+        .into_iter()
+        .flat_map(|version| &version.spec.instance_types)
+        .flat_map(|spec| {
+            spec.env.iter().filter_map(|(name, value)| {
+                Some(SettingView {
+                    name: name.parse().ok()?,
+                    instance_type: Some(spec.name.clone()),
+                    value: (!is_secret_name(name)).then(|| value.clone()),
+                    source: Some(source(name).to_owned()),
+                    service: None,
+                })
             })
         })
-    });
-    views.collect()
+        .collect()
 }
 
 async fn change(api: Arc<Api>, call: Call<(), NoQuery, ChangeSettings>) -> ApiResult<SettingsChanged> {
     let request = call.body;
-    let (workspace, name) = (&request.workspace, &request.application);
+    let workspace = &request.workspace;
+    let name = &request.application;
     api.read(|state| may_deploy(state, &call.caller, workspace, name))?;
     let secrets = known_secrets(&api, workspace, name);
     api.read(|state| check_references(state, &request, &secrets))?;
-    let set = request.changes.iter().filter(|one| one.value.is_some());
-    let set: Vec<VariableName> = set.map(|one| one.name.clone()).collect();
+
+    let set_names: Vec<VariableName> =
+        request.changes.iter().filter(|change| change.value.is_some()).map(|change| change.name.clone()).collect();
     let read_by_build = api.read(|state| read_by_build(state, &request));
+
     let mut changes: BTreeMap<_, command::SettingChanges> = BTreeMap::new();
     for change in request.changes {
         // The next value of a secret is a secret too, until the setting is unset.
         let is_secret = change.is_secret || secrets.contains(&(change.instance_type.clone(), change.name.clone()));
         let value = match &change.value {
             None => None,
-            Some(value) if is_valid_value(value.reveal()) => Some(match is_secret {
-                true => Value::Secret(api.context.sealer.seal(change.name.as_str(), value.reveal())),
-                false => Value::Plain(value.reveal().to_owned()),
+            Some(value) if is_valid_value(value.reveal()) => Some(if is_secret {
+                Value::Secret(api.context.sealer.seal(change.name.as_str(), value.reveal()))
+            } else {
+                Value::Plain(value.reveal().to_owned())
             }),
             Some(_) => return Err(invalid_value(&change.name)),
         };
-        let type_changes = changes.entry(change.instance_type).or_default();
-        type_changes.insert(change.name, value);
+        changes.entry(change.instance_type).or_default().insert(change.name, value);
     }
-    let settings = || {
-        let found = |state: &State| {
-            let application = find(state, &request.workspace, &request.application)?;
-            Some(application.settings().clone())
-        };
-        api.read(found)
-    };
+
+    let settings = || api.read(|state| Some(find(state, &request.workspace, &request.application)?.settings().clone()));
     let before = settings();
     let command = command::ChangeSettings {
         workspace: request.workspace.clone(),
@@ -191,15 +203,17 @@ async fn change(api: Arc<Api>, call: Call<(), NoQuery, ChangeSettings>) -> ApiRe
         changes: changes.into_iter().collect(),
     };
     let outcome = propose(&api, call.key, command).await?;
+
     let overrides = api.read(|state| {
         let application = find(state, &request.workspace, &request.application)?;
-        Some(state.overrides(application, application.current_or_newest(), &set))
+        Some(state.overrides(application, application.current_or_newest(), &set_names))
     });
-    let unused = api.read(|state| unused(find(state, &request.workspace, &request.application)?, &set));
+    let unused = api.read(|state| unused(find(state, &request.workspace, &request.application)?, &set_names));
     let (job, is_changed) = match outcome {
         Outcome::Done => (None, settings() != before),
         outcome => (Some(job_started(&outcome, Vec::new())?), true),
     };
+
     Ok(SettingsChanged {
         job,
         is_changed,
@@ -210,25 +224,25 @@ async fn change(api: Arc<Api>, call: Call<(), NoQuery, ChangeSettings>) -> ApiRe
 }
 
 /// The names that neither a process nor the name of an image uses.
-fn unused(application: &Application, set: &[VariableName]) -> Option<Vec<VariableName>> {
+fn unused(application: &Application, set_names: &[VariableName]) -> Option<Vec<VariableName>> {
     let version = application.current_or_newest()?;
-    let mut unused: Vec<_> = set.iter().filter(|name| version.ignores_setting(name)).cloned().collect();
+    let mut unused: Vec<_> = set_names.iter().filter(|name| version.ignores_setting(name)).cloned().collect();
     if !unused.is_empty() {
-        let templates = image_templates(&version.manifest).into_values();
-        let of_images: Vec<String> = templates.flat_map(|template| names(&template)).collect();
-        unused.retain(|name| !of_images.contains(&name.to_string()));
+        let used_by_images: Vec<String> =
+            image_templates(&version.manifest).into_values().flat_map(|template| names(&template)).collect();
+        unused.retain(|name| !used_by_images.contains(&name.to_string()));
     }
     Some(unused)
 }
 
-/// Proposes a change of settings. If they name another image, the release gets that too.
-async fn propose(api: &Api, key: Key, command: command::ChangeSettings) -> ApiResult<Outcome> {
+/// Proposes a change of settings. If the settings name another image, the release gets that image too.
+async fn propose(api: &Api, key: IdempotencyKey, command: command::ChangeSettings) -> ApiResult<Outcome> {
     let define = api.read(|state| {
         state.define_with_images(&command, &|name, Sealed(sealed)| api.context.sealer.open(name, sealed).ok())
     })?;
     match define {
         Some(define) => super::definitions::propose(api, key, define).await,
-        None => api.propose(key.once(Command::ChangeSettings(command))).await,
+        None => api.propose(key.attach_to(Command::ChangeSettings(command))).await,
     }
 }
 
@@ -239,11 +253,10 @@ fn check_references(
     secrets: &BTreeSet<(Option<InstanceTypeName>, VariableName)>,
 ) -> ApiResult<()> {
     let current = find(state, &request.workspace, &request.application).and_then(Application::current_version);
-    let services = current.map(|version| {
-        let provisioned = version.credentials.clone();
-        provisioned.unwrap_or_else(|| service_credentials(&version.spec.services))
-    });
+    let services = current
+        .map(|version| version.credentials.clone().unwrap_or_else(|| service_credentials(&version.spec.services)));
     let refuse = |detail: String| Failure::unprocessable("invalid", "A reference is not valid.", detail);
+
     for change in request.changes.iter().filter(|change| !change.is_secret) {
         let name = &change.name;
         let value = change.value.as_ref().map_or("", Secret::reveal);
@@ -264,9 +277,13 @@ fn check_references(
 /// The variables of a change that the current version's build probably read.
 fn read_by_build(state: &State, request: &ChangeSettings) -> Vec<VariableName> {
     let current = find(state, &request.workspace, &request.application).and_then(Application::current_version);
-    let for_all = request.changes.iter().filter(|change| change.instance_type.is_none());
-    let names = for_all.map(|change| change.name.clone());
-    names.filter(|name| current.is_some_and(|version| version.spec.build_reads(name.as_str()))).collect()
+    request
+        .changes
+        .iter()
+        .filter(|change| change.instance_type.is_none())
+        .map(|change| change.name.clone())
+        .filter(|name| current.is_some_and(|version| version.spec.build_reads(name.as_str())))
+        .collect()
 }
 
 /// Finds an application by its workspace and name.
@@ -284,10 +301,12 @@ fn known_secrets(
     name: &ApplicationName,
 ) -> BTreeSet<(Option<InstanceTypeName>, VariableName)> {
     api.read(|state| {
-        let application = find(state, workspace, name);
-        let settings = application.into_iter().flat_map(|one| one.settings().iter());
-        let secrets = settings.filter(|(_, _, value)| matches!(value, Value::Secret(_)));
-        secrets.map(|(kind, name, _)| (kind.cloned(), name.clone())).collect()
+        find(state, workspace, name)
+            .into_iter()
+            .flat_map(|application| application.settings().iter())
+            .filter(|setting| matches!(setting.value, Value::Secret(_)))
+            .map(|setting| (setting.instance_type.cloned(), setting.name.clone()))
+            .collect()
     })
 }
 

@@ -27,16 +27,19 @@ pub(crate) fn endpoints() -> Vec<Route> {
 /// True if the caller may manage the keys of a user. A key has all rights of its user, so a program's token does not
 /// count for its creator, and a node is not an administrator here.
 fn may_manage(state: &State, caller: &Caller, user: &UserName) -> bool {
-    session_of(caller).is_ok_and(|(allowed, _)| allowed == user)
-        || caller.user().is_some() && caller.has_role(state, UserRole::Admin, Scope::Cluster)
+    let is_owner = session_of(caller).is_ok_and(|(logged_in, _)| logged_in == user);
+    let is_administrator = caller.user().is_some() && caller.has_role(state, UserRole::Admin, Scope::Cluster);
+    is_owner || is_administrator
 }
 
 /// The keys that the caller may manage.
 fn visible_keys(api: &Api, caller: &Caller) -> Vec<SshKeyView> {
     let mut views: Vec<SshKeyView> = api.read(|state| {
-        let all = state.users().ssh_keys.values();
-        let allowed = all.filter(|key| may_manage(state, caller, &key.person));
-        allowed
+        state
+            .users()
+            .ssh_keys
+            .values()
+            .filter(|key| may_manage(state, caller, &key.person))
             .map(|key| SshKeyView {
                 id: key.id,
                 user: key.person.clone(),
@@ -63,6 +66,7 @@ async fn add(api: Arc<Api>, call: Call<(), NoQuery, NewSshKey>) -> ApiResult<Ssh
     if !api.read(|state| may_manage(state, &call.caller, &account)) {
         return Err(call.caller.forbidden());
     }
+
     let key = keys::read(&call.body.public_key)
         .map_err(|reason| Failure::bad_request("key_invalid", format!("The key cannot be used: {reason}.")))?;
     let created = wall_clock();
@@ -74,20 +78,21 @@ async fn add(api: Arc<Api>, call: Call<(), NoQuery, NewSshKey>) -> ApiResult<Ssh
         created,
         hash: Digest::of(token.reveal().as_bytes()),
     });
-    api.propose(call.key.without_key().once(command)).await?;
-    let mut views = visible_keys(&api, &call.caller).into_iter();
-    views.find(|view| view.fingerprint == key.fingerprint).ok_or_else(not_found)
+    api.propose(call.key.without_key().attach_to(command)).await?;
+
+    visible_keys(&api, &call.caller).into_iter().find(|view| view.fingerprint == key.fingerprint).ok_or_else(not_found)
 }
 
 async fn remove(api: Arc<Api>, call: Call<TokenId>) -> ApiResult<()> {
-    // It may have been added a moment ago, through another pacemaker.
+    // The key may have been added a moment ago, through another pacemaker.
     api.catch_up().await;
     let key = call.path;
     if visible_keys(&api, &call.caller).iter().all(|view| view.id != key) {
         return Err(not_found());
     }
+
     let command = Command::RemoveSshKey(RemoveSshKey { key });
-    api.submit(call.key.once(command)).await
+    api.submit(call.key.attach_to(command)).await
 }
 
 fn not_found() -> Failure {

@@ -21,20 +21,19 @@ pub(crate) fn endpoints() -> Vec<Route> {
 async fn set(api: Arc<Api>, call: Call<(ApplicationId, ServiceName), NoQuery, StandbyRequest>) -> ApiResult<()> {
     let (application, service) = call.path;
     let command = Command::SetStandby(SetStandby { application, service, is_wanted: call.body.wanted });
-    api.submit(call.key.once(command)).await
+    api.submit(call.key.attach_to(command)).await
 }
 
 async fn take_over(api: Arc<Api>, call: Call<(ApplicationId, ServiceName)>) -> ApiResult<OrderAccepted> {
     let (application, service) = call.path;
     let command = Command::TakeOver(TakeOver { application, service: service.clone() });
-    api.propose(call.key.once(command)).await?;
+    api.propose(call.key.attach_to(command)).await?;
     super::services::last_files_order(&api, application, &service)
 }
 
 async fn activity(api: Arc<Api>, call: Call<(ApplicationId, ServiceName)>) -> ApiResult<DatabaseActivity> {
     let (application, service) = call.path;
-    let activity = services::activity(application, &service, &api.context).await;
-    activity.map_err(|error| {
+    services::activity(application, &service, &api.context).await.map_err(|error| {
         let reason = format!("Could not inspect `{service}`: {error}.");
         match error.kind() {
             io::ErrorKind::NotFound => Failure::not_found("service_not_found", reason),

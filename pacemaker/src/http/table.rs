@@ -78,7 +78,8 @@ mod tests {
     #[test]
     fn every_endpoint_says_how_protection_applies() {
         for route in super::endpoints() {
-            let (method, path) = (route.declared.method, route.declared.path);
+            let method = route.declared.method;
+            let path = route.declared.path;
 
             let policy = Policy::declared(method, path, route.declared.access);
 

@@ -18,7 +18,7 @@ use crate::http::Api;
 use crate::http::certificates::{authority, pacemakers};
 use crate::http::endpoint::{Call, Route, typed};
 use crate::http::error::{ApiResult, Failure};
-use crate::http::extract::Key;
+use crate::http::extract::IdempotencyKey;
 
 /// The length of a secret: 128 bits in hexadecimal.
 const SECRET_CHARACTERS: usize = 32;
@@ -28,7 +28,8 @@ pub(crate) fn endpoints() -> Vec<Route> {
 }
 
 async fn create(api: Arc<Api>, call: Call<(), NoQuery, CreateJoinToken>) -> ApiResult<JoinTokenCreated> {
-    let (key, request) = (call.key, call.body);
+    let key = call.key;
+    let request = call.body;
     let authority = authority(&api)?;
     if request.roles.is_empty() || request.ttl.0 == 0 || request.ttl > JOIN_TOKEN_TTL_MAX {
         return Err(Failure::unprocessable(
@@ -37,10 +38,12 @@ async fn create(api: Arc<Api>, call: Call<(), NoQuery, CreateJoinToken>) -> ApiR
             format!("A join token needs at least one role, and a ttl of at most {JOIN_TOKEN_TTL_MAX}."),
         ));
     }
+
     let secret = secret(authority, &key)?;
     let hash = token_hash(&secret);
     let expires = grant(&api, &hash, &request, key).await?;
-    let endpoints = pacemakers(&api).iter().filter_map(|api| Some(api.split_once("://")?.1.to_owned())).collect();
+
+    let endpoints = pacemakers(&api).iter().filter_map(|url| Some(url.split_once("://")?.1.to_owned())).collect();
     let token = JoinToken {
         endpoints,
         fingerprint: authority.fingerprint().map_err(|error| Failure::internal("reading the authority", &error))?,
@@ -52,18 +55,19 @@ async fn create(api: Arc<Api>, call: Call<(), NoQuery, CreateJoinToken>) -> ApiR
 /// Makes the token valid, unless it already is: its secret is derived from the `Idempotency-Key`.
 ///
 /// Returns when the token expires by the wall clock. What matters is the log's time, which may be ahead.
-async fn grant(api: &Api, hash: &str, request: &CreateJoinToken, key: Key) -> ApiResult<Timestamp> {
-    let known = || {
+async fn grant(api: &Api, hash: &str, request: &CreateJoinToken, key: IdempotencyKey) -> ApiResult<Timestamp> {
+    let stored_expiry = || {
         api.read(|state| {
             let grant = state.join_tokens()?.get(hash)?;
             let expires = grant.shown_expires.unwrap_or(grant.expires);
             (grant.roles == request.roles).then_some(expires)
         })
     };
-    if let Some(expires) = known() {
+    if let Some(expires) = stored_expiry() {
         return Ok(expires);
     }
-    // The first release only has the log's time.
+
+    // The first protocol version only has the log's time.
     let has_ttl = api.read(State::protocol).supports(Feature::JoinTokenLifetime);
     let start = if has_ttl { wall_clock() } else { api.replica.now() };
     let expires = start.after(request.ttl);
@@ -73,16 +77,17 @@ async fn grant(api: &Api, hash: &str, request: &CreateJoinToken, key: Key) -> Ap
         expires,
         ttl: has_ttl.then_some(request.ttl),
     });
-    match api.propose(key.without_key().once(command)).await {
-        Ok(_) => Ok(known().unwrap_or(expires)),
+
+    match api.propose(key.without_key().attach_to(command)).await {
+        Ok(_) => Ok(stored_expiry().unwrap_or(expires)),
         // The same request was made at the same time, or had already succeeded through another pacemaker.
-        Err(failure) => known().ok_or(failure),
+        Err(failure) => stored_expiry().ok_or(failure),
     }
 }
 
-/// Random, but the same for the same `Idempotency-Key` at every pacemaker, so that a lost answer can be requested
+/// The secret is random, but the same for one `Idempotency-Key` at every pacemaker, so a lost answer can be requested
 /// again. It can only be computed with the authority's key.
-fn secret(authority: &Authority, key: &Key) -> ApiResult<String> {
+fn secret(authority: &Authority, key: &IdempotencyKey) -> ApiResult<String> {
     let mut seed = authority.key_pem();
     match key.text() {
         Some(key) => {
@@ -95,6 +100,7 @@ fn secret(authority: &Authority, key: &Key) -> ApiResult<String> {
             seed.push_str(Digest::of(&random).as_str());
         }
     }
+
     let digest = Digest::of(seed.as_bytes());
     Ok(digest.as_str().chars().take(SECRET_CHARACTERS).collect())
 }

@@ -28,12 +28,12 @@ async fn upgrade(
         undo: call.body.undo,
         to: call.body.to,
     });
-    api.propose(call.key.once(command)).await?;
+    api.propose(call.key.attach_to(command)).await?;
     last_files_order(&api, application, &service)
 }
 
 async fn delete_old_data(api: Arc<Api>, call: Call<(ApplicationId, ServiceName)>) -> ApiResult<()> {
     let (application, service) = call.path;
     let command = Command::DeleteOldData(DeleteOldData { application, service });
-    api.submit(call.key.once(command)).await
+    api.submit(call.key.attach_to(command)).await
 }

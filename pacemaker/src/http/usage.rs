@@ -1,4 +1,4 @@
-//! The usage of applications by month, each shown only to those who may see it.
+//! The usage of applications by month, each shown only to the users who may see it.
 
 use std::sync::Arc;
 
@@ -31,18 +31,25 @@ impl Api {
 async fn usage(api: Arc<Api>, call: Call<(), UsageQuery>) -> ApiResult<MonthlyUsage> {
     let now = wall_clock();
     let month = call.query.month.clone().unwrap_or_else(|| month_of(now));
-    let start = Timestamp::parse(&format!("{month}-01T00:00:00Z")).filter(|start| month_of(*start) == month);
-    let start = start
+    let start = Timestamp::parse(&format!("{month}-01T00:00:00Z"))
+        .filter(|start| month_of(*start) == month)
         .ok_or_else(|| Failure::bad_request("query_invalid", "The month must be written as in 2026-11.".to_owned()))?;
-    let since = api.read(|state| state.unrecorded_since(now)).filter(|_| month == month_of(now));
+
+    let is_current_month = month == month_of(now);
+    let since = if is_current_month { api.read(|state| state.unrecorded_since(now)) } else { None };
     let unrecorded = match since {
         Some(since) => api.meter().usage_between(since.max(start), now, &api.meter().disks().await).await,
         None => Amounts::new(),
     };
+
     let mut applications: Vec<_> = api.read(|state| {
-        let rows = state.usage_in(&month, &unrecorded).into_iter();
-        rows.filter(|(scope, _)| call.caller.has_role(state, UserRole::Viewer, *scope)).map(|(_, row)| row).collect()
+        state
+            .usage_in(&month, &unrecorded)
+            .into_iter()
+            .filter(|(scope, _)| call.caller.has_role(state, UserRole::Viewer, *scope))
+            .map(|(_, row)| row)
+            .collect()
     });
-    applications.sort_by(|one, other| (&one.workspace, &one.name).cmp(&(&other.workspace, &other.name)));
+    applications.sort_by(|left, right| (&left.workspace, &left.name).cmp(&(&right.workspace, &right.name)));
     Ok(MonthlyUsage { month, applications })
 }

@@ -11,7 +11,7 @@ use node::tls::wall_clock;
 use pacemaker_core::State;
 use pacemaker_core::command::{self, Command, RevokeToken};
 use pacemaker_core::records::users::{AccessToken, Scope};
-use pacemaker_core::users::ADMINISTRATOR;
+use pacemaker_core::users::{ADMINISTRATOR, TokenList};
 
 use super::users::{scope, unknown_scope};
 use crate::http::Api;
@@ -25,10 +25,11 @@ pub(crate) fn endpoints() -> Vec<Route> {
 
 async fn list(api: Arc<Api>, call: Call) -> ApiResult<Vec<TokenView>> {
     Ok(api.read(|state| {
-        let (mut tokens, has_first) = state.access_tokens();
+        let TokenList { mut tokens, has_first_token } = state.access_tokens();
         tokens.retain(|token| is_visible(state, &call.caller, Some(token)));
-        let shows_first = has_first && is_visible(state, &call.caller, None);
-        let first = shows_first.then(|| TokenView {
+
+        let shows_first_token = has_first_token && is_visible(state, &call.caller, None);
+        let first_token = shows_first_token.then(|| TokenView {
             id: TokenId(0),
             name: ADMINISTRATOR.to_owned(),
             role: UserRole::Admin,
@@ -40,8 +41,9 @@ async fn list(api: Arc<Api>, call: Call) -> ApiResult<Vec<TokenView>> {
             expires: None,
             last_used: None,
         });
-        let others = tokens.into_iter().map(|token| view(state, token));
-        first.into_iter().chain(others).collect()
+
+        let other_tokens = tokens.into_iter().map(|token| view(state, token));
+        first_token.into_iter().chain(other_tokens).collect()
     }))
 }
 
@@ -53,10 +55,7 @@ fn view(state: &State, token: AccessToken) -> TokenView {
         name: token.name,
         role: token.role,
         workspace,
-        application: match is_deleted {
-            true => Some("(deleted)".to_owned()),
-            false => application.map(|name| name.to_string()),
-        },
+        application: if is_deleted { Some("(deleted)".to_owned()) } else { application.map(|name| name.to_string()) },
         created: Some(token.created),
         created_by: token.by,
         owner: token.owner,
@@ -70,18 +69,23 @@ async fn create(api: Arc<Api>, call: Call<(), NoQuery, CreateToken>) -> ApiResul
     let scope = api.read(|state| {
         let scope = scope(state, request.workspace.as_ref(), request.application)?;
         let is_visible = scope == Scope::Cluster || call.caller.has_role(state, UserRole::Viewer, scope);
-        is_visible.then_some(scope).ok_or_else(|| unknown_scope(request.workspace.as_ref(), request.application))
+        if !is_visible {
+            return Err(unknown_scope(request.workspace.as_ref(), request.application));
+        }
+        Ok(scope)
     })?;
     let owner = owner(&api, &call.caller, request.role, scope)?;
+
     let hash = request.hash;
-    let known = || {
-        let token = api.read(|state| Some(view(state, state.access_token(hash.as_str())?.clone())));
-        token.filter(|token| token.name == request.name && token.role == request.role)
+    let stored_token = || {
+        api.read(|state| Some(view(state, state.access_token(hash.as_str())?.clone())))
+            .filter(|token| token.name == request.name && token.role == request.role)
     };
     // The client repeats the request because it lost the answer. The expiry date stays the same.
-    if let Some(token) = known() {
+    if let Some(token) = stored_token() {
         return Ok(token);
     }
+
     let command = Command::CreateToken(command::CreateToken {
         name: request.name.clone(),
         hash: hash.clone(),
@@ -90,9 +94,10 @@ async fn create(api: Arc<Api>, call: Call<(), NoQuery, CreateToken>) -> ApiResul
         expires: request.ttl.map(|ttl| wall_clock().after(ttl)),
         owner,
     });
-    match api.propose(call.key.without_key().once(command)).await {
-        Ok(_) => known().ok_or_else(|| Failure::not_found("token_not_found", "The token was revoked in the meantime.")),
-        Err(failure) => known().ok_or(failure),
+    match api.propose(call.key.without_key().attach_to(command)).await {
+        Ok(_) => stored_token()
+            .ok_or_else(|| Failure::not_found("token_not_found", "The token was revoked in the meantime.")),
+        Err(failure) => stored_token().ok_or(failure),
     }
 }
 
@@ -104,45 +109,46 @@ fn owner(api: &Api, caller: &Caller, role: UserRole, scope: Scope) -> ApiResult<
     let holder = &user.holder;
     api.read(|state| {
         let is_administrator = state.allows(&holder.rights, UserRole::Admin, Scope::Cluster);
-        if is_administrator || holder.is_login && state.allows(&holder.rights, role, scope) {
+        let has_role_by_login = holder.is_login && state.allows(&holder.rights, role, scope);
+        if is_administrator || has_role_by_login {
             return Ok(holder.user.clone());
         }
-        // Otherwise, anyone with a program's token could create more tokens.
-        let (required, required_scope) = match holder.is_login {
-            true => (role, scope),
-            false => (UserRole::Admin, Scope::Cluster),
-        };
+
+        // A program's token needs the role `admin`, or anyone who has such a token could create more tokens.
+        let (required, required_scope) =
+            if holder.is_login { (role, scope) } else { (UserRole::Admin, Scope::Cluster) };
         Err(user.missing_role(state, required, Some(required_scope)))
     })
 }
 
 /// True if the caller may see the token, and revoke it.
 fn is_visible(state: &State, caller: &Caller, token: Option<&AccessToken>) -> bool {
-    let is_own = || {
-        let user = caller.user()?.holder.user.as_ref()?;
-        Some(token?.owner.as_ref() == Some(user))
-    };
-    caller.has_role(state, UserRole::Admin, Scope::Cluster) || is_own().unwrap_or_default()
+    let user = caller.user().and_then(|user| user.holder.user.as_ref());
+    let owner = token.and_then(|token| token.owner.as_ref());
+    let is_own = user.is_some() && user == owner;
+    caller.has_role(state, UserRole::Admin, Scope::Cluster) || is_own
 }
 
 async fn revoke(api: Arc<Api>, call: Call<TokenId>) -> ApiResult<()> {
     let id = call.path;
-    let is_known = || {
+    let may_revoke = || {
         api.read(|state| {
-            let (tokens, _) = state.access_tokens();
+            let tokens = state.access_tokens().tokens;
             let token = tokens.iter().find(|token| token.id == id);
             is_visible(state, &call.caller, token)
         })
     };
-    if !is_known() {
+
+    if !may_revoke() {
         api.catch_up().await;
-        if !is_known() {
+        if !may_revoke() {
             return Err(Failure::not_found(
                 "token_not_found",
                 format!("There is no token {id}; `pm user token list` lists yours."),
             ));
         }
     }
+
     let command = Command::RevokeToken(RevokeToken { token: id });
-    api.submit(call.key.once(command)).await
+    api.submit(call.key.attach_to(command)).await
 }

@@ -33,17 +33,14 @@ pub(crate) fn endpoints() -> Vec<Route> {
 }
 
 async fn list(api: Arc<Api>, _: Call) -> ApiResult<Vec<UserView>> {
-    Ok(api.read(|state| {
-        let users = state.users().persons.iter();
-        users.map(|(name, user)| view(state, name, user)).collect()
-    }))
+    Ok(api.read(|state| state.users().persons.iter().map(|(name, user)| view(state, name, user)).collect()))
 }
 
 fn view(state: &State, name: &UserName, user: &User) -> UserView {
-    let sessions = state.users().sessions.values();
-    let sessions = sessions.filter(|session| session.person == *name).count();
-    let (tokens, _) = state.access_tokens();
-    let owned = tokens.into_iter().filter(|token| token.owner.as_ref() == Some(name));
+    let sessions = state.users().sessions.values().filter(|session| session.person == *name).count();
+    let tokens = state.access_tokens().tokens;
+    let owned_tokens = tokens.into_iter().filter(|token| token.owner.as_ref() == Some(name));
+
     UserView {
         name: name.clone(),
         roles: roles(state, &state.grants_of(user)),
@@ -54,12 +51,12 @@ fn view(state: &State, name: &UserName, user: &User) -> UserView {
             (None, None) => LoginKind::Invited,
         },
         has_second_factor: user.second_factor.is_some(),
-        invited_until: user.invitation.as_ref().map(|one| one.expires),
+        invited_until: user.invitation.as_ref().map(|invitation| invitation.expires),
         created: user.created,
         created_by: user.by.clone(),
         last_login: user.last_login,
         sessions: u64::try_from(sessions).unwrap_or(u64::MAX),
-        tokens: owned.map(|token| token.name).collect(),
+        tokens: owned_tokens.map(|token| token.name).collect(),
     }
 }
 
@@ -71,9 +68,10 @@ pub(crate) fn roles(state: &State, grants: &[Grant]) -> Vec<RoleView> {
         RoleView {
             role: grant.role,
             workspace,
-            application: match is_deleted {
-                true => Some("(deleted)".to_owned()),
-                false => application.map(|name| name.to_string()),
+            application: if is_deleted {
+                Some("(deleted)".to_owned())
+            } else {
+                application.map(|name| name.to_string())
             },
         }
     };
@@ -99,7 +97,7 @@ pub(crate) fn scope(
     scope.ok_or_else(|| unknown_scope(workspace, application))
 }
 
-/// The place does not exist, or the caller may not know of it.
+/// The failure for a workspace or an application that does not exist, or that the caller may not know of.
 pub(crate) fn unknown_scope(workspace: Option<&WorkspaceStub>, application: Option<ApplicationId>) -> Failure {
     if let Some(stub) = workspace {
         let text = format!("There is no workspace `{stub}`; `pm workspace list` lists all.");
@@ -121,50 +119,53 @@ async fn invite(api: Arc<Api>, call: Call<(), NoQuery, InviteUser>) -> ApiResult
         let reason = format!("An invitation can be valid for {INVITATION_TTL_MAX} at most.");
         return Err(invalid(reason));
     }
+
     let grant = match &request.role {
-        Some(given) => Some(Grant {
-            role: given.role,
-            scope: api.read(|state| scope(state, given.workspace.as_ref(), given.application))?,
+        Some(requested) => Some(Grant {
+            role: requested.role,
+            scope: api.read(|state| scope(state, requested.workspace.as_ref(), requested.application))?,
         }),
         None => None,
     };
+
     let user = request.name.clone();
     let command =
         Command::InviteUser(command::InviteUser { person: request.name, hash: request.hash, ttl: request.ttl, grant });
-    api.propose(call.key.once(command)).await?;
-    let known = api.read(|state| {
-        let known = state.users().persons.get(&user)?;
-        Some(view(state, &user, known))
-    });
-    known.ok_or_else(|| Failure::not_found("person_not_found", "The user was removed in the meantime."))
+    api.propose(call.key.attach_to(command)).await?;
+
+    api.read(|state| Some(view(state, &user, state.users().persons.get(&user)?)))
+        .ok_or_else(|| Failure::not_found("person_not_found", "The user was removed in the meantime."))
 }
 
 async fn remove(api: Arc<Api>, call: Call<UserName, RemovalQuery>) -> ApiResult<()> {
     let command =
         Command::RemoveUser(RemoveUser { person: call.path, keeps_tokens: call.query.keep_tokens.unwrap_or_default() });
-    api.submit(call.key.once(command)).await
+    api.submit(call.key.attach_to(command)).await
 }
 
 async fn set_role(api: Arc<Api>, call: Call<(), NoQuery, SetRole>) -> ApiResult<()> {
     let request = call.body;
-    let of = match (request.person, request.group) {
+    let grantee = match (request.person, request.group) {
         (Some(user), None) => Grantee::Person(user),
         (None, Some(group)) => Grantee::Group(group),
         (Some(_), Some(_)) | (None, None) => {
             return Err(invalid("Give either a `person` or a `group`."));
         }
     };
+
     let scope = api.read(|state| scope(state, request.workspace.as_ref(), request.application))?;
-    let command = Command::SetRole(command::SetRole { of, role: request.role, scope });
-    api.submit(call.key.once(command)).await
+    let command = Command::SetRole(command::SetRole { of: grantee, role: request.role, scope });
+    api.submit(call.key.attach_to(command)).await
 }
 
 async fn groups(api: Arc<Api>, _: Call) -> ApiResult<Vec<GroupView>> {
     Ok(api.read(|state| {
-        let groups = state.users().groups.iter();
-        let view =
-            |(name, grants): (&String, &Vec<Grant>)| GroupView { name: name.clone(), roles: roles(state, grants) };
-        groups.map(view).collect()
+        state
+            .users()
+            .groups
+            .iter()
+            .map(|(name, grants)| GroupView { name: name.clone(), roles: roles(state, grants) })
+            .collect()
     }))
 }
 
@@ -187,8 +188,9 @@ async fn set_provider(api: Arc<Api>, call: Call<(), NoQuery, ProviderView>) -> A
             })
         }
     };
+
     let command = Command::SetProvider(SetProvider { provider });
-    api.submit(call.key.once(command)).await
+    api.submit(call.key.attach_to(command)).await
 }
 
 async fn provider(api: Arc<Api>, _: Call) -> ApiResult<ProviderView> {

@@ -1,5 +1,5 @@
-//! The address of a visitor who comes through a router. The router's node states it, and proves that it is a node;
-//! others are not believed.
+//! The address of a visitor who comes through a router. The router's node states the address, and proves that it is a
+//! node. Other senders are not believed.
 //!
 //! The proof is not the node's certificate, which would give the request the node's rights, but a key that only nodes
 //! can get.
@@ -27,8 +27,9 @@ const FORWARDED: [&str; 4] = ["x-forwarded-for", "x-forwarded-host", "x-forwarde
 /// Gives the request the visitor's address, or removes forged headers.
 pub(crate) async fn middleware(State(api): State<Arc<Api>>, mut request: Request, next: Next) -> Response {
     let header = request.headers_mut().remove(VISITOR);
-    let has_shown = header.is_some();
+    let has_header = header.is_some();
     let visitor = header.and_then(|header| verified_ip(&header, &key(&api)));
+
     match visitor {
         Some(address) => {
             // The port does not matter.
@@ -39,13 +40,14 @@ pub(crate) async fn middleware(State(api): State<Arc<Api>>, mut request: Request
             for name in FORWARDED {
                 request.headers_mut().remove(name);
             }
-            if has_shown {
-                // Then the console does not let anyone type a password.
+            if has_header {
+                // With an unknown protocol, the console does not let anyone type a password.
                 let unknown = HeaderValue::from_static("unknown");
                 request.headers_mut().insert("x-forwarded-proto", unknown);
             }
         }
     }
+
     next.run(request).await
 }
 
@@ -54,7 +56,7 @@ pub(crate) fn is_proxied(headers: &HeaderMap) -> bool {
     headers.contains_key("x-forwarded-host")
 }
 
-/// Gives a node the key to show.
+/// Gives a node the key with which it proves that it is a node.
 pub(crate) async fn proxy_key(api: Arc<Api>, call: Call) -> ApiResult<ApiProxyKey> {
     match call.caller {
         Caller::Node(_) | Caller::AnyNode => Ok(ApiProxyKey { key: key(&api) }),
@@ -70,8 +72,11 @@ fn key(api: &Api) -> Secret {
 /// The address in a header that has the key. Digests are compared, so that the duration reveals nothing.
 fn verified_ip(header: &HeaderValue, key: &Secret) -> Option<IpAddr> {
     let (address, secret) = header.to_str().ok()?.split_once(' ')?;
-    let is_known = Digest::of(secret.as_bytes()) == Digest::of(key.reveal().as_bytes());
-    address.parse().ok().filter(|_| is_known)
+    let has_key = Digest::of(secret.as_bytes()) == Digest::of(key.reveal().as_bytes());
+    if !has_key {
+        return None;
+    }
+    address.parse().ok()
 }
 
 #[cfg(test)]
@@ -90,7 +95,7 @@ mod tests {
             ("somebody key", None),
         ] {
             let verified = verified_ip(&HeaderValue::from_static(header), &key);
-            assert_eq!(verified, visitor.map(|one| one.parse().unwrap()), "{header}");
+            assert_eq!(verified, visitor.map(|address| address.parse().unwrap()), "{header}");
         }
     }
 }

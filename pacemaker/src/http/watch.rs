@@ -1,4 +1,4 @@
-//! Long polls: answer when there is something newer, or after a while that there is not.
+//! Long polls: answer as soon as there is something newer, or say after a while that there is nothing.
 
 use std::time::Duration;
 
@@ -21,19 +21,21 @@ pub(crate) async fn watch<T: Serialize>(
     query: &WatchQuery,
     mut poll: impl FnMut(&Api, Generation) -> ApiResult<Option<T>>,
 ) -> ApiResult<Response> {
-    let until = Instant::now() + Duration::from_secs(WATCH_SECONDS);
+    let deadline = Instant::now() + Duration::from_secs(WATCH_SECONDS);
     let mut changes = api.replica.changes();
+
     loop {
         changes.mark_unchanged();
-        if let Some(found) = poll(api, query.after)? {
-            return Ok(axum::Json(found).into_response());
+        if let Some(newer) = poll(api, query.after)? {
+            return Ok(axum::Json(newer).into_response());
         }
         if query.wait == Some(false) {
             return Ok(StatusCode::NO_CONTENT.into_response());
         }
+
         let is_done = tokio::select! {
             changed = changes.changed() => changed.is_err(),
-            () = tokio::time::sleep_until(until) => true,
+            () = tokio::time::sleep_until(deadline) => true,
             () = api.shutdown.cancelled() => true,
         };
         if is_done {

@@ -33,6 +33,7 @@ async fn explain(api: Arc<Api>, call: Call<(), ReasonQuery>) -> ApiResult<Explan
     if !is_visible {
         return Err(not_found());
     }
+
     let reports =
         api.leader.node_reports().await.map_err(|error| Failure::unavailable("no_leader", format!("{error}.")))?;
     let ReasonQuery { application, instance, job } = call.query;
@@ -43,35 +44,41 @@ async fn explain(api: Arc<Api>, call: Call<(), ReasonQuery>) -> ApiResult<Explan
         for_application.or(for_instance).or(for_job)
     });
     let mut explanation = explanation.ok_or_else(not_found)?;
+
     if let Some(id) = application {
         let mut types = api.read(State::scaled_types);
         types.retain(|scaled| scaled.application == id);
         let failures = backlog::describe_failures(&types, &api.one_offs.waker()).await;
         explanation.lines.extend(failures);
-        let held = api.read(|state| held_commit(state, &call.caller, id));
-        explanation.lines.extend(held.map(|held| held.to_string()));
-        // The text of queries may contain data.
+        let commit = api.read(|state| held_commit(state, &call.caller, id));
+        explanation.lines.extend(commit.map(|commit| commit.to_string()));
+
+        // Only developers see the findings, because the text of queries may contain data.
         let scope = Scope::Application(id);
         if api.read(|state| call.caller.has_role(state, UserRole::Developer, scope)) {
             explanation.lines.extend(database_findings(&api, id).await);
         }
     }
+
     Ok(explanation)
 }
 
 /// The locks, queries and limits in an application's databases that may slow it down.
 async fn database_findings(api: &Api, id: ApplicationId) -> Vec<String> {
-    let all = api.read(|state| Some(state.applications().get(&id)?.services.clone()));
-    let findings = all.unwrap_or_default().into_iter().map(|spec| async move {
+    let specs = api.read(|state| Some(state.applications().get(&id)?.services.clone())).unwrap_or_default();
+    let findings = specs.into_iter().map(|spec| async move {
         let activity = services::activity(id, &spec.name, &api.context);
         let lines = match tokio::time::timeout(DATABASE_TIMEOUT, activity).await {
             Ok(Ok(activity)) => {
                 let remedy = activity.unblocking_statement().map(|statement| {
-                    format!("to end the blocking session and undo its transaction, enter `{statement}` in `pm service shell`")
+                    format!(
+                        "to end the blocking session and undo its transaction, enter `{statement}` in \
+                         `pm service shell`"
+                    )
                 });
                 activity.findings().into_iter().chain(remedy).collect()
             }
-            // It is not a database, or is down, which the explanation says already.
+            // The service is not a database, or is down, which the explanation says already.
             Ok(Err(_)) => Vec::new(),
             Err(_) => vec![format!("no answer within {DATABASE_TIMEOUT:?}")],
         };
@@ -81,7 +88,7 @@ async fn database_findings(api: &Api, id: ApplicationId) -> Vec<String> {
     join_all(findings).await.concat()
 }
 
-/// The place that the subject belongs to; none if the subject does not exist.
+/// The scope that the subject belongs to; none if the subject does not exist.
 fn scope_of(state: &State, query: ReasonQuery) -> ApiResult<Option<Scope>> {
     let ReasonQuery { application, instance, job } = query;
     match (application, instance, job) {

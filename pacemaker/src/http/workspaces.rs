@@ -32,14 +32,15 @@ async fn list(api: Arc<Api>, call: Call) -> ApiResult<Vec<Workspace>> {
     Ok(api.read(|state| visible(state, &call.caller)))
 }
 
-/// The workspaces for which the caller has a role, or for an application in them.
+/// The workspaces in which the caller has a role, either for the workspace or for one of its applications.
 pub(crate) fn visible(state: &State, caller: &Caller) -> Vec<Workspace> {
     let can_view = |scope| caller.has_role(state, UserRole::Viewer, scope);
     let mut workspaces = state.workspaces();
     workspaces.retain(|workspace| {
-        let mut applications = state.applications().values();
         can_view(Scope::Workspace(workspace.id))
-            || applications.any(|one| one.workspace == workspace.id && can_view(Scope::Application(one.id)))
+            || state.applications().values().any(|application| {
+                application.workspace == workspace.id && can_view(Scope::Application(application.id))
+            })
     });
     workspaces
 }
@@ -47,11 +48,11 @@ pub(crate) fn visible(state: &State, caller: &Caller) -> Vec<Workspace> {
 async fn create(api: Arc<Api>, call: Call<(), NoQuery, CreateWorkspace>) -> ApiResult<Workspace> {
     let CreateWorkspace { name, stub, tags } = call.body;
     let command = Command::CreateWorkspace(command::CreateWorkspace { name, stub, tags });
-    let Outcome::Workspace(id) = api.propose(call.key.once(command)).await? else {
+    let Outcome::Workspace(id) = api.propose(call.key.attach_to(command)).await? else {
         return Err(unexpected_outcome());
     };
-    let mut workspaces = api.read(State::workspaces).into_iter();
-    workspaces
+    api.read(State::workspaces)
+        .into_iter()
         .find(|workspace| workspace.id == id)
         .ok_or_else(|| Failure::not_found("workspace_not_found", "The workspace was removed in the meantime."))
 }
@@ -59,14 +60,13 @@ async fn create(api: Arc<Api>, call: Call<(), NoQuery, CreateWorkspace>) -> ApiR
 async fn remove(api: Arc<Api>, call: Call<WorkspaceStub>) -> ApiResult<()> {
     let workspace = call.path;
     let command = Command::DeleteWorkspace(DeleteWorkspace { workspace });
-    api.submit(call.key.once(command)).await
+    api.submit(call.key.attach_to(command)).await
 }
 
 async fn quota(api: Arc<Api>, call: Call<WorkspaceStub>) -> ApiResult<QuotaView> {
     let stub = call.path;
     let view = api.read(|state| {
-        let mut workspaces = state.workspaces().into_iter();
-        let workspace = workspaces.find(|workspace| workspace.stub == stub)?;
+        let workspace = state.workspaces().into_iter().find(|workspace| workspace.stub == stub)?;
         Some(QuotaView { limits: workspace.limits, used: state.used_in(&stub)? })
     });
     let missing = || format!("There is no workspace `{stub}`; `pm workspace list` lists all.");
@@ -76,21 +76,23 @@ async fn quota(api: Arc<Api>, call: Call<WorkspaceStub>) -> ApiResult<QuotaView>
 async fn limit(api: Arc<Api>, call: Call<WorkspaceStub, NoQuery, WorkspaceLimits>) -> ApiResult<()> {
     check_administrator(&api, &call.caller)?;
     let command = Command::LimitWorkspace(LimitWorkspace { workspace: call.path, limits: call.body });
-    api.submit(call.key.once(command)).await
+    api.submit(call.key.attach_to(command)).await
 }
 
 async fn change(api: Arc<Api>, call: Call<WorkspaceStub, NoQuery, WorkspaceChange>) -> ApiResult<()> {
     if call.body.policy.is_some() {
         check_administrator(&api, &call.caller)?;
     }
+
     let mut change = call.body;
     for (name, value) in &mut change.secrets {
         if let Some(value) = value {
             *value = Secret::new(super::definitions::seal(&api, name, value)?.0);
         }
     }
+
     let command = Command::ChangeWorkspace(ChangeWorkspace { workspace: call.path, change });
-    api.submit(call.key.once(command)).await
+    api.submit(call.key.attach_to(command)).await
 }
 
 /// A role for a workspace does not allow changing its limits or its policy.
@@ -99,8 +101,10 @@ fn check_administrator(api: &Api, caller: &Caller) -> ApiResult<()> {
         return Ok(());
     };
     api.read(|state| {
-        let is_allowed = state.allows(&user.holder.rights, UserRole::Admin, Scope::Cluster);
-        is_allowed.then_some(()).ok_or_else(|| user.missing_role(state, UserRole::Admin, Some(Scope::Cluster)))
+        if !state.allows(&user.holder.rights, UserRole::Admin, Scope::Cluster) {
+            return Err(user.missing_role(state, UserRole::Admin, Some(Scope::Cluster)));
+        }
+        Ok(())
     })
 }
 

@@ -17,11 +17,18 @@ const CONCURRENCY: usize = 64;
 /// Every node that runs a role answers here, whatever the state of the role.
 const PATH: &str = "/healthz";
 
-/// Probes nodes, and returns those that answered.
+/// The result of one probe.
+#[derive(Debug)]
+struct ProbeResult {
+    node: NodeId,
+    is_alive: bool,
+}
+
+/// Probes nodes, and returns the nodes that answered.
 #[derive(Debug)]
 pub(super) struct Prober {
     connections: Connections,
-    running: JoinSet<(NodeId, bool)>,
+    running: JoinSet<ProbeResult>,
     in_flight: BTreeSet<NodeId>,
 }
 
@@ -30,23 +37,25 @@ impl Prober {
         Self { connections, running: JoinSet::new(), in_flight: BTreeSet::new() }
     }
 
-    /// Probes the nodes that have been silent for two thirds of the TTL. Returns true if that is at least half of
-    /// them.
+    /// Probes the nodes that have been silent for two thirds of the TTL. Returns true if at least half of the nodes
+    /// that should be reporting are silent.
     pub(super) fn probe_silent(&mut self, replica: &Replica, node_reports: &NodeReports, now: Timestamp) -> bool {
         let ttl = replica.read(State::settings).node_ttl;
         if now.since(node_reports.elected) < probe_after(ttl) {
             return false;
         }
+
         let mut nodes = replica.read(State::nodes);
-        nodes.retain(reports);
-        let mut silent = 0;
+        nodes.retain(should_report);
+        let mut silent_count = 0;
         for node in nodes.iter().filter(|node| now.since(last_contact(node_reports, node)) >= probe_after(ttl)) {
-            silent += 1;
+            silent_count += 1;
             if self.in_flight.len() < CONCURRENCY && self.in_flight.insert(node.id) {
                 self.probe(node, ttl);
             }
         }
-        silent > 0 && silent * 2 >= nodes.len()
+
+        silent_count > 0 && silent_count * 2 >= nodes.len()
     }
 
     fn probe(&mut self, node: &Node, ttl: Span) {
@@ -54,12 +63,13 @@ impl Prober {
         let url = format!("{}{PATH}", node.description.api.trim_end_matches('/'));
         let timeout = ttl.duration() / 3;
         let client = self.connections.to(id);
+
         self.running.spawn(async move {
-            let answered = async {
-                let answer = client.ok()?.get(url).timeout(timeout).send().await.ok()?;
-                answer.status().is_success().then_some(())
+            let request = async {
+                let response = client.ok()?.get(url).timeout(timeout).send().await.ok()?;
+                response.status().is_success().then_some(())
             };
-            (id, answered.await.is_some())
+            ProbeResult { node: id, is_alive: request.await.is_some() }
         });
     }
 
@@ -72,7 +82,7 @@ impl Prober {
     pub(super) async fn next_response(&mut self) -> NodeId {
         loop {
             match self.running.join_next().await {
-                Some(Ok((node, is_alive))) => {
+                Some(Ok(ProbeResult { node, is_alive })) => {
                     self.in_flight.remove(&node);
                     tracing::debug!(node = node.0, is_alive, "probed a silent node");
                     if is_alive {
@@ -98,7 +108,7 @@ fn probe_after(ttl: Span) -> Span {
 pub(super) const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// True for a node that should be reporting.
-fn reports(node: &Node) -> bool {
+fn should_report(node: &Node) -> bool {
     let roles = &node.description.roles;
     let has_reports = roles.contains(&Role::Heart) || roles.contains(&Role::Router);
     let is_up = match node.state {
@@ -112,12 +122,17 @@ fn reports(node: &Node) -> bool {
 fn last_contact(reports: &NodeReports, node: &Node) -> Timestamp {
     let heart = reports.hearts.get(&node.id).map(|report| report.at);
     let router = reports.routers.get(&node.id).map(|report| report.at);
-    let of = |role, at: Option<Timestamp>| {
+    let if_has_role = |role, at: Option<Timestamp>| {
         let has_role = node.description.roles.contains(&role);
+        // A role that has never reported counts as silent since the beginning.
         has_role.then(|| at.unwrap_or_default())
     };
-    let reported = [of(Role::Heart, heart), of(Role::Router, router)];
-    let reported = reported.into_iter().flatten().min().unwrap_or_default();
+
+    let reported = [if_has_role(Role::Heart, heart), if_has_role(Role::Router, router)]
+        .into_iter()
+        .flatten()
+        .min()
+        .unwrap_or_default();
     let probed = reports.probes.get(&node.id).copied().unwrap_or_default();
     reported.max(probed).max(reports.elected)
 }

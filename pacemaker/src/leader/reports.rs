@@ -32,13 +32,14 @@ impl LatestReports {
     pub(super) fn begin_term(&mut self, now: Timestamp) {
         self.reports.hearts.clear();
         self.reported.clear();
-        (self.reports.elected, self.last_pass) = (now, None);
+        self.reports.elected = now;
+        self.last_pass = None;
     }
 
     /// Notices if this process was stalled. Nodes were not silent just because it did not hear them, so each gets
     /// another TTL, as after an election.
     pub(super) fn begin_pass(&mut self, now: Timestamp) {
-        let gap = self.last_pass.map(|before| now.since(before));
+        let gap = self.last_pass.map(|last_pass| now.since(last_pass));
         if let Some(gap) = gap.filter(|gap| *gap > STALL_LIMIT) {
             tracing::warn!(%gap, "this pacemaker was stalled: giving nodes time to report");
             self.reports.elected = now;
@@ -49,18 +50,20 @@ impl LatestReports {
     /// Takes a report. Returns true if it says something new.
     pub(super) fn record(&mut self, report: Report, now: Timestamp) -> bool {
         let node = report.node;
-        let mut is_news = false;
+        let mut has_changed = false;
+
         if let Some(heart) = report.heart {
             let newest = &mut self.reports.hearts;
-            is_news |= store_newest(newest, &mut self.previous_hearts, node, heart, now);
+            has_changed |= store_newest(newest, &mut self.previous_hearts, node, heart, now);
             self.reported.insert(node);
         }
         if let Some(router) = report.router {
             let newest = &mut self.reports.routers;
-            is_news |= store_newest(newest, &mut self.previous_routers, node, router, now);
+            has_changed |= store_newest(newest, &mut self.previous_routers, node, router, now);
             self.reports.update_probing(node);
         }
-        is_news
+
+        has_changed
     }
 }
 
@@ -100,29 +103,31 @@ impl Part for RouterReport {
     }
 }
 
+/// Stores a role's report, unless it is late. Returns true if it says something new.
 fn store_newest<P: Part + PartialEq>(
     newest: &mut BTreeMap<NodeId, NodeReport<P>>,
-    previous: &mut BTreeMap<NodeId, u64>,
+    previous_incarnations: &mut BTreeMap<NodeId, u64>,
     node: NodeId,
     report: P,
     at: Timestamp,
 ) -> bool {
-    let mut is_news = true;
-    if let Some(before) = newest.get(&node) {
-        let before = &before.report;
-        if before.incarnation() == report.incarnation() {
-            if report.sequence() <= before.sequence() {
+    let mut has_changed = true;
+    if let Some(stored) = newest.get(&node) {
+        let stored = &stored.report;
+        if stored.incarnation() == report.incarnation() {
+            if report.sequence() <= stored.sequence() {
                 return false;
             }
-            is_news = before.normalized() != report.normalized();
-        } else if previous.get(&node) == Some(&report.incarnation()) {
+            has_changed = stored.normalized() != report.normalized();
+        } else if previous_incarnations.get(&node) == Some(&report.incarnation()) {
             return false;
         } else {
-            previous.insert(node, before.incarnation());
+            previous_incarnations.insert(node, stored.incarnation());
         }
     }
+
     newest.insert(node, NodeReport { at, report });
-    is_news
+    has_changed
 }
 
 #[cfg(test)]
@@ -146,9 +151,9 @@ mod tests {
                     ..RouterReport::default()
                 }),
             };
-            let is_news = reports.record(report, Timestamp(sequence));
+            let has_changed = reports.record(report, Timestamp(sequence));
             let stored = &reports.reports.routers[&NodeId(1)];
-            (is_news, stored.report.routes.0, stored.at.0)
+            (has_changed, stored.report.routes.0, stored.at.0)
         };
 
         assert_eq!(record(7, 1, 5), (true, 5, 1), "the first report");

@@ -1,7 +1,7 @@
 //! Asks the other pacemakers which nodes they hear, when most nodes fall silent at once.
 //!
-//! Machines rarely fail together. More likely, their reports do not get through to the leader. A report that has reached
-//! a follower is a sign of life, like the answer to a probe.
+//! Machines rarely fail together. More likely, their reports do not get through to the leader. A report that has
+//! reached a follower is a sign of life, like the answer to a probe.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -22,15 +22,14 @@ pub(super) struct ReceivedReports(Mutex<BTreeMap<NodeId, Instant>>);
 
 impl ReceivedReports {
     pub(super) fn record(&self, node: NodeId) {
-        let mut all = self.0.lock();
-        all.insert(node, Instant::now());
+        self.0.lock().insert(node, Instant::now());
     }
 
-    /// The time since then.
+    /// The time since each node's last report.
     pub(super) fn ages(&self) -> BTreeMap<NodeId, Span> {
-        let all = self.0.lock();
+        let received = self.0.lock();
         let age = |at: &Instant| Span(u64::try_from(at.elapsed().as_millis()).unwrap_or(u64::MAX));
-        all.iter().map(|(node, at)| (*node, age(at))).collect()
+        received.iter().map(|(node, at)| (*node, age(at))).collect()
     }
 }
 
@@ -53,20 +52,23 @@ impl Witnesses {
         }
         let group = self.proposer.group();
         for member in group.members.iter().filter(|member| member.number != group.own) {
-            let (proposer, number) = (self.proposer.clone(), member.number);
+            let proposer = self.proposer.clone();
+            let number = member.number;
             self.running.spawn(async move {
                 match proposer.call(number, &Request::Heard, Instant::now() + TIMEOUT).await {
                     Ok(PeerResponse::Heard(ages)) => ages,
-                    // It is down, or its program does not know the question.
+                    // The follower is down, or its program does not know the question.
                     Ok(_) | Err(_) => BTreeMap::new(),
                 }
             });
         }
     }
 
-    /// Resolves with the next answer: how long ago each node reported there. Never, if no question is in progress.
+    /// Resolves with the next follower's answer: how long ago each node reported to it. Never resolves if no question
+    /// is in progress.
     pub(super) async fn next_response(&mut self) -> BTreeMap<NodeId, Span> {
         match self.running.join_next().await {
+            // A task that failed counts as an empty answer.
             Some(answer) => answer.unwrap_or_default(),
             None => std::future::pending().await,
         }

@@ -112,10 +112,12 @@ impl Metrics {
             node_report_age_ms: Family::default(),
             registry: Shared(Arc::default()),
         };
+
         // The series start at zero, so that even the first missed slot is an increase.
         for outcome in CRON_OUTCOMES {
             drop(metrics.cron_runs.get_or_create(&CronLabel { outcome }));
         }
+
         metrics.registry = Shared(Arc::new(metrics.register()));
         metrics
     }
@@ -123,6 +125,7 @@ impl Metrics {
     fn register(&self) -> Registry {
         let mut registry = Registry::with_prefix(PREFIX);
         self.log.register(&mut registry);
+
         registry.register("requests", "Requests by route and status", self.requests.clone());
         registry.register_with_unit(
             "packages_received",
@@ -141,12 +144,14 @@ impl Metrics {
             "Packages that the cluster knows but this pacemaker's disk lacks",
             self.packages_missing.clone(),
         );
+
         registry.register("ticks", "Passes of the leader's loop", self.ticks.clone());
         registry.register("actions", "Actions proposed", self.actions.clone());
         registry.register("raft_applied_index", "The last log index applied", self.applied.clone());
         registry.register("raft_term", "The Raft term", self.term.clone());
         registry.register("raft_is_leader", "1 on the leader", self.is_leader.clone());
         registry.register("outdated", "Updates that are due", self.outdated.clone());
+
         self.register_crons(&mut registry);
         registry.register(
             "backups_failing",

@@ -38,12 +38,10 @@ pub(crate) fn scraper(
     proposer: &Proposer,
     replica: &Arc<Replica>,
 ) -> Arc<dyn Fn(Names) -> String + Send + Sync> {
-    let cluster = |names| {
-        let (proposer, replica) = (proposer.clone(), Arc::clone(replica));
-        let cluster = Cluster { proposer, replica, names };
-        cluster.registry()
-    };
-    let (hidden, shown) = (cluster(Names::Hidden), cluster(Names::Shown));
+    let registry = |names| Cluster { proposer: proposer.clone(), replica: Arc::clone(replica), names }.registry();
+    let without_names = registry(Names::Hidden);
+    let with_names = registry(Names::Shown);
+
     let replica = Arc::clone(replica);
     Arc::new(move |names| {
         let now = replica.now();
@@ -55,9 +53,10 @@ pub(crate) fn scraper(
         for (gauge, count) in gauges {
             gauge.set(i64::try_from(count).unwrap_or(i64::MAX));
         }
+
         let cluster = match names {
-            Names::Hidden => &hidden,
-            Names::Shown => &shown,
+            Names::Hidden => &without_names,
+            Names::Shown => &with_names,
         };
         metrics.text() + &write(cluster)
     })
@@ -97,14 +96,17 @@ impl Collector for Cluster {
             "1 while this pacemaker reaches a leader that has a majority",
             &has_leader,
         )?;
+
         // A pacemaker that was removed from the group only knows an outdated state.
         if self.proposer.is_removed() {
             return Ok(());
         }
+
         let (nodes, instances) = self.replica.read(|state| (count_nodes(state), count_instances(state, self.names)));
         gauge(&mut encoder, "nodes", "Nodes by state", &nodes)?;
         let states = self.replica.read(|state| count_applications(state, self.names));
         gauge(&mut encoder, "applications", "Applications by state", &states)?;
+
         let now = self.replica.now();
         gauge(
             &mut encoder,
@@ -112,6 +114,7 @@ impl Collector for Cluster {
             "Age of the copies that asynchronous standbys have",
             &self.replica.read(|state| standby_ages(state, self.names, now)),
         )?;
+
         let wanted = instances.iter().map(|(labels, count)| (labels.clone(), count.wanted));
         gauge(&mut encoder, "instances_wanted", "Instances that the current versions should have", &wanted.collect())?;
         let running = instances.into_iter().map(|(labels, count)| (labels, count.running));
@@ -148,22 +151,29 @@ fn count_applications(state: &State, names: Names) -> BTreeMap<Labels, u64> {
     if names == Names::Hidden {
         counts.extend(Condition::ALL.map(|condition| (label(condition), 0_u64)));
     }
+
     let workspaces = state.workspaces();
     for application in state.applications().values() {
         let mut labels = label(state.condition(application).state);
         if names == Names::Shown {
-            let workspace = workspaces.iter().find(|one| one.id == application.workspace);
-            labels.extend(workspace.map(|one| ("workspace", one.stub.to_string())));
+            let workspace = workspaces.iter().find(|workspace| workspace.id == application.workspace);
+            labels.extend(workspace.map(|workspace| ("workspace", workspace.stub.to_string())));
             labels.push(("application", application.name.to_string()));
         }
         *counts.entry(labels).or_default() += 1;
     }
+
     counts
 }
 
 /// Without names, the age of the oldest copy.
 fn standby_ages(state: &State, names: Names, now: Timestamp) -> BTreeMap<Labels, u64> {
-    let mut ages = BTreeMap::from_iter((names == Names::Hidden).then(Default::default));
+    let mut ages = BTreeMap::new();
+    if names == Names::Hidden {
+        // Without standbys, the age is still reported, as zero.
+        ages.insert(Labels::new(), 0_u64);
+    }
+
     for (id, service, age) in state.standby_ages(now) {
         let (workspace, application) = state.scope_names(Scope::Application(id));
         let mut labels = Labels::new();
@@ -184,14 +194,17 @@ fn count_instances(state: &State, names: Names) -> BTreeMap<Labels, Instances> {
         // Without applications, the sum is still reported, as zero.
         counts.insert(Vec::new(), Instances::default());
     }
+
     let workspaces = state.workspaces();
     for application in state.applications().values() {
         let current = application.current_version();
         let Some(version) = current.filter(|version| version.goal == VersionGoal::Running) else {
             continue;
         };
-        let workspace = workspaces.iter().find(|one| one.id == application.workspace);
-        let workspace = workspace.map_or_else(String::new, |one| one.stub.to_string());
+        let workspace = workspaces
+            .iter()
+            .find(|workspace| workspace.id == application.workspace)
+            .map_or_else(String::new, |workspace| workspace.stub.to_string());
         for instance_type in &version.spec.instance_types {
             let name = &instance_type.name;
             let labels = match names {
@@ -205,18 +218,21 @@ fn count_instances(state: &State, names: Names) -> BTreeMap<Labels, Instances> {
             let wanted = if application.has_stopped(instance_type) { 0 } else { u64::from(version.quantity(name)) };
             let count = counts.entry(labels).or_default();
             count.wanted += wanted;
-            // There may be more for a moment, but they do not make up for missing instances of other types.
-            count.running += wanted.min(running(state, version, name));
+            // More instances may run for a moment, but they do not make up for missing instances of other types.
+            count.running += wanted.min(count_running(state, version, name));
         }
     }
+
     counts
 }
 
-fn running(state: &State, version: &Version, instance_type: &InstanceTypeName) -> u64 {
-    let instances = version.instances.iter().filter_map(|id| state.instances().get(id));
-    let running = instances
-        .filter(|instance| instance.instance_type == *instance_type && instance.seen.state == InstanceState::Running);
-    running.count() as u64
+fn count_running(state: &State, version: &Version, instance_type: &InstanceTypeName) -> u64 {
+    version
+        .instances
+        .iter()
+        .filter_map(|id| state.instances().get(id))
+        .filter(|instance| instance.instance_type == *instance_type && instance.seen.state == InstanceState::Running)
+        .count() as u64
 }
 
 #[cfg(test)]

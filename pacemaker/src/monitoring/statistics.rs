@@ -1,6 +1,6 @@
 //! The cluster's statistics: every node is asked for what it has counted, and the results are added up.
 //!
-//! The same question within a second gets the same answer, so many open pages cost the nodes no more than one.
+//! The same question within a second gets the same answer, so many open pages cost the nodes no more than one page.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::nodes::requests::NodeRequests;
 
-/// How long a node may take. One that reads a busy month from its disk takes two seconds.
+/// How long a node may take. A node that reads a busy month from its disk takes two seconds.
 const NODE_TIMEOUT: Duration = Duration::from_secs(4);
 /// How long a node may take that did not answer last time, so that a lost machine does not cause a long wait each
 /// time.
@@ -35,7 +35,7 @@ const CACHE_MAX: usize = 32;
 
 /// A question to all nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Subjects {
+pub(crate) struct StatisticsRequest {
     pub(crate) window: Window,
     /// What the series are separated by; none for the series of the machines themselves.
     pub(crate) by: Option<SeriesGrouping>,
@@ -52,88 +52,100 @@ pub(crate) struct MergedStatistics {
     pub(crate) silent: BTreeSet<NodeId>,
 }
 
-/// An answer that has arrived or will arrive, and when it was requested.
-type CachedAnswers = (Instant, Arc<OnceCell<Arc<MergedStatistics>>>);
+/// An answer that has arrived or will arrive.
+#[derive(Debug)]
+struct CachedAnswers {
+    requested_at: Instant,
+    answers: Arc<OnceCell<Arc<MergedStatistics>>>,
+}
 
 /// Asks nodes for their statistics.
 #[derive(Debug)]
-pub(crate) struct Rounds {
+pub(crate) struct StatisticsCollector {
     requests: NodeRequests,
-    cache: Mutex<BTreeMap<Subjects, CachedAnswers>>,
+    cache: Mutex<BTreeMap<StatisticsRequest, CachedAnswers>>,
     /// Nodes that did not answer last time.
     suspects: Mutex<BTreeSet<NodeId>>,
 }
 
-impl Rounds {
+impl StatisticsCollector {
     pub(crate) fn new(requests: NodeRequests) -> Self {
         Self { requests, cache: Mutex::default(), suspects: Mutex::default() }
     }
 
     /// The answers of these nodes, which may have just been given to another caller.
-    pub(crate) async fn query(&self, subjects: Subjects, nodes: Vec<Node>) -> Arc<MergedStatistics> {
+    pub(crate) async fn query(&self, subjects: StatisticsRequest, nodes: Vec<Node>) -> Arc<MergedStatistics> {
         let answers = self.cache_entry(subjects);
         let fetch = || async { Arc::new(self.query_all(subjects, nodes).await) };
         Arc::clone(answers.get_or_init(fetch).await)
     }
 
-    fn cache_entry(&self, subjects: Subjects) -> Arc<OnceCell<Arc<MergedStatistics>>> {
+    fn cache_entry(&self, subjects: StatisticsRequest) -> Arc<OnceCell<Arc<MergedStatistics>>> {
         let mut cache = self.cache.lock();
-        cache.retain(|subjects, (since, _)| {
-            since.elapsed() < subjects.window.shift_interval().duration().min(CACHE_TTL)
+        cache.retain(|subjects, cached| {
+            cached.requested_at.elapsed() < subjects.window.shift_interval().duration().min(CACHE_TTL)
         });
         if cache.len() >= CACHE_MAX
-            && let Some((oldest, _)) = cache.iter().min_by_key(|(_, (since, _))| *since)
+            && let Some((oldest, _)) = cache.iter().min_by_key(|(_, cached)| cached.requested_at)
         {
-            // Callers that are still waiting for it get it anyway.
+            // Callers that are still waiting for this answer get it anyway.
             let oldest = *oldest;
             cache.remove(&oldest);
         }
-        let (_, answers) = cache.entry(subjects).or_insert_with(|| (Instant::now(), Arc::default()));
-        Arc::clone(answers)
+
+        let cached = cache
+            .entry(subjects)
+            .or_insert_with(|| CachedAnswers { requested_at: Instant::now(), answers: Arc::default() });
+        Arc::clone(&cached.answers)
     }
 
-    async fn query_all(&self, subjects: Subjects, nodes: Vec<Node>) -> MergedStatistics {
+    async fn query_all(&self, subjects: StatisticsRequest, nodes: Vec<Node>) -> MergedStatistics {
         let deadline = Instant::now() + TIMEOUT;
-        let requests = stream::iter(nodes).map(|node| async move {
-            let record = timeout_at(deadline, self.query_one(&subjects, &node)).await;
-            let record = record.ok().flatten();
-            let mut suspects = self.suspects.lock();
-            match record {
-                Some(_) => suspects.remove(&node.id),
-                None => suspects.insert(node.id),
-            };
-            drop(suspects);
-            (node, record)
-        });
-        let mut requests = requests.buffer_unordered(CONCURRENCY);
+        let mut requests = stream::iter(nodes)
+            .map(|node| async move {
+                let record = timeout_at(deadline, self.query_one(&subjects, &node)).await.ok().flatten();
+                if record.is_some() {
+                    self.suspects.lock().remove(&node.id);
+                } else {
+                    self.suspects.lock().insert(node.id);
+                }
+                (node, record)
+            })
+            .buffer_unordered(CONCURRENCY);
+
         let mut answers = MergedStatistics::default();
         while let Some((node, record)) = requests.next().await {
             match record {
                 Some(record) => answers.add(&subjects, &node, record),
-                None => _ = answers.silent.insert(node.id),
+                None => {
+                    answers.silent.insert(node.id);
+                }
             }
         }
+
         answers.nodes.sort_by_key(|series| series.node);
         answers
     }
 
-    /// None if the node does not answer, or if its release is too old.
-    async fn query_one(&self, subjects: &Subjects, node: &Node) -> Option<Record> {
+    /// None if the node does not answer, or if its program is too old.
+    async fn query_one(&self, subjects: &StatisticsRequest, node: &Node) -> Option<Record> {
         let Window { from, step, count } = subjects.window;
         let query =
             Question { from, step, count, by: subjects.by, application: subjects.application, now: wall_clock() };
-        let timeout = match self.suspects.lock().contains(&node.id) {
-            true => SUSPECT_TIMEOUT,
-            false => NODE_TIMEOUT,
-        };
+        let is_suspect = self.suspects.lock().contains(&node.id);
+        let timeout = if is_suspect { SUSPECT_TIMEOUT } else { NODE_TIMEOUT };
+
         let fetch = async {
-            let request = self.requests.get(node, QUERY_NODE.path)?;
-            let request = request.query(&query).timeout(timeout);
-            let answer = request.send().await.map_err(|error| error_chain(&error))?;
-            let answer = answer.error_for_status().map_err(|error| error_chain(&error))?;
-            let bytes = answer.bytes().await.map_err(|error| error_chain(&error))?;
+            let request = self.requests.get(node, QUERY_NODE.path)?.query(&query).timeout(timeout);
+            let response = request
+                .send()
+                .await
+                .and_then(reqwest::Response::error_for_status)
+                .map_err(|error| error_chain(&error))?;
+            let bytes = response.bytes().await.map_err(|error| error_chain(&error))?;
             Record::from_bytes(&bytes).map_err(|error| error_chain(&error))
         };
+
         match fetch.await {
             Ok(record) => Some(record),
             Err(error) => {
@@ -145,26 +157,26 @@ impl Rounds {
 }
 
 impl MergedStatistics {
-    fn add(&mut self, subjects: &Subjects, node: &Node, record: Record) {
-        let mut machine = BTreeMap::new();
+    fn add(&mut self, subjects: &StatisticsRequest, node: &Node, record: Record) {
+        let mut machine_usage = BTreeMap::new();
         for (step, sample) in record.steps {
             if let Some(usage) = sample.machine {
-                machine.insert(step, usage);
+                machine_usage.insert(step, usage);
             }
             for (subject, amount) in sample.amounts {
                 let steps = self.applications.entry(subject).or_default();
                 steps.entry(step).or_default().add_part(&amount);
             }
         }
+
         if subjects.by.is_none() {
-            let steps = 0..subjects.window.count;
             self.nodes.push(NodeSeries {
                 node: node.id,
                 name: node.description.name.clone(),
                 cores_milli: record.cores_milli,
                 memory_size: record.memory_size,
                 disk_size: record.disk_size,
-                points: steps.map(|step| node_point(machine.get(&step))).collect(),
+                points: (0..subjects.window.count).map(|step| node_point(machine_usage.get(&step))).collect(),
             });
         }
     }

@@ -26,7 +26,7 @@ use tokio::time::timeout;
 
 use crate::auth::sealing::{OpenError, Sealer};
 
-/// The first number for instances that are not in the state, whose own numbers never get this high.
+/// The first number for instances that are not in the state. Instances in the state never get numbers this high.
 const FIRST_ONE_OFF: u64 = 1 << 48;
 /// The name under which a command is sealed: its arguments may contain secrets.
 pub(crate) const SEALED_COMMAND: &str = "PM_COMMAND";
@@ -65,10 +65,16 @@ pub(crate) enum OneOffError {
     Number(#[from] getrandom::Error),
     /// The instance could not be serialized.
     #[error("could not serialize the instance: {0}")]
-    Unwritten(#[from] serde_json::Error),
+    Serialize(#[from] serde_json::Error),
     /// The node refused, or did not answer.
     #[error("node {node} ({name}) {reason}")]
     Node { node: NodeId, name: String, reason: String },
+}
+
+/// An instance for a one-off command, with opened secrets, and the node that will run it.
+pub(crate) struct PreparedInstance {
+    pub(crate) node: NodeId,
+    pub(crate) assigned: AssignedInstance,
 }
 
 impl OneOffs {
@@ -82,14 +88,16 @@ impl OneOffs {
         Ok(InstanceId(FIRST_ONE_OFF | (getrandom::u64()? >> 16)))
     }
 
-    /// Prepares an instance of a release with opened secrets, on a node that was not tried.
+    /// Prepares an instance of a release with opened secrets, on a node that was not tried. The default is the current
+    /// release, or else the newest release.
     pub(crate) fn prepare(
         &self,
-        release: (ApplicationId, Option<VersionNumber>),
+        application: ApplicationId,
+        release: Option<VersionNumber>,
         instance_type: Option<&InstanceTypeName>,
         tried: &[NodeId],
-    ) -> Result<(NodeId, AssignedInstance), OneOffError> {
-        self.complete(|state, id| state.one_off(release, instance_type, id, tried))
+    ) -> Result<PreparedInstance, OneOffError> {
+        self.complete(|state, id| state.one_off((application, release), instance_type, id, tried))
     }
 
     /// Prepares an instance for the client of a service.
@@ -98,7 +106,7 @@ impl OneOffs {
         application: ApplicationId,
         purpose: ClientPurpose,
         tried: &[NodeId],
-    ) -> Result<(NodeId, AssignedInstance), OneOffError> {
+    ) -> Result<PreparedInstance, OneOffError> {
         self.complete(|state, id| state.one_off_client(application, purpose, id, tried))
     }
 
@@ -107,34 +115,37 @@ impl OneOffs {
         &self,
         application: ApplicationId,
         original: InstanceId,
-    ) -> Result<(NodeId, AssignedInstance), OneOffError> {
+    ) -> Result<PreparedInstance, OneOffError> {
         self.complete(|state, id| state.one_off_next_to(application, original, id))
     }
 
     fn complete(
         &self,
         prepare: impl FnOnce(&State, InstanceId) -> Result<(NodeId, AssignedInstance), Rejection>,
-    ) -> Result<(NodeId, AssignedInstance), OneOffError> {
+    ) -> Result<PreparedInstance, OneOffError> {
         let id = Self::number()?;
-        let prepared = self.replica.read(|state| prepare(state, id));
-        let (node, mut assigned) = prepared.map_err(OneOffError::Refused)?;
+        let (node, mut assigned) = self.replica.read(|state| prepare(state, id)).map_err(OneOffError::Refused)?;
+
         self.replica.read(|state| {
             state.addresses(self.routers).complete_urls(&mut assigned.subject);
         });
         references::resolve_application(&mut assigned.env, &assigned.secrets, &assigned.subject.urls);
+
         self.sealer.open_all(&mut assigned.env, &assigned.secrets)?;
         let AssignedInstance { env, secrets, services, .. } = &mut assigned;
         self.sealer.open_services(services, env, secrets)?;
         assigned.cron_key = assigned.cron_key.map(|key| self.sealer.cron_key(&key));
-        Ok((node, assigned))
+
+        Ok(PreparedInstance { node, assigned })
     }
 
-    /// Runs a command on a node. `input` consists of frames, of which the first is that of [`start_frame`]. The command
+    /// Runs a command on a node. `input` consists of frames, and the first comes from [`start_frame`]. The command
     /// is stopped when the input ends, or when the answer is dropped.
     pub(crate) async fn start(&self, node: NodeId, input: reqwest::Body) -> Result<CommandOutput, OneOffError> {
-        let (name, base) = self.address(node);
+        let NodeAddress { name, api: base } = self.address(node);
         let failed = |reason: String| OneOffError::Node { node, name, reason };
         let url = format!("{}{}", base.trim_end_matches('/'), HEART_RUN.path);
+
         let client = match self.nodes.for_commands(node) {
             Ok(client) => client,
             Err(error) => {
@@ -145,21 +156,23 @@ impl OneOffs {
         if !self.nodes.is_tls() {
             request = request.bearer_auth(self.node_token.reveal());
         }
+
         let mut lost = Box::pin(wait_until_lost(Arc::clone(&self.replica), node));
         let sent = tokio::select! {
             sent = request.send() => sent,
             () = &mut lost => return Err(self.no_response(node)),
         };
-        let answer = match sent {
-            Ok(answer) => answer,
+        let response = match sent {
+            Ok(response) => response,
             Err(error) => {
                 tracing::debug!(node = node.0, error = %error_chain(&error), "could not reach a heart");
                 return Err(failed(NO_RESPONSE.to_owned()));
             }
         };
-        let reason = match answer.status() {
+
+        let reason = match response.status() {
             status if status.is_success() => {
-                return Ok(answer.bytes_stream().take_until(lost).boxed());
+                return Ok(response.bytes_stream().take_until(lost).boxed());
             }
             StatusCode::NOT_FOUND => "refused: its pm is too old to run commands, so upgrade it".to_owned(),
             StatusCode::TOO_MANY_REQUESTS => {
@@ -172,18 +185,25 @@ impl OneOffs {
 
     /// The error for a node that did not answer in time.
     pub(crate) fn no_response(&self, node: NodeId) -> OneOffError {
-        let (name, _) = self.address(node);
+        let name = self.address(node).name;
         let reason = NO_RESPONSE.to_owned();
         OneOffError::Node { node, name, reason }
     }
 
-    /// The node's name, and the URL of its API.
-    fn address(&self, node: NodeId) -> (String, String) {
-        self.replica.read(|state| {
-            let description = state.node(node).map(|node| &node.description);
-            description.map_or_else(Default::default, |one| (one.name.clone(), one.api.clone()))
+    /// The name and API of a node. Both are empty if the node was removed.
+    fn address(&self, node: NodeId) -> NodeAddress {
+        self.replica.read(|state| match state.node(node) {
+            Some(node) => NodeAddress { name: node.description.name.clone(), api: node.description.api.clone() },
+            None => NodeAddress::default(),
         })
     }
+}
+
+/// A node's name, and the URL of its API.
+#[derive(Default)]
+struct NodeAddress {
+    name: String,
+    api: String,
 }
 
 /// The first frame, which tells a heart what to run.

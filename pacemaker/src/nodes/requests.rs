@@ -20,7 +20,7 @@ impl NodeRequests {
         self.request(node, Method::GET, path)
     }
 
-    /// The same for any method.
+    /// Begins a request with any method; see [`Self::get`].
     pub(crate) fn request(&self, node: &Node, method: Method, path: &str) -> Result<RequestBuilder, String> {
         let client = self.connections.to(node.id).map_err(|error| error_chain(&error))?;
         let request = client.request(method, format!("{}{path}", node.description.api.trim_end_matches('/')));

@@ -24,11 +24,23 @@ use reqwest::Body;
 use tokio::sync::oneshot;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use super::one_off::{CommandOutput, OneOffError, OneOffs, start_frame};
+use super::one_off::{CommandOutput, OneOffError, OneOffs, PreparedInstance, start_frame};
 use crate::auth::random::random_key;
 
 /// How much of the end of a task's output is kept.
 const TAIL_MAX_BYTES: usize = 2_000;
+
+/// The user for whom a session runs `pm`.
+pub(crate) struct SessionUser<'a> {
+    pub(crate) rights: &'a Rights,
+    pub(crate) token: Secret,
+}
+
+/// The command line of a session, and its terminal if it has one.
+pub(crate) struct SessionRequest {
+    pub(crate) line: String,
+    pub(crate) terminal: Option<Terminal>,
+}
 
 /// A task for `pm`.
 #[derive(Debug)]
@@ -39,7 +51,7 @@ pub(crate) struct DelegatedTask {
     pub(crate) arguments: Vec<String>,
     /// Secret variables for the process.
     pub(crate) secrets: BTreeMap<&'static str, Secret>,
-    /// The toolchains that it needs.
+    /// The toolchains that the task needs.
     pub(crate) tools: Vec<ToolSpec>,
 }
 
@@ -106,18 +118,21 @@ impl OneOffs {
     ) -> Result<RunningTask, OneOffError> {
         // The input is only taken once a node has accepted the task.
         let input = Arc::new(Mutex::new(Some(input)));
-        let mut refusal = None;
+        let mut first_error = None;
         loop {
             let id = Self::number()?;
-            let (workspace, name) = (&task.workspace, &task.application);
+            let workspace = &task.workspace;
+            let name = &task.application;
             let prepared = self.replica.read(|state| state.task(workspace, name, id, &tried));
             let (node, assigned) = match prepared {
                 Ok(prepared) => prepared,
-                Err(rejection) => return Err(refusal.unwrap_or(OneOffError::Refused(rejection))),
+                Err(rejection) => return Err(first_error.unwrap_or(OneOffError::Refused(rejection))),
             };
+
             let mut run = self.heart_run(&task, assigned);
             adjust(&mut run);
             let begin = start_frame(&run)?;
+
             let cancel = CancellationToken::new();
             let cancel_guard = cancel.clone().drop_guard();
             let (accept, accepted) = oneshot::channel();
@@ -125,20 +140,21 @@ impl OneOffs {
             let chunks = stream::once(async move {
                 accepted.await.ok()?;
                 take(&input_slot)
-            });
-            let chunks = chunks.filter_map(std::future::ready).flatten();
-            // The task is stopped when its input ends.
-            let rest = stream::once(cancel.cancelled_owned()).filter_map(|()| async { None });
-            let all = stream::once(async { begin }).chain(chunks);
-            let all = all.chain(rest).map(Ok::<_, io::Error>);
-            match self.start(node, Body::wrap_stream(all)).await {
-                Ok(answer) => {
-                    // If the receiver is gone, the node has closed the connection, which is noticed below.
+            })
+            .filter_map(std::future::ready)
+            .flatten();
+            // The task is stopped when its input ends, so the input stays open until the guard is dropped.
+            let until_cancelled = stream::once(cancel.cancelled_owned()).filter_map(|()| async { None });
+            let frames = stream::once(async { begin }).chain(chunks).chain(until_cancelled).map(Ok::<_, io::Error>);
+
+            match self.start(node, Body::wrap_stream(frames)).await {
+                Ok(output) => {
+                    // If the receiver is gone, the node has closed the connection, which the task's reader notices.
                     accept.send(()).unwrap_or_default();
-                    return Ok(RunningTask::new(answer, cancel_guard));
+                    return Ok(RunningTask::new(output, cancel_guard));
                 }
                 Err(error) => {
-                    refusal.get_or_insert(error);
+                    first_error.get_or_insert(error);
                     tried.push(node);
                 }
             }
@@ -148,12 +164,13 @@ impl OneOffs {
     /// Starts `pm` with a user's command line and token. `input` consists of frames.
     pub(crate) async fn run_session(
         &self,
-        (rights, token): (&Rights, Secret),
-        (line, terminal): (String, Option<Terminal>),
+        SessionUser { rights, token }: SessionUser<'_>,
+        SessionRequest { line, terminal }: SessionRequest,
         input: impl Stream<Item = Vec<u8>> + Send + 'static,
     ) -> Result<RunningTask, String> {
         let workspace = self.replica.read(|state| state.session_workspace(rights));
-        // No application has this name, so the sandbox gets nothing of any. It also spreads sessions over the hearts.
+        // No application has this name, so the sandbox gets nothing from any application. The random name also spreads
+        // sessions over the hearts.
         let name = random_key().and_then(|key| ApplicationName::parse(&format!("ssh-{key}")).ok());
         let task = DelegatedTask {
             workspace: workspace.ok_or("the cluster has no workspace")?,
@@ -162,12 +179,12 @@ impl OneOffs {
             secrets: BTreeMap::from([("PM_TOKEN", token)]),
             tools: Vec::new(),
         };
+
         let adjust = |run: &mut HeartRun| {
             run.terminal.clone_from(&terminal);
             run.assigned.env.insert(SESSION_COMMAND.to_owned(), line.clone());
         };
-        let started = self.run_adjusted(Vec::new(), task, adjust, input).await;
-        started.map_err(|error| error.to_string())
+        self.run_adjusted(Vec::new(), task, adjust, input).await.map_err(|error| error.to_string())
     }
 
     /// Runs `pm` in a sandbox with the application's services, but without its package. The command is stopped if its
@@ -179,22 +196,24 @@ impl OneOffs {
         arguments: Vec<String>,
         input: impl Stream<Item = io::Result<Bytes>> + Send + 'static,
     ) -> Result<RunningTask, OneOffError> {
-        let prepared = self.prepare_client(client.application, client.purpose, tried);
-        // All nodes have been tried, and may have recovered.
-        let prepared = prepared.or_else(|_| self.prepare_client(client.application, client.purpose, &[]));
-        let (node, mut assigned) = prepared?;
+        let PreparedInstance { node, mut assigned } = self
+            .prepare_client(client.application, client.purpose, tried)
+            // All nodes have been tried, and may have recovered.
+            .or_else(|_| self.prepare_client(client.application, client.purpose, &[]))?;
         tried.push(node);
         assigned.startup.clear();
+
         let begin = start_frame(&delegated_run(assigned, arguments))?;
         let cancel = CancellationToken::new();
         let cancel_guard = cancel.clone().drop_guard();
         let chunks = input.map(|piece| Ok(frame(FrameKind::Input, &piece?)));
         let end = stream::once(async { Ok(frame(FrameKind::InputEnd, &[])) });
-        let rest = stream::once(cancel.cancelled_owned()).filter_map(|()| async { None });
-        let all = stream::once(async { Ok::<_, io::Error>(begin) });
-        let all = all.chain(chunks).chain(end).chain(rest);
-        let answer = self.start(node, Body::wrap_stream(all)).await?;
-        Ok(RunningTask::new(answer, cancel_guard))
+        // The command is stopped when its input ends, so the input stays open until the guard is dropped.
+        let until_cancelled = stream::once(cancel.cancelled_owned()).filter_map(|()| async { None });
+        let frames = stream::once(async { Ok::<_, io::Error>(begin) }).chain(chunks).chain(end).chain(until_cancelled);
+
+        let output = self.start(node, Body::wrap_stream(frames)).await?;
+        Ok(RunningTask::new(output, cancel_guard))
     }
 
     fn heart_run(&self, task: &DelegatedTask, mut assigned: AssignedInstance) -> HeartRun {
@@ -234,7 +253,7 @@ impl RunningTask {
         Self { chunks, frames: Frames::default(), _cancel_guard: cancel_guard }
     }
 
-    /// Its output as frames, up to the one that says how it ended.
+    /// The task's output as frames, up to the frame that says how the task ended.
     pub(crate) fn into_frames(self) -> impl Stream<Item = Vec<u8>> + Send {
         stream::unfold(Some(self), async |task| {
             let mut task = task?;
@@ -248,7 +267,8 @@ impl RunningTask {
 
     /// Waits for the end of the task.
     pub(crate) async fn finish(mut self) -> TaskResult {
-        let (mut output, mut errors) = (Vec::new(), Vec::new());
+        let mut output = Vec::new();
+        let mut errors = Vec::new();
         loop {
             match self.next().await {
                 TaskEvent::Output(bytes) => append_tail(&mut output, &bytes),
@@ -267,8 +287,7 @@ impl RunningTask {
                 Ok(Some((FrameKind::Output, content))) => return TaskEvent::Output(content),
                 Ok(Some((FrameKind::Errors, content))) => return TaskEvent::Errors(content),
                 Ok(Some((FrameKind::End, content))) => {
-                    let end = serde_json::from_slice(&content);
-                    return end.map_or_else(|_| lost(), TaskEvent::End);
+                    return serde_json::from_slice(&content).map_or_else(|_| lost(), TaskEvent::End);
                 }
                 Ok(Some((FrameKind::Begin | FrameKind::Input | FrameKind::InputEnd | FrameKind::Size, _))) => {}
                 Ok(None) => match self.chunks.next().await {

@@ -20,7 +20,7 @@ const HASH_DIGITS: usize = 6;
 
 /// The address of a service, and the account that uses it.
 ///
-/// A new password comes with another login, so that the previous one stays valid until no process uses it.
+/// A new password comes with another login, so that the previous password stays valid until no process uses it.
 #[derive(Clone, Debug)]
 pub(super) struct Account {
     /// The name of the database and its owner: ASCII letters, digits and `_`.
@@ -37,15 +37,19 @@ pub(super) struct Account {
 impl Account {
     pub(super) fn for_request(request: &ServiceRequest) -> io::Result<Self> {
         let offer = request.offer()?;
-        let (owner, service) = (request.owner, &request.service.name);
+        let owner = request.owner;
+        let service = &request.service.name;
+
         // Another cluster may use the same server.
         let cluster = request.sealer.password("the names of accounts");
         let (cluster, _) = cluster.reveal().split_at(CLUSTER_DIGITS);
+
         let purpose = match request.password {
             0 => format!("{owner} {service}"),
             number => format!("{owner} {service} {number}"),
         };
         let password = request.sealer.password(&purpose);
+
         let suffix = format!("_{owner}_{cluster}");
         let name = name(request.name.as_str(), service.as_str(), &suffix);
         Ok(Self {
@@ -61,7 +65,8 @@ impl Account {
     /// The credentials for an application, with the keys that they had in 2013.
     pub(super) fn credentials(&self, protocol: &str, scheme: &str) -> Map<String, Value> {
         let Self { name, login, password, hostname, port, .. } = self;
-        let (password, address) = (password.reveal(), self.address());
+        let password = password.reveal();
+        let address = self.address();
         object(json!({
             "protocol": protocol,
             "hostname": hostname,
@@ -87,10 +92,7 @@ impl Account {
     pub(super) fn address(&self) -> String {
         let Self { hostname, port, .. } = self;
         // A literal IPv6 address contains colons.
-        match hostname.contains(':') {
-            true => format!("[{hostname}]:{port}"),
-            false => format!("{hostname}:{port}"),
-        }
+        if hostname.contains(':') { format!("[{hostname}]:{port}") } else { format!("{hostname}:{port}") }
     }
 }
 
@@ -113,25 +115,28 @@ pub(super) fn object(value: Value) -> Map<String, Value> {
 /// `shop_db` with its ending, shortened if it is too long.
 fn name(application: &str, service: &str, suffix: &str) -> String {
     let sanitize = |text: &str| -> String {
-        let letters = text.to_ascii_lowercase();
-        let letters = letters.chars().map(|one| match one {
-            'a'..='z' | '0'..='9' => one,
-            _ => '_',
-        });
-        letters.collect()
+        text.to_ascii_lowercase()
+            .chars()
+            .map(|character| match character {
+                'a'..='z' | '0'..='9' => character,
+                _ => '_',
+            })
+            .collect()
     };
-    let first = sanitize(application);
-    let full_name = format!("{first}_{}{suffix}", sanitize(service));
+
+    let application_part = sanitize(application);
+    let full_name = format!("{application_part}_{}{suffix}", sanitize(service));
     // Names that only differ in other characters must stay different.
     let is_plain = sanitize(service) == service;
     if full_name.len() <= NAME_MAX_BYTES && is_plain {
         return full_name;
     }
+
     let hash = Digest::of(service.as_bytes());
     let (hash, _) = hash.as_str().split_at(HASH_DIGITS);
     let suffix = format!("_{hash}{suffix}");
     let max_len = NAME_MAX_BYTES.saturating_sub(suffix.len());
-    let prefix: String = format!("{first}_{}", sanitize(service)).chars().take(max_len).collect();
+    let prefix: String = format!("{application_part}_{}", sanitize(service)).chars().take(max_len).collect();
     format!("{}{suffix}", prefix.trim_end_matches('_'))
 }
 
@@ -142,6 +147,7 @@ mod tests {
     #[test]
     fn account_names_identify_their_owner_and_are_unique() {
         assert_eq!(name("Shop", "db", "_5_a1b2"), "shop_db_5_a1b2");
+
         let long = ["a-database-with-a-long-name-1", "a-database-with-a-long-name-2"];
         let names = long.map(|service| name("shop", service, "_5"));
         assert!(names.iter().all(|name| name.len() <= NAME_MAX_BYTES));

@@ -1,4 +1,4 @@
-//! Databases next to the live one: those that are being loaded, and those that a restore or an import has replaced.
+//! Databases next to the live one: they are being loaded, or a restore or an import has replaced them.
 //!
 //! ```text
 //! shop_db_5_a1b2            live
@@ -57,15 +57,16 @@ impl Account {
 
     /// Selects the databases next to the live one.
     pub(super) fn side_names(&self, databases: Vec<String>) -> impl Iterator<Item = String> {
-        let databases = databases.into_iter();
-        databases.filter(|name| self.data_of(name).is_some())
+        databases.into_iter().filter(|name| self.data_of(name).is_some())
     }
 
     /// Selects the databases that must be deleted before something is loaded under this number: half-finished earlier
     /// attempts, and abandoned loads.
     pub(super) fn leftovers(&self, databases: Vec<String>, number: u64) -> impl Iterator<Item = String> {
         databases.into_iter().filter(move |name| match self.data_of(name) {
-            Some(SideDatabase::Loaded(begun)) => begun == number || begun.saturating_add(ABANDONED_AFTER) < number,
+            Some(SideDatabase::Loaded(load_number)) => {
+                load_number == number || load_number.saturating_add(ABANDONED_AFTER) < number
+            }
             Some(SideDatabase::Kept(_)) | None => false,
         })
     }
@@ -102,9 +103,9 @@ mod tests {
         let account = account();
 
         let leftovers: Vec<String> = account.leftovers(names.clone(), now).collect();
-        let all: Vec<String> = account.side_names(names.clone()).collect();
+        let side_names: Vec<String> = account.side_names(names.clone()).collect();
 
         assert_eq!(leftovers, [names[1].clone(), names[3].clone()]);
-        assert_eq!(all, names[1..5]);
+        assert_eq!(side_names, names[1..5]);
     }
 }

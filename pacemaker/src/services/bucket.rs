@@ -5,8 +5,8 @@
 //! account  shop_files_5_a1b2  ── may do what it likes there
 //!          └─ key             ── chosen by the server, which shows it once
 //! ```
-//! So a version receives the same key as the one before. All other keys of the account are unknown to applications,
-//! because the leader that created them died before it could record them, and are deleted.
+//! So a version receives the same key as the previous version. All other keys of the account are deleted: applications
+//! do not know them, because the leader that created them died before it could record them.
 
 mod iam;
 
@@ -42,23 +42,28 @@ impl Provider for Bucket {
     }
 
     async fn create(&self, request: ServiceRequest) -> CreateResult {
-        let (server, account) = (server(&request)?, Account::for_request(&request)?);
+        let server = server(&request)?;
+        let account = Account::for_request(&request)?;
         check_region(&request, &server)?;
-        let (bucket, login) = (name(&request, &account), &account.login);
+
+        let bucket = name(&request, &account);
+        let login = &account.login;
         server.create_bucket(&bucket).await?;
         server.create_account(login).await?;
         server.allow(login, POLICY, &policy(&server.resource(&bucket))).await?;
-        let known = server.keys(login).await?;
+
+        let key_ids = server.keys(login).await?;
         let issued = request.issued()?.into_iter().find_map(|issued| {
             let text = |name: &str| issued.get(name)?.as_str().map(ToOwned::to_owned);
-            let id = text("access_key").filter(|id| known.contains(id))?;
+            let id = text("access_key").filter(|id| key_ids.contains(id))?;
             Some(Key::new(id, text("secret_key")?))
         });
-        for id in &known {
+        for id in &key_ids {
             if issued.as_ref().is_none_or(|issued| issued.id != *id) {
                 server.remove_key(login, id).await?;
             }
         }
+
         let key = match issued {
             Some(key) => key,
             None => {
@@ -71,25 +76,29 @@ impl Provider for Bucket {
     }
 
     async fn remove(&self, request: ServiceRequest) -> io::Result<()> {
-        let (server, account) = (server(&request)?, Account::for_request(&request)?);
+        let server = server(&request)?;
+        let account = Account::for_request(&request)?;
         for login in account.logins() {
             server.remove_account(&login, POLICY).await?;
         }
+
         let bucket = name(&request, &account);
         let objects = server.open(&bucket, server.key())?;
-        let found = objects.list(None).map_ok(|object| object.location);
-        let mut removed = objects.delete_stream(found.boxed());
-        while let Some(removed) = removed.next().await {
-            match removed {
+        let locations = objects.list(None).map_ok(|object| object.location);
+        let mut deletions = objects.delete_stream(locations.boxed());
+        while let Some(result) = deletions.next().await {
+            match result {
                 Ok(_) | Err(object_store::Error::NotFound { .. }) => {}
                 Err(error) => return Err(io::Error::other(error)),
             }
         }
+
         server.remove_bucket(&bucket).await
     }
 
     async fn retire(&self, request: ServiceRequest) -> io::Result<()> {
-        let (server, account) = (server(&request)?, Account::for_request(&request)?);
+        let server = server(&request)?;
+        let account = Account::for_request(&request)?;
         for login in account.stale_logins() {
             server.remove_account(&login, POLICY).await?;
         }
@@ -121,24 +130,26 @@ fn name(request: &ServiceRequest, account: &Account) -> String {
 
 /// Manifests from 2013 may name a region, which must be that of the server.
 fn check_region(request: &ServiceRequest, server: &Server) -> io::Result<()> {
-    let wanted = request.service.parameters.reveal().get("region");
-    let wanted = wanted.and_then(Value::as_str).unwrap_or_default();
+    let wanted = request.service.parameters.reveal().get("region").and_then(Value::as_str).unwrap_or_default();
     if wanted.is_empty() || wanted == server.region {
         return Ok(());
     }
-    let (plugin, region) = (&request.service.plugin, &server.region);
+
+    let plugin = &request.service.plugin;
+    let region = &server.region;
     Err(io::Error::other(format!(
-        "its manifest requires the region {wanted}, but `{plugin}` is in {region}: an administrator can offer another server under a different name"
+        "its manifest requires the region {wanted}, but `{plugin}` is in {region}: \
+         an administrator can offer another server under a different name"
     )))
 }
 
 /// All rights, except for those with which the bucket could not be deleted together with its application.
 fn policy(bucket: &str) -> String {
-    let all = [bucket.to_owned(), format!("{bucket}/*")];
+    let resources = [bucket.to_owned(), format!("{bucket}/*")];
     let policy = json!({
         "Version": "2012-10-17",
         "Statement": [
-            { "Effect": "Allow", "Action": "s3:*", "Resource": all },
+            { "Effect": "Allow", "Action": "s3:*", "Resource": resources },
             { "Effect": "Deny", "Action": ["s3:DeleteBucket", "s3:PutBucketVersioning"], "Resource": bucket },
         ],
     });

@@ -13,7 +13,7 @@ use super::{provider, request_for};
 use crate::context::ClusterContext;
 use crate::duties::runner::AttemptOutcome;
 
-/// The pauses between attempts, which become long, because this is not urgent.
+/// The delays between attempts. They become long, because cleanups are not urgent.
 pub(super) const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(60));
 
 impl ServiceDuty {
@@ -23,11 +23,14 @@ impl ServiceDuty {
         if !is_wanted {
             return AttemptOutcome::Done;
         }
-        let (application, service) = (&cleanup.name, &cleanup.service.name);
+
+        let application = &cleanup.name;
+        let service = &cleanup.service.name;
         if let Err(error) = self.clean_up_once(cleanup).await {
             tracing::info!(%application, %service, %error, "could not clean up a service: trying again");
             return AttemptOutcome::RetryAfter(backoff.next_wait());
         }
+
         let command = Command::RecordCleanup(RecordCleanup {
             application: cleanup.application,
             service: service.clone(),
@@ -37,6 +40,7 @@ impl ServiceDuty {
             tracing::debug!(%error, "could not record a cleanup: trying again");
             return AttemptOutcome::RetryAfter(backoff.next_wait());
         }
+
         AttemptOutcome::Done
     }
 
@@ -44,21 +48,25 @@ impl ServiceDuty {
         let ClusterContext { replica, sealer, .. } = &self.context;
         let service = &cleanup.service;
         let source = replica.read(|state| state.source_of(cleanup.application, service));
-        let is_removed = cleanup.task == CleanupKind::Remove;
-        if is_removed && matches!(source, Source::Own(_)) {
+        let is_removal = cleanup.task == CleanupKind::Remove;
+        if is_removal && matches!(source, Source::Own(_)) {
             let managed = ManagedService { replica, sealer, owner: cleanup.application, service };
             return managed.remove(&self.proposer).await;
         }
+
         let application = replica.read(|state| state.applications().get(&cleanup.application).cloned());
-        let has_none = matches!(source, Source::Gone | Source::Borrowed(_));
-        let Some(application) = application.filter(|_| !has_none) else {
+        let has_no_data = matches!(source, Source::Gone | Source::Borrowed(_));
+        if has_no_data {
             return Ok(());
-        };
+        }
+        let Some(application) = application else { return Ok(()) };
+
         let request = request_for(&application, service, &self.context)?;
         let provider = provider(&request)?;
-        match is_removed {
-            true => with_timeout(provider.remove(request)).await,
-            false => with_timeout(provider.retire(request)).await,
+        if is_removal {
+            with_timeout(provider.remove(request)).await
+        } else {
+            with_timeout(provider.retire(request)).await
         }
     }
 }

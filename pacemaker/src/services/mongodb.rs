@@ -16,7 +16,7 @@ use super::account::Account;
 use super::{CreateResult, Provider, ServiceRequest};
 
 /// A series with long-term support. A server keeps the image that it has pulled, but backups are its files: before
-/// changing this, check that the new series opens them.
+/// changing the image, check that the new series opens them.
 const IMAGE: &str = "mongo:8.0";
 
 /// The command that opens a shell beside the server. The password stays out of its arguments.

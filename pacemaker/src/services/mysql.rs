@@ -37,9 +37,11 @@ impl Provider for Mysql {
 
     async fn create(&self, request: ServiceRequest) -> CreateResult {
         let account = Account::for_request(&request)?;
-        let (name, login) = (&account.name, &account.login);
+        let name = &account.name;
+        let login = &account.login;
         let grant = format!("GRANT ALL PRIVILEGES ON `{}`.* TO '{login}'@'%'", pattern(name));
         let statements = admission(&account).into_iter().chain([creation(name), grant]);
+
         run(connect(&request).await?, statements).await?;
         Ok(account.credentials("mysql", "mysql"))
     }
@@ -53,6 +55,7 @@ impl Provider for Mysql {
         let mut connection = connect(&request).await?;
         let databases = beside::databases(&mut connection).await?;
         connection.disconnect().await.map_err(io_error)?;
+
         if request.is_managed && !databases.iter().any(|name| name == "mysql") {
             return Err(io::Error::other("the server's files are gone"));
         }
@@ -62,35 +65,39 @@ impl Provider for Mysql {
     async fn has_unwatched_statement(&self, request: ServiceRequest) -> io::Result<bool> {
         let query = "SELECT 1 FROM information_schema.processlist WHERE command IN ('Query', 'Execute') AND time >= 1";
         let mut connection = connect(&request).await?;
-        let found: Option<u8> = connection.query_first(query).await.map_err(io_error)?;
+        let row: Option<u8> = connection.query_first(query).await.map_err(io_error)?;
         connection.disconnect().await.map_err(io_error)?;
-        Ok(found.is_some())
+        Ok(row.is_some())
     }
 
     async fn remove(&self, request: ServiceRequest) -> io::Result<()> {
         let account = Account::for_request(&request)?;
         let mut connection = connect(&request).await?;
         beside::discard_all(&mut connection, &account).await?;
-        let database = format!("DROP DATABASE IF EXISTS `{}`", account.name);
-        let logins = account.logins().map(|login| format!("DROP USER IF EXISTS '{login}'@'%'"));
-        let statements = [database].into_iter().chain(logins);
-        run(connection, statements).await
+
+        let drop_database = format!("DROP DATABASE IF EXISTS `{}`", account.name);
+        let drop_users = account.logins().map(|login| format!("DROP USER IF EXISTS '{login}'@'%'"));
+        run(connection, [drop_database].into_iter().chain(drop_users)).await
     }
 
     async fn retire(&self, request: ServiceRequest) -> io::Result<()> {
         let account = Account::for_request(&request)?;
         let mut connection = connect(&request).await?;
+
         for login in account.stale_logins() {
-            let known = "SELECT 1 FROM mysql.user WHERE user = ?";
-            let known: Option<u8> = connection.exec_first(known, (&login,)).await.map_err(io_error)?;
-            if known.is_none() {
+            let query = "SELECT 1 FROM mysql.user WHERE user = ?";
+            let user: Option<u8> = connection.exec_first(query, (&login,)).await.map_err(io_error)?;
+            if user.is_none() {
                 continue;
             }
-            // Not deleted, because views and triggers that it has created run in its name.
+
+            // The user is locked instead of deleted, because the views and triggers that it has created run in its
+            // name.
             let lock = format!("ALTER USER '{login}'@'%' ACCOUNT LOCK");
             connection.query_drop(lock).await.map_err(io_error)?;
             end_sessions(&mut connection, &login, "%").await?;
         }
+
         connection.disconnect().await.map_err(io_error)
     }
 
@@ -107,6 +114,7 @@ impl Provider for Mysql {
         let query = "SELECT NOT EXISTS (SELECT 1 FROM information_schema.tables WHERE table_schema = ?) \
             AND NOT EXISTS (SELECT 1 FROM information_schema.processlist WHERE db = ?)";
         let Account { name, .. } = Account::for_request(&request)?;
+
         let mut connection = connect(&request).await?;
         let is_unused = connection.exec_first(query, (&name, &name)).await.map_err(io_error)?;
         connection.disconnect().await.map_err(io_error)?;
@@ -116,14 +124,15 @@ impl Provider for Mysql {
     async fn activity(&self, request: ServiceRequest) -> io::Result<DatabaseActivity> {
         let account = Account::for_request(&request)?;
         let mut connection = connect(&request).await?;
-        let totals = connection.exec_first(CONNECTIONS, (&account.name,)).await;
-        let (connections, limit): (u64, u64) = totals.map_err(io_error)?.unwrap_or_default();
+
+        let (connections, limit): (u64, u64) =
+            connection.exec_first(CONNECTIONS, (&account.name,)).await.map_err(io_error)?.unwrap_or_default();
         let mut rows: Vec<(Vec<u8>, u64, u64)> = Vec::new();
         if request.is_managed {
-            let logged = connection.exec(COSTS, (&account.name,)).await;
-            rows = logged.map_err(io_error)?;
+            rows = connection.exec(COSTS, (&account.name,)).await.map_err(io_error)?;
         }
         connection.disconnect().await.map_err(io_error)?;
+
         let queries = rows.into_iter().map(|(text, calls, total)| QueryCost {
             query: abbreviate(&String::from_utf8_lossy(&text)),
             calls,
@@ -161,16 +170,19 @@ impl Provider for Mysql {
         let mut connection = connect(&request).await?;
         let version: Option<String> = connection.query_first("SELECT VERSION()").await.map_err(io_error)?;
         let grants: Vec<String> = connection.query("SHOW GRANTS").await.map_err(io_error)?;
+        connection.disconnect().await.map_err(io_error)?;
+
         let is_sufficient = |grant: &String| {
             let is_global = grant.contains("ON *.*");
-            let has_all = grant.contains("ALL PRIVILEGES") || grant.contains("CREATE USER");
-            is_global && has_all && grant.contains("GRANT OPTION")
+            let can_create_users = grant.contains("ALL PRIVILEGES") || grant.contains("CREATE USER");
+            is_global && can_create_users && grant.contains("GRANT OPTION")
         };
-        connection.disconnect().await.map_err(io_error)?;
         if !grants.iter().any(is_sufficient) {
-            let reason = "the account may not create databases and users for others: GRANT ALL PRIVILEGES ON *.* TO … WITH GRANT OPTION";
+            let reason = "the account may not create databases and users for others: \
+                 GRANT ALL PRIVILEGES ON *.* TO … WITH GRANT OPTION";
             return Err(io::Error::new(io::ErrorKind::PermissionDenied, reason));
         }
+
         Ok(version.unwrap_or_default())
     }
 }
@@ -182,8 +194,9 @@ async fn connect(request: &ServiceRequest) -> io::Result<Conn> {
         .tcp_port(offer.port)
         .user(Some(offer.username.clone()))
         .pass(Some(request.administrators_password()?.reveal().to_owned()))
-        // The socket may be that of another machine.
+        // The server's Unix socket may be on another machine.
         .prefer_socket(false);
+
     let unreachable = |error| io::Error::new(io::ErrorKind::NotConnected, io_error(error));
     await_greeting(offer, Conn::new(options)).await?.map_err(unreachable)
 }
@@ -218,7 +231,7 @@ async fn size(connection: &mut Conn, database: &str) -> io::Result<Option<u64>> 
     connection.exec_first(query, (database,)).await.map_err(io_error)
 }
 
-/// In a grant, `_` matches any character.
+/// Escapes the name of a database for a grant, in which `_` matches any character.
 fn pattern(database: &str) -> String {
     database.replace('_', "\\_")
 }
@@ -226,11 +239,11 @@ fn pattern(database: &str) -> String {
 /// Gives all of an application's accounts full rights to a database, even those that can no longer log in, because
 /// views and triggers run in their names.
 async fn grant(connection: &mut Conn, account: &Account, database: &str) -> io::Result<()> {
-    let known = "SELECT user FROM mysql.user WHERE host = '%' AND user IN (?, ?, ?)";
+    let query = "SELECT user FROM mysql.user WHERE host = '%' AND user IN (?, ?, ?)";
     let [first, second, third] = account.logins();
-    let known = connection.exec(known, (first, second, third)).await;
-    let known: Vec<String> = known.map_err(io_error)?;
-    for login in known {
+    let existing_logins: Vec<String> = connection.exec(query, (first, second, third)).await.map_err(io_error)?;
+
+    for login in existing_logins {
         let pattern = pattern(database);
         let grant = format!("GRANT ALL PRIVILEGES ON `{pattern}`.* TO '{login}'@'%'");
         connection.query_drop(grant).await.map_err(io_error)?;
@@ -238,13 +251,14 @@ async fn grant(connection: &mut Conn, account: &Account, database: &str) -> io::
     Ok(())
 }
 
-/// Revokes these rights, and ends the sessions that use the database, which would keep them.
+/// Revokes the rights that [`grant`] gave, and ends the sessions that use the database, which would keep these rights.
 async fn revoke(connection: &mut Conn, account: &Account, database: &str) -> io::Result<()> {
     let pattern = pattern(database);
-    let granted = "SELECT user FROM mysql.db WHERE host = '%' AND db = ?";
-    let granted: Vec<String> = connection.exec(granted, (&pattern,)).await.map_err(io_error)?;
+    let query = "SELECT user FROM mysql.db WHERE host = '%' AND db = ?";
+    let granted_logins: Vec<String> = connection.exec(query, (&pattern,)).await.map_err(io_error)?;
+
     for login in account.logins() {
-        if granted.contains(&login) {
+        if granted_logins.contains(&login) {
             let revoke = format!("REVOKE ALL PRIVILEGES ON `{pattern}`.* FROM '{login}'@'%'");
             connection.query_drop(revoke).await.map_err(io_error)?;
         }
@@ -255,15 +269,15 @@ async fn revoke(connection: &mut Conn, account: &Account, database: &str) -> io:
 
 /// Ends an account's sessions in the databases that match a pattern.
 async fn end_sessions(connection: &mut Conn, login: &str, pattern: &str) -> io::Result<()> {
-    let of = "SELECT id FROM information_schema.processlist WHERE user = ? AND COALESCE(db, '') LIKE ?";
-    let open: Vec<u64> = connection.exec(of, (login, pattern)).await.map_err(io_error)?;
-    for id in open {
-        // The session may have ended already.
-        let ended = connection.query_drop(format!("KILL {id}")).await;
-        ended.or_else(|error| match error {
-            mysql_async::Error::Server(_) => Ok(()),
-            error => Err(io_error(error)),
-        })?;
+    let query = "SELECT id FROM information_schema.processlist WHERE user = ? AND COALESCE(db, '') LIKE ?";
+    let sessions: Vec<u64> = connection.exec(query, (login, pattern)).await.map_err(io_error)?;
+
+    for id in sessions {
+        match connection.query_drop(format!("KILL {id}")).await {
+            // The session may have ended already.
+            Ok(()) | Err(mysql_async::Error::Server(_)) => {}
+            Err(error) => return Err(io_error(error)),
+        }
     }
     Ok(())
 }

@@ -16,8 +16,7 @@ impl Provider for Parameters {
     }
 
     async fn create(&self, request: ServiceRequest) -> CreateResult {
-        let parameters = request.service.parameters.reveal().clone();
-        Ok(parameters.into_iter().collect())
+        Ok(request.service.parameters.reveal().clone().into_iter().collect())
     }
 
     async fn remove(&self, _: ServiceRequest) -> io::Result<()> {

@@ -33,11 +33,13 @@ impl Provider for Postgres {
         let account = Account::for_request(&request)?;
         let client = connect(&request).await?;
         admit(&client, &account).await.map_err(|error| io_error(&error))?;
+
         let is_new = ensure_database(&client, &account.name).await.map_err(|error| io_error(&error))?;
         if is_new && request.is_managed {
             let marker = format!("SELECT {}", wal::marker(&account.name));
             client.batch_execute(&marker).await.map_err(|error| io_error(&error))?;
         }
+
         extensions::create(&request, &account.name).await?;
         Ok(account.credentials("pgsql", "postgres"))
     }
@@ -56,11 +58,11 @@ impl Provider for Postgres {
         let account = Account::for_request(&request)?;
         let client = connect(&request).await?;
         beside::discard_all(&client, &account).await?;
-        // There may still be clients.
-        let database = format!("DROP DATABASE IF EXISTS \"{}\" WITH (FORCE)", account.name);
-        let logins = account.logins().into_iter().rev();
-        let logins = logins.map(|login| format!("DROP ROLE IF EXISTS \"{login}\""));
-        for statement in [database].into_iter().chain(logins) {
+
+        // `FORCE`, because clients may still be connected.
+        let drop_database = format!("DROP DATABASE IF EXISTS \"{}\" WITH (FORCE)", account.name);
+        let drop_roles = account.logins().into_iter().rev().map(|login| format!("DROP ROLE IF EXISTS \"{login}\""));
+        for statement in [drop_database].into_iter().chain(drop_roles) {
             client.batch_execute(&statement).await.map_err(|error| io_error(&error))?;
         }
         Ok(())
@@ -69,14 +71,15 @@ impl Provider for Postgres {
     async fn retire(&self, request: ServiceRequest) -> io::Result<()> {
         let account = Account::for_request(&request)?;
         let client = connect(&request).await?;
+
         let retire = async {
             for login in account.stale_logins() {
                 if !has_role(&client, &login).await? {
                     continue;
                 }
                 client.batch_execute(&format!("ALTER ROLE \"{login}\" NOLOGIN")).await?;
-                let end = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = $1";
-                client.execute(end, &[&login]).await?;
+                let end_sessions = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = $1";
+                client.execute(end_sessions, &[&login]).await?;
             }
             Ok(())
         };
@@ -110,13 +113,13 @@ impl Provider for Postgres {
 
     async fn check(&self, request: ServiceRequest) -> CheckResult {
         let client = connect(&request).await?;
-        let query = client.query_one(
-            "SELECT current_setting('server_version'), rolsuper OR (rolcreatedb AND rolcreaterole) \
-                 FROM pg_roles WHERE rolname = current_user",
-            &[],
-        );
-        let row = query.await.map_err(|error| io_error(&error))?;
-        if !row.get::<_, bool>(1) {
+
+        let query = "SELECT current_setting('server_version'), rolsuper OR (rolcreatedb AND rolcreaterole) \
+             FROM pg_roles WHERE rolname = current_user";
+        let row = client.query_one(query, &[]).await.map_err(|error| io_error(&error))?;
+
+        let can_create: bool = row.get(1);
+        if !can_create {
             let reason = "the account may not create databases and roles: ALTER ROLE … CREATEDB CREATEROLE";
             return Err(io::Error::new(io::ErrorKind::PermissionDenied, reason));
         }
@@ -137,10 +140,11 @@ async fn connect_to(database: &str, request: &ServiceRequest) -> io::Result<Clie
         .user(&offer.username)
         .password(request.administrators_password()?.reveal())
         .dbname(database)
-        // If an application has created functions with the same names, they must not run with the administrator's
-        // rights.
+        // If an application has created functions with the names of built-in functions, they must not run with the
+        // administrator's rights.
         .options("-c search_path=pg_catalog")
         .application_name("paasmaker");
+
     let connected = await_greeting(offer, config.connect(NoTls)).await?;
     let unreachable = |error: tokio_postgres::Error| {
         // A server that is recovering or full only needs time.
@@ -149,6 +153,7 @@ async fn connect_to(database: &str, request: &ServiceRequest) -> io::Result<Clie
         io::Error::new(kind, io_error(&error))
     };
     let (client, connection) = connected.map_err(unreachable)?;
+
     // This task ends when the client is dropped.
     host::spawn(async move {
         if let Err(error) = connection.await {
@@ -166,13 +171,14 @@ async fn admit(client: &Client, account: &Account) -> Result<(), tokio_postgres:
     // Hashed, because the statement may appear in the server's log, and in ours.
     let password = scram_sha_256(password.reveal().as_bytes());
     let limit = account.connections.map_or_else(|| "-1".to_owned(), |count| count.to_string());
+
     let has_owner = has_role(client, name).await?;
     if name != login {
         if !has_owner {
             client.batch_execute(&format!("CREATE ROLE \"{name}\"")).await?;
         }
         let verb = if has_role(client, login).await? { "ALTER" } else { "CREATE" };
-        // Everything that it creates belongs to the owner.
+        // Everything that the login creates belongs to the owner.
         let statements = format!(
             "{verb} ROLE \"{login}\" LOGIN PASSWORD '{password}' CONNECTION LIMIT {limit}; \
              GRANT \"{name}\" TO \"{login}\"; ALTER ROLE \"{login}\" SET role = '{name}'; \
@@ -184,61 +190,64 @@ async fn admit(client: &Client, account: &Account) -> Result<(), tokio_postgres:
         let statement = format!("{verb} ROLE \"{name}\" LOGIN PASSWORD '{password}' CONNECTION LIMIT {limit}");
         client.batch_execute(&statement).await?;
     }
-    // Otherwise, the statement of a killed process keeps its locks, and commits later. Not every server can do this.
+
+    // Without this check, the statement of a killed process keeps its locks, and commits later. Not every server
+    // supports the setting.
     client
         .batch_execute(&format!(
             "DO $$ BEGIN ALTER ROLE \"{login}\" SET client_connection_check_interval = '1s'; \
-         EXCEPTION WHEN undefined_object OR invalid_parameter_value THEN NULL; END $$"
+             EXCEPTION WHEN undefined_object OR invalid_parameter_value THEN NULL; END $$"
         ))
         .await
 }
 
-/// False also if a drop was interrupted, which leaves a limit of -2.
+/// True if the database exists and is usable. An interrupted `DROP DATABASE` leaves a connection limit of -2.
 async fn has_database(client: &Client, name: &str) -> io::Result<bool> {
-    let usable = "SELECT FROM pg_database WHERE datname = $1 AND datconnlimit <> -2";
-    let row = client.query_opt(usable, &[&name]).await;
-    Ok(row.map_err(|error| io_error(&error))?.is_some())
+    let query = "SELECT FROM pg_database WHERE datname = $1 AND datconnlimit <> -2";
+    let row = client.query_opt(query, &[&name]).await.map_err(|error| io_error(&error))?;
+    Ok(row.is_some())
 }
 
 /// Creates the live database unless it exists. Returns true if it is new.
 async fn ensure_database(client: &Client, name: &str) -> Result<bool, tokio_postgres::Error> {
-    let known = "SELECT 1 FROM pg_database WHERE datname = $1";
-    if client.query_opt(known, &[&name]).await?.is_some() {
-        return revoke_public(client, name).await.map(|()| false);
+    let query = "SELECT 1 FROM pg_database WHERE datname = $1";
+    if client.query_opt(query, &[&name]).await?.is_some() {
+        revoke_public(client, name).await?;
+        return Ok(false);
     }
+
     join_role(client, name).await?;
-    create_database(client, name, &format!("OWNER \"{name}\"")).await.map(|()| true)
+    create_database(client, name, &format!("OWNER \"{name}\"")).await?;
+    Ok(true)
 }
 
-/// An account that is not a superuser can only give away what it could have itself.
+/// Makes the administrator a member of a role. An account that is not a superuser can only give a database to a role
+/// that it is a member of.
 async fn join_role(client: &Client, role: &str) -> Result<(), tokio_postgres::Error> {
     client.batch_execute(&format!("GRANT \"{role}\" TO CURRENT_USER")).await
 }
 
 async fn create_database(client: &Client, name: &str, options: &str) -> Result<(), tokio_postgres::Error> {
-    let create = format!(
-        // The default template may have been changed.
-        "CREATE DATABASE \"{name}\" {options} TEMPLATE template0 ENCODING 'UTF8'"
-    );
+    // `template0`, because the default template may have been changed.
+    let create = format!("CREATE DATABASE \"{name}\" {options} TEMPLATE template0 ENCODING 'UTF8'");
     client.batch_execute(&create).await?;
     revoke_public(client, name).await
 }
 
 async fn revoke_public(client: &Client, name: &str) -> Result<(), tokio_postgres::Error> {
-    let others = format!("REVOKE ALL ON DATABASE \"{name}\" FROM PUBLIC");
-    client.batch_execute(&others).await
+    let revoke = format!("REVOKE ALL ON DATABASE \"{name}\" FROM PUBLIC");
+    client.batch_execute(&revoke).await
 }
 
 async fn size(client: &Client, database: &str) -> io::Result<Option<u64>> {
     let query = "SELECT coalesce(pg_database_size(datname), 0) FROM pg_database WHERE datname = $1";
-    let row = client.query_opt(query, &[&database]).await;
-    let row = row.map_err(|error| io_error(&error))?;
+    let row = client.query_opt(query, &[&database]).await.map_err(|error| io_error(&error))?;
     Ok(row.and_then(|row| u64::try_from(row.get::<_, i64>(0)).ok()))
 }
 
 async fn has_role(client: &Client, name: &str) -> Result<bool, tokio_postgres::Error> {
-    let known = "SELECT 1 FROM pg_roles WHERE rolname = $1";
-    Ok(client.query_opt(known, &[&name]).await?.is_some())
+    let query = "SELECT 1 FROM pg_roles WHERE rolname = $1";
+    Ok(client.query_opt(query, &[&name]).await?.is_some())
 }
 
 /// The server's own message, which the library hides behind its error.

@@ -30,14 +30,16 @@ impl Provider for Program {
     async fn create(&self, request: ServiceRequest) -> CreateResult {
         invoke(&request, "create").await?;
         let output = invoke(&request, "bind").await?;
+
         // The error does not quote the output, which may contain secrets.
-        let output = serde_json::from_slice::<Map<String, Value>>(&output).ok();
         let is_scalar = |value: &Value| !value.is_object() && !value.is_array();
-        let output = output.filter(|output| output.values().all(is_scalar));
-        output.ok_or_else(|| {
-            let reason = "its output for `bind` is not a JSON object of texts and numbers";
-            io::Error::new(io::ErrorKind::InvalidData, reason)
-        })
+        match serde_json::from_slice::<Map<String, Value>>(&output) {
+            Ok(credentials) if credentials.values().all(is_scalar) => Ok(credentials),
+            _ => {
+                let reason = "its output for `bind` is not a JSON object of texts and numbers";
+                Err(io::Error::new(io::ErrorKind::InvalidData, reason))
+            }
+        }
     }
 
     async fn remove(&self, request: ServiceRequest) -> io::Result<()> {
@@ -46,17 +48,17 @@ impl Provider for Program {
 
     async fn check(&self, request: ServiceRequest) -> CheckResult {
         let program = program(&request);
-        let mode = tokio::fs::metadata(&program).await;
-        let mode = mode.map(|metadata| metadata.permissions().mode());
-        match mode {
-            Ok(mode) if mode & 0o111 != 0 => Ok(program.display().to_string()),
-            Ok(_) => Err(io::Error::other("its program is not executable: run chmod +x")),
-            Err(error) => Err(spawn_error(&program, &error)),
+        let metadata = tokio::fs::metadata(&program).await.map_err(|error| spawn_error(&program, &error))?;
+        let is_executable = metadata.permissions().mode() & 0o111 != 0;
+        if !is_executable {
+            return Err(io::Error::other("its program is not executable: run chmod +x"));
         }
+
+        Ok(program.display().to_string())
     }
 }
 
-/// The names of offers contain no slashes.
+/// The path of the program. It is inside the directory of programs, because the names of offers contain no slashes.
 fn program(request: &ServiceRequest) -> PathBuf {
     request.programs.join(request.service.plugin.as_str())
 }

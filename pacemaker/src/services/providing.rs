@@ -29,10 +29,10 @@ use crate::context::ClusterContext;
 use crate::duties::runner::{AttemptOutcome, Duty};
 use crate::storage::blobs::JobLogs;
 
-/// The pause between two attempts at what a job waits for.
+/// The delay between two attempts at what a job waits for.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// Credentials that are not secret. Others may come from an administrator's program, so they could be.
+/// Credentials that are not secret. Any other credential may come from an administrator's program, so it may be secret.
 const OPEN: [&str; 9] =
     ["protocol", "hostname", "port", "database", "username", "prefix", "provider", "bucket", "region"];
 
@@ -40,10 +40,10 @@ const OPEN: [&str; 9] =
 #[derive(Clone, Debug)]
 pub(crate) struct ServiceDuty {
     pub(super) context: ClusterContext,
-    /// Users who wait for a job can read the reason here.
+    /// Users who wait for a job can read here why it waits.
     logs: JobLogs,
     pub(super) proposer: TermProposer,
-    /// Changes of the state have been handled up to here.
+    /// Changes of the state have been handled up to this generation.
     handled: Generation,
 }
 
@@ -59,7 +59,7 @@ pub(crate) enum ServiceTaskKey {
 pub(crate) enum ServiceTask {
     /// Create or delete what a job waits for.
     Job(ServiceWork, LoggedProgress),
-    /// Remove a service or its old passwords. Remembers the pauses between attempts.
+    /// Remove a service or its old passwords. Remembers the delays between attempts.
     Cleanup(ServiceCleanup, Backoff),
     /// Give an application the new addresses of its servers.
     Renewal(ApplicationId),
@@ -73,7 +73,7 @@ type Offsets = BTreeMap<JobId, u64>;
 pub(crate) struct LoggedProgress {
     /// The last reason for waiting; none before the first attempt.
     reason: Option<String>,
-    /// The jobs that start its new servers, with the bytes that were copied from their logs.
+    /// The jobs that start new servers for the waiting job, with the bytes that were copied from their logs.
     copied: Offsets,
 }
 
@@ -89,22 +89,28 @@ impl Duty for ServiceDuty {
 
     fn due(&mut self, state: &State) -> Vec<(ServiceTaskKey, ServiceTask)> {
         let handled = std::mem::replace(&mut self.handled, state.applied());
-        let renewals = state.maybe_outdated(handled).into_iter();
-        let renewals = renewals.map(|one| (ServiceTaskKey::Renewal(one), ServiceTask::Renewal(one)));
-        let cleanups = state.cleanups(handled).into_iter().map(|one| {
-            let service = one.service.name.clone();
-            let key = ServiceTaskKey::Cleanup(one.application, service, one.task);
-            (key, ServiceTask::Cleanup(one, BACKOFF))
+
+        let renewals = state
+            .outdated_since(handled)
+            .into_iter()
+            .map(|application| (ServiceTaskKey::Renewal(application), ServiceTask::Renewal(application)));
+        let cleanups = state.cleanups(handled).into_iter().map(|cleanup| {
+            let service = cleanup.service.name.clone();
+            let key = ServiceTaskKey::Cleanup(cleanup.application, service, cleanup.task);
+            (key, ServiceTask::Cleanup(cleanup, BACKOFF))
         });
-        let jobs = state.service_work(handled).into_iter();
-        let jobs = jobs.map(|work| (ServiceTaskKey::Job(work.job), ServiceTask::Job(work, LoggedProgress::default())));
+        let jobs = state
+            .service_work(handled)
+            .into_iter()
+            .map(|work| (ServiceTaskKey::Job(work.job), ServiceTask::Job(work, LoggedProgress::default())));
+
         renewals.chain(cleanups).chain(jobs).collect()
     }
 
     async fn attempt(&self, task: &mut ServiceTask) -> AttemptOutcome {
         match task {
-            ServiceTask::Job(work, logged) => self.finish(work, logged).await,
-            ServiceTask::Cleanup(cleanup, delays) => self.clean_up(cleanup, delays).await,
+            ServiceTask::Job(work, logged) => self.complete_job(work, logged).await,
+            ServiceTask::Cleanup(cleanup, backoff) => self.clean_up(cleanup, backoff).await,
             ServiceTask::Renewal(application) => self.renew(*application).await,
         }
     }
@@ -121,36 +127,39 @@ impl ServiceDuty {
     }
 
     /// Creates or deletes a job's services, and records it.
-    async fn finish(&self, work: &ServiceWork, logged: &mut LoggedProgress) -> AttemptOutcome {
+    async fn complete_job(&self, work: &ServiceWork, logged: &mut LoggedProgress) -> AttemptOutcome {
         let job = work.job;
         if logged.reason.is_none() && work.goal == ServiceGoal::Present {
             self.report_unused(work).await;
             self.report_overridden(work).await;
             self.report_no_standby(work).await;
         }
-        let reported = logged.reason.get_or_insert_default();
+
+        let logged_reason = logged.reason.get_or_insert_default();
         let has_ended = |state: &State| (!state.waits_for_services(job)).then_some(());
         let result = tokio::select! {
             biased;
-            // An aborted job's work must not undo what a later one has done.
+            // An aborted job's work must not undo what a later job has done.
             () = self.context.replica.wait_for(has_ended) => return AttemptOutcome::Done,
             result = self.execute(work) => result,
         };
         if let Err(error) = self.copy_server_logs(work, &mut logged.copied).await {
             tracing::warn!(%job, %error, "could not show the progress of a new server");
         }
+
         let credentials = match result {
             Ok(credentials) => credentials,
             Err(error) => {
                 let message = error.to_string();
-                if message != *reported {
+                if message != *logged_reason {
                     tracing::info!(%job, %error, "could not prepare the services of an application: trying again");
                     self.logs.add_line(job, &format!("waiting: {message}\n")).await;
-                    *reported = message;
+                    *logged_reason = message;
                 }
                 return AttemptOutcome::RetryAfter(RETRY_DELAY);
             }
         };
+
         for line in unknown_credentials(work, &credentials) {
             self.logs.add_line(job, &line).await;
         }
@@ -172,16 +181,18 @@ impl ServiceDuty {
     async fn copy_server_logs(&self, work: &ServiceWork, copied: &mut Offsets) -> io::Result<()> {
         self.context.read(|state| {
             let find = |id: &ApplicationId| state.applications().get(id);
-            let owner = find(&work.application).into_iter();
-            let servers = owner.flat_map(|owner| owner.servers.values());
-            for server in servers.filter_map(find) {
-                if let (None, Some(job)) = (server.current, server.job) {
+            let servers = find(&work.application).into_iter().flat_map(|owner| owner.servers.values()).filter_map(find);
+            for server in servers {
+                if server.current.is_none()
+                    && let Some(job) = server.job
+                {
                     copied.entry(job).or_default();
                 }
             }
         });
+
         for (job, offset) in copied {
-            let (chunk, _) = self.logs.read(*job, *offset).await?;
+            let chunk = self.logs.read(*job, *offset).await?;
             if let Some(end) = chunk.bytes.iter().rposition(|byte| *byte == b'\n') {
                 let lines = String::from_utf8_lossy(&chunk.bytes[..=end]);
                 self.logs.add_line(work.job, &lines).await;
@@ -194,17 +205,25 @@ impl ServiceDuty {
     /// Reports which services a deployment no longer uses, because a name may have been mistyped.
     async fn report_unused(&self, work: &ServiceWork) {
         let unused: Vec<String> = self.context.read(|state| {
-            let application = state.applications().get(&work.application);
-            let before = application.and_then(Application::current_version);
-            let before = before.into_iter().flat_map(|version| &version.spec.services);
-            let is_unused =
-                |service: &&ServiceSpec| service.has_data() && work.services.iter().all(|one| one.name != service.name);
-            before.filter(is_unused).map(|service| service.name.to_string()).collect()
+            let is_unused = |service: &&ServiceSpec| {
+                service.has_data() && work.services.iter().all(|wanted| wanted.name != service.name)
+            };
+            state
+                .applications()
+                .get(&work.application)
+                .and_then(Application::current_version)
+                .into_iter()
+                .flat_map(|version| &version.spec.services)
+                .filter(is_unused)
+                .map(|service| service.name.to_string())
+                .collect()
         });
+
         for name in unused {
             let application = &work.name;
             let line = format!(
-                "notice: the manifest no longer has service `{name}`; its data is kept until `pm service delete {application} {name}`\n"
+                "notice: the manifest no longer has service `{name}`; \
+                 its data is kept until `pm service delete {application} {name}`\n"
             );
             self.logs.add_line(work.job, &line).await;
         }
@@ -215,14 +234,14 @@ impl ServiceDuty {
     async fn report_overridden(&self, work: &ServiceWork) {
         let warnings = self.context.read(|state| {
             let application = state.applications().get(&work.application)?;
-            let before = application.current_version();
-            let before = before.map_or(&[][..], |version| &version.spec.services);
+            let current_services = application.current_version().map_or(&[][..], |version| &version.spec.services);
             let newest = application.versions.values().next_back()?;
             let settings = newest.settings.all.keys();
             let mut overrides = state.overrides(application, Some(newest), settings);
-            overrides.retain(|_, service| before.iter().all(|one| one.name != *service));
+            overrides.retain(|_, service| current_services.iter().all(|current| current.name != *service));
             Some(describe_overrides(&overrides, work.name.as_str()))
         });
+
         for warning in warnings.unwrap_or_default() {
             self.logs.add_line(work.job, &format!("notice: {warning}\n")).await;
         }
@@ -234,7 +253,8 @@ impl ServiceDuty {
             let source = self.context.read(|state| state.source_of(work.application, service));
             if !matches!(source, Source::Own(_)) && !service.is_directory() {
                 let line = format!(
-                    "notice: service `{}` gets no standby, because it is on an administrator's server; only managed servers have one\n",
+                    "notice: service `{}` gets no standby, because it is on an administrator's server; \
+                     only managed servers have one\n",
                     service.name
                 );
                 self.logs.add_line(work.job, &line).await;
@@ -243,59 +263,65 @@ impl ServiceDuty {
     }
 
     async fn execute(&self, work: &ServiceWork) -> io::Result<ServiceCredentials> {
-        let (replica, sealer) = (&self.context.replica, &self.context.sealer);
+        let replica = &self.context.replica;
+        let sealer = &self.context.sealer;
         let mut credentials = ServiceCredentials::new();
         for service in &work.services {
-            let named = |error: io::Error| io::Error::new(error.kind(), format!("service `{}`: {error}", service.name));
+            let name_service =
+                |error: io::Error| io::Error::new(error.kind(), format!("service `{}`: {error}", service.name));
             let managed = ManagedService { replica, sealer, owner: work.application, service };
             // An administrator may have corrected the offer in the meantime.
             let source = replica.read(|state| state.source_of(work.application, service));
             let is_managed = matches!(source, Source::Own(_));
             let offer = match (source, work.goal) {
                 (Source::Own(_), ServiceGoal::Absent) => {
-                    managed.remove(&self.proposer).await.map_err(named)?;
+                    managed.remove(&self.proposer).await.map_err(name_service)?;
                     continue;
                 }
                 // By removing the offer, an administrator has said that the server is gone.
                 (Source::Gone | Source::Borrowed(_), ServiceGoal::Absent) => continue,
                 (Source::Borrowed(origin), ServiceGoal::Present) => {
-                    let issued = replica.read(|state| state.owner_credentials(&origin).cloned());
                     let not_found = || io::Error::other("the application that it belongs to does not use it now");
-                    let issued = issued.ok_or_else(not_found).map_err(named)?;
+                    let issued = replica
+                        .read(|state| state.owner_credentials(&origin).cloned())
+                        .ok_or_else(not_found)
+                        .map_err(name_service)?;
                     credentials.extend([with_provider(service, borrowed_copy(issued.reveal()))]);
                     continue;
                 }
                 (Source::Own(kind), ServiceGoal::Present) => {
-                    Some(managed.find(kind, &self.proposer).await.map_err(named)?)
+                    Some(managed.find(kind, &self.proposer).await.map_err(name_service)?)
                 }
                 (Source::Offered(offer), _) => Some(offer),
-                (Source::Free | Source::Gone, _) => None,
+                (Source::Serverless | Source::Gone, _) => None,
             };
+
             let has_secrets = offer.as_ref().is_some_and(|offer| offer.storage.is_none());
-            let password = work.rotations.get(&service.name);
             let request = ServiceRequest {
                 owner: work.application,
                 name: work.name.clone(),
                 service: service.clone(),
-                password: password.copied().unwrap_or_default(),
+                password: work.rotations.get(&service.name).copied().unwrap_or_default(),
                 offer,
                 is_managed,
                 issued: replica.read(|state| state.all_credentials(work.application, service)),
                 sealer: Arc::clone(sealer),
                 programs: Arc::clone(&self.context.programs),
             };
-            let provider = provider(&request).map_err(named)?;
+
+            let provider = provider(&request).map_err(name_service)?;
             match work.goal {
                 ServiceGoal::Present => {
-                    let mut result = with_timeout(provider.create(request)).await.map_err(named)?;
+                    let mut new_credentials = with_timeout(provider.create(request)).await.map_err(name_service)?;
                     if has_secrets {
-                        seal(&mut result, sealer);
+                        seal(&mut new_credentials, sealer);
                     }
-                    credentials.extend([with_provider(service, result)]);
+                    credentials.extend([with_provider(service, new_credentials)]);
                 }
-                ServiceGoal::Absent => with_timeout(provider.remove(request)).await.map_err(named)?,
+                ServiceGoal::Absent => with_timeout(provider.remove(request)).await.map_err(name_service)?,
             }
         }
+
         Ok(credentials)
     }
 }
@@ -313,26 +339,32 @@ impl TermProposer {
     }
 }
 
-/// Notices about variables of services that refer to unknown credentials: probably a typing mistake, which processes
-/// would otherwise see as it is.
+/// Notices about variables of services that refer to unknown credentials. Such a reference is probably a typing
+/// mistake, and reaches processes unchanged.
 fn unknown_credentials(work: &ServiceWork, credentials: &ServiceCredentials) -> Vec<String> {
     let mut lines = Vec::new();
     for service in &work.services {
-        let known = credentials.get(service.name.as_str());
-        let Some(known) = known.and_then(|known| known.reveal().as_object()) else {
+        let Some(issued) = credentials.get(service.name.as_str()).and_then(|issued| issued.reveal().as_object()) else {
             continue;
         };
+
         for (variable, template) in &service.env {
-            let parts = template.split('{').skip(1);
-            let names = parts.filter_map(|part| Some(part.split_once('}')?.0));
-            let unknown = names.filter(|name| !known.contains_key(*name));
-            let available = known.keys().map(String::as_str).collect::<Vec<_>>().join(", ");
-            lines.extend(unknown.map(|name| {
+            let unknown_names = template
+                .split('{')
+                .skip(1)
+                .filter_map(|part| Some(part.split_once('}')?.0))
+                .filter(|name| !issued.contains_key(*name));
+            let available = issued.keys().map(String::as_str).collect::<Vec<_>>().join(", ");
+            lines.extend(unknown_names.map(|name| {
                 let service = &service.name;
-                format!("notice: `{variable}` of service `{service}` has `{{{name}}}`, which is unknown and stays as it is; known are {available}\n")
+                format!(
+                    "notice: `{variable}` of service `{service}` has `{{{name}}}`, which is unknown and stays as it \
+                     is; known are {available}\n"
+                )
             }));
         }
     }
+
     lines
 }
 
@@ -341,7 +373,8 @@ pub(super) async fn with_timeout<T>(action: impl Future<Output = io::Result<T>>)
     tokio::time::timeout(TIMEOUT, action).await.map_err(timed_out)?
 }
 
-/// A copy of another application's credentials. Own networks do not trust the address in hand-written ones.
+/// A copy of another application's credentials. It marks hand-written credentials, because an application's own
+/// network does not trust the address in them.
 fn borrowed_copy(issued: &Value) -> Map<String, Value> {
     let mut copy = issued.as_object().cloned().unwrap_or_default();
     if issued["provider"] == common::application::PARAMETERS {
@@ -351,12 +384,14 @@ fn borrowed_copy(issued: &Value) -> Map<String, Value> {
 }
 
 /// Seals secret credentials, so that only pacemakers can read them in the log and in the state.
-fn seal(result: &mut Map<String, Value>, sealer: &Sealer) {
+fn seal(plain_credentials: &mut Map<String, Value>, sealer: &Sealer) {
     // The endpoint of a program's service may contain a password.
-    let has_open_endpoint = result.get("protocol").and_then(Value::as_str) == Some("s3");
-    credentials::replace(result, |name, value| {
-        let is_open = OPEN.contains(&name) || name == "endpoint" && has_open_endpoint;
-        let text = value.as_str().filter(|_| !is_open)?;
-        Some(sealer.seal_credential(name, text))
+    let has_open_endpoint = plain_credentials.get("protocol").and_then(Value::as_str) == Some("s3");
+    credentials::replace(plain_credentials, |name, value| {
+        let is_open_endpoint = name == "endpoint" && has_open_endpoint;
+        if OPEN.contains(&name) || is_open_endpoint {
+            return None;
+        }
+        Some(sealer.seal_credential(name, value.as_str()?))
     });
 }

@@ -63,12 +63,14 @@ impl Provider for Redis {
     }
 
     async fn retire(&self, request: ServiceRequest) -> io::Result<()> {
-        let (is_managed, administrator) = (request.is_managed, request.administrators_password()?);
+        let is_managed = request.is_managed;
+        let administrator_password = request.administrators_password()?;
         run_blocking(request, move |client, account| {
             if !is_managed {
                 return delete_accounts(client, account.stale_logins());
             }
-            let [first, second] = [&administrator, &account.password].map(|one| format!(">{}", one.reveal()));
+            let [first, second] =
+                [&administrator_password, &account.password].map(|password| format!(">{}", password.reveal()));
             change_accounts(client, &["SETUSER", DEFAULT, "resetpass", &first, &second])
         })
         .await
@@ -77,11 +79,11 @@ impl Provider for Redis {
     async fn export(&self, request: ServiceRequest, data: Option<SideDatabase>) -> io::Result<Content> {
         Ok(spawn_writer(move |out| {
             let account = Account::for_request(&request)?;
-            let (prefix, hidden) = match data {
+            let (prefix, hidden_prefix) = match data {
                 Some(data) => (format!("{}:", beside::name(&account, data)), None),
                 None => (prefix(&request)?, Some(beside::prefix(&account))),
             };
-            transfer::export(&mut open_client(&request)?, &prefix, hidden.as_deref(), out)
+            transfer::export(&mut open_client(&request)?, &prefix, hidden_prefix.as_deref(), out)
         }))
     }
 
@@ -98,11 +100,13 @@ impl Provider for Redis {
 
     async fn import(&self, request: ServiceRequest, content: Content, target: ImportTarget) -> io::Result<()> {
         spawn_reader(content, move |input| {
-            let (prefix, mut client) = (prefix(&request)?, open_client(&request)?);
+            let prefix = prefix(&request)?;
+            let mut client = open_client(&request)?;
             let mut input = BufReader::new(input);
             if !request.is_managed && !matches!(target, ImportTarget::Loaded(_)) {
                 enable_value_checks(&mut client)?;
             }
+
             let imported = match target {
                 ImportTarget::Loaded(number) | ImportTarget::Uploaded(number) => {
                     let account = Account::for_request(&request)?;
@@ -111,7 +115,8 @@ impl Provider for Redis {
                 ImportTarget::Live => transfer::import(&mut client, &prefix, &mut input),
             };
             if imported.is_err() {
-                // If the input were not read to its end, the sender would not receive the error.
+                // If the input were not read to its end, the sender would not receive the error. The import's
+                // error is the one to report, even if reading fails too.
                 io::copy(&mut input, &mut io::sink()).unwrap_or_default();
             }
             imported
@@ -120,14 +125,13 @@ impl Provider for Redis {
     }
 
     async fn check(&self, request: ServiceRequest) -> CheckResult {
-        let checking = spawn_blocking(move || {
+        let info = spawn_blocking(move || {
             let mut client = open_client(&request)?;
             save_accounts(&mut client)?;
             client.info(b"server")
-        });
-        let info = checking.await??;
-        let mut lines = info.lines();
-        let version = lines.find_map(|line| line.strip_prefix("redis_version:"));
+        })
+        .await??;
+        let version = info.lines().find_map(|line| line.strip_prefix("redis_version:"));
         Ok(format!("Redis {}", version.unwrap_or_default()))
     }
 }
@@ -135,10 +139,7 @@ impl Provider for Redis {
 /// The prefix of an application's keys; empty if the whole server belongs to it.
 fn prefix(request: &ServiceRequest) -> io::Result<String> {
     let account = Account::for_request(request)?;
-    Ok(match request.is_managed {
-        true => String::new(),
-        false => format!("{}:", account.name),
-    })
+    Ok(if request.is_managed { String::new() } else { format!("{}:", account.name) })
 }
 
 fn open_client(request: &ServiceRequest) -> io::Result<RespClient> {
@@ -150,17 +151,17 @@ async fn run_blocking<T: Send + 'static>(
     request: ServiceRequest,
     work: impl FnOnce(&mut RespClient, &Account) -> io::Result<T> + Send + 'static,
 ) -> io::Result<T> {
-    let task = spawn_blocking(move || {
+    spawn_blocking(move || {
         let account = Account::for_request(&request)?;
         work(&mut open_client(&request)?, &account)
-    });
-    task.await.map_err(io::Error::other)?
+    })
+    .await
+    .map_err(io::Error::other)?
 }
 
-/// Makes the server check values: a forged one could crash the server for all applications.
+/// Makes the server check values: a forged value could crash the server for all applications.
 fn enable_value_checks(client: &mut RespClient) -> io::Result<()> {
-    let checked = client.execute(&[b"CONFIG", b"SET", b"sanitize-dump-payload", b"clients"]);
-    checked.map_err(|error| {
+    client.execute(&[b"CONFIG", b"SET", b"sanitize-dump-payload", b"clients"]).map_err(|error| {
         io::Error::other(format!("the server cannot check imported values, which needs Redis 6.2 or later ({error})"))
     })
 }
@@ -181,10 +182,10 @@ fn delete_accounts(client: &mut RespClient, logins: impl IntoIterator<Item = Str
 
 /// Makes the server store its accounts for its next start.
 fn save_accounts(client: &mut RespClient) -> io::Result<()> {
-    let saved = client.execute(&[b"ACL", b"SAVE"]);
-    saved.or_else(|_| client.execute(&[b"CONFIG", b"REWRITE"])).map_err(|error| {
+    client.execute(&[b"ACL", b"SAVE"]).or_else(|_| client.execute(&[b"CONFIG", b"REWRITE"])).map_err(|error| {
         io::Error::other(format!(
-            "the server would lose its accounts at its next start ({error}): start it with an `aclfile`, or with a configuration file that it can write"
+            "the server would lose its accounts at its next start ({error}): \
+             start it with an `aclfile`, or with a configuration file that it can write"
         ))
     })
 }
@@ -192,7 +193,8 @@ fn save_accounts(client: &mut RespClient) -> io::Result<()> {
 /// The credentials for an application: with the prefix of its keys, unless the whole server belongs to it.
 fn credentials(account: &Account, is_managed: bool) -> Map<String, Value> {
     let Account { name, login, password, hostname, port, .. } = account;
-    let (password, address) = (password.reveal(), account.address());
+    let password = password.reveal();
+    let address = account.address();
     let username = if is_managed { DEFAULT } else { login };
     let mut credentials = object(json!({
         "protocol": "redis",

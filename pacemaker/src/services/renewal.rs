@@ -9,7 +9,7 @@ use pacemaker_core::command::{Command, RenewServices};
 use super::providing::ServiceDuty;
 use crate::duties::runner::AttemptOutcome;
 
-/// The pause between two attempts. If a release fails, it is not repeated at once, because it may need a backup first.
+/// The delay between two attempts. A failed release is not repeated at once, because it may need a backup first.
 const DELAY: Duration = Duration::from_secs(30);
 
 impl ServiceDuty {
@@ -20,22 +20,31 @@ impl ServiceDuty {
         if !replica.read(is_stale) {
             return AttemptOutcome::Done;
         }
-        let rotate = None;
-        let command = Command::RenewServices(RenewServices { application, rotate });
+
+        let command = Command::RenewServices(RenewServices { application, rotate: None });
         match self.proposer.propose(command).await {
             Ok(Ok(_)) => {
                 tracing::info!(%application, "giving an application the new addresses of its servers");
             }
             Ok(Err(rejection)) => {
-                tracing::debug!(%application, %rejection, "could not give an application the new addresses of its servers yet");
+                tracing::debug!(
+                    %application,
+                    %rejection,
+                    "could not give an application the new addresses of its servers yet"
+                );
             }
             Err(error) => {
-                tracing::debug!(%application, %error, "could not give an application the new addresses of its servers yet");
+                tracing::debug!(
+                    %application,
+                    %error,
+                    "could not give an application the new addresses of its servers yet"
+                );
             }
         }
+
         let is_idle = |state: &State| {
-            let application = state.applications().get(&application);
-            let is_busy = application.is_some_and(|application| application.busy_with().is_some());
+            let is_busy =
+                state.applications().get(&application).is_some_and(|application| application.busy_with().is_some());
             (!is_busy).then_some(())
         };
         replica.wait_for(is_idle).await;

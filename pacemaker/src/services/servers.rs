@@ -1,4 +1,4 @@
-//! Managed servers: lets the cluster run a server for a service, and uses it like one that an administrator offers.
+//! Managed servers: lets the cluster run a server for a service, and uses it like an administrator's offered server.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -10,7 +10,6 @@ use common::manifest::service::{MONGODB, POSTGRES, Server, server};
 use common::replication::{ServerStatus, SupervisorRequest};
 use common::secret::Secret;
 use node::supervisor::call;
-use pacemaker_core::State;
 use pacemaker_core::command::{Command, MakeServer, RemoveServer};
 use pacemaker_core::records::services::Offer;
 use pacemaker_core::services::ServerState;
@@ -38,14 +37,14 @@ pub(super) struct ManagedService<'a> {
 }
 
 impl ManagedService<'_> {
-    /// The server's address, and the account that creates others there. While it is not running, the error has its
-    /// state.
+    /// The server's address and its administrator's account. While the server is not running, the error has its state.
     pub(super) fn running(&self, kind: &Server) -> Result<Offer, ServerState> {
         let (address, port) = match self.server_state() {
             ServerState::Running { address, port } => (address, port),
             server_state => return Err(server_state),
         };
-        // All names of this release are valid.
+
+        // The names of all built-in plugins are valid, so the fallback is never used.
         let plugin = PluginName::parse(kind.shared).unwrap_or_else(|_| self.service.plugin.clone());
         Ok(Offer {
             plugin,
@@ -83,6 +82,7 @@ impl ManagedService<'_> {
         if self.server_state() == ServerState::Absent {
             return Ok(());
         }
+
         let command =
             Command::RemoveServer(RemoveServer { application: self.owner, service: self.service.name.clone() });
         propose(proposer, command).await?;
@@ -93,17 +93,18 @@ impl ManagedService<'_> {
     async fn lacks_gate(&self, kind: &Server) -> bool {
         let is_adding = server(POSTGRES).is_some_and(|postgres| postgres.runtime == kind.runtime)
             && self.replica.read(|state| state.is_adding_standby(self.owner, &self.service.name));
-        let (true, ServerState::Running { address, port }) = (is_adding, self.server_state()) else {
+        if !is_adding {
             return false;
-        };
+        }
+        let ServerState::Running { address, port } = self.server_state() else { return false };
+
         let request = SupervisorRequest::Instruct { role: None, predecessor_has_stopped: false };
         let password = password(self.sealer, self.owner, &self.service.name);
         call::<ServerStatus>((address, port).into(), &password, &request, RESPONSE_LIMIT).await.is_err()
     }
 
     fn server_state(&self) -> ServerState {
-        let read = |state: &State| state.server_state(self.owner, &self.service.name);
-        self.replica.read(read)
+        self.replica.read(|state| state.server_state(self.owner, &self.service.name))
     }
 
     async fn create(&self, proposer: &TermProposer) -> io::Result<()> {

@@ -14,7 +14,7 @@ use super::{CheckResult, ServiceRequest};
 
 /// Limits the threads that wait for storage that hangs: a thread outlives its request, which is then repeated.
 static ACCESSES: Semaphore = Semaphore::const_new(4);
-/// Deleting many files takes longer than a request may. Its repetition waits here until the first thread is done.
+/// Deleting many files takes longer than a request may. The repeated request waits here until the first thread is done.
 static REMOVALS: Semaphore = Semaphore::const_new(1);
 
 /// Creates the folder of a new service.
@@ -23,34 +23,37 @@ pub(super) async fn create(request: &ServiceRequest) -> io::Result<()> {
     if !request.issued.is_empty() {
         return Ok(());
     }
+
     let storage = storage(request)?.clone();
     let directory = directory(request)?.ok_or_else(|| {
-        let reason = "its name becomes that of a folder, so it cannot be `.` or `..`";
+        let reason = "the service's name is used as a folder name, so it cannot be `.` or `..`";
         io::Error::new(io::ErrorKind::InvalidInput, reason)
     })?;
+
     blocking(&ACCESSES, move || {
         open(&storage)?;
         create_private_directory(&directory.folder.join(REPLACED_FILES))?;
         create_private_directory(&directory.files())?;
-        // The client of the service passes through it as the application's user.
+        // The client of the service passes through this folder as the application's user.
         fs::set_permissions(&directory.folder, Permissions::from_mode(0o755))
     })
     .await
 }
 
-/// Deletes the folder of a service, and that of its application with the last one.
+/// Deletes the folder of a service, and the application's folder if that was its last service.
 pub(super) async fn remove(request: &ServiceRequest) -> io::Result<()> {
     let storage = storage(request)?.clone();
     let Some(SharedDirectory { folder, .. }) = directory(request)? else {
         return Ok(());
     };
+
     blocking(&REMOVALS, move || {
-        // Otherwise, the folder would only seem to be gone.
+        // Without the mount, the folder would only seem to be gone.
         check_local_mount(&storage)?;
         remove_if_present(&folder)?;
         match folder.parent().map_or(Ok(()), fs::remove_dir) {
             Err(error) if matches!(error.kind(), io::ErrorKind::DirectoryNotEmpty | io::ErrorKind::NotFound) => Ok(()),
-            removed => removed,
+            result => result,
         }
     })
     .await
@@ -59,19 +62,21 @@ pub(super) async fn remove(request: &ServiceRequest) -> io::Result<()> {
 /// Checks that this pacemaker could create folders.
 pub(super) async fn check(request: &ServiceRequest) -> CheckResult {
     let storage = storage(request)?.clone();
-    let result = format!("{} is mounted", storage.mount_point);
+    let description = format!("{} is mounted", storage.mount_point);
     blocking(&ACCESSES, move || open(&storage)).await?;
-    Ok(result)
+    Ok(description)
 }
 
 /// Creates the cluster's folder, but never in a bare mount point.
 fn open(storage: &SharedStorage) -> io::Result<()> {
     check_local_mount(storage)?;
     let folder = storage.cluster_folder();
+
     let refused = |kind: io::ErrorKind, reason: String| {
-        let next = "the storage must be writable for the agent's user (NFS: export it with `no_root_squash`)";
-        io::Error::new(kind, format!("{reason}: {next}"))
+        let advice = "the storage must be writable for the agent's user (NFS: export it with `no_root_squash`)";
+        io::Error::new(kind, format!("{reason}: {advice}"))
     };
+
     create_private_directory(&folder)
         .map_err(|error| refused(error.kind(), format!("could not create {}: {error}", folder.display())))?;
     let owner = fs::metadata(&folder)?.uid();
@@ -90,8 +95,7 @@ fn check_local_mount(storage: &SharedStorage) -> io::Result<()> {
 }
 
 fn storage(request: &ServiceRequest) -> io::Result<&SharedStorage> {
-    let storage = request.offer()?.storage.as_ref();
-    storage.ok_or_else(|| io::Error::other("the offer has no path"))
+    request.offer()?.storage.as_ref().ok_or_else(|| io::Error::other("the offer has no path"))
 }
 
 fn directory(request: &ServiceRequest) -> io::Result<Option<SharedDirectory>> {
@@ -103,9 +107,10 @@ async fn blocking(
     work: impl FnOnce() -> io::Result<()> + Send + 'static,
 ) -> io::Result<()> {
     let permit = permits.acquire().await.map_err(io::Error::other)?;
-    let thread = pacemaker_raft::thread::spawn_blocking(move || {
+    pacemaker_raft::thread::spawn_blocking(move || {
         let _permit = permit;
         work()
-    });
-    thread.await.map_err(io::Error::other)?
+    })
+    .await
+    .map_err(io::Error::other)?
 }

@@ -1,7 +1,7 @@
 //! Copies the data of services if their own clients cannot do it, because they run inside the application and only
 //! have its rights.
 //!
-//! This runs on threads that may block. The data passes through in pieces.
+//! Transfers run on threads that may block. The data passes through in pieces.
 
 use std::io::{self, BufWriter, Read, Write as _};
 
@@ -37,8 +37,15 @@ pub(crate) enum ImportTarget {
     Live,
     /// Next to the live data, under this number.
     Loaded(u64),
-    /// The same for a backup that a user has uploaded, and may have forged.
+    /// Like `Loaded`, for a backup that a user has uploaded, and may have forged.
     Uploaded(u64),
+}
+
+/// The server of a database, and the database's name there.
+pub(crate) struct DatabaseAddress {
+    pub(crate) hostname: String,
+    pub(crate) port: u16,
+    pub(crate) name: String,
 }
 
 /// A service, and the provider that copies its data.
@@ -52,19 +59,19 @@ impl Transfer {
     pub(crate) fn new(application: ApplicationId, service: &ServiceName, context: &ClusterContext) -> io::Result<Self> {
         let find = |state: &State, id: ApplicationId, name: &ServiceName| {
             let application = state.applications().get(&id)?;
-            let mut services = application.services.iter();
-            let service = services.find(|one| one.name == *name)?.clone();
+            let service = application.services.iter().find(|service| service.name == *name)?.clone();
             Some((application.clone(), service))
         };
-        let found = context.read(|state| {
-            let (found, service) = find(state, application, service)?;
-            match state.source_of(found.id, &service) {
-                Source::Borrowed(origin) => find(state, origin.application, &origin.service),
-                _ => Some((found, service)),
-            }
-        });
-        let not_found = || io::Error::new(io::ErrorKind::NotFound, "there is no such service");
-        let (application, service) = found.ok_or_else(not_found)?;
+        let (application, service) = context
+            .read(|state| {
+                let (application, service) = find(state, application, service)?;
+                match state.source_of(application.id, &service) {
+                    Source::Borrowed(origin) => find(state, origin.application, &origin.service),
+                    _ => Some((application, service)),
+                }
+            })
+            .ok_or_else(|| io::Error::new(io::ErrorKind::NotFound, "there is no such service"))?;
+
         let request = request_for(&application, &service, context)?;
         let provider = provider(&request)?;
         Ok(Self { provider, request })
@@ -101,9 +108,9 @@ impl Transfer {
     }
 
     /// The host, the port and the name of a database.
-    pub(crate) fn address(&self) -> io::Result<[String; 3]> {
+    pub(crate) fn address(&self) -> io::Result<DatabaseAddress> {
         let account = Account::for_request(&self.request)?;
-        Ok([account.hostname, account.port.to_string(), account.name])
+        Ok(DatabaseAddress { hostname: account.hostname, port: account.port, name: account.name })
     }
 
     /// Lets the application log in with its password again, also on a new server.
@@ -137,8 +144,7 @@ impl Transfer {
     }
 
     pub(crate) async fn import(&self, content: Content, target: ImportTarget) -> io::Result<()> {
-        let request = self.request.clone();
-        self.provider.import(request, content, target).await
+        self.provider.import(self.request.clone(), content, target).await
     }
 
     /// Creates an empty database for a dump that begins with `head`; none if data with this number is already loaded.
@@ -146,7 +152,7 @@ impl Transfer {
         self.provider.prepare(self.request.clone(), number, head).await
     }
 
-    /// Makes other data live, and keeps the previous data. Returns the size of that, if there was any.
+    /// Makes other data live, and keeps the previous data. Returns the size of the previous data, if there was any.
     pub(crate) async fn swap(&self, swap: Swap) -> io::Result<Option<u64>> {
         self.provider.swap(self.request.clone(), swap).await
     }
@@ -160,12 +166,13 @@ impl Transfer {
 /// Streams what a thread writes. If the thread fails, the stream ends with its error.
 pub(super) fn spawn_writer(write: impl FnOnce(&mut Output) -> io::Result<()> + Send + 'static) -> Content {
     let (reader, writer) = tokio::io::duplex(PIPE_BYTES);
-    let written = spawn_blocking(move || {
+    let thread = spawn_blocking(move || {
         let mut out = BufWriter::new(SyncIoBridge::new(writer));
         write(&mut out)?;
         out.flush()
     });
-    let failure = stream::once(written).filter_map(async |ended| match ended {
+
+    let failure = stream::once(thread).filter_map(async |result| match result {
         Ok(Ok(())) => None,
         Ok(Err(error)) => Some(Err(error)),
         Err(error) => Some(Err(io::Error::other(error))),
@@ -179,6 +186,5 @@ pub(super) async fn spawn_reader(
     read: impl FnOnce(Box<dyn Read>) -> io::Result<()> + Send + 'static,
 ) -> io::Result<()> {
     let content = StreamReader::new(content.into_stream());
-    let reading = spawn_blocking(move || read(Box::new(SyncIoBridge::new(content))));
-    reading.await.map_err(io::Error::other)?
+    spawn_blocking(move || read(Box::new(SyncIoBridge::new(content)))).await.map_err(io::Error::other)?
 }

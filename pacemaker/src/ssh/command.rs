@@ -11,7 +11,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::connection::SshUser;
 use super::{COMMANDS_PER_USER_MAX, SshServer};
-use crate::nodes::task::{RunningTask, TaskEvent};
+use crate::nodes::task::{RunningTask, SessionRequest, SessionUser, TaskEvent};
 
 /// SSH's number for standard error.
 const STDERR: u32 = 1;
@@ -47,28 +47,30 @@ impl SessionCommand {
                 None => return,
             }
         };
-        self.run(channel, ChannelKind::Session, (line, terminal)).await;
+
+        self.run(channel, ChannelKind::Session, SessionRequest { line, terminal }).await;
     }
 
     /// Connects a forwarded port to the command that talks to its database.
     pub(super) async fn forward(self, channel: Channel<Msg>, line: String) {
-        self.run(channel, ChannelKind::Forwarded, (line, None)).await;
+        self.run(channel, ChannelKind::Forwarded, SessionRequest { line, terminal: None }).await;
     }
 
-    async fn run(self, channel: Channel<Msg>, kind: ChannelKind, command: (String, Option<Terminal>)) {
+    async fn run(self, channel: Channel<Msg>, kind: ChannelKind, command: SessionRequest) {
         let (input, output) = channel.split();
         let closed = CancellationToken::new();
         let input = frames(input, closed.clone().drop_guard());
+
         let permit = self.server.commands.acquire(self.user.name.clone());
-        let started = match permit {
-            Some(_) => {
-                let user = (&self.user.rights, self.user.token.clone());
-                self.server.one_offs.run_session(user, command, input).await
-            }
-            None => Err(format!(
+        let started = if permit.is_some() {
+            let user = SessionUser { rights: &self.user.rights, token: self.user.token.clone() };
+            self.server.one_offs.run_session(user, command, input).await
+        } else {
+            Err(format!(
                 "you have {COMMANDS_PER_USER_MAX} commands and forwarded connections over SSH, which is the limit"
-            )),
+            ))
         };
+
         let relaying = async {
             let end = match started {
                 Ok(task) => match closed.run_until_cancelled(copy(task, &output, kind)).await {
@@ -88,22 +90,23 @@ impl SessionCommand {
 
 /// The client's input as frames. `closed` is dropped when the channel closes.
 ///
-/// Only the client's own end of file ends the input. Otherwise, half of a dump could pass for a complete one.
+/// Only the client's own end of file ends the input. Otherwise, half of a dump could pass for a complete dump.
 fn frames(input: ChannelReadHalf, closed: DropGuard) -> impl Stream<Item = Vec<u8>> + Send {
     stream::unfold((input, closed), |(mut input, closed)| async move {
-        let next = loop {
+        let next_frame = loop {
             match input.wait().await? {
                 ChannelMsg::Data { data } => break frame(FrameKind::Input, &data),
                 ChannelMsg::Eof => break frame(FrameKind::InputEnd, &[]),
                 ChannelMsg::WindowChange { col_width, row_height, .. } => {
-                    let size = serde_json::to_vec(&size(col_width, row_height));
-                    break frame(FrameKind::Size, &size.unwrap_or_default());
+                    // Two numbers can always be serialized.
+                    let size = serde_json::to_vec(&size(col_width, row_height)).unwrap_or_default();
+                    break frame(FrameKind::Size, &size);
                 }
                 ChannelMsg::Close => return None,
                 _ => {}
             }
         };
-        Some((next, (input, closed)))
+        Some((next_frame, (input, closed)))
     })
 }
 

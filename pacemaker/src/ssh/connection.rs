@@ -41,9 +41,10 @@ pub(super) async fn serve(server: Arc<SshServer>, stream: TcpStream, client: Soc
         SshConnection { server: Arc::clone(&server), client, user: Arc::clone(&user), channels: JoinSet::new() };
     let handshake = start_stream(Arc::clone(&server.config), stream, connection);
     let (_, session) = timeout(HANDSHAKE_TIMEOUT, handshake).await??;
+
     let deadline = Instant::now() + LOGIN_TIMEOUT;
     let is_authorized = || match user.get() {
-        Some(user) => server.rights_of(&user.token).is_some_and(|now| now.includes(&user.rights)),
+        Some(user) => server.rights_of(&user.token).is_some_and(|current_rights| current_rights.includes(&user.rights)),
         None => Instant::now() < deadline,
     };
     let access_check = async {
@@ -52,8 +53,9 @@ pub(super) async fn serve(server: Arc<SshServer>, stream: TcpStream, client: Soc
             ticker.tick().await;
         }
     };
+
     tokio::select! {
-        ended = session => ended,
+        result = session => result,
         () = access_check => Ok(()),
     }
 }
@@ -95,14 +97,15 @@ impl Handler for SshConnection {
     type Error = Error;
 
     async fn auth_publickey_offered(&mut self, _: &str, offer: PublicKeyOffer<'_>) -> Result<Auth, Error> {
-        let user = self.server.user_of(offer.public_key);
-        Ok(user.map_or_else(Auth::reject, |_| Auth::Accept))
+        let is_known = self.server.user_of(offer.public_key).is_some();
+        Ok(if is_known { Auth::Accept } else { Auth::reject() })
     }
 
     async fn auth_publickey(&mut self, _: &str, key: VerifiedPublicKey<'_>) -> Result<Auth, Error> {
         let Some(user) = self.server.user_of(key.public_key) else {
             return Ok(Auth::reject());
         };
+
         tracing::info!(user = %user.name, client = %self.client, "a user logged in over SSH");
         let is_first = self.user.set(Arc::new(user)).is_ok();
         Ok(if is_first { Auth::Accept } else { Auth::reject() })
@@ -137,6 +140,7 @@ impl Handler for SshConnection {
                 [workspace.as_str(), application.as_str(), service.as_str()].map(quoted);
             Some(format!("service connect --workspace={workspace} -- {application} {service}"))
         });
+
         if let Some(line) = line {
             reply.accept().await;
             self.channels.spawn(command.forward(channel, line));

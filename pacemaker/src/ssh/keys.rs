@@ -18,7 +18,7 @@ const RSA_MIN_BITS: u32 = 2048;
 /// A public key that a user has provided.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct UserKey {
-    /// Its comment, or else its type.
+    /// The key's comment, or else its type.
     pub(crate) name: String,
     pub(crate) fingerprint: String,
 }
@@ -45,44 +45,60 @@ pub(crate) fn read(text: &str) -> Result<UserKey, String> {
     if text.contains("PRIVATE KEY") || text.contains("PuTTY-User-Key-File") {
         return Err("this is a private key: add the public one, whose file ends with `.pub`".to_owned());
     }
-    let lines = text.trim_start_matches('\u{feff}').split(['\r', '\n']).map(str::trim);
-    let lines: Vec<&str> = lines.filter(|line| !line.is_empty() && !line.starts_with('#')).collect();
-    let (data, comment) = match lines[..] {
+
+    let lines: Vec<&str> = text
+        .trim_start_matches('\u{feff}')
+        .split(['\r', '\n'])
+        .map(str::trim)
+        .filter(|line| !line.is_empty() && !line.starts_with('#'))
+        .collect();
+    let EncodedKey { base64, comment } = match lines[..] {
         [first, ref rest @ .., _] if first.starts_with("---- BEGIN") => from_rfc_4716(rest),
         [line] => {
             let mut fields = line.split_whitespace().skip(1);
-            let data = fields.next().unwrap_or_default().to_owned();
-            (data, fields.collect::<Vec<_>>().join(" "))
+            let base64 = fields.next().unwrap_or_default().to_owned();
+            let comment = fields.collect::<Vec<_>>().join(" ");
+            EncodedKey { base64, comment }
         }
         _ => return Err("expected one key on one line, as in `id_ed25519.pub`".to_owned()),
     };
-    let key = STANDARD.decode(data).ok();
-    let key = key.and_then(|bytes| PublicKey::from_bytes(&bytes).ok());
-    let key = key.ok_or("this is not a public SSH key, such as `ssh-ed25519 AAAA… laura@laptop`")?;
+
+    let key = STANDARD
+        .decode(base64)
+        .ok()
+        .and_then(|bytes| PublicKey::from_bytes(&bytes).ok())
+        .ok_or("this is not a public SSH key, such as `ssh-ed25519 AAAA… laura@laptop`")?;
     match key.key_data() {
         KeyData::Ed25519(_) | KeyData::Ecdsa(_) | KeyData::SkEd25519(_) | KeyData::SkEcdsaSha2NistP256(_) => {}
         KeyData::Rsa(rsa) if rsa.key_size() >= RSA_MIN_BITS => {}
         _ => {
             return Err(format!(
-                "only Ed25519, ECDSA, and RSA with at least {RSA_MIN_BITS} bits are accepted: create a key with `ssh-keygen`"
+                "only Ed25519, ECDSA, and RSA with at least {RSA_MIN_BITS} bits are accepted: \
+                 create a key with `ssh-keygen`"
             ));
         }
     }
-    let name = comment.chars().filter(|one| !one.is_control());
-    let name: String = name.take(NAME_MAX_CHARACTERS).collect();
+
+    let name: String = comment.chars().filter(|character| !character.is_control()).take(NAME_MAX_CHARACTERS).collect();
     Ok(UserKey {
         name: if name.is_empty() { key.algorithm().to_string() } else { name },
         fingerprint: fingerprint(&key),
     })
 }
 
-/// The base64 and the comment in the lines between the markers of RFC 4716.
-fn from_rfc_4716(lines: &[&str]) -> (String, String) {
+/// The parts of a file with a public key.
+struct EncodedKey {
+    base64: String,
+    comment: String,
+}
+
+/// Reads the lines between the markers of RFC 4716.
+fn from_rfc_4716(lines: &[&str]) -> EncodedKey {
     let unfolded = lines.join("\n").replace("\\\n", "");
     let data = unfolded.lines().filter(|line| !line.contains(':'));
-    let comment = unfolded.lines().find_map(|line| line.strip_prefix("Comment:"));
-    let comment = comment.unwrap_or_default().trim().trim_matches('"');
-    (data.collect(), comment.to_owned())
+    let comment =
+        unfolded.lines().find_map(|line| line.strip_prefix("Comment:")).unwrap_or_default().trim().trim_matches('"');
+    EncodedKey { base64: data.collect(), comment: comment.to_owned() }
 }
 
 #[cfg(test)]
@@ -100,17 +116,19 @@ mod tests {
             format!("ssh-ed25519 {data} laura at home\n"),
             format!("\u{feff}# mine\r\n\r\n ssh-ed25519\t{data}  laura at home\r\n"),
             format!(
-                "---- BEGIN SSH2 PUBLIC KEY ----\r\nComment: \"laura at ho\\\r\nme\"\r\n{front}\r\n{back}\r\n---- END SSH2 PUBLIC KEY ----\r\n"
+                "---- BEGIN SSH2 PUBLIC KEY ----\r\nComment: \"laura at ho\\\r\nme\"\r\n{front}\r\n{back}\r\n\
+                 ---- END SSH2 PUBLIC KEY ----\r\n"
             ),
         ] {
             assert_eq!(read(&text).as_ref(), Ok(&expected), "{text}");
         }
         assert_eq!(read(&format!("ssh-ed25519 {data}")).unwrap().name, "ssh-ed25519");
+
         for (text, reason) in [
             ("-----BEGIN OPENSSH PRIVATE KEY-----\nabc", "private key"),
             (&format!("ssh-ed25519 {data}\nssh-ed25519 {data}"), "one key"),
             (&format!("ssh-ed25519 {front}"), "not a public SSH key"),
-            // Its restrictions would be lost.
+            // The key's restrictions would be lost.
             (&format!("restrict ssh-ed25519 {data}"), "not a public SSH key"),
         ] {
             assert!(read(text).unwrap_err().contains(reason), "{text}");

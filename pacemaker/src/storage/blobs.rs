@@ -2,13 +2,14 @@
 //!
 //! There are two types of files. What distinguishes the kinds within a type is data in a constant:
 //!
-//! | Files | Are | Kinds |
-//! |---|---|---|
-//! | [`immutable`] | named by their digest; arrive in parts, are verified and never change. [`push`] brings one to a majority, [`fetch`] gets what is lacking | [`packages`] |
-//! | [`growing`] | named by a number; written piece by piece, read and followed meanwhile | [`job_logs`], the same on all pacemakers; [`cron_logs`], where the request was made |
+//! - [`immutable`] files are named by their digest. They arrive in parts, are verified and never change. [`push`]
+//!   brings a file to a majority, and [`fetch`] gets the files that are missing. Their only kind is [`packages`].
+//! - [`growing`] files are named by a number. They are written piece by piece, and can be read and followed meanwhile.
+//!   [`job_logs`] are the same on all pacemakers; [`cron_logs`] are on the pacemaker that made the request.
 //!
-//! Every file leaves room for the log on its disk ([`disk_space`]); one that does not fit is refused with an explanation.
-//! Files that the state does not name are deleted after an hour; packages that it has forgotten, at once.
+//! Every file leaves room for the log on its disk ([`disk_space`]); a file that does not fit is refused with an
+//! explanation. Files that the state does not name are deleted after an hour. Packages that the state has forgotten are
+//! deleted at once.
 //!
 //! This module never decides which files are named; that is up to the state.
 
@@ -68,8 +69,8 @@ impl Blobs {
         })
     }
 
-    /// Keeps the files complete and undamaged, deletes those that are not needed, and wakes the readers of a log when
-    /// it ends. Runs until `shutdown`.
+    /// Keeps the files complete and undamaged, deletes unneeded files, and wakes the readers of a log when the log
+    /// ends. Runs until `shutdown`.
     pub(crate) async fn run(self, replica: Arc<Replica>, proposer: Proposer, shutdown: CancellationToken) {
         let upkeep = async {
             tokio::join!(
@@ -84,7 +85,8 @@ impl Blobs {
     }
 
     async fn sweep_packages(&self, replica: &Arc<Replica>, proposer: &Proposer) {
-        let (mut unused, mut seen) = (UnusedPackages::default(), SeenPackages::default());
+        let mut unused = UnusedPackages::default();
+        let mut seen = SeenPackages::default();
         let mut interval = host::ticker(SWEEP_INTERVAL);
         loop {
             interval.tick().await;
@@ -103,9 +105,11 @@ impl Blobs {
                 tracing::debug!(%error, "could not catch up with the log: deleting no files for now");
                 continue;
             }
-            // If the pacemaker was started with the wrong backup, there is as much time to notice.
+
+            // If the pacemaker was started with the wrong backup, the administrator has the grace period to notice.
             let is_settled = started.elapsed() >= GRACE;
-            let (blobs, replica) = (self.clone(), Arc::clone(replica));
+            let blobs = self.clone();
+            let replica = Arc::clone(replica);
             let collecting = move || -> io::Result<()> {
                 blobs.remove_unreferenced(&replica, is_settled);
                 Ok(())
@@ -118,12 +122,12 @@ impl Blobs {
 
     /// Deletes files that the state does not name, and the oldest if there are too many. Blocks.
     fn remove_unreferenced(&self, replica: &Replica, is_settled: bool) {
-        let collected = [
+        let results = [
             self.packages.store.collect(|digest| !is_settled || replica.read(|state| state.has_package(digest))),
             self.job_logs.collect(|job| !is_settled || replica.read(|state| state.job(job).is_some())),
             self.cron_logs.collect(|run| !is_settled || replica.read(|state| state.cron_run(run).is_some())),
         ];
-        for error in collected.into_iter().filter_map(Result::err) {
+        for error in results.into_iter().filter_map(Result::err) {
             tracing::warn!(%error, "could not search a directory for files to delete");
         }
     }

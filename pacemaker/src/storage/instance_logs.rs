@@ -46,9 +46,9 @@ impl InstanceLogs {
     pub(crate) fn search_copies(&self, request: NodeLogSearch) -> impl Stream<Item = io::Result<Bytes>> + use<> {
         let root = self.copies_dir.clone();
         logs::json_lines(move || {
-            let mut copies_dir = StoredLog::for_application(&root, request.application)?;
-            copies_dir.retain(|copy| copy.owner.node.is_none_or(|node| !request.except.contains(&node)));
-            logs::search(copies_dir, &request.search)
+            let mut copies = StoredLog::for_application(&root, request.application)?;
+            copies.retain(|copy| copy.owner.node.is_none_or(|node| !request.except.contains(&node)));
+            logs::search(copies, &request.search)
         })
     }
 

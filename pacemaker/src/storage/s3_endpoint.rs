@@ -1,14 +1,18 @@
-//! Parses the address of an S3 server. The library would panic at its first request to a malformed one.
+//! Parses the address of an S3 server. The library would panic at its first request to a malformed address.
 
-/// The URL of an S3 server in its normal form. An error does not repeat it, because it may have a password.
-pub(crate) fn parse_endpoint(typed: &str) -> Result<String, &'static str> {
-    let url = reqwest::Url::parse(typed).ok().filter(|url| {
+/// The URL of an S3 server in its normal form. An error does not repeat the URL, which may have a password.
+pub(crate) fn parse_endpoint(text: &str) -> Result<String, &'static str> {
+    let is_endpoint = |url: &reqwest::Url| {
         matches!(url.scheme(), "http" | "https")
             && !url.authority().contains('@')
-            && url.query().or_else(|| url.fragment()).is_none()
+            && url.query().is_none()
+            && url.fragment().is_none()
             && url.as_str().parse::<http::Uri>().is_ok()
-    });
-    let url = url.ok_or("The endpoint is not a URL such as `https://s3.example.com` or `http://localhost:9000`.")?;
+    };
+    let url = reqwest::Url::parse(text)
+        .ok()
+        .filter(is_endpoint)
+        .ok_or("The endpoint is not a URL such as `https://s3.example.com` or `http://localhost:9000`.")?;
     Ok(url.as_str().trim_end_matches('/').to_owned())
 }
 

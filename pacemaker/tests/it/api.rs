@@ -7,36 +7,39 @@ use common::instance::{Failure, FailureCode, InstanceState, OUTPUT_TAIL_MAX_BYTE
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use crate::harness::{NODE, Pacemaker, fresh, problem};
+use crate::harness::{NODE, Pacemaker, fresh, http_client, problem};
 use crate::node::description;
 
 #[tokio::test]
 async fn request_without_a_known_token_is_refused_everywhere() {
     let (_directory, pacemaker) = fresh().await;
 
-    // One of these for each endpoint: too many wrong tokens would be refused for another reason.
-    let mut wrong = ["", "x", "administrator-token-0123456789abcdeF"].iter().cycle();
+    // Each endpoint gets only one wrong token, because too many would be refused for another reason.
+    let mut wrong_tokens = ["", "x", "administrator-token-0123456789abcdeF"].iter().cycle();
     for (method, path) in operations(&pacemaker).await {
         if is_public(&method, &path) || method == Method::HEAD {
             continue;
         }
+
         let url = format!("{}{path}", pacemaker.url);
-        let http = reqwest::Client::new();
+        let http = http_client();
         let bare = http.request(method.clone(), &url).send().await.unwrap();
         if is_for_git(&path) {
-            // It asks whoever pushes for a password when it is told to.
+            // Git asks the user for a password only if it gets this challenge.
             let challenge = bare.headers()["www-authenticate"].to_str().unwrap();
             assert!(challenge.starts_with("Basic "), "{challenge}");
             assert_eq!(bare.status(), 401, "{path}");
             continue;
         }
+
         assert_eq!(bare.headers()["www-authenticate"], "Bearer");
         assert_eq!(problem(bare).await, (401, "unauthenticated".to_owned()), "{path}");
-        let answer = http.request(method, &url).bearer_auth(wrong.next().unwrap());
-        assert_eq!(problem(answer.send().await.unwrap()).await.0, 401, "{path}");
+        let request = http.request(method, &url).bearer_auth(wrong_tokens.next().unwrap());
+        assert_eq!(problem(request.send().await.unwrap()).await.0, 401, "{path}");
     }
-    let basic = pacemaker.url.clone() + "/v1/applications";
-    let basic = reqwest::Client::new().get(basic).basic_auth("a", Some("b"));
+
+    let url = pacemaker.url.clone() + "/v1/applications";
+    let basic = http_client().get(url).basic_auth("a", Some("b"));
     assert_eq!(problem(basic.send().await.unwrap()).await.0, 401);
 }
 
@@ -107,7 +110,7 @@ async fn node_token_works_only_for_heart_and_router_endpoints() {
         let is_allowed = is_public(&method, &path)
             || allowed.contains(&&*operation)
             || allowed_under.iter().any(|under| path.starts_with(under));
-        let answer = reqwest::Client::new()
+        let answer = http_client()
             .request(method, format!("{}{path}?wait=false", pacemaker.url))
             .bearer_auth(NODE)
             .send()
@@ -125,8 +128,7 @@ async fn every_documented_operation_is_served_and_takes_no_other_method() {
         if is_for_git(&path) {
             continue;
         }
-        let answer = pacemaker.request(method.clone(), &path);
-        let answer = answer.query(&[("wait", "false")]).send().await.unwrap();
+        let answer = pacemaker.request(method.clone(), &path).query(&[("wait", "false")]).send().await.unwrap();
         if !answer.status().is_success() && method != Method::HEAD {
             let (_, code) = problem(answer).await;
             assert!(code != "path_not_found" && code != "method_not_allowed", "{method} {path}: {code}");
@@ -140,11 +142,10 @@ async fn every_documented_operation_is_served_and_takes_no_other_method() {
 async fn idempotency_key_is_documented_wherever_it_applies() {
     let (_directory, pacemaker) = fresh().await;
     let document = document(&pacemaker).await;
-    let paths = document["paths"].as_object().unwrap().values();
-    let documented = paths.flat_map(|methods| methods.as_object().unwrap().values());
+    let documented =
+        document["paths"].as_object().unwrap().values().flat_map(|methods| methods.as_object().unwrap().values());
     let takes_key = |operation: &Value| {
-        let mut parameters = operation["parameters"].as_array().unwrap().iter();
-        parameters.any(|parameter| parameter["name"] == "Idempotency-Key")
+        operation["parameters"].as_array().unwrap().iter().any(|parameter| parameter["name"] == "Idempotency-Key")
     };
 
     for ((method, path), operation) in operations(&pacemaker).await.into_iter().zip(documented) {
@@ -152,10 +153,9 @@ async fn idempotency_key_is_documented_wherever_it_applies() {
             assert!(!takes_key(operation), "{method} {path}");
             continue;
         }
-        // Refused before anything is done, by whoever looks at it.
-        let keyed = pacemaker.request(method.clone(), &path);
-        let keyed = keyed.header("idempotency-key", "k".repeat(129));
-        let answer = keyed.send().await.unwrap();
+        // An endpoint that reads the key refuses this overlong key before it does anything.
+        let answer =
+            pacemaker.request(method.clone(), &path).header("idempotency-key", "k".repeat(129)).send().await.unwrap();
         let is_refused = !answer.status().is_success() && problem(answer).await.1 == "idempotency_key_invalid";
         assert_eq!(is_refused, takes_key(operation), "{method} {path}");
     }
@@ -209,16 +209,20 @@ async fn invalid_bodies_and_queries_get_problem_responses() {
     assert_eq!(problem(answer).await, (415, "media_type".to_owned()));
     let answer = post("/v1/workspaces").json(&json!({"name": 1})).send().await.unwrap();
     assert_eq!(problem(answer).await, (400, "body_invalid".to_owned()));
+
     let odd = json!({"name": "a", "stub": "a", "color": "red"});
     let answer = post("/v1/workspaces").json(&odd).send().await.unwrap();
     assert_eq!(problem(answer).await, (400, "body_invalid".to_owned()));
+
     let bad_name = json!({"name": "a", "stub": "../x"});
     let answer = post("/v1/workspaces").json(&bad_name).send().await.unwrap();
     let text = answer.text().await.unwrap();
     assert!(text.contains("`stub` in the body is incomplete"), "{text}");
+
     let huge = json!({"name": "a".repeat(3 * 1024 * 1024), "stub": "a"});
     let answer = post("/v1/workspaces").json(&huge).send().await.unwrap();
     assert_eq!(problem(answer).await, (413, "body_too_large".to_owned()));
+
     let answer = pacemaker.request(Method::GET, "/v1/jobs?limit=many").send().await.unwrap();
     assert_eq!(problem(answer).await, (400, "query_invalid".to_owned()));
     for query in ["", "?job=1&application=1"] {
@@ -226,12 +230,15 @@ async fn invalid_bodies_and_queries_get_problem_responses() {
         let answer = pacemaker.request(Method::GET, &path).send().await.unwrap();
         assert_eq!(problem(answer).await, (400, "query_invalid".to_owned()));
     }
+
     let keyed = post("/v1/workspaces").header("idempotency-key", "k".repeat(129));
     let answer = keyed.json(&json!({"name": "a", "stub": "a"})).send().await.unwrap();
     assert_eq!(problem(answer).await, (400, "idempotency_key_invalid".to_owned()));
+
     let report = json!({"node": 77});
     let answer = post("/v1/reports").json(&report).send().await.unwrap();
     assert_eq!(problem(answer).await, (404, "node_not_found".to_owned()));
+
     let answer = pacemaker.request(Method::GET, "/v1/jobs/77/log").send().await.unwrap();
     assert_eq!(problem(answer).await, (404, "job_not_found".to_owned()));
 }
@@ -260,7 +267,7 @@ async fn metrics_and_health_need_no_token() {
     pacemaker.administrator().cluster().await.unwrap();
 
     let get = async |path: &str| {
-        let answer = reqwest::get(format!("{}{path}", pacemaker.url)).await.unwrap();
+        let answer = http_client().get(format!("{}{path}", pacemaker.url)).send().await.unwrap();
         assert_eq!(answer.status(), 200);
         answer.text().await.unwrap()
     };
@@ -274,16 +281,15 @@ async fn metrics_and_health_need_no_token() {
 }
 
 async fn document(pacemaker: &Pacemaker) -> Value {
-    let answer = reqwest::get(format!("{}/v1/openapi.json", pacemaker.url));
-    answer.await.unwrap().json().await.unwrap()
+    http_client().get(format!("{}/v1/openapi.json", pacemaker.url)).send().await.unwrap().json().await.unwrap()
 }
 
-/// Git shows people what is text, and no problem documents.
+/// True for Git's endpoints, which answer in text because Git does not show problem documents to users.
 fn is_for_git(path: &str) -> bool {
     path.starts_with("/git/")
 }
 
-/// True for what is answered without a token: joining and logging in show something else instead.
+/// True for operations that need no token. Joining and logging in present other credentials instead.
 fn is_public(method: &Method, path: &str) -> bool {
     let operation = format!("{method} {path}");
     let without_token = [
@@ -294,9 +300,9 @@ fn is_public(method: &Method, path: &str) -> bool {
         "POST /v1/sessions",
         // An approver sends the credentials of a login.
         "POST /v1/approvals/1",
-        // A hook shows its signature.
+        // A hook presents its signature.
         "POST /v1/hooks/1",
-        // This one only says where to look.
+        // A registry's hook only tells the cluster where to look.
         "POST /v1/registry-hook",
     ];
     without_token.contains(&&*operation)
@@ -336,6 +342,7 @@ async fn operations(pacemaker: &Pacemaker) -> Vec<(Method, String)> {
             operations.push((method, path.clone()));
         }
     }
+
     assert!(operations.len() > 20);
     operations
 }

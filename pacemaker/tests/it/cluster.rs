@@ -56,9 +56,9 @@ async fn writes_continue_when_the_leader_dies_and_it_catches_up_on_return() {
 async fn leader_without_a_majority_acknowledges_no_report() {
     let mut group = Group::with_voters(3).await;
     let leader = group.leader().await;
-    let node = Client::new(&[group.running[&leader].url.clone()], NODE).unwrap();
+    let node_client = Client::new(&[group.running[&leader].url.clone()], NODE).unwrap();
     let sequence = AtomicU64::new(0);
-    let report = async || {
+    let send_report = async || {
         let report = Report {
             cluster: String::new(),
             node: NodeId(1),
@@ -69,16 +69,19 @@ async fn leader_without_a_majority_acknowledges_no_report() {
                 ..RouterReport::default()
             }),
         };
-        node.report(&report).await
+        node_client.report(&report).await
     };
-    eventually("a report is acknowledged", async || report().await.ok()).await;
+    eventually("a report is acknowledged", async || send_report().await.ok()).await;
 
     for member in (1..=3).filter(|member| *member != leader) {
         group.crash(member);
     }
 
-    eventually("no report is acknowledged", async || report().await.err().filter(|error| error.status() == Some(503)))
-        .await;
+    eventually("no report is acknowledged", async || {
+        let error = send_report().await.err()?;
+        (error.status() == Some(503)).then_some(())
+    })
+    .await;
 }
 
 #[tokio::test]
@@ -87,8 +90,7 @@ async fn member_with_a_corrupt_log_does_not_vote_and_the_others_continue() {
     let leader = group.leader().await;
     let damaged = *group.running.keys().find(|member| **member != leader).unwrap();
     group.write("before").await;
-    let stopped = group.running.remove(&damaged).unwrap();
-    stopped.stop().await.unwrap();
+    group.running.remove(&damaged).unwrap().stop().await.unwrap();
     let log = group.data(damaged).join("raft/0000000001.log");
     let mut bytes = std::fs::read(&log).unwrap();
     for byte in bytes.iter_mut().skip(512).step_by(64) {
@@ -96,9 +98,9 @@ async fn member_with_a_corrupt_log_does_not_vote_and_the_others_continue() {
     }
     std::fs::write(&log, bytes).unwrap();
 
-    let refused = pacemaker::start(group.config(damaged), CancellationToken::new()).await;
+    let outcome = pacemaker::start(group.config(damaged), CancellationToken::new()).await;
 
-    let refused = refused.unwrap_err().to_string();
-    assert!(refused.contains("is damaged"), "{refused}");
+    let message = outcome.unwrap_err().to_string();
+    assert!(message.contains("is damaged"), "{message}");
     group.write("afterwards").await;
 }

@@ -26,7 +26,7 @@ use crate::deploy::{upload, wait_for_job};
 use crate::harness::{NODE, Pacemaker, config, eventually};
 use crate::node::FakeNode;
 
-/// A minute in two seconds: slots come quickly, and 30 seconds of grace are one.
+/// A minute passes in two seconds, so slots come quickly, and 30 seconds of grace take one second.
 pub(crate) const RATE: u32 = 30;
 /// Milliseconds until a first deployment has succeeded.
 const DEPLOYED_WITHIN: u64 = 2_500;
@@ -45,14 +45,14 @@ pub(crate) struct World {
 }
 
 impl World {
-    /// Its clock is the world's.
+    /// A world whose wall clock is the system's.
     pub(crate) async fn with(quantity: u32, crons: &str) -> Self {
         Self::with_clock(WallClock::system(), quantity, crons).await
     }
 
-    /// Its minutes pass in seconds.
+    /// A world whose minutes pass in seconds.
     pub(crate) async fn fast(quantity: u32, crons: &str) -> Self {
-        // The state dates what is deployed by the time of the log, which is not scaled.
+        // The state dates a deployment by the time of the log, which is not scaled.
         let start = Timestamp(real_now().0 + DEPLOYED_WITHIN);
         let world = Self::with_clock(WallClock::scaled(start, RATE), quantity, crons).await;
         world.wait_until(start).await;
@@ -82,18 +82,15 @@ impl World {
     }
 
     pub(crate) async fn start(&self, cron: &str) -> CronRunView {
-        let key = key();
-        let started = self.client.start_cron_run(self.application, cron, &key);
-        started.await.unwrap()
+        self.client.start_cron_run(self.application, cron, &key()).await.unwrap()
     }
 
-    /// Newest first.
+    /// The runs of a cron, newest first.
     pub(crate) async fn runs(&self, cron: &str) -> Vec<CronRunView> {
-        let runs = self.client.cron_runs(self.application, Some(cron), None, 100);
-        runs.await.unwrap()
+        self.client.cron_runs(self.application, Some(cron), None, 100).await.unwrap()
     }
 
-    /// Waits until its clock has passed `time`.
+    /// Waits until the wall clock has passed `time`.
     pub(crate) async fn wait_until(&self, time: Timestamp) {
         eventually("time has passed", async || (self.wall.now() > time).then_some(())).await;
     }
@@ -187,7 +184,7 @@ pub(crate) fn key() -> String {
     format!("{:032x}", u128::from_be_bytes(bytes))
 }
 
-/// All pacemakers of a cluster, as a node knows them.
+/// A client of all pacemakers of a cluster, with a node's token.
 pub(crate) fn node_client(urls: &[String]) -> Client {
     Client::new(urls, NODE).unwrap()
 }

@@ -72,16 +72,15 @@ async fn secrets_are_visible_to_nodes_but_not_to_administrators() {
     deploy(&client, b"first").await;
     let node = client.nodes().await.unwrap()[0].id;
 
-    let [for_node, for_users] = [pacemaker.node(), client.clone()];
-    let for_node = for_node.watch_assignment(node, Generation(0)).await;
-    let for_users = for_users.watch_assignment(node, Generation(0)).await;
+    let for_node = pacemaker.node().watch_assignment(node, Generation(0)).await;
+    let for_users = client.watch_assignment(node, Generation(0)).await;
 
     let key = |assignment: &Assignment| assignment.instances[0].env["API_KEY"].clone();
     assert_eq!(key(&for_node.unwrap().unwrap()), "open sesame");
     assert_eq!(key(&for_users.unwrap().unwrap()), MASK);
+
     let authority = AuthorityRequest { authority: Some(NewAuthority::Cluster {}) };
-    let set = client.change(&SET_AUTHORITY, (), &authority, None);
-    set.await.unwrap();
+    client.change(&SET_AUTHORITY, (), &authority, None).await.unwrap();
     let query = WatchQuery::after(Generation(0));
     let certificates = client.watch(&FOR_ROUTERS, (), query).await.unwrap();
     assert_eq!(certificates.unwrap().tickets.reveal(), MASK);
@@ -252,6 +251,7 @@ pub(crate) async fn wait_for_job(client: &Client, job: common::id::JobId) -> Job
             }
         }
     };
+
     let timeout = std::time::Duration::from_secs(30);
     match tokio::time::timeout(timeout, follow).await {
         Ok(job) => job,

@@ -11,9 +11,9 @@ use tokio_util::sync::CancellationToken;
 
 use crate::harness::{Pacemaker, config, eventually, fresh};
 
-/// Writers at once.
+/// The number of concurrent writers.
 const WRITERS: usize = 200;
-/// Room for a young log, and the reserve that it keeps, bytes.
+/// Room for a new log and for the reserve that the log keeps.
 const SMALL_DISK_BYTES: usize = 96 * 1024 * 1024;
 
 #[tokio::test]
@@ -23,7 +23,8 @@ async fn everything_acknowledged_to_many_writers_survives_a_crash() {
     let (sender, mut acknowledged) = tokio::sync::mpsc::unbounded_channel();
     let mut writers = JoinSet::new();
     for writer in 0..WRITERS {
-        let (client, sender) = (client.clone(), sender.clone());
+        let client = client.clone();
+        let sender = sender.clone();
         writers.spawn(async move {
             for round in 0..5 {
                 let stub = format!("w{writer}-{round}");
@@ -34,7 +35,7 @@ async fn everything_acknowledged_to_many_writers_survives_a_crash() {
         });
     }
 
-    // In the middle of it: about half of the thousand has been acknowledged.
+    // The crash comes when about half of the thousand writes have been acknowledged.
     let mut confirmed = Vec::new();
     while confirmed.len() < WRITERS * 5 / 2 {
         confirmed.push(acknowledged.recv().await.unwrap());
@@ -80,12 +81,12 @@ async fn idempotency_key_survives_a_crash() {
 async fn corrupt_data_directory_is_rejected_with_advice() {
     let (directory, pacemaker) = fresh().await;
     pacemaker.crash();
-    // Waits until the crashed one has let go, and leaves a file that was closed in order.
+    // Starting waits until the crashed pacemaker has released the directory, and leaves a cleanly closed file.
     drop(Pacemaker::start(directory.path()).await);
     let log = directory.path().join("raft");
 
-    let wait_for_the_lock = start(directory.path()).await;
-    drop(wait_for_the_lock);
+    // This start only waits for the lock, so its result does not matter.
+    drop(start(directory.path()).await);
     fs::write(log.join("0000000001.log"), b"this is not a log").unwrap();
     let error = start(directory.path()).await.unwrap_err();
     assert!(error.to_string().contains("is damaged"), "{error}");
@@ -127,8 +128,8 @@ async fn full_disk_makes_the_pacemaker_read_only_until_space_is_freed() {
     })
     .await;
     assert_eq!(refused.status(), Some(507), "{refused}");
-    let stubs = client.workspaces().await.unwrap();
-    assert!(stubs.iter().any(|found| found.stub.to_string() == "before"));
+    let workspaces = client.workspaces().await.unwrap();
+    assert!(workspaces.iter().any(|workspace| workspace.stub.to_string() == "before"));
 
     fs::remove_file(&filler).unwrap();
     eventually("writes are taken again", async || create("after").await.ok()).await;

@@ -9,12 +9,12 @@ use futures_util::future::join_all;
 use crate::group::{Group, workspace};
 use crate::harness::eventually;
 
-/// Far below the shortest timeout of an election by silence, and far above what one by a closed
-/// connection takes.
+/// Far below the shortest timeout after which silence starts an election, and far above the duration of an election
+/// that a closed connection starts.
 const FAST_FAILOVER: Duration = Duration::from_millis(400);
 /// Attempts to see two elections that were too quick for a timeout. A busy machine stalls in many of them.
 const ROUNDS_MAX: usize = 40;
-/// Commands at once, so that a log becomes long in a short time.
+/// The number of concurrent commands, so that a log becomes long in a short time.
 const CONCURRENCY: usize = 200;
 /// More than openraft sends as entries to a follower that was away.
 const LONG_LOG: usize = 11_000;
@@ -26,6 +26,7 @@ async fn leader_whose_process_exits_is_replaced_immediately() {
     while times.iter().filter(|time| **time < FAST_FAILOVER).count() < 2 {
         let round = times.len();
         assert!(round < ROUNDS_MAX, "{times:?}");
+
         let leader = group.leader().await;
         group.crash(leader);
         let started = Instant::now();
@@ -34,6 +35,7 @@ async fn leader_whose_process_exits_is_replaced_immediately() {
         let stub = format!("round-{round}");
         eventually("a write is accepted", async || client.create_workspace(&workspace(&stub), &stub).await.ok()).await;
         times.push(started.elapsed());
+
         group.start(leader).await;
         group.running[&leader].ready().await;
     }
@@ -43,8 +45,7 @@ async fn leader_whose_process_exits_is_replaced_immediately() {
 async fn graceful_leader_shutdown_fails_no_write() {
     let mut group = Group::with_voters(3).await;
     let leader = group.leader().await;
-    let writer = group.running.iter().find(|(member, _)| **member != leader);
-    let client = writer.unwrap().1.administrator();
+    let client = group.running.iter().find(|(member, _)| **member != leader).unwrap().1.administrator();
     let is_done = Arc::new(AtomicBool::new(false));
     let done_flag = Arc::clone(&is_done);
     let writing = tokio::spawn(async move {
@@ -57,8 +58,7 @@ async fn graceful_leader_shutdown_fails_no_write() {
         count
     });
 
-    let stopped = group.running.remove(&leader).unwrap();
-    stopped.stop().await.unwrap();
+    group.running.remove(&leader).unwrap().stop().await.unwrap();
     group.leader().await;
     is_done.store(true, Ordering::Relaxed);
 
@@ -80,7 +80,7 @@ async fn member_that_was_offline_for_long_catches_up_from_a_snapshot() {
 
     let client = group.running[&leader].administrator();
     for round in 0..LONG_LOG / CONCURRENCY {
-        // Refused, but in the log nevertheless.
+        // These requests are refused, but each still adds an entry to the log.
         let refused = (0..CONCURRENCY).map(|number| {
             let client = client.clone();
             async move {
@@ -93,11 +93,12 @@ async fn member_that_was_offline_for_long_catches_up_from_a_snapshot() {
         });
         join_all(refused).await;
     }
+
     group.write("last").await;
     group.start(offline).await;
     group.running[&offline].ready().await;
 
-    group.reaches(offline, "last").await;
+    group.wait_for_workspace(offline, "last").await;
     let snapshots = group.data(offline).join("snapshots");
     assert!(std::fs::read_dir(snapshots).unwrap().count() > 0);
 }

@@ -13,7 +13,7 @@ use tempfile::TempDir;
 
 use crate::harness::{ADMINISTRATOR, NODE, Pacemaker, config, eventually};
 
-/// Pacemakers by member number; one that is down has its directory only.
+/// Pacemakers by member number; a member that is down only has its directory.
 pub(crate) struct Group {
     pub(crate) directory: TempDir,
     addresses: BTreeMap<u64, String>,
@@ -36,7 +36,7 @@ impl Group {
         for member in 2..=size {
             group.join(member).await;
         }
-        group.voters(size).await;
+        group.wait_for_voters(size).await;
         group
     }
 
@@ -55,7 +55,7 @@ impl Group {
         self.directory.path().join(member.to_string())
     }
 
-    /// Starts a member, again on its address and data.
+    /// Starts a member. A member that ran before gets the same address and data.
     pub(crate) async fn start(&mut self, member: u64) {
         let started = Pacemaker::launch(self.config(member)).await;
         self.addresses.insert(member, started.address.to_string());
@@ -92,12 +92,12 @@ impl Group {
         self.addresses.remove(&member);
     }
 
-    /// Kills a member where it stands.
+    /// Kills a member without a graceful shutdown.
     pub(crate) fn crash(&mut self, member: u64) {
         self.running.remove(&member).unwrap().crash();
     }
 
-    /// A client that knows all that run.
+    /// A client that knows all running members.
     pub(crate) fn client(&self) -> Client {
         self.client_with(ADMINISTRATOR)
     }
@@ -109,11 +109,10 @@ impl Group {
 
     /// What a member says of the cluster.
     pub(crate) async fn view(&self, member: u64) -> Option<ClusterView> {
-        let client = self.running[&member].administrator();
-        client.cluster().await.ok()
+        self.running[&member].administrator().cluster().await.ok()
     }
 
-    /// The member that all that run take for the leader.
+    /// The leader on which all running members agree.
     pub(crate) async fn leader(&self) -> u64 {
         eventually("all agree on a leader that runs", async || {
             let mut leaders = Vec::new();
@@ -129,31 +128,27 @@ impl Group {
         .await
     }
 
-    /// Waits until the group has so many voters.
-    pub(crate) async fn voters(&self, count: u64) {
+    /// Waits until the group has `count` voters.
+    pub(crate) async fn wait_for_voters(&self, count: u64) {
         let client = self.client();
         eventually("the group has its voters", async || {
             let status = client.cluster_status().await.ok()?;
-            let voters = status.members.iter();
-            let voters = voters.filter(|member| member.part == common::api::MemberPart::Voter);
+            let voters = status.members.iter().filter(|member| member.part == common::api::MemberPart::Voter);
             (voters.count() as u64 == count).then_some(())
         })
         .await;
     }
 
-    /// Makes a workspace through anyone, as often as it takes.
+    /// Creates a workspace through any member, and retries until that succeeds.
     pub(crate) async fn write(&self, stub: &str) {
         let client = self.client();
         eventually("a write is accepted", async || client.create_workspace(&workspace(stub), stub).await.ok()).await;
     }
 
     /// Waits until a member has a workspace.
-    pub(crate) async fn reaches(&self, member: u64, stub: &str) {
-        eventually("the write has arrived", async || {
-            let stubs = self.stubs(member).await;
-            stubs.contains(&stub.to_owned()).then_some(())
-        })
-        .await;
+    pub(crate) async fn wait_for_workspace(&self, member: u64, stub: &str) {
+        eventually("the write has arrived", async || self.stubs(member).await.contains(&stub.to_owned()).then_some(()))
+            .await;
     }
 
     /// The stubs of all workspaces, as a member has them.
@@ -161,8 +156,7 @@ impl Group {
         let client = self.running[&member].administrator();
         eventually("the workspaces are listed", async || {
             let workspaces = client.workspaces().await.ok()?;
-            let stubs = workspaces.iter().map(|workspace| workspace.stub.to_string());
-            Some(stubs.collect())
+            Some(workspaces.iter().map(|workspace| workspace.stub.to_string()).collect())
         })
         .await
     }

@@ -16,10 +16,15 @@ use tokio_util::sync::CancellationToken;
 
 pub(crate) const ADMINISTRATOR: &str = "administrator-token-0123456789abcdef";
 pub(crate) const NODE: &str = "node-token-0123456789abcdef01234567890";
-/// How long a test waits for a level.
+/// How long a test waits for a condition.
 const TIMEOUT: Duration = Duration::from_secs(30);
-/// Between two looks at a level.
+/// The time between two checks of a condition.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+/// A client without TLS. Loading the system's certificates would take longer than a request.
+pub(crate) fn http_client() -> reqwest::Client {
+    reqwest::Client::builder().tls_certs_only([]).build().unwrap()
+}
 
 /// A pacemaker in a runtime of its own, so that it can be dropped as a crash would.
 pub(crate) struct Pacemaker {
@@ -35,14 +40,14 @@ impl Pacemaker {
         Self::start_with(config(directory)).await
     }
 
-    /// Starts it at `config.advertise`, or on a free port where that is port 0, and waits until it is ready.
+    /// Starts a pacemaker at `config.advertise`, or on a free port if that has port 0, and waits until it is ready.
     pub(crate) async fn start_with(config: Config) -> Self {
         let started = Self::launch(config).await;
         started.ready().await;
         started
     }
 
-    /// Starts it, whether it will be ready or not.
+    /// Starts a pacemaker without waiting until it is ready.
     pub(crate) async fn launch(mut config: Config) -> Self {
         let listener = eventually("the address is free", async || {
             let listener = std::net::TcpListener::bind(&config.advertise).ok()?;
@@ -50,6 +55,7 @@ impl Pacemaker {
             Some(listener)
         })
         .await;
+
         let address = listener.local_addr().unwrap();
         config.advertise = address.to_string();
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
@@ -66,24 +72,23 @@ impl Pacemaker {
         eventually("the pacemaker is ready", async || {
             let running = self.running.as_ref().unwrap();
             assert!(!running.is_finished(), "the pacemaker ended");
-            let answer = reqwest::get(format!("{}/readyz", self.url)).await.ok()?;
+            let answer = http_client().get(format!("{}/readyz", self.url)).send().await.ok()?;
             answer.status().is_success().then_some(())
         })
         .await;
     }
 
-    /// Stops it in order, and says how it ended.
+    /// Shuts the pacemaker down gracefully, and returns its result.
     pub(crate) async fn stop(mut self) -> Result<(), pacemaker::Error> {
         self.shutdown.cancel();
         self.running.take().unwrap().await.unwrap()
     }
 
-    /// Drops everything where it stands. Once this returns, it answers nothing.
+    /// Drops all tasks without a graceful shutdown. Once this returns, the pacemaker answers nothing.
     pub(crate) fn crash(mut self) {
         if let Some(runtime) = self.runtime.take() {
             // Only a thread outside of the test's runtime may wait for another runtime.
-            let ending = std::thread::spawn(move || runtime.shutdown_timeout(TIMEOUT));
-            ending.join().unwrap();
+            std::thread::spawn(move || runtime.shutdown_timeout(TIMEOUT)).join().unwrap();
         }
     }
 
@@ -97,7 +102,7 @@ impl Pacemaker {
 
     /// A request of the administrator; `path` is sent as it is.
     pub(crate) fn request(&self, method: Method, path: &str) -> reqwest::RequestBuilder {
-        reqwest::Client::new().request(method, format!("{}{path}", self.url)).bearer_auth(ADMINISTRATOR)
+        http_client().request(method, format!("{}{path}", self.url)).bearer_auth(ADMINISTRATOR)
     }
 }
 
@@ -153,18 +158,18 @@ pub(crate) async fn problem(answer: reqwest::Response) -> (u16, String) {
     (status, problem["code"].as_str().unwrap().to_owned())
 }
 
-/// Waits until `poll` sees the level.
-pub(crate) async fn eventually<T, Looking: Future<Output = Option<T>>>(
-    level: &str,
-    mut poll: impl FnMut() -> Looking,
+/// Waits until `poll` returns a value. `condition` describes what is waited for.
+pub(crate) async fn eventually<T, Check: Future<Output = Option<T>>>(
+    condition: &str,
+    mut poll: impl FnMut() -> Check,
 ) -> T {
     let deadline = tokio::time::Instant::now() + TIMEOUT;
     let mut interval = tokio::time::interval(POLL_INTERVAL);
     loop {
-        if let Some(seen) = poll().await {
-            return seen;
+        if let Some(value) = poll().await {
+            return value;
         }
-        assert!(tokio::time::Instant::now() < deadline, "not in time: {level}");
+        assert!(tokio::time::Instant::now() < deadline, "not in time: {condition}");
         // A slow check must not be followed by the next one immediately.
         interval.reset();
         interval.tick().await;

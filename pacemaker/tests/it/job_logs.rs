@@ -68,10 +68,12 @@ async fn log_of_an_instance_comes_from_its_node() {
             ([("pm-log-offset", "42")], format!("{token} {query}"))
         }),
     );
+
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let api = format!("http://{}", listener.local_addr().unwrap());
     tokio::spawn(axum::serve(listener, heart).into_future());
     let _node = FakeNode::start(&pacemaker.node(), &api).await;
+
     let job = start_deploy(&client, b"source").await;
     let instance = crate::harness::eventually("there is an instance", async || {
         let application = client.job(job).await.ok()?.job.application;

@@ -27,8 +27,7 @@ async fn chunk_sent_to_any_pacemaker_is_readable_from_all() {
     let mut length = 0;
     for (member, pacemaker) in &group.running {
         let line = Bytes::from(format!("by {member}\n"));
-        let next = pacemaker.node().append_job_log(job, length, line).await;
-        length = next.unwrap();
+        length = pacemaker.node().append_job_log(job, length, line).await.unwrap();
     }
 
     assert_eq!(length, 15);
@@ -55,15 +54,17 @@ async fn builder_continues_without_loss_after_the_leader_dies() {
             append(&builder, job, &expected, &line).await;
             expected.push_str(&line);
         }
+
         let leader = group.leader().await;
         group.crash(leader);
         let builder = self::builder(&group);
         let line = format!("round {round} without {leader}\n");
         append(&builder, job, &expected, &line).await;
         expected.push_str(&line);
+
         group.start(leader).await;
         group.running[&leader].ready().await;
-        // Was away, and shows all of it.
+        // The former leader was away, but still shows the whole log.
         let client = group.running[&leader].administrator();
         assert_eq!(text(&client, job).await, expected);
     }
@@ -78,11 +79,12 @@ async fn log_that_only_the_majority_has_outlives_its_leader() {
     let mut group = Group::with_voters(3).await;
     let job = job(&group).await;
     let leader = group.leader().await;
-    let (lagging, other) = (leader % 3 + 1, (leader + 1) % 3 + 1);
+    let lagging = leader % 3 + 1;
+    let other = (leader + 1) % 3 + 1;
     group.crash(lagging);
     append(&builder(&group), job, "", "acknowledged\n").await;
 
-    // One of the two that have it is gone, and either of those that are left may lead.
+    // One of the two members that have the line dies, and either of the remaining members may become the leader.
     group.start(lagging).await;
     group.running[&lagging].ready().await;
     group.crash(leader);
@@ -103,11 +105,10 @@ async fn log_of_a_finished_job_is_closed_on_every_pacemaker() {
     client.change(&ABORT, job, &(), Some("key")).await.unwrap();
 
     for pacemaker in group.running.values() {
-        let builder = pacemaker.node();
-        let refused = builder.append_job_log(job, 11, Bytes::from("late"));
-        let refusal = refused.await.unwrap_err();
+        let refusal = pacemaker.node().append_job_log(job, 11, Bytes::from("late")).await.unwrap_err();
         let code = refusal.problem().map(|problem| problem.code.as_str());
         assert_eq!(code, Some("job_ended"));
+
         let client = pacemaker.administrator();
         let end = eventually("the log has ended", async || {
             let chunk = client.job_log(job, 0, true).await.unwrap();
@@ -134,7 +135,7 @@ fn builder(group: &Group) -> Client {
     Client::new(&urls, NODE).unwrap()
 }
 
-/// As a builder does: again and again, at the offset that it is told.
+/// Appends a line after the text `before`, and retries as a builder does until the line is acknowledged.
 async fn append(builder: &Client, job: JobId, before: &str, line: &str) {
     let offset = before.len() as u64;
     let end = offset + line.len() as u64;

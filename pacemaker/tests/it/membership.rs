@@ -8,16 +8,16 @@ use common::id::NodeId;
 use common::protocol::ProtocolVersion;
 
 use crate::group::Group;
-use crate::harness::{NODE, eventually};
+use crate::harness::{NODE, eventually, http_client};
 
 #[tokio::test]
 async fn group_goes_from_one_to_three_to_five_and_back_while_members_die() {
     let mut group = Group::bootstrap().await;
     group.write("one").await;
     group.join(2).await;
-    parts(&group, &[(1, MemberPart::Voter), (2, MemberPart::Learner)]).await;
+    wait_for_parts(&group, &[(1, MemberPart::Voter), (2, MemberPart::Learner)]).await;
     group.join(3).await;
-    group.voters(3).await;
+    group.wait_for_voters(3).await;
     group.write("three").await;
 
     let leader = group.leader().await;
@@ -27,22 +27,22 @@ async fn group_goes_from_one_to_three_to_five_and_back_while_members_die() {
     group.running[&leader].ready().await;
     group.join(4).await;
     group.join(5).await;
-    group.voters(5).await;
+    group.wait_for_voters(5).await;
     group.write("five").await;
 
     let (first, second) = two_followers(&group).await;
     group.crash(first);
     group.write("four-are-left").await;
     remove(&group, first).await;
-    group.voters(4).await;
+    group.wait_for_voters(4).await;
     remove(&group, second).await;
-    group.voters(3).await;
+    group.wait_for_voters(3).await;
     group.write("back-to-three").await;
 
     let removed = group.running.remove(&second).unwrap();
     let remaining: Vec<u64> = group.running.keys().copied().collect();
     for member in &remaining {
-        group.reaches(*member, "back-to-three").await;
+        group.wait_for_workspace(*member, "back-to-three").await;
         for stub in ["one", "three", "without-the-leader", "five", "four-are-left"] {
             assert!(group.stubs(*member).await.contains(&stub.to_owned()), "{stub}");
         }
@@ -56,7 +56,7 @@ async fn member_removed_while_offline_does_not_disrupt_the_group_on_return() {
     let (removed, _) = two_followers(&group).await;
     group.crash(removed);
     remove(&group, removed).await;
-    group.voters(2).await;
+    group.wait_for_voters(2).await;
     let term = group.view(group.leader().await).await.unwrap().term;
 
     group.start(removed).await;
@@ -108,17 +108,17 @@ async fn member_with_a_wiped_disk_is_excluded_until_it_joins_as_a_new_member() {
 
     group.join(4).await;
     remove(&group, wiped).await;
-    group.voters(3).await;
-    group.reaches(4, "before").await;
-    group.reaches(4, "meanwhile").await;
+    group.wait_for_voters(3).await;
+    group.wait_for_workspace(4, "before").await;
+    group.wait_for_workspace(4, "meanwhile").await;
 }
 
 #[tokio::test]
 async fn invalid_peers_are_rejected_during_the_handshake() {
     let group = Group::bootstrap().await;
     let url = format!("{}/v1/peer", group.running[&1].url);
-    let http = reqwest::Client::new();
-    let request_with = async |release: u32, token: &str, cluster: &str, member: u64, target: u64| {
+    let http = http_client();
+    let request_with = async |protocol: u32, token: &str, cluster: &str, member: u64, target: u64| {
         let answer = http
             .get(&url)
             .bearer_auth(token)
@@ -127,16 +127,16 @@ async fn invalid_peers_are_rejected_during_the_handshake() {
             .header("pm-cluster", cluster)
             .header("pm-member", member)
             .header("pm-target", target)
-            .header("pm-release", release)
+            .header("pm-release", protocol)
             .send()
             .await
             .unwrap();
-        let refusal = answer.headers().get("pm-refusal");
-        refusal.map(|code| code.to_str().unwrap().to_owned())
+        answer.headers().get("pm-refusal").map(|code| code.to_str().unwrap().to_owned())
     };
     let request = async |token: &str, cluster: &str, member: u64, target: u64| {
         request_with(ProtocolVersion::CURRENT.0, token, cluster, member, target).await
     };
+
     let cluster = group.view(1).await.unwrap().id;
 
     let refused = |code: &str| Some(code.to_owned());
@@ -160,7 +160,7 @@ async fn group_follows_a_pacemaker_to_its_new_address() {
     group.running[&moved].ready().await;
 
     group.write("after-the-move").await;
-    group.reaches(moved, "after-the-move").await;
+    group.wait_for_workspace(moved, "after-the-move").await;
 }
 
 async fn remove(group: &Group, member: u64) {
@@ -178,7 +178,7 @@ async fn two_followers(group: &Group) -> (u64, u64) {
     (*followers.next().unwrap(), *followers.next().unwrap())
 }
 
-async fn parts(group: &Group, expected: &[(u64, MemberPart)]) {
+async fn wait_for_parts(group: &Group, expected: &[(u64, MemberPart)]) {
     let client = group.client();
     eventually("the members have their parts", async || {
         let status = client.cluster_status().await.ok()?;
@@ -189,9 +189,10 @@ async fn parts(group: &Group, expected: &[(u64, MemberPart)]) {
 }
 
 async fn readiness(url: &str) -> (u16, String) {
-    let answer = reqwest::get(format!("{url}/readyz")).await.unwrap();
+    let answer = http_client().get(format!("{url}/readyz")).send().await.unwrap();
     let status = answer.status().as_u16();
     let text = answer.text().await.unwrap();
+    // The response of a ready pacemaker is no problem document, so its code is empty.
     let problem: serde_json::Value = serde_json::from_str(&text).unwrap_or_default();
     (status, problem["code"].as_str().unwrap_or_default().to_owned())
 }

@@ -18,7 +18,7 @@ use tokio::task::JoinHandle;
 
 /// The first port that the node gives.
 const FIRST_PORT: u16 = 20_000;
-/// The pause before a report that was not taken is sent again.
+/// The pause before a report that was not accepted is sent again.
 const RETRY_DELAY: Duration = Duration::from_millis(5);
 
 /// Where an instance listens.
@@ -35,7 +35,7 @@ impl FakeNode {
         Self::with(client, &description(api), Arc::new(port)).await
     }
 
-    /// The same, without a pacemaker on its machine, and with instances that listen somewhere.
+    /// Like `start`, but without a pacemaker on the node's machine, and with instances that listen on `ports`.
     pub(crate) async fn start_at(client: &Client, api: &str, ports: Ports) -> Self {
         let mut description = description(api);
         description.key = "heart-key".to_owned();
@@ -106,6 +106,7 @@ async fn run_heart(client: Client, node: NodeId, ports: Ports) {
             router: None,
         };
         report_until_accepted(&client, &report).await;
+
         let watch = client.watch_assignment(node, current.generation);
         let interval = common::assignment::REPORT_INTERVAL.duration();
         if let Ok(Ok(Some(newer))) = tokio::time::timeout(interval, watch).await {
@@ -140,6 +141,7 @@ async fn run_router(client: Client, node: NodeId) {
             router: Some(RouterReport { incarnation: 1, sequence, routes, ..RouterReport::default() }),
         };
         report_until_accepted(&client, &report).await;
+
         let watch = client.watch(&TABLE, (), WatchQuery::after(routes));
         let interval = common::assignment::REPORT_INTERVAL.duration();
         if let Ok(Ok(Some(newer))) = tokio::time::timeout(interval, watch).await {

@@ -14,13 +14,13 @@ use testing::{SmallDisk, need, require};
 use tokio::task::JoinSet;
 
 use crate::deploy::MANIFEST;
-use crate::harness::{Pacemaker, config, eventually, fresh, problem};
+use crate::harness::{Pacemaker, config, eventually, fresh, http_client, problem};
 
-/// Pushes of the same package at once.
+/// The number of concurrent uploads of the same package.
 const PUSHERS: usize = 20;
-/// Room on the small disk, bytes.
+/// The size of the small disk.
 const SMALL_DISK_BYTES: usize = 1024 * 1024;
-/// The grain in which a tmpfs gives room.
+/// The unit in which a tmpfs allocates space.
 const PAGE_BYTES: usize = 4096;
 
 #[tokio::test]
@@ -83,7 +83,8 @@ async fn interrupted_upload_keeps_the_received_bytes() {
     let address = pacemaker.url.trim_start_matches("http://");
     let mut stream = tokio::net::TcpStream::connect(address).await.unwrap();
     let head = format!(
-        "PUT /v1/packages/{} HTTP/1.1\r\nhost: x\r\nauthorization: Bearer {}\r\nupload-offset: 0\r\nupload-length: 200000\r\ncontent-length: 200000\r\n\r\n",
+        "PUT /v1/packages/{} HTTP/1.1\r\nhost: x\r\nauthorization: Bearer {}\r\nupload-offset: 0\r\n\
+         upload-length: 200000\r\ncontent-length: 200000\r\n\r\n",
         package.digest,
         crate::harness::NODE
     );
@@ -107,13 +108,16 @@ async fn wrong_bytes_and_wrong_headers_are_refused_and_leave_nothing() {
 
     let wrong = put(&pacemaker, &package, 0, vec![0; 100_000]).await;
     assert_eq!(problem(wrong).await, (422, "digest_mismatch".to_owned()));
+
     let mut longer = content.clone();
     longer.push(0);
     let long = put(&pacemaker, &package, 0, longer).await;
     assert_eq!(problem(long).await, (400, "upload_too_long".to_owned()));
+
     let huge = PackageReference { digest: package.digest.clone(), size: common::assignment::PACKAGE_MAX_BYTES + 1 };
     let large = put(&pacemaker, &huge, 0, vec![0; 10]).await;
     assert_eq!(problem(large).await, (413, "package_too_large".to_owned()));
+
     let path = format!("/v1/packages/{}", package.digest);
     let bare = pacemaker.request(Method::PUT, &path).body("x").send().await.unwrap();
     assert_eq!(problem(bare).await, (400, "upload_headers".to_owned()));
@@ -133,7 +137,9 @@ async fn many_pushes_of_one_package_all_succeed() {
 
     let mut pushers = JoinSet::new();
     for _ in 0..PUSHERS {
-        let (client, package, path) = (client.clone(), package.clone(), path.clone());
+        let client = client.clone();
+        let package = package.clone();
+        let path = path.clone();
         pushers.spawn(async move { client.upload_package(&package, &path, &|_| ()).await });
     }
     for result in pushers.join_all().await {
@@ -157,7 +163,7 @@ async fn full_disk_rejects_the_whole_package_with_a_clear_error() {
     let (file, package) = package(&content);
     let filler = packages.join("filler");
 
-    // Each time the disk ends one page later in the upload, at last in the flush or the rename.
+    // In each round, the disk fills up one page later in the upload, and finally during the flush or the rename.
     for free_pages in 0..100 {
         std::fs::write(&filler, vec![1; SMALL_DISK_BYTES + PAGE_BYTES]).unwrap_err();
         let filled = std::fs::metadata(&filler).unwrap().len();
@@ -184,9 +190,7 @@ async fn scoped_client(pacemaker: &Pacemaker, name: &str) -> Client {
         application: None,
         ttl: None,
     };
-    let administrator = pacemaker.administrator();
-    let created = administrator.change(&tokens::CREATE, (), &request, None);
-    created.await.unwrap();
+    pacemaker.administrator().change(&tokens::CREATE, (), &request, None).await.unwrap();
     Client::new(std::slice::from_ref(&pacemaker.url), name).unwrap()
 }
 
@@ -195,16 +199,15 @@ async fn user_without_access_to_a_package_must_upload_it_in_full() {
     let (_directory, pacemaker) = fresh().await;
     let content = noise(300_000);
     let (file, package) = package(&content);
-    let administrator = pacemaker.administrator();
-    let uploaded = administrator.upload_package(&package, file.path(), &|_| ());
-    uploaded.await.unwrap();
-    let [ci, other] = ["a token of the one", "a token of the other"];
-    let [ci, other] = [scoped_client(&pacemaker, ci).await, scoped_client(&pacemaker, other).await];
+    pacemaker.administrator().upload_package(&package, file.path(), &|_| ()).await.unwrap();
+
+    let ci = scoped_client(&pacemaker, "a token of the one").await;
+    let other = scoped_client(&pacemaker, "a token of the other").await;
     let stored = async |client: &Client| client.stored_package(&package.digest).await.unwrap();
     eventually("the newest rules count", async || (stored(&ci).await == Stored::Part(0)).then_some(())).await;
 
     let part = |token: &str, offset: usize, end: usize| {
-        reqwest::Client::new()
+        http_client()
             .put(format!("{}/v1/packages/{}", pacemaker.url, package.digest))
             .bearer_auth(token)
             .header("upload-offset", offset)
@@ -224,6 +227,7 @@ async fn user_without_access_to_a_package_must_upload_it_in_full() {
     assert_eq!(complete.status(), 201, "as if it had not been there");
     assert_eq!(stored(&ci).await, Stored::Whole);
     assert_eq!(stored(&other).await, Stored::Part(0));
+
     let request = DeployRequest {
         workspace: "default".parse().unwrap(),
         manifest: MANIFEST.to_owned(),
@@ -273,7 +277,7 @@ pub(crate) fn package(content: &[u8]) -> (tempfile::NamedTempFile, PackageRefere
     (file, package)
 }
 
-/// Bytes that differ everywhere, the same each time.
+/// Pseudorandom bytes, which are the same for the same length.
 pub(crate) fn noise(length: usize) -> Vec<u8> {
     let mut state = 0x2545_f491_4f6c_dd1d_u64 ^ length as u64;
     (0..length)
@@ -287,14 +291,14 @@ pub(crate) fn noise(length: usize) -> Vec<u8> {
 }
 
 fn files(directory: &Path) -> Vec<PathBuf> {
-    let mut found = Vec::new();
-    for item in std::fs::read_dir(directory).unwrap() {
-        let path = item.unwrap().path();
+    let mut paths = Vec::new();
+    for entry in std::fs::read_dir(directory).unwrap() {
+        let path = entry.unwrap().path();
         if path.is_dir() {
-            found.extend(files(&path));
+            paths.extend(files(&path));
         } else {
-            found.push(path);
+            paths.push(path);
         }
     }
-    found
+    paths
 }

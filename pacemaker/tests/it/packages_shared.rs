@@ -1,4 +1,4 @@
-//! Packages of several pacemakers: on a majority before they are known, and on all soon after.
+//! Packages of several pacemakers: a majority has a package before it is committed, and all have it soon after.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -96,8 +96,9 @@ async fn wiped_pacemaker_relays_missing_packages_and_catches_up() {
         client.upload_package(&package, file.path(), &|_| ()).await.unwrap();
         packages.push((package, content));
     }
+
     group.crash(emptied);
-    // What was being written when it crashed may still make a file.
+    // A write that was under way during the crash may still create a file.
     while let Err(error) = std::fs::remove_dir_all(store(&group, emptied)) {
         assert_eq!(error.kind(), std::io::ErrorKind::DirectoryNotEmpty);
     }
@@ -114,6 +115,7 @@ async fn wiped_pacemaker_relays_missing_packages_and_catches_up() {
             client.stored_package(&package.digest).await.unwrap()
         });
     }
+
     for stored in readers.join_all().await {
         assert_eq!(stored, Stored::Whole);
     }
@@ -158,17 +160,18 @@ async fn learner_that_lacks_packages_has_no_vote() {
     let client = group.client();
     eventually("both have caught up with the log", async || {
         let status = client.cluster_status().await.ok()?;
-        let others = status.members.iter().filter(|member| !member.is_leader);
-        let has_all = others.filter(|member| member.lag == Some(0)).count() == 2;
-        has_all.then_some(())
+        let caught_up =
+            status.members.iter().filter(|member| !member.is_leader).filter(|member| member.lag == Some(0)).count();
+        (caught_up == 2).then_some(())
     })
     .await;
+
     let status = client.cluster_status().await.unwrap();
     let voters = status.members.iter().filter(|member| member.part == MemberPart::Voter);
     assert_eq!(voters.count(), 1, "an even number of voters is not wanted");
 
     disk.resize(SIZE * 2);
-    group.voters(3).await;
+    group.wait_for_voters(3).await;
     assert!(has_package(&group, 2, &package.digest));
 }
 
@@ -181,7 +184,7 @@ async fn damaged_package_is_never_sent_in_full_and_is_fetched_again() {
     wait_stored(&group, 2, &package.digest).await;
     wait_stored(&group, 3, &package.digest).await;
 
-    // Found when it is read.
+    // This damage is found when the package is read.
     flip_a_bit(&path(&group, 2, &package.digest));
     let client = group.running[&2].node();
     let chunks = client.download_package(&package.digest, 0).await.unwrap();
@@ -190,7 +193,7 @@ async fn damaged_package_is_never_sent_in_full_and_is_fetched_again() {
     assert_eq!(download_ok(&client, &package.digest).await, content);
     wait_intact(&group, 2, &package.digest).await;
 
-    // Found by the scrub, though nobody reads it.
+    // This damage is found by the scrub, without a read of the package.
     group.crash(3);
     flip_a_bit(&path(&group, 3, &package.digest));
     group.start(3).await;
@@ -246,7 +249,7 @@ async fn download_ok(client: &Client, digest: &Digest) -> Vec<u8> {
     .await
 }
 
-/// In the last byte, which comes when everything before it has been sent.
+/// Flips a bit in the last byte, which is only read once everything before it has been sent.
 fn flip_a_bit(path: &Path) {
     let mut bytes = std::fs::read(path).unwrap();
     *bytes.last_mut().unwrap() ^= 1;

@@ -58,10 +58,9 @@ impl SecureCluster {
     }
 
     pub(crate) async fn token(&self, roles: &[Role], ttl: Span) -> JoinToken {
-        let administrator = self.administrator();
-        let key = format!("{}", rand());
-        let created = administrator.create_join_token(roles.iter().copied(), ttl, &key).await;
-        created.unwrap().token.parse().unwrap()
+        let key = format!("{}", next_number());
+        let created = self.administrator().create_join_token(roles.iter().copied(), ttl, &key).await.unwrap();
+        created.token.parse().unwrap()
     }
 
     /// A new machine of this role becomes a node.
@@ -71,12 +70,12 @@ impl SecureCluster {
         Tls::new(identity).unwrap()
     }
 
-    /// A certificate as this cluster signs it, of this node and roles, from a time on.
+    /// A certificate that this cluster signs for a node and its role, valid from the time `signed`.
     pub(crate) fn identity(&self, node: NodeId, role: Role, signed: Timestamp) -> NodeIdentity {
         self.authority.issue(&subject(node, role), signed, TTL).unwrap()
     }
 
-    /// One that ended an hour ago.
+    /// A certificate that expired an hour ago.
     pub(crate) fn expired(&self, node: NodeId, role: Role) -> Tls {
         let long_ago = Timestamp(wall_clock().0 - TTL.0 - Span::seconds(3_600).0);
         Tls::new(self.identity(node, role, long_ago)).unwrap()
@@ -117,8 +116,8 @@ pub(crate) fn description(key: &str, role: Role, address: &str) -> NodeDescripti
     }
 }
 
-/// Another number each time.
-fn rand() -> u64 {
+/// A different number on each call.
+fn next_number() -> u64 {
     use std::sync::atomic::{AtomicU64, Ordering};
     static NEXT: AtomicU64 = AtomicU64::new(0);
     NEXT.fetch_add(1, Ordering::Relaxed)

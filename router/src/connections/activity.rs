@@ -12,7 +12,7 @@ use common::time::Span;
 
 use crate::http::bypass::Bypass;
 
-/// Between two reads of a request body that a backend is waiting for.
+/// The longest time between two reads of a request body that a backend is waiting for.
 pub(crate) const BODY_LIMIT_SECONDS: u32 = 60;
 /// The longest time that a closing connection may take to flush its output.
 const FLUSH_LIMIT_SECONDS: u32 = 600;
@@ -79,7 +79,7 @@ pub(crate) struct Activity {
     write_deadline: AtomicU32,
     /// Requests in progress; more than one only with HTTP/2.
     requests: AtomicU32,
-    /// True within a head, and before the first byte of the first one.
+    /// True within a head, and before the first byte of the first head.
     is_in_head: AtomicBool,
     /// The client has sent at least one byte.
     has_sent: AtomicBool,
@@ -114,10 +114,11 @@ impl Activity {
     }
 
     /// Called when a complete request head has been read.
-    pub(crate) fn on_request(&self, is_multiplexed: bool) {
-        if is_multiplexed {
+    pub(crate) fn on_request(&self, version: http::Version) {
+        if version == http::Version::HTTP_2 {
             self.is_multiplexed.store(true, Ordering::Relaxed);
         }
+
         self.is_in_head.store(false, Ordering::Relaxed);
         self.read_deadline.store(NEVER, Ordering::Relaxed);
         let requests = self.requests.load(Ordering::Relaxed);
@@ -125,7 +126,7 @@ impl Activity {
     }
 
     /// Called when the response was handed to hyper, or the request was abandoned.
-    pub(crate) fn request_ends(&self) {
+    pub(crate) fn on_request_end(&self) {
         let requests = self.requests.load(Ordering::Relaxed).saturating_sub(1);
         self.requests.store(requests, Ordering::Relaxed);
         if requests == 0 {
@@ -151,12 +152,14 @@ impl Activity {
             let deadline = deadline.load(Ordering::Relaxed);
             deadline != NEVER && deadline < now
         };
+
         if is_past(&self.write_deadline) {
             return Some(TimeoutKind::Stalled);
         }
         if !is_past(&self.read_deadline) {
             return None;
         }
+
         let is_idle = self.requests.load(Ordering::Relaxed) == 0 && !self.is_in_head.load(Ordering::Relaxed);
         Some(if is_idle { TimeoutKind::Idle } else { TimeoutKind::Stalled })
     }
@@ -164,8 +167,13 @@ impl Activity {
     /// True when the connection has been idle for too long, but its remaining output cannot be flushed.
     pub(crate) fn is_stuck(&self, now: u32) -> bool {
         let idle_until = self.read_deadline.load(Ordering::Relaxed);
-        self.expired(now) == Some(TimeoutKind::Idle)
-            && (self.seconds_since_bytes() > self.limits.write || now.saturating_sub(idle_until) > FLUSH_LIMIT_SECONDS)
+        if self.expired(now) != Some(TimeoutKind::Idle) {
+            return false;
+        }
+
+        let makes_no_progress = self.seconds_since_bytes() > self.limits.write;
+        let is_overdue = now.saturating_sub(idle_until) > FLUSH_LIMIT_SECONDS;
+        makes_no_progress || is_overdue
     }
 
     /// The time in seconds of the worker's clock.
@@ -212,7 +220,7 @@ impl Activity {
     }
 
     /// True when the connection is idle and will probably stay idle for a while.
-    pub(crate) fn rests(&self) -> bool {
+    pub(crate) fn is_resting(&self) -> bool {
         self.is_between_requests.load(Ordering::Relaxed)
             && self.requests.load(Ordering::Relaxed) == 0
             && self.write_deadline.load(Ordering::Relaxed) == NEVER
@@ -252,10 +260,11 @@ impl Activity {
         self.last_bytes.store(self.clock.now(), Ordering::Relaxed);
         self.has_sent.store(true, Ordering::Relaxed);
         self.is_between_requests.store(false, Ordering::Relaxed);
-        if self.requests.load(Ordering::Relaxed) == 0
+
+        let starts_head = self.requests.load(Ordering::Relaxed) == 0
             && !self.is_in_head.load(Ordering::Relaxed)
-            && !self.is_multiplexed.load(Ordering::Relaxed)
-        {
+            && !self.is_multiplexed.load(Ordering::Relaxed);
+        if starts_head {
             self.is_in_head.store(true, Ordering::Relaxed);
             self.read_deadline.store(self.deadline_in(self.limits.head), Ordering::Relaxed);
         }
@@ -265,6 +274,7 @@ impl Activity {
         let length = u64::try_from(length).unwrap_or(0);
         let written = self.written.load(Ordering::Relaxed);
         self.written.store(written.wrapping_add(length), Ordering::Relaxed);
+
         self.last_bytes.store(self.clock.now(), Ordering::Relaxed);
         if self.write_deadline.load(Ordering::Relaxed) != NEVER {
             self.write_deadline.store(NEVER, Ordering::Relaxed);
@@ -303,10 +313,10 @@ mod tests {
     #[test]
     fn a_connection_between_requests_may_idle_longer() {
         let (clock, activity) = activity();
-        activity.on_request(false);
+        activity.on_request(http::Version::HTTP_11);
         assert_eq!(expired_after(&clock, &activity, 10_000), None, "a backend may think");
 
-        activity.request_ends();
+        activity.on_request_end();
         assert_eq!(expired_after(&clock, &activity, LIMITS.idle), None);
         assert_eq!(expired_after(&clock, &activity, 1), Some(TimeoutKind::Idle));
 
@@ -319,11 +329,12 @@ mod tests {
     fn request_head_starts_with_its_first_byte() {
         let (_clock, activity) = activity();
         assert!(!activity.is_in_head(), "nothing was sent");
+
         activity.on_read();
         assert!(activity.is_in_head());
-        activity.on_request(false);
+        activity.on_request(http::Version::HTTP_11);
         assert!(!activity.is_in_head());
-        activity.request_ends();
+        activity.on_request_end();
         assert!(!activity.is_in_head());
         activity.on_read();
         assert!(activity.is_in_head());
@@ -345,8 +356,9 @@ mod tests {
     #[test]
     fn a_body_that_stops_is_a_stall() {
         let (clock, activity) = activity();
-        activity.on_request(false);
+        activity.on_request(http::Version::HTTP_11);
         activity.on_body_pending();
+
         assert_eq!(expired_after(&clock, &activity, BODY_LIMIT_SECONDS), None);
         activity.on_body_received();
         assert_eq!(expired_after(&clock, &activity, 1), None);
@@ -357,8 +369,9 @@ mod tests {
     #[test]
     fn a_reader_that_stops_is_a_stall() {
         let (clock, activity) = activity();
-        activity.on_request(false);
+        activity.on_request(http::Version::HTTP_11);
         activity.on_write_blocked();
+
         assert_eq!(expired_after(&clock, &activity, LIMITS.write), None);
         assert_eq!(expired_after(&clock, &activity, 1), Some(TimeoutKind::Stalled));
         activity.on_write(1);
@@ -368,19 +381,21 @@ mod tests {
     #[test]
     fn idle_connection_stays_open_while_pending_output_makes_progress() {
         let (clock, activity) = activity();
-        activity.on_request(true);
-        activity.request_ends();
+        activity.on_request(http::Version::HTTP_2);
+        activity.on_request_end();
+
         let mut now = clock.now();
         let started = now;
         while !activity.is_stuck(now) {
             activity.on_write(1);
             now = clock.tick();
         }
+
         assert_eq!(now - started, LIMITS.idle + FLUSH_LIMIT_SECONDS + 1);
 
         let (clock, activity) = self::activity();
-        activity.on_request(true);
-        activity.request_ends();
+        activity.on_request(http::Version::HTTP_2);
+        activity.on_request_end();
         while !activity.is_stuck(clock.now()) {
             clock.tick();
         }

@@ -33,7 +33,7 @@ const HANDSHAKE: u8 = 22;
 pub(crate) struct AcceptedConnection {
     pub(crate) stream: TcpStream,
     pub(crate) remote: SocketAddr,
-    /// The protocol of its port.
+    /// The protocol of the port at which the connection arrived.
     pub(crate) scheme: Scheme,
 }
 
@@ -42,41 +42,44 @@ pub(crate) struct AcceptedConnection {
 pub(crate) struct ReadyClient {
     pub(crate) client: Rc<Client>,
     pub(crate) socket: ClientSocket,
-    /// Bytes of its requests that have already been read.
-    pub(crate) read: Vec<u8>,
+    /// Bytes of the client's first request that have already been read.
+    pub(crate) buffered: Vec<u8>,
 }
 
-/// A connection before its first request. Boxed, because every future that passes it on reserves room for it as long
-/// as the connection lives.
+/// A connection before its first request. The contents are boxed, because every future that passes a handshake on
+/// reserves room for it as long as the connection lives.
 pub(crate) enum Handshake {
+    /// The client can send requests immediately.
     Done(Box<ReadyClient>),
-    /// `None` if the connection is unusable.
-    Waits(Pin<Box<dyn Future<Output = Option<Box<ReadyClient>>>>>),
+    /// A PROXY header or TLS may come first. The future returns `None` if the connection is unusable.
+    Pending(Pin<Box<dyn Future<Output = Option<Box<ReadyClient>>>>>),
 }
 
 impl Handshake {
     pub(crate) fn begin(worker: &Rc<Worker>, activity: Arc<Activity>, accepted: AcceptedConnection) -> Self {
-        let (remote, scheme) = (accepted.remote, accepted.scheme);
-        if scheme == Scheme::Http && !worker.is_trusted(remote.ip()) {
-            let stream = accepted.stream;
-            let socket = ClientSocket::Plain(TrackedSocket { stream, activity });
-            return Self::Done(ReadyClient::new(worker, Remote { remote, scheme }, socket, Vec::new()));
+        let AcceptedConnection { remote, scheme, .. } = accepted;
+        let is_ready = scheme == Scheme::Http && !worker.is_trusted(remote.ip());
+        if !is_ready {
+            return Self::Pending(Box::pin(establish(Rc::clone(worker), activity, accepted)));
         }
-        Self::Waits(Box::pin(establish(Rc::clone(worker), activity, accepted)))
+
+        let socket = ClientSocket::Plain(TrackedSocket { stream: accepted.stream, activity });
+        Self::Done(ReadyClient::new(worker, Peer { remote, scheme }, socket, Vec::new()))
     }
 }
 
 /// The address of a client, and the scheme that it uses.
 #[derive(Clone, Copy)]
-struct Remote {
+struct Peer {
     remote: SocketAddr,
     scheme: Scheme,
 }
 
 impl ReadyClient {
-    fn new(worker: &Worker, Remote { remote, scheme }: Remote, socket: ClientSocket, read: Vec<u8>) -> Box<Self> {
+    fn new(worker: &Worker, Peer { remote, scheme }: Peer, socket: ClientSocket, buffered: Vec<u8>) -> Box<Self> {
         let address = remote.ip().to_canonical();
         let remote = SocketAddr::new(address, remote.port());
+
         let client = Client {
             remote,
             remote_text: remote.to_string().into(),
@@ -87,10 +90,12 @@ impl ReadyClient {
             queue_space: Semaphore::new(QUEUED_MAX_BYTES as usize),
             activity: Arc::clone(&socket.tracked().activity),
         };
-        Box::new(Self { client: Rc::new(client), socket, read })
+
+        Box::new(Self { client: Rc::new(client), socket, buffered })
     }
 }
 
+/// Waits until the client can send requests. If it never can, logs the reason and returns `None`.
 async fn establish(
     worker: Rc<Worker>,
     activity: Arc<Activity>,
@@ -98,7 +103,7 @@ async fn establish(
 ) -> Option<Box<ReadyClient>> {
     let peer = accepted.remote;
     match try_establish(&worker, activity, accepted).await {
-        Ok(arrived) => Some(arrived),
+        Ok(ready) => Some(ready),
         Err(error) if error.kind() == io::ErrorKind::InvalidInput => {
             tracing::warn!(%peer, "closed a connection: a trusted client sent a malformed PROXY header");
             None
@@ -110,89 +115,94 @@ async fn establish(
     }
 }
 
+/// Reads the PROXY header of a trusted client, then completes the TLS handshake on the HTTPS port.
 async fn try_establish(
     worker: &Worker,
     activity: Arc<Activity>,
     accepted: AcceptedConnection,
 ) -> io::Result<Box<ReadyClient>> {
     let AcceptedConnection { mut stream, mut remote, mut scheme } = accepted;
-    let mut read = Vec::new();
+    let mut buffered = Vec::new();
     if worker.is_trusted(remote.ip()) {
         let header = read_proxy_header(&mut stream).await?;
         remote = header.client.unwrap_or(remote);
-        read = header.read;
+        buffered = header.buffered;
     }
-    if scheme == Scheme::Https && !begins_with_tls(&stream, &read).await? {
-        scheme = Scheme::Astray;
+
+    if scheme == Scheme::Https && !begins_with_tls(&stream, &buffered).await? {
+        scheme = Scheme::HttpOnHttpsPort;
     }
     let tracked = TrackedSocket { stream, activity };
     let socket = match scheme {
-        Scheme::Http | Scheme::Astray => ClientSocket::Plain(tracked),
+        Scheme::Http | Scheme::HttpOnHttpsPort => ClientSocket::Plain(tracked),
         Scheme::Https => tls_handshake(worker, tracked).await?,
     };
-    if !read.is_empty() {
+
+    if !buffered.is_empty() {
         socket.tracked().activity.on_read();
     }
-    Ok(ReadyClient::new(worker, Remote { remote, scheme }, socket, read))
+    Ok(ReadyClient::new(worker, Peer { remote, scheme }, socket, buffered))
 }
 
 /// The first bytes of a trusted client.
 struct ProxyHeader {
-    /// The client that the load balancer forwards; `None` if it speaks for itself.
+    /// The client that the load balancer forwards; `None` if no header names a client.
     client: Option<SocketAddr>,
     /// Bytes that were read but are not part of a PROXY header.
-    read: Vec<u8>,
+    buffered: Vec<u8>,
 }
 
 /// Reads a PROXY header and not a byte more; bytes that look like its start may turn out to be something else.
 async fn read_proxy_header(stream: &mut TcpStream) -> io::Result<ProxyHeader> {
-    let mut buffer = vec![0; HEADER_MAX_BYTES];
-    let mut read = Vec::new();
+    let mut scratch = vec![0; HEADER_MAX_BYTES];
+    let mut buffered = Vec::new();
     loop {
-        let before = read.len();
-        let seen = stream.peek(&mut buffer).await?;
-        read.extend_from_slice(&buffer[..seen]);
-        match parse(&read) {
-            ParseOutcome::Partial if seen > 0 => {
-                stream.read_exact(&mut buffer[..seen]).await?;
+        // Peeking leaves the bytes in the socket until it is clear that they may belong to a header.
+        let consumed = buffered.len();
+        let peeked = stream.peek(&mut scratch).await?;
+        buffered.extend_from_slice(&scratch[..peeked]);
+
+        match parse(&buffered) {
+            ParseOutcome::Partial if peeked > 0 => {
+                stream.read_exact(&mut scratch[..peeked]).await?;
             }
             ParseOutcome::Partial | ParseOutcome::Absent => {
-                read.truncate(before);
-                return Ok(ProxyHeader { client: None, read });
+                buffered.truncate(consumed);
+                return Ok(ProxyHeader { client: None, buffered });
             }
             ParseOutcome::Whole { length, client } => {
-                stream.read_exact(&mut buffer[..length - before]).await?;
-                let read = Vec::new();
-                return Ok(ProxyHeader { client, read });
+                stream.read_exact(&mut scratch[..length - consumed]).await?;
+                return Ok(ProxyHeader { client, buffered: Vec::new() });
             }
             ParseOutcome::Malformed => return Err(io::ErrorKind::InvalidInput.into()),
         }
     }
 }
 
-/// True if the client speaks TLS; `read` contains the bytes read so far.
-async fn begins_with_tls(stream: &TcpStream, read: &[u8]) -> io::Result<bool> {
-    let mut first = [0];
-    match read.first() {
-        Some(read) => first = [*read],
-        None if stream.peek(&mut first).await? == 0 => {
-            return Err(io::ErrorKind::UnexpectedEof.into());
-        }
-        None => {}
+/// True if the client speaks TLS; `buffered` contains the bytes read so far.
+async fn begins_with_tls(stream: &TcpStream, buffered: &[u8]) -> io::Result<bool> {
+    if let Some(first_byte) = buffered.first() {
+        return Ok(*first_byte == HANDSHAKE);
     }
-    Ok(first == [HANDSHAKE])
+
+    let mut first_byte = [0];
+    if stream.peek(&mut first_byte).await? == 0 {
+        return Err(io::ErrorKind::UnexpectedEof.into());
+    }
+    Ok(first_byte == [HANDSHAKE])
 }
 
 async fn tls_handshake(worker: &Worker, stream: TrackedSocket) -> io::Result<ClientSocket> {
     // The TLS handshake is treated as the start of the first request, so a draining worker still answers it.
     stream.activity.on_read();
-    let https = worker.shared.https.as_ref();
-    let config = &https.expect("only a listener of https gives such connections").config;
-    let accepted = TlsAcceptor::from(Arc::clone(config)).accept(stream).await;
+
+    let config = &worker.shared.https.as_ref().expect("only a listener of https gives such connections").config;
+    let handshake = TlsAcceptor::from(Arc::clone(config)).accept(stream).await;
+
     let statistics = worker.statistics();
-    match &accepted {
+    match &handshake {
         Ok(_) => statistics.handshakes.add(1),
         Err(_) => statistics.handshakes_failed.add(1),
     }
-    Ok(ClientSocket::Tls(Box::new(accepted?)))
+    Ok(ClientSocket::Tls(Box::new(handshake?)))
 }

@@ -39,10 +39,15 @@ impl CertificateFile {
         let stored = match self.read() {
             Ok(stored) => stored?,
             Err(error) => {
-                tracing::warn!(path = %self.path.display(), %error, "could not read the saved certificates: starting without them");
+                tracing::warn!(
+                    path = %self.path.display(),
+                    %error,
+                    "could not read the saved certificates: starting without them"
+                );
                 return None;
             }
         };
+
         if is_other_cluster(cluster, &stored.cluster) {
             tracing::warn!(
                 own = cluster,
@@ -51,6 +56,7 @@ impl CertificateFile {
             );
             return None;
         }
+
         Some(stored.certificates)
     }
 
@@ -60,6 +66,7 @@ impl CertificateFile {
             sealed => sealed?,
         };
         let bytes = DiskKey::load(&self.key)?.open(sealed)?;
+
         // serde's error may quote the text, which contains keys.
         let stored: StoredCertificates<Certificates> = serde_json::from_slice(&bytes)
             .map_err(|_| io::Error::new(io::ErrorKind::InvalidData, "the file is damaged"))?;
@@ -67,6 +74,7 @@ impl CertificateFile {
             let message = format!("the file has format {}", stored.format);
             return Err(io::Error::new(io::ErrorKind::InvalidData, message));
         }
+
         Ok(Some(stored))
     }
 
@@ -80,7 +88,11 @@ impl CertificateFile {
     /// Deletes the certificates, so that no later start uses them.
     pub(crate) fn discard(&self) {
         if let Err(error) = host::remove_file_if_present(&self.path) {
-            tracing::error!(path = %self.path.display(), %error, "could not delete the saved certificates: a restart would use them");
+            tracing::error!(
+                path = %self.path.display(),
+                %error,
+                "could not delete the saved certificates: a restart would use them"
+            );
         }
     }
 }
@@ -129,6 +141,7 @@ mod tests {
             fs::write(&file.path, damaged).unwrap();
             assert_eq!(file.load(""), None);
         }
+
         fs::write(&file.path, &intact).unwrap();
         fs::remove_file(&file.key).unwrap();
         assert_eq!(file.load(""), None, "sealed with another key");

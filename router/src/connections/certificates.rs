@@ -1,7 +1,7 @@
 //! Follows the cluster's certificates: each new generation is saved to disk, then used.
 //!
-//! While no pacemaker responds, the router keeps using the last ones. It drops them only together with the routing
-//! table, when the cluster has removed this node.
+//! While no pacemaker responds, the router keeps using the last certificates. It drops them only together with the
+//! routing table, when the cluster has removed this node.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -46,11 +46,12 @@ impl CertificateWatcher {
         loop {
             let current = self.tls.current().generation;
             let started = Instant::now();
-            let answer = tokio::select! {
-                answer = client.watch(&FOR_ROUTERS, (), WatchQuery::after(current)) => answer,
+            let response = tokio::select! {
+                response = client.watch(&FOR_ROUTERS, (), WatchQuery::after(current)) => response,
                 () = shutdown.cancelled() => return,
             };
-            let next = match answer {
+
+            let next = match response {
                 Ok(Some(newer)) if newer.generation > current => {
                     self.install(newer).await;
                     NextStep::Continue
@@ -58,11 +59,12 @@ impl CertificateWatcher {
                 Ok(_) if started.elapsed() > WATCH_MIN => NextStep::Continue,
                 Ok(_) => NextStep::Delay,
                 Err(error) => {
-                    let next = self.failed(&error, was_refused);
+                    let next = self.handle_error(&error, was_refused);
                     was_refused = !error.is_unreachable();
                     next
                 }
             };
+
             let should_stop = match next {
                 NextStep::Continue => {
                     was_refused = false;
@@ -80,7 +82,10 @@ impl CertificateWatcher {
 
     /// Runs on a blocking thread, because parsing many keys takes long, and the disk may be slow.
     async fn install(&self, newer: Certificates) {
-        let (tls, file, cluster) = (Arc::clone(&self.tls), self.file.clone(), self.tables.cluster());
+        let tls = Arc::clone(&self.tls);
+        let file = self.file.clone();
+        let cluster = self.tables.cluster();
+
         let task = host::spawn_blocking(move || {
             if let Err(error) = file.save(&newer, cluster) {
                 tracing::error!(%error, "could not save the certificates: a restart would use older ones");
@@ -92,12 +97,13 @@ impl CertificateWatcher {
                 "installed new certificates"
             );
         });
+
         if let Err(error) = task.await {
             tracing::error!(%error, "installing new certificates panicked");
         }
     }
 
-    fn failed(&self, error: &Error, was_refused: bool) -> NextStep {
+    fn handle_error(&self, error: &Error, was_refused: bool) -> NextStep {
         if self.tables.is_removed() {
             self.file.discard();
             self.tls.clear();
@@ -107,7 +113,8 @@ impl CertificateWatcher {
             tracing::debug!("the pacemakers run a release without certificates");
             return NextStep::DelayLong;
         }
-        // If no pacemaker responds, the watch of the routes reports it.
+
+        // If no pacemaker responds, the watch of the routes already logs that.
         if !was_refused && !error.is_unreachable() && !error.is_removal() {
             tracing::warn!(
                 error = error as &dyn std::error::Error,

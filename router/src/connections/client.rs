@@ -15,7 +15,8 @@ use crate::connections::activity::{Activity, TimeoutKind};
 /// The HTTP/2 flow control windows of a client, per request and per connection.
 pub(crate) const STREAM_WINDOW_BYTES: u32 = 256 * 1024;
 pub(crate) const CONNECTION_WINDOW_BYTES: u32 = 1024 * 1024;
-/// The part of that window that queued requests may fill. Running ones need the rest, or they could never end.
+/// The part of the connection's window that queued requests may fill. Running requests need the rest, or they could
+/// never end.
 pub(crate) const QUEUED_MAX_BYTES: u32 = CONNECTION_WINDOW_BYTES / 2;
 
 /// The protocol that a client speaks.
@@ -24,14 +25,14 @@ pub(crate) enum Scheme {
     Http,
     Https,
     /// Plain HTTP on the HTTPS port, where it is not served.
-    Astray,
+    HttpOnHttpsPort,
 }
 
 impl Scheme {
     /// The scheme as in URLs.
     pub(crate) fn as_str(self) -> &'static str {
         match self {
-            Self::Http | Self::Astray => "http",
+            Self::Http | Self::HttpOnHttpsPort => "http",
             Self::Https => "https",
         }
     }
@@ -48,7 +49,7 @@ pub(crate) struct Client {
     pub(crate) address: HeaderValue,
     /// The router trusts the client's forwarding headers.
     pub(crate) is_trusted: bool,
-    /// The bytes that its requests may leave unread while they are queued.
+    /// The bytes that the client's requests may leave unread while they are queued.
     pub(crate) queue_space: Semaphore,
     pub(crate) activity: Arc<Activity>,
 }
@@ -56,7 +57,7 @@ pub(crate) struct Client {
 /// What the worker tells a connection to do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ConnectionSignal {
-    GoOn,
+    Continue,
     /// Finish the requests in progress, including a started head and the first request, but accept no others.
     Finish,
     /// Close immediately.
@@ -68,7 +69,7 @@ pub(crate) struct WatchedConnection {
     activity: Arc<Activity>,
     signal: Cell<ConnectionSignal>,
     waker: RefCell<Option<Waker>>,
-    /// Its last response was sent, and only the client is still sending.
+    /// The connection's last response was sent, and only the client is still sending.
     is_lingering: Cell<bool>,
 }
 
@@ -78,29 +79,30 @@ impl WatchedConnection {
     pub(crate) fn new(activity: Arc<Activity>) -> Self {
         Self {
             activity,
-            signal: Cell::new(ConnectionSignal::GoOn),
+            signal: Cell::new(ConnectionSignal::Continue),
             waker: RefCell::new(None),
             is_lingering: Cell::new(false),
         }
     }
 
-    /// The worker's current order; the task registered with [`register_waker`](Self::register_waker) is woken when it changes.
+    /// The worker's current signal. When it changes, the task registered with
+    /// [`register_waker`](Self::register_waker) is woken.
     pub(crate) fn signal(&self) -> ConnectionSignal {
         self.signal.get()
     }
 
-    /// Registers the task to wake when the order changes.
+    /// Registers the task to wake when the signal changes.
     pub(crate) fn register_waker(&self, ctx: &Context<'_>) {
         let mut waker = self.waker.borrow_mut();
-        if !waker.as_ref().is_some_and(|known| known.will_wake(ctx.waker())) {
+        if !waker.as_ref().is_some_and(|registered| registered.will_wake(ctx.waker())) {
             *waker = Some(ctx.waker().clone());
         }
     }
 
-    /// Closes the connection after the requests in progress. A client that has just connected does not know that, so
-    /// it may still send its first request.
+    /// Closes the connection after the requests in progress. A client that has just connected cannot know that the
+    /// connection is closing, so it may still send its first request.
     pub(crate) fn finish(&self) {
-        if self.signal.get() == ConnectionSignal::GoOn {
+        if self.signal.get() == ConnectionSignal::Continue {
             self.activity.start_drain();
             self.send_signal(ConnectionSignal::Finish);
         }
@@ -127,7 +129,7 @@ impl WatchedConnection {
 
     /// True when the connection is idle enough to drop its HTTP server and keep only the socket.
     pub(crate) fn can_park(&self) -> bool {
-        self.signal.get() == ConnectionSignal::GoOn && self.activity.rests()
+        self.signal.get() == ConnectionSignal::Continue && self.activity.is_resting()
     }
 
     /// Closes the connection if it has timed out; true if it did.
@@ -135,10 +137,11 @@ impl WatchedConnection {
         if self.can_park() {
             self.wake_task();
         }
+
         match self.activity.expired(now) {
             None => false,
             Some(TimeoutKind::Idle) => match self.signal.get() {
-                ConnectionSignal::GoOn => {
+                ConnectionSignal::Continue => {
                     self.finish();
                     true
                 }
@@ -158,7 +161,7 @@ impl WatchedConnection {
     /// Since when the connection could be closed without harm; `None` while a request is in progress.
     pub(crate) fn idle_since(&self) -> Option<u32> {
         match self.signal.get() {
-            ConnectionSignal::GoOn => self.activity.idle_since(),
+            ConnectionSignal::Continue => self.activity.idle_since(),
             ConnectionSignal::Finish | ConnectionSignal::End => None,
         }
     }
@@ -177,7 +180,7 @@ impl WatchedConnection {
     /// Waits for the client's next data; `None` once it would not be answered.
     pub(crate) async fn receive<T>(&self, read: impl Future<Output = T>) -> Option<T> {
         let should_stop = || match self.signal.get() {
-            ConnectionSignal::GoOn => false,
+            ConnectionSignal::Continue => false,
             ConnectionSignal::Finish => !self.awaits_head(),
             ConnectionSignal::End => true,
         };

@@ -32,8 +32,8 @@ impl AsyncRead for ClientSocket {
         match self.get_mut() {
             Self::Plain(stream) => Pin::new(stream).poll_read(ctx, buffer),
             Self::Tls(stream) => match ready!(Pin::new(stream).poll_read(ctx, buffer)) {
-                // Many clients close without a TLS close message. Whether a request is complete shows from its
-                // content.
+                // Many clients close without a TLS close message. The content of a request shows whether it is
+                // complete.
                 Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Poll::Ready(Ok(())),
                 result => Poll::Ready(result),
             },

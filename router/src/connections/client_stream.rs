@@ -38,8 +38,7 @@ impl ClientStream {
     }
 
     fn stream(&mut self) -> Pin<&mut CoalescingSocket<ClientSocket>> {
-        let stream = self.stream.as_mut();
-        Pin::new(stream.expect("taking the socket consumes the stream"))
+        Pin::new(self.stream.as_mut().expect("taking the socket consumes the stream"))
     }
 
     /// Reads from the socket; returns the number of bytes.
@@ -51,13 +50,16 @@ impl ClientStream {
             self.activity.on_read_pending(is_idle);
         }
         ready!(polled)?;
+
         let length = buffer.filled().len() - before;
         if length == 0 {
             return Poll::Ready(Ok(0));
         }
-        match self.intake.is_in_body(&self.activity.bypass) {
-            true => self.activity.on_body_read(),
-            false => self.activity.on_read(),
+
+        if self.intake.is_in_body(&self.activity.bypass) {
+            self.activity.on_body_read();
+        } else {
+            self.activity.on_read();
         }
         Poll::Ready(Ok(length))
     }
@@ -77,7 +79,7 @@ impl ClientStream {
         ready!(activity.bypass.write_interim(|bytes| {
             match self.stream().poll_write(ctx, bytes) {
                 Poll::Ready(Ok(0)) => Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
-                other => other,
+                polled => polled,
             }
         }))?;
         activity.bypass.mark_flushed();
@@ -90,16 +92,23 @@ impl Drop for ClientStream {
         let Some(stream) = &self.stream else {
             return;
         };
+
         let socket = SockRef::from(&stream.0.tracked().stream);
         if self.activity.is_aborted() {
             if let Err(error) = socket.set_linger(Some(Duration::ZERO)) {
-                tracing::debug!(%error, "could not reset a connection: its client may take a cut-off response for a complete one");
+                tracing::debug!(
+                    %error,
+                    "could not reset a connection: its client may take a cut-off response for a complete one"
+                );
             }
         } else if self.intake.has_unread_input(&self.activity.bypass) {
             match socket.try_clone() {
                 Ok(socket) => self.activity.bypass.set_lingering(socket),
                 Err(error) => {
-                    tracing::debug!(%error, "could not keep a client's socket open: the client may lose its last response");
+                    tracing::debug!(
+                        %error,
+                        "could not keep a client's socket open: the client may lose its last response"
+                    );
                 }
             }
         }
@@ -122,6 +131,7 @@ impl AsyncRead for ClientStream {
                 }
                 continue;
             }
+
             let before = buffer.filled().len();
             if ready!(this.poll_socket(ctx, buffer))? == 0 {
                 return Poll::Ready(Ok(()));
@@ -155,10 +165,7 @@ impl AsyncWrite for ClientStream {
     fn poll_flush(self: Pin<&mut Self>, ctx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let this = self.get_mut();
         ready!(this.stream().poll_flush(ctx))?;
-        match this.activity.bypass.has_output() {
-            true => this.poll_interim(ctx),
-            false => Poll::Ready(Ok(())),
-        }
+        if this.activity.bypass.has_output() { this.poll_interim(ctx) } else { Poll::Ready(Ok(())) }
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, ctx: &mut Context<'_>) -> Poll<io::Result<()>> {

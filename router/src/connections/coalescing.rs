@@ -36,16 +36,19 @@ impl<T: AsyncWrite + Unpin> AsyncWrite for CoalescingSocket<T> {
         if let [chunk] = chunks {
             return socket.poll_write(ctx, chunk);
         }
+
         let length: usize = chunks.iter().map(|chunk| chunk.len()).sum();
         if length > COALESCE_MAX_BYTES {
             return socket.poll_write_vectored(ctx, chunks);
         }
+
         let mut combined = [0; COALESCE_MAX_BYTES];
         let mut end = 0;
         for chunk in chunks {
             combined[end..end + chunk.len()].copy_from_slice(chunk);
             end += chunk.len();
         }
+
         socket.poll_write(ctx, &combined[..end])
     }
 

@@ -4,7 +4,8 @@
 //!  arrives ──> rests ──> hyper serves requests ──> lingers, when its client is still sending
 //!                ^── no request for a moment ──┘
 //! ```
-//! At any moment, most connections are idle. For those, only the socket is kept: hyper needs ten times as much memory.
+//! At any moment, most connections are idle. For an idle connection, only the socket is kept: hyper needs ten times as
+//! much memory.
 
 use std::future::Future;
 use std::io;
@@ -37,18 +38,21 @@ pub(crate) fn serve(
     let watched = Rc::new(WatchedConnection::new(Arc::clone(&activity)));
     let registration = worker.connections.register(&worker, Rc::clone(&watched));
     let handshake = Handshake::begin(&worker, activity, accepted);
+
     async move {
         let established = match handshake {
             Handshake::Done(established) => Some(established),
-            Handshake::Waits(arrival) => watched.until_closed(arrival).await.flatten(),
+            Handshake::Pending(arrival) => watched.until_closed(arrival).await.flatten(),
         };
         let Some(established) = established else {
             return;
         };
+
         let client = Rc::clone(&established.client);
         if let Err(error) = serve_requests(worker, bodies, &watched, *established).await {
             tracing::debug!(remote = %client.remote, %error, "a client connection failed");
         }
+
         if let Some(socket) = client.activity.bypass.take_lingering() {
             // Boxed, like every rare wait, because each connection reserves room for this future.
             Box::pin(watched.linger(linger::drain(socket))).await;
@@ -64,10 +68,10 @@ async fn serve_requests(
     watched: &WatchedConnection,
     established: ReadyClient,
 ) -> io::Result<()> {
-    let ReadyClient { client, mut socket, mut read } = established;
+    let ReadyClient { client, mut socket, mut buffered } = established;
     let mut is_first = true;
     loop {
-        let received = watched.receive(await_request(&mut socket, &mut read, is_first)).await;
+        let received = watched.receive(await_request(&mut socket, &mut buffered, is_first)).await;
         if !is_first {
             worker.statistics().connections_resumed.add(1);
         }
@@ -75,50 +79,54 @@ async fn serve_requests(
             watched.until_closed(socket.shutdown()).await.transpose()?;
             return Ok(());
         };
+
         is_first = false;
-        let buffered = std::mem::take(&mut read);
+        let first_bytes = std::mem::take(&mut buffered);
         let requests = Requests { worker: Rc::clone(&worker), client: Rc::clone(&client), bodies: Rc::clone(&bodies) };
-        // Boxed, so that an idle connection does not reserve room for them.
+        // Boxed, so that an idle connection does not reserve room for hyper's servers.
         if is_http_2 {
-            let stream = ClientStream::new(socket, Intake::http_2(buffered));
+            let stream = ClientStream::new(socket, Intake::http_2(first_bytes));
             Box::pin(requests.serve_http_2(stream, watched)).await;
             return Ok(());
         }
-        let stream = ClientStream::new(socket, Intake::http_1(buffered));
-        let Some(rests) = Box::pin(requests.serve_http_1(stream, watched)).await else {
+
+        let stream = ClientStream::new(socket, Intake::http_1(first_bytes));
+        let Some(idle_socket) = Box::pin(requests.serve_http_1(stream, watched)).await else {
             return Ok(());
         };
         worker.statistics().connections_parked.add(1);
-        socket = rests;
+        socket = idle_socket;
     }
 }
 
 /// Waits for the next request. True if it uses HTTP/2, as its first bytes show; `None` if the client has closed the
 /// connection.
-async fn await_request(socket: &mut ClientSocket, read: &mut Vec<u8>, is_first: bool) -> io::Result<Option<bool>> {
+async fn await_request(socket: &mut ClientSocket, buffered: &mut Vec<u8>, is_first: bool) -> io::Result<Option<bool>> {
     loop {
-        let is_http_2 = match is_first {
-            true => is_http2_preface(read),
-            false => (!read.is_empty()).then_some(false),
-        };
-        if is_http_2.is_some() {
-            return Ok(is_http_2);
+        if is_first {
+            if let Some(is_http_2) = is_http2_preface(buffered) {
+                return Ok(Some(is_http_2));
+            }
+        } else if !buffered.is_empty() {
+            return Ok(Some(false));
         }
-        if std::future::poll_fn(|ctx| poll_more(socket, read, ctx)).await? == 0 {
+
+        if std::future::poll_fn(|ctx| poll_more(socket, buffered, ctx)).await? == 0 {
             return Ok(None);
         }
     }
 }
 
-/// Appends newly received bytes to `read`; returns their number.
-fn poll_more(socket: &mut ClientSocket, read: &mut Vec<u8>, ctx: &mut Context<'_>) -> Poll<io::Result<usize>> {
+/// Appends newly received bytes to `buffered`; returns their number.
+fn poll_more(socket: &mut ClientSocket, buffered: &mut Vec<u8>, ctx: &mut Context<'_>) -> Poll<io::Result<usize>> {
     let mut scratch = [const { MaybeUninit::uninit() }; BUFFER_BYTES];
     let mut buffer = ReadBuf::uninit(&mut scratch);
     ready!(Pin::new(&mut *socket).poll_read(ctx, &mut buffer))?;
+
     let received = buffer.filled();
     if !received.is_empty() {
         socket.tracked().activity.on_read();
-        read.extend_from_slice(received);
+        buffered.extend_from_slice(received);
     }
     Poll::Ready(Ok(received.len()))
 }

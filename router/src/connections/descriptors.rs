@@ -1,7 +1,7 @@
 //! The process's limit on file descriptors, and how many connections fit into it.
 //!
 //! Each client connection needs a descriptor, and so does the backend connection of its request. The limit is read
-//! once, at the start; the agent raises it before.
+//! once, at the start; the agent has raised it before then.
 
 use std::io;
 
@@ -27,7 +27,7 @@ pub(crate) fn max_connections(wanted: usize) -> usize {
     allowed
 }
 
-/// `None` means no limit. The result is at least 1.
+/// Lowers `wanted` to what the soft limit allows; `None` means no limit. The result is at least 1.
 fn cap_to_limit(wanted: usize, soft: Option<u64>) -> usize {
     let Some(soft) = soft else {
         return wanted;

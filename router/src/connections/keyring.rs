@@ -43,7 +43,7 @@ pub(crate) struct Keyring {
 struct CertificateWithKey {
     certified: Arc<CertifiedKey>,
     /// Seconds since 1970.
-    ends: i64,
+    expires_at: i64,
 }
 
 /// Omits the keys.
@@ -65,8 +65,9 @@ impl Keyring {
             rule_key: (!source.tickets.reveal().is_empty()).then(|| Arc::new(RuleKey::new(&source.tickets))),
             ..Self::default()
         };
+
         for certificate in &source.certificates {
-            match read(certificate, provider) {
+            match parse_certificate(certificate, provider) {
                 Ok(entry) => keyring.add(certificate, &Arc::new(entry)),
                 Err(error) => tracing::error!(
                     names = ?certificate.names,
@@ -75,6 +76,7 @@ impl Keyring {
                 ),
             }
         }
+
         keyring
     }
 
@@ -85,7 +87,7 @@ impl Keyring {
                 Some(parent) => (&mut self.wildcards, parent),
                 None => (&mut self.exact, name.as_str()),
             };
-            if names.get(name).is_none_or(|known| known.ends < entry.ends) {
+            if names.get(name).is_none_or(|existing| existing.expires_at < entry.expires_at) {
                 names.insert(name.into(), Arc::clone(entry));
             }
         }
@@ -103,25 +105,29 @@ impl Keyring {
     }
 
     /// When the first of these certificates expires, in seconds since 1970.
-    pub(crate) fn first_end(&self) -> Option<i64> {
-        let all = self.exact.values().chain(self.wildcards.values());
-        all.map(|entry| entry.ends).min()
+    pub(crate) fn earliest_expiry(&self) -> Option<i64> {
+        self.exact.values().chain(self.wildcards.values()).map(|entry| entry.expires_at).min()
     }
 }
 
-fn read(certificate: &Certificate, provider: &CryptoProvider) -> Result<CertificateWithKey, UnusableCertificate> {
+fn parse_certificate(
+    certificate: &Certificate,
+    provider: &CryptoProvider,
+) -> Result<CertificateWithKey, UnusableCertificate> {
     let chain = CertificateDer::pem_slice_iter(certificate.chain.as_bytes())
         .collect::<Result<Vec<_>, _>>()
         .map_err(|_| UnusableCertificate::Chain)?;
     let first = chain.first().ok_or(UnusableCertificate::Chain)?;
     let (_, parsed) = x509_parser::parse_x509_certificate(first).map_err(|_| UnusableCertificate::Chain)?;
-    let ends = parsed.validity().not_after.timestamp();
+    let expires_at = parsed.validity().not_after.timestamp();
+
     let key =
         PrivateKeyDer::from_pem_slice(certificate.key.reveal().as_bytes()).map_err(|_| UnusableCertificate::Key)?;
     let key = provider.key_provider.load_private_key(key).map_err(|_| UnusableCertificate::Key)?;
+
     let certified = CertifiedKey::new(chain, key);
     certified.keys_match().map_err(|_| UnusableCertificate::OtherKey)?;
-    Ok(CertificateWithKey { certified: Arc::new(certified), ends })
+    Ok(CertificateWithKey { certified: Arc::new(certified), expires_at })
 }
 
 #[cfg(test)]

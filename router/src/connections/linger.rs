@@ -32,6 +32,7 @@ pub(crate) async fn drain(socket: Socket) {
 async fn discard_input(socket: Socket) -> io::Result<()> {
     socket.shutdown(Shutdown::Write)?;
     let mut stream = TcpStream::from_std(socket.into())?;
+
     let mut buffer = vec![0; BUFFER_BYTES];
     let mut discarded = 0;
     while discarded < BYTES_MAX {

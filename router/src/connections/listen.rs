@@ -27,7 +27,7 @@ pub(crate) struct Listeners<L> {
 }
 
 impl<L> Listeners<L> {
-    /// Gives each worker one listener of each kind; `https` is empty if HTTPS is not served.
+    /// Gives each worker one listener for HTTP and one for HTTPS; `https` is empty if HTTPS is not served.
     pub(crate) fn per_worker(http: Vec<L>, https: Vec<L>) -> Vec<Self> {
         let https = https.into_iter().map(Some).chain(std::iter::repeat_with(|| None));
         http.into_iter().zip(https).map(|(http, https)| Self { http, https }).collect()
@@ -52,6 +52,7 @@ pub(crate) fn take_over(process: u32, address: SocketAddr, count: usize) -> io::
     if listeners.is_empty() {
         return bind(address, count);
     }
+
     listeners.truncate(count);
     while listeners.len() < count {
         listeners.push(listener(address)?);
@@ -62,6 +63,7 @@ pub(crate) fn take_over(process: u32, address: SocketAddr, count: usize) -> io::
 fn listener(address: SocketAddr) -> io::Result<TcpListener> {
     let socket = host::port::socket(address)?;
     socket.set_reuse_port(true)?;
+
     // Accepted sockets inherit these options, which saves system calls per connection.
     socket.set_tcp_nodelay(true)?;
     socket.set_tcp_keepalive(
@@ -71,6 +73,7 @@ fn listener(address: SocketAddr) -> io::Result<TcpListener> {
             .with_retries(KEEPALIVE_RETRIES),
     )?;
     socket.set_tcp_user_timeout(Some(UNACKNOWLEDGED_MAX))?;
+
     socket.set_nonblocking(true)?;
     socket.bind(&address.into())?;
     socket.listen(BACKLOG)?;
@@ -100,6 +103,7 @@ mod tests {
     #[test]
     fn all_listeners_share_the_port_that_the_first_got() {
         let (listeners, address) = bind(SocketAddr::from(([127, 0, 0, 1], 0)), 3).unwrap();
+
         assert_eq!(listeners.len(), 3);
         assert_ne!(address.port(), 0);
         for listener in &listeners {

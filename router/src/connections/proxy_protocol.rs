@@ -38,26 +38,21 @@ pub(crate) fn parse(bytes: &[u8]) -> ParseOutcome {
     if bytes.starts_with(BINARY) {
         return parse_binary(bytes).unwrap_or(ParseOutcome::Malformed);
     }
-    match TEXT.starts_with(bytes) || BINARY.starts_with(bytes) {
-        true => ParseOutcome::Partial,
-        false => ParseOutcome::Absent,
-    }
+    if TEXT.starts_with(bytes) || BINARY.starts_with(bytes) { ParseOutcome::Partial } else { ParseOutcome::Absent }
 }
 
 fn parse_text(rest: &[u8]) -> ParseOutcome {
     let Some(end) = rest.iter().position(|byte| *byte == b'\n') else {
-        return match rest.len() + TEXT.len() < LINE_MAX_BYTES {
-            true => ParseOutcome::Partial,
-            false => ParseOutcome::Malformed,
-        };
+        return if rest.len() + TEXT.len() < LINE_MAX_BYTES { ParseOutcome::Partial } else { ParseOutcome::Malformed };
     };
+
     let length = TEXT.len() + end + 1;
-    let line = rest[..end].strip_suffix(b"\r");
-    let client = line
-        .filter(|_| length <= LINE_MAX_BYTES)
-        .and_then(|line| std::str::from_utf8(line).ok())
-        .and_then(client_in_text);
-    match client {
+    if length > LINE_MAX_BYTES {
+        return ParseOutcome::Malformed;
+    }
+
+    let line = rest[..end].strip_suffix(b"\r").and_then(|line| std::str::from_utf8(line).ok());
+    match line.and_then(client_in_text) {
         Some(client) => ParseOutcome::Whole { length, client },
         None => ParseOutcome::Malformed,
     }
@@ -72,24 +67,31 @@ fn client_in_text(line: &str) -> Option<Option<SocketAddr>> {
         "TCP6" => false,
         _ => return None,
     };
-    let mut address = || {
-        let address = fields.next()?.parse::<IpAddr>().ok()?;
-        (address.is_ipv4() == is_v4).then_some(address)
+
+    let mut next_address = || {
+        let ip = fields.next()?.parse::<IpAddr>().ok()?;
+        (ip.is_ipv4() == is_v4).then_some(ip)
     };
-    let (client, _server) = (address()?, address()?);
-    let mut port = || {
+    let client = next_address()?;
+    let _server = next_address()?;
+
+    let mut next_port = || {
         let digits = fields.next()?;
-        let is_number = digits.bytes().all(|byte| byte.is_ascii_digit());
-        digits.parse::<u16>().ok().filter(|_| is_number)
+        if !digits.bytes().all(|byte| byte.is_ascii_digit()) {
+            return None;
+        }
+        digits.parse::<u16>().ok()
     };
-    let (port, _server) = (port()?, port()?);
-    match fields.next() {
-        Some(_) => None,
-        None => Some(Some(SocketAddr::new(client, port))),
+    let client_port = next_port()?;
+    let _server_port = next_port()?;
+
+    if fields.next().is_some() {
+        return None;
     }
+    Some(Some(SocketAddr::new(client, client_port)))
 }
 
-/// `None` if it is malformed.
+/// Parses a header of version 2; `None` if it is malformed.
 fn parse_binary(bytes: &[u8]) -> Option<ParseOutcome> {
     let Some((fixed, rest)) = bytes.split_first_chunk::<FIXED_BYTES>() else {
         return Some(ParseOutcome::Partial);
@@ -99,6 +101,7 @@ fn parse_binary(bytes: &[u8]) -> Option<ParseOutcome> {
     if FIXED_BYTES + length > HEADER_MAX_BYTES {
         return None;
     }
+
     let is_local = match command {
         0x20 => true,
         0x21 => false,
@@ -107,6 +110,7 @@ fn parse_binary(bytes: &[u8]) -> Option<ParseOutcome> {
     let Some(rest) = rest.get(..length) else {
         return Some(ParseOutcome::Partial);
     };
+
     let client = match family {
         _ if is_local => None,
         // Not an IP network, or unspecified.
@@ -115,6 +119,7 @@ fn parse_binary(bytes: &[u8]) -> Option<ParseOutcome> {
         0x21 | 0x22 => Some(client_in_binary::<16>(rest)?),
         _ => return None,
     };
+
     let length = FIXED_BYTES + length;
     Some(ParseOutcome::Whole { length, client })
 }

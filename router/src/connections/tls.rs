@@ -1,6 +1,6 @@
 //! The router's TLS: chooses the certificate for each client, and resumes sessions.
 //!
-//! The certificates are replaced atomically; a handshake in progress continues with the old ones. A client that names
+//! The certificates are replaced atomically; a handshake in progress continues with the old set. A client that names
 //! no hostname, or one without a certificate, gets a self-signed certificate for no hostname. So the response does not
 //! reveal which applications exist.
 //!
@@ -21,7 +21,7 @@ use rustls::sign::CertifiedKey;
 
 use crate::connections::keyring::Keyring;
 
-/// The subject of that certificate, which browsers display.
+/// The subject of the fallback certificate, which browsers display.
 const FALLBACK_NAME: &str = "No certificate for this hostname";
 /// In the router's order of preference.
 const PROTOCOLS: [&[u8]; 2] = [b"h2", b"http/1.1"];
@@ -82,6 +82,7 @@ impl Tls {
             .expect("the provider has cipher suites of both versions")
             .with_no_client_auth()
             .with_cert_resolver(Arc::<Self>::clone(self));
+
         config.ticketer = aws_lc_rs::Ticketer::new().expect("the system has random numbers");
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config
@@ -101,6 +102,7 @@ fn fallback_certificate(provider: &CryptoProvider) -> CertifiedKey {
     let mut params = CertificateParams::default();
     params.distinguished_name.push(DnType::CommonName, FALLBACK_NAME);
     let certificate = params.self_signed(&key).expect("a key can sign its own certificate");
+
     let key = PrivatePkcs8KeyDer::from(key.serialize_der());
     CertifiedKey::from_der(vec![certificate.der().clone()], key.into(), provider)
         .expect("the key has just been made for this certificate")

@@ -25,7 +25,7 @@ pub(crate) fn is_health_check(method: &Method, uri: &Uri) -> bool {
     uri.path() == HEALTH_PATH && (method == Method::GET || method == Method::HEAD)
 }
 
-/// The response to a health check: 503 tells the load balancer to send no requests here, for now or any longer.
+/// The response to a health check: 503 tells the load balancer to send no requests here, temporarily or for good.
 pub(crate) fn health(is_ready: bool) -> Response<ResponseBody> {
     let (status, message) = if is_ready {
         (StatusCode::OK, "ok\n")
@@ -35,6 +35,7 @@ pub(crate) fn health(is_ready: bool) -> Response<ResponseBody> {
             "This router has no routing table yet, is being drained, is stopping, or was removed from its cluster.",
         )
     };
+
     let mut response = Response::new(ResponseBody::text(message));
     *response.status_mut() = status;
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
@@ -60,6 +61,7 @@ pub(crate) fn refuse(
         Some(id) => format!("{}\n\nRequest ID: {id}\n", message.trim_end()),
         None => message.into_owned(),
     };
+
     let mut response = Response::new(ResponseBody::text(body));
     *response.status_mut() = refusal.status();
     let headers = response.headers_mut();
@@ -71,5 +73,6 @@ pub(crate) fn refuse(
     if refusal.should_close() {
         headers.insert(CONNECTION, HeaderValue::from_static("close"));
     }
+
     response
 }

@@ -55,7 +55,7 @@ enum Content {
         connection: Option<BackendConnection>,
         has_ended: bool,
         timeout: Option<BodyTimeout>,
-        /// The copy for the cache.
+        /// The copy of the body for the file cache.
         copy: Option<Box<PartialFile>>,
     },
 }
@@ -80,6 +80,7 @@ impl BodyTimeout {
             self.is_waiting = false;
             return Poll::Ready(Ok(value));
         }
+
         if !std::mem::replace(&mut self.is_waiting, true) {
             self.timer.as_mut().reset(Instant::now() + self.limit);
         }
@@ -149,9 +150,10 @@ impl ResponseBody {
         if self.failure.is_none() {
             match ready!(Pin::new(&mut *self).poll_frame(ctx)) {
                 Some(Err(failure)) => self.failure = Some(failure),
-                other => return Poll::Ready(other),
+                frame => return Poll::Ready(frame),
             }
         }
+
         if let Some(record) = &self.record {
             ready!(record.poll_flushed(ctx));
         }
@@ -174,6 +176,7 @@ impl Body for ResponseBody {
                     Some(connection) => connection.poll_body(incoming, ctx),
                     None => Pin::new(&mut *incoming).poll_frame(ctx),
                 };
+
                 let polled = match polled {
                     Poll::Ready(None)
                         if connection.as_ref().is_some_and(BackendConnection::is_http2)
@@ -183,30 +186,35 @@ impl Body for ResponseBody {
                     }
                     polled => polled.map_err(BodyError::Backend),
                 };
+
                 if let Poll::Ready(Some(Ok(frame))) = &polled {
                     *copy = copy.take().and_then(|file| file.append(frame.data_ref()?));
                 }
                 *has_ended |= matches!(polled, Poll::Ready(None));
+
                 match timeout {
                     None => polled,
                     Some(timeout) => timeout
                         .check_timeout(polled, ctx)
-                        .map(|judged| judged.unwrap_or_else(|silent| Some(Err(silent)))),
+                        .map(|checked| checked.unwrap_or_else(|error| Some(Err(error)))),
                 }
             }
         };
+
         if this.compressor.is_some() {
             polled = polled.map(|frame| this.compress_frame(frame));
         }
-        if let (Poll::Ready(Some(Err(failure))), Some(record)) = (&polled, &mut this.record) {
-            match failure {
-                BodyError::Silent => record.stopped(),
-                BodyError::Backend(_) | BodyError::Reset => record.mark_aborted(),
-                BodyError::TakenBack | BodyError::Compression(_) => {}
+
+        if let Some(record) = &mut this.record {
+            match &polled {
+                Poll::Ready(Some(Ok(frame))) => record.add_bytes_out(frame.data_ref().map_or(0, Bytes::len)),
+                Poll::Ready(Some(Err(failure))) => match failure {
+                    BodyError::Silent => record.on_backend_silent(),
+                    BodyError::Backend(_) | BodyError::Reset => record.mark_aborted(),
+                    BodyError::TakenBack | BodyError::Compression(_) => {}
+                },
+                Poll::Ready(None) | Poll::Pending => {}
             }
-        }
-        if let (Poll::Ready(Some(Ok(frame))), Some(record)) = (&polled, &mut this.record) {
-            record.add_bytes_out(frame.data_ref().map_or(0, Bytes::len));
         }
         polled
     }
@@ -233,6 +241,7 @@ impl Drop for ResponseBody {
         let Some(record) = &mut self.record else {
             return;
         };
+
         match &mut self.content {
             // hyper has the text as soon as it asks for it; for HEAD, it never asks.
             Content::Text(_) => record.mark_complete(),
@@ -240,7 +249,7 @@ impl Drop for ResponseBody {
                 if *has_ended || incoming.is_end_stream() {
                     record.mark_complete();
                     if let Some(connection) = connection.take() {
-                        record.return_to_pool(connection);
+                        record.keep_for_pool(connection);
                     }
                 }
             }

@@ -24,18 +24,18 @@ use crate::http::body::{BodyError, ResponseBody};
 const PROGRESS_MIN_BYTES: u64 = 64 * 1024;
 
 /// A body is reclaimed after this many timeouts at the latest, whatever its connection carries.
-const LIMITS_MAX: u32 = 10;
+const TIMEOUTS_MAX: u32 = 10;
 
 /// A response's body as hyper sees it.
 #[derive(Debug)]
 pub(crate) enum ClientBody {
     /// Owned by hyper.
-    Given(ResponseBody),
+    Owned(ResponseBody),
     /// Lent to hyper, and can be reclaimed.
     Borrowed(BorrowedBody),
 }
 
-/// A reference to a body in [`BodyRegistry`], which removes it when hyper drops the reference.
+/// A reference to a body in [`BodyRegistry`]. When hyper drops the reference, the body is removed from the registry.
 #[derive(Debug)]
 pub(crate) struct BorrowedBody {
     bodies: Rc<BodyRegistry>,
@@ -63,7 +63,8 @@ struct BorrowState {
 struct Wait {
     /// In seconds of the worker's clock.
     since: u32,
-    limits: u32,
+    /// The number of the current timeout, counted from 1.
+    timeouts: u32,
     /// Bytes that the connection had carried when the current timeout started.
     written: u64,
 }
@@ -73,6 +74,7 @@ impl ClientBody {
     pub(crate) fn new(bodies: Rc<BodyRegistry>, activity: Arc<Activity>, body: ResponseBody) -> Self {
         let wait = Cell::new(Some(Wait::begin(&activity)));
         let state = Rc::new(BorrowState { body: RefCell::new(Some(body)), activity, wait });
+
         let number = bodies.next.get();
         bodies.next.set(number.wrapping_add(1));
         bodies.borrowed.borrow_mut().insert(number, Rc::clone(&state));
@@ -94,20 +96,20 @@ impl BodyRegistry {
 
 impl Wait {
     fn begin(activity: &Activity) -> Self {
-        Self { since: activity.now(), limits: 1, written: activity.written() }
+        Self { since: activity.now(), timeouts: 1, written: activity.written() }
     }
 
     /// The state at `now`; `None` after the timeout.
     fn at(self, now: u32, limit: u32, written: u64) -> Option<Self> {
-        if now.saturating_sub(self.since) <= limit.saturating_mul(self.limits) {
+        if now.saturating_sub(self.since) <= limit.saturating_mul(self.timeouts) {
             return Some(self);
         }
+
         let has_progress = written.saturating_sub(self.written) >= PROGRESS_MIN_BYTES;
-        (has_progress && self.limits < LIMITS_MAX).then_some(Self {
-            since: self.since,
-            limits: self.limits + 1,
-            written,
-        })
+        if !has_progress || self.timeouts >= TIMEOUTS_MAX {
+            return None;
+        }
+        Some(Self { since: self.since, timeouts: self.timeouts + 1, written })
     }
 }
 
@@ -127,12 +129,13 @@ impl Body for ClientBody {
 
     fn poll_frame(self: Pin<&mut Self>, ctx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
         match self.get_mut() {
-            Self::Given(body) => body.poll_frame_then_fail(ctx),
+            Self::Owned(body) => body.poll_frame_then_fail(ctx),
             Self::Borrowed(BorrowedBody { state, .. }) => {
                 let mut body = state.body.borrow_mut();
                 let Some(body) = body.as_mut() else {
                     return Poll::Ready(Some(Err(BodyError::TakenBack)));
                 };
+
                 let polled = Pin::new(body).poll_frame(ctx);
                 let awaits_client = polled.is_ready();
                 state.wait.set(awaits_client.then(|| Wait::begin(&state.activity)));
@@ -143,7 +146,7 @@ impl Body for ClientBody {
 
     fn is_end_stream(&self) -> bool {
         match self {
-            Self::Given(body) => body.is_end_stream(),
+            Self::Owned(body) => body.is_end_stream(),
             Self::Borrowed(BorrowedBody { state, .. }) => {
                 let body = state.body.borrow();
                 body.as_ref().is_some_and(ResponseBody::is_end_stream)
@@ -153,7 +156,7 @@ impl Body for ClientBody {
 
     fn size_hint(&self) -> SizeHint {
         match self {
-            Self::Given(body) => body.size_hint(),
+            Self::Owned(body) => body.size_hint(),
             Self::Borrowed(BorrowedBody { state, .. }) => {
                 let body = state.body.borrow();
                 body.as_ref().map_or_else(SizeHint::default, Body::size_hint)
@@ -178,17 +181,19 @@ mod tests {
 
     #[test]
     fn stream_on_a_slow_connection_gets_a_longer_but_bounded_timeout() {
-        let started = Wait { since: 1, limits: 1, written: 0 };
+        let started = Wait { since: 1, timeouts: 1, written: 0 };
         assert!(started.at(1 + LIMIT, LIMIT, 0).is_some());
         assert!(started.at(2 + LIMIT, LIMIT, 0).is_none());
         assert!(started.at(2 + LIMIT, LIMIT, PROGRESS_MIN_BYTES - 1).is_none(), "answers to pings are no progress");
 
-        let (mut wait, mut written, mut now) = (Some(started), 0, 1);
+        let mut wait = Some(started);
+        let mut written = 0;
+        let mut now = 1;
         while let Some(waiting) = wait {
             now += 1;
             written += PROGRESS_MIN_BYTES;
             wait = waiting.at(now, LIMIT, written);
         }
-        assert_eq!(now, 2 + LIMIT * LIMITS_MAX);
+        assert_eq!(now, 2 + LIMIT * TIMEOUTS_MAX);
     }
 }

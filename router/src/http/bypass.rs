@@ -8,7 +8,7 @@ use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
 use http::{HeaderMap, StatusCode};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use socket2::Socket;
 
 use crate::http::refusal::Refusal;
@@ -45,10 +45,10 @@ pub(crate) struct Bypass {
     framing: AtomicU64,
     /// The client has requested a protocol upgrade that was not declined.
     may_be_tunnel: AtomicBool,
-    /// `meaning` is set.
+    /// `original` is set.
     has_original: AtomicBool,
     original: Mutex<Option<OriginalHead>>,
-    /// `outward` has something to do.
+    /// `output` has interim responses or a waiting task.
     has_output: AtomicBool,
     output: Mutex<PendingOutput>,
     /// The socket, if its client is still sending after the last response.
@@ -69,7 +69,7 @@ enum Waiter {
     #[default]
     Nobody,
     Waiting(Waker),
-    /// It has.
+    /// The output has reached the kernel.
     Done,
 }
 
@@ -120,7 +120,7 @@ impl Bypass {
     /// Sets the original of the head that hyper reads next.
     pub(crate) fn set_original(&self, original: Option<OriginalHead>) {
         if original.is_some() {
-            *lock(&self.original) = original;
+            *self.original.lock() = original;
             self.has_original.store(true, Ordering::Relaxed);
         }
     }
@@ -130,7 +130,7 @@ impl Bypass {
             return None;
         }
         self.has_original.store(false, Ordering::Relaxed);
-        lock(&self.original).take()
+        self.original.lock().take()
     }
 
     /// Queues an interim response (1xx) for the client's stream.
@@ -143,7 +143,8 @@ impl Bypass {
             head.extend_from_slice(b"\r\n");
         }
         head.extend_from_slice(b"\r\n");
-        let interim = &mut lock(&self.output).interim;
+
+        let interim = &mut self.output.lock().interim;
         if interim.len() + head.len() <= INTERIM_MAX_BYTES {
             interim.extend_from_slice(&head);
             self.has_output.store(true, Ordering::Relaxed);
@@ -155,12 +156,12 @@ impl Bypass {
         self.has_output.load(Ordering::Relaxed)
     }
 
-    /// Runs `write` on the rest of the interim responses; it returns the number of bytes written.
+    /// Runs `write` on the rest of the interim responses; `write` returns the number of bytes written.
     pub(crate) fn write_interim<E>(
         &self,
         mut write: impl FnMut(&[u8]) -> Poll<Result<usize, E>>,
     ) -> Poll<Result<(), E>> {
-        let interim = &mut lock(&self.output).interim;
+        let interim = &mut self.output.lock().interim;
         while !interim.is_empty() {
             match write(interim) {
                 Poll::Ready(Ok(written)) => drop(interim.drain(..written)),
@@ -174,7 +175,7 @@ impl Bypass {
     /// Called when all output for the client has reached the kernel.
     pub(crate) fn mark_flushed(&self) {
         self.has_output.store(false, Ordering::Relaxed);
-        let waiter = &mut lock(&self.output).waiter;
+        let waiter = &mut self.output.lock().waiter;
         if let Waiter::Waiting(waker) = waiter {
             waker.wake_by_ref();
             *waiter = Waiter::Done;
@@ -183,11 +184,12 @@ impl Bypass {
 
     /// Waits for the next [`mark_flushed`](Self::mark_flushed).
     pub(crate) fn poll_flushed(&self, ctx: &mut Context<'_>) -> Poll<()> {
-        let waiter = &mut lock(&self.output).waiter;
+        let waiter = &mut self.output.lock().waiter;
         if let Waiter::Done = waiter {
             *waiter = Waiter::Nobody;
             return Poll::Ready(());
         }
+
         *waiter = Waiter::Waiting(ctx.waker().clone());
         self.has_output.store(true, Ordering::Relaxed);
         Poll::Pending
@@ -195,14 +197,10 @@ impl Bypass {
 
     /// Stores the socket of a client that is still sending.
     pub(crate) fn set_lingering(&self, socket: Socket) {
-        *lock(&self.lingering) = Some(socket);
+        *self.lingering.lock() = Some(socket);
     }
 
     pub(crate) fn take_lingering(&self) -> Option<Socket> {
-        lock(&self.lingering).take()
+        self.lingering.lock().take()
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock()
 }

@@ -82,11 +82,15 @@ impl FileCache {
         key: impl FnOnce() -> Option<FileKey>,
     ) -> Option<Box<PartialFile>> {
         let length = usize::try_from(response.body().size_hint().exact()?).ok()?;
-        let is_wanted = headers::names(response.headers(), CACHEABLE.as_bytes())
+        let is_wanted = headers::has_connection_option(response.headers(), CACHEABLE.as_bytes())
             && response.status() == StatusCode::OK
             && length <= FILE_MAX_BYTES
             && self.0.borrow().bytes + length <= CACHE_MAX_BYTES;
-        let key = is_wanted.then(key)??;
+        if !is_wanted {
+            return None;
+        }
+        let key = key()?;
+
         let mut copy = Response::new(Vec::with_capacity(length));
         for (name, value) in response.headers() {
             // A clone would keep the connection's whole read buffer alive.
@@ -94,6 +98,7 @@ impl FileCache {
             copy.headers_mut().append(name, value);
         }
         headers::forward_response(copy.headers_mut());
+
         Some(Box::new(PartialFile { cache: Rc::clone(self), backend, key, length, response: copy }))
     }
 
@@ -103,11 +108,13 @@ impl FileCache {
             .iter()
             .map(|(name, value)| name.as_str().len() + value.len() + HEADER_OVERHEAD_BYTES)
             .sum();
+
         let mut files = self.0.borrow_mut();
         let total = files.bytes + key.0.len() + head_bytes + response.body().len();
         if total > CACHE_MAX_BYTES {
             return;
         }
+
         files.expires.get_or_insert_with(|| Instant::now() + LIFETIME);
         if let Entry::Vacant(entry) = files.by_backend.entry(backend).or_default().entry(key) {
             entry.insert(response);
@@ -127,7 +134,7 @@ pub(crate) struct PartialFile {
 }
 
 impl PartialFile {
-    /// Adds a part of the body. The last part moves the file into the cache; until then, it is returned.
+    /// Adds a part of the body. The last part moves the file into the cache; until then, the file is returned.
     pub(crate) fn append(mut self: Box<Self>, part: &[u8]) -> Option<Box<Self>> {
         self.response.body_mut().extend_from_slice(part);
         if self.response.body().len() < self.length {
@@ -152,7 +159,8 @@ mod tests {
 
     #[test]
     fn file_is_cached_from_its_last_byte_until_it_expires() {
-        let (cache, now) = (Rc::<FileCache>::default(), Instant::now());
+        let cache = Rc::<FileCache>::default();
+        let now = Instant::now();
 
         let partial = cache.begin(1, &marked(2), key).unwrap().append(b"a");
         assert!(cache.get(1, now, key).is_none());
@@ -176,7 +184,8 @@ mod tests {
 
     #[test]
     fn concurrent_downloads_do_not_exceed_the_size_limit() {
-        let (cache, now) = (Rc::<FileCache>::default(), Instant::now());
+        let cache = Rc::<FileCache>::default();
+        let now = Instant::now();
         let response = marked(FILE_MAX_BYTES);
         let downloads = Vec::from_iter((0..200).map(|backend| cache.begin(backend, &response, key)));
 

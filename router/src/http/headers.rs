@@ -50,45 +50,49 @@ pub(crate) fn forward_request(
     remove_connection(headers);
     // Without their announcement, trailers are not forwarded: some servers treat them like headers.
     remove_all(headers, |name| {
-        is_hop_by_hop(name)
-            || matches!(name.as_str(), "expect" | "trailer")
-            || !origin.is_trusted && is_forwarding(name)
+        let is_untrusted_claim = !origin.is_trusted && is_forwarding(name);
+        is_hop_by_hop(name) || matches!(name.as_str(), "expect" | "trailer") || is_untrusted_claim
     });
     join_cookies(headers);
-    // Hashing a name is slow, and only a trusted client's fields are left.
-    let given = |name: HeaderName| origin.is_trusted.then(|| headers.get(name)).flatten();
-    let list = match given(FORWARDED_FOR) {
+
+    // Hashing a name is slow, and only a trusted client's fields are left, so other clients need no lookup.
+    let trusted_value = |name: HeaderName| if origin.is_trusted { headers.get(name) } else { None };
+    let addresses = match trusted_value(FORWARDED_FOR) {
         Some(_) => extend_list(headers, origin.client),
         None => origin.client.clone(),
     };
-    let id = given(REQUEST_ID).filter(|id| is_request_id(id)).cloned().unwrap_or_else(request_id);
+    let id = trusted_value(REQUEST_ID).filter(|id| is_request_id(id)).cloned().unwrap_or_else(request_id);
     headers.insert(REQUEST_ID, id.clone());
     headers.insert(HOST, origin.host.clone());
-    headers.insert(FORWARDED_FOR, list);
+    headers.insert(FORWARDED_FOR, addresses);
+
     // A proxy that names only its scheme does not listen on our port.
     let proxy_port = (origin.is_trusted && headers.contains_key(&FORWARDED_PROTO)).then(|| public_port(headers));
     let scheme = HeaderValue::from_static(origin.scheme);
     headers.entry(FORWARDED_PROTO).or_insert(scheme);
     headers.entry(FORWARDED_HOST).or_insert_with(|| origin.host.clone());
     headers.entry(FORWARDED_PORT).or_insert_with(|| proxy_port.unwrap_or_else(|| origin.port.clone()));
+
     id
 }
 
 /// Finds the visitor behind trusted proxies: the last address that is not trusted. Behind more than one proxy, the
-/// backend cannot tell that from the list, so this adds a header with it. `headers` are those for the backend.
-pub(crate) fn name_visitor(headers: &mut HeaderMap, is_trusted: impl Fn(IpAddr) -> bool) -> Option<IpAddr> {
-    let mut found = None;
+/// backend cannot tell the visitor from the list, so this adds a header with the address. `headers` are those for the
+/// backend.
+pub(crate) fn find_and_forward_visitor(headers: &mut HeaderMap, is_trusted: impl Fn(IpAddr) -> bool) -> Option<IpAddr> {
+    let mut visitor = None;
     // The last address is that of the nearest proxy.
     for (proxies, entry) in headers.get(&FORWARDED_FOR)?.as_bytes().rsplit(|byte| *byte == b',').enumerate().skip(1) {
         let Some(address) = std::str::from_utf8(entry).ok().and_then(common::network::forwarded_address) else {
             break;
         };
-        found = Some((address, proxies));
+        visitor = Some((address, proxies));
         if !is_trusted(address) {
             break;
         }
     }
-    let (address, proxies) = found?;
+
+    let (address, proxies) = visitor?;
     if proxies > 1 {
         headers.insert(VISITOR, HeaderValue::try_from(address.to_string()).ok()?);
         headers.insert(CONNECTION, VISITOR.into());
@@ -104,11 +108,11 @@ pub(crate) fn name_user(headers: &mut HeaderMap, user: &str) {
     }
 }
 
-/// The port in the host that the visitor asked for, or else the usual one of the scheme.
+/// The port in the host that the visitor asked for, or else the default port of the scheme.
 fn public_port(headers: &HeaderMap) -> HeaderValue {
     let host = headers.get(&FORWARDED_HOST).or_else(|| headers.get(HOST));
-    let named = host.and_then(|host| host.to_str().ok()?.rsplit_once(':')?.1.parse::<u16>().ok());
-    named.unwrap_or_else(|| if is_forwarded_https(headers) { 443 } else { 80 }).into()
+    let explicit_port = host.and_then(|host| host.to_str().ok()?.rsplit_once(':')?.1.parse::<u16>().ok());
+    explicit_port.unwrap_or_else(|| if is_forwarded_https(headers) { 443 } else { 80 }).into()
 }
 
 /// True if a trusted client says that the original request used HTTPS.
@@ -126,6 +130,7 @@ pub(crate) fn forward_response(headers: &mut HeaderMap) {
     if headers.contains_key(TRANSFER_ENCODING) || !headers.get_all(CONTENT_LENGTH).iter().all(is_number) {
         headers.remove(CONTENT_LENGTH);
     }
+
     remove_connection(headers);
     remove_all(headers, is_hop_by_hop);
 }
@@ -141,15 +146,17 @@ pub(crate) fn request_upgrade(headers: &mut HeaderMap, protocol: HeaderValue) {
 /// Only HTTP is excluded, in all its forms, with and without TLS: it would carry requests past every rule of this
 /// router.
 pub(crate) fn upgrade(headers: &HeaderMap) -> Option<HeaderValue> {
-    if !headers.contains_key(UPGRADE) || !names(headers, b"upgrade") {
+    if !headers.contains_key(UPGRADE) || !has_connection_option(headers, b"upgrade") {
         return None;
     }
+
     let is_http = |protocol: &&[u8]| {
         [&b"h2"[..], b"h3", b"http", b"tls"].iter().any(|http| {
             let prefix = protocol.get(..http.len());
             prefix.is_some_and(|prefix| prefix.eq_ignore_ascii_case(http))
         })
     };
+
     let protocols: Vec<&[u8]> =
         headers.get_all(UPGRADE).iter().flat_map(tokens).filter(|protocol| !is_http(protocol)).collect();
     let protocols = HeaderValue::from_bytes(&protocols.join(&b", "[..])).ok()?;
@@ -158,11 +165,11 @@ pub(crate) fn upgrade(headers: &HeaderMap) -> Option<HeaderValue> {
 
 /// True if `Connection` contains `close`.
 pub(crate) fn wants_close(headers: &HeaderMap) -> bool {
-    names(headers, b"close")
+    has_connection_option(headers, b"close")
 }
 
 /// True if `Connection` contains this option, given in lower case.
-pub(crate) fn names(headers: &HeaderMap, option: &[u8]) -> bool {
+pub(crate) fn has_connection_option(headers: &HeaderMap, option: &[u8]) -> bool {
     headers.get_all(CONNECTION).iter().flat_map(tokens).any(|token| token.eq_ignore_ascii_case(option))
 }
 
@@ -181,13 +188,15 @@ fn remove_connection(headers: &mut HeaderMap) {
     let Entry::Occupied(connection) = headers.entry(CONNECTION) else {
         return;
     };
-    let options = connection.iter().flat_map(tokens);
-    let named: Vec<HeaderName> = options
+    let named_fields: Vec<HeaderName> = connection
+        .iter()
+        .flat_map(tokens)
         .filter(|option| *option != b"keep-alive")
         .filter_map(|option| HeaderName::from_bytes(option).ok())
         .collect();
+
     connection.remove();
-    for name in named {
+    for name in named_fields {
         headers.remove(name);
     }
 }
@@ -217,8 +226,8 @@ fn join_cookies(headers: &mut HeaderMap) {
 }
 
 fn remove_all(headers: &mut HeaderMap, is_unwanted: impl Fn(&HeaderName) -> bool) {
-    let found: Vec<HeaderName> = headers.keys().filter(|name| is_unwanted(name)).cloned().collect();
-    for name in found {
+    let unwanted: Vec<HeaderName> = headers.keys().filter(|name| is_unwanted(name)).cloned().collect();
+    for name in unwanted {
         headers.remove(name);
     }
 }
@@ -240,7 +249,10 @@ fn is_forwarding(name: &HeaderName) -> bool {
 fn name_matches(name: Option<&[u8]>, expected: &[u8]) -> bool {
     name.is_some_and(|name| {
         name.len() == expected.len()
-            && name.iter().zip(expected).all(|(found, wanted)| found == wanted || (*found == b'_' && *wanted == b'-'))
+            && name
+                .iter()
+                .zip(expected)
+                .all(|(actual, wanted)| actual == wanted || (*actual == b'_' && *wanted == b'-'))
     })
 }
 

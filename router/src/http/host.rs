@@ -23,6 +23,7 @@ impl HostName {
         if value.starts_with(b"[") {
             return Err(Refusal::NoRoute);
         }
+
         let name = without_port(value).ok_or(Refusal::BadHost)?;
         let name = name.strip_suffix(b".").unwrap_or(name);
         if name.is_empty() {
@@ -31,6 +32,7 @@ impl HostName {
         if name.len() > HOSTNAME_MAX_BYTES {
             return Err(Refusal::NoRoute);
         }
+
         let mut host = Self { bytes: [0; HOSTNAME_MAX_BYTES], length: name.len() };
         for (to, from) in host.bytes.iter_mut().zip(name) {
             match *from {
@@ -44,6 +46,7 @@ impl HostName {
             }
             *to = from.to_ascii_lowercase();
         }
+
         Ok(host)
     }
 
@@ -58,7 +61,8 @@ fn without_port(value: &[u8]) -> Option<&[u8]> {
         return Some(value);
     };
     let (name, port) = value.split_at(colon);
-    port.iter().skip(1).all(u8::is_ascii_digit).then_some(name).filter(|_| port.len() <= ":65535".len())
+    let is_port = port.len() <= ":65535".len() && port.iter().skip(1).all(u8::is_ascii_digit);
+    is_port.then_some(name)
 }
 
 #[cfg(test)]

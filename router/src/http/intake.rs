@@ -30,10 +30,11 @@ pub(crate) const BUFFER_BYTES: usize = 4 * 1024;
 
 /// True if a client whose first bytes are these speaks HTTP/2; `None` if more are needed.
 pub(crate) fn is_http2_preface(bytes: &[u8]) -> Option<bool> {
-    match bytes.starts_with(PREFACE) {
-        false if PREFACE.starts_with(bytes) => None,
-        is_begun => Some(is_begun),
+    if bytes.starts_with(PREFACE) {
+        return Some(true);
     }
+    let may_become_preface = PREFACE.starts_with(bytes);
+    if may_become_preface { None } else { Some(false) }
 }
 
 /// The position of a connection in its client's stream.
@@ -42,15 +43,15 @@ enum StreamPosition {
     /// In a head, or before its first byte.
     Head,
     /// After a complete head that was passed to hyper.
-    Behind,
+    AfterHead,
     /// In a body with this many bytes left.
     Length(u64),
     /// In a chunked body.
     Chunked(Chunks),
     /// Unknown, or not HTTP/1.
-    Anywhere,
+    Unknown,
     /// After a refused request: nothing more is read.
-    Over,
+    Finished,
 }
 
 /// The bytes of one client that have not been passed to hyper yet.
@@ -58,24 +59,24 @@ enum StreamPosition {
 pub(crate) struct Intake {
     position: StreamPosition,
     buffered: Vec<u8>,
-    /// How many bytes of `held` may go to hyper.
+    /// How many bytes of `buffered` may go to hyper.
     released: usize,
-    /// How many bytes of `held` have been searched for the end of the head.
-    seen: usize,
+    /// How many bytes of `buffered` have been searched for the end of the head.
+    searched: usize,
 }
 
 impl Intake {
     /// Starts with `buffered`, bytes of the first head that have already been read.
     pub(crate) fn http_1(buffered: Vec<u8>) -> Self {
-        Self { position: StreamPosition::Head, buffered, released: 0, seen: 0 }
+        Self { position: StreamPosition::Head, buffered, released: 0, searched: 0 }
     }
 
     /// Starts with `buffered`, bytes that have already been read.
     pub(crate) fn http_2(buffered: Vec<u8>) -> Self {
-        Self { position: StreamPosition::Anywhere, ..Self::http_1(buffered) }
+        Self { position: StreamPosition::Unknown, ..Self::http_1(buffered) }
     }
 
-    /// True if the next bytes must be [held](Self::buffer) instead of going straight to hyper.
+    /// True if the next bytes must be [buffered](Self::buffer) instead of going straight to hyper.
     pub(crate) fn is_buffering(&self) -> bool {
         !self.buffered.is_empty()
     }
@@ -87,7 +88,7 @@ impl Intake {
 
     /// True if nothing more should be read.
     pub(crate) fn is_finished(&self) -> bool {
-        self.position == StreamPosition::Over
+        self.position == StreamPosition::Finished
     }
 
     /// Stores bytes that were read.
@@ -95,26 +96,28 @@ impl Intake {
         self.buffered.extend_from_slice(read);
     }
 
-    /// Copies those held bytes into hyper's buffer that it may have; false if there are none.
+    /// Copies the buffered bytes that hyper may have into its buffer; false if there are none.
     ///
     /// # Errors
     /// If hyper asks for more after a complete head: it parsed the head differently,
     /// and the connection must end.
     pub(crate) fn drain_into(&mut self, buffer: &mut ReadBuf<'_>, bypass: &Bypass) -> io::Result<bool> {
-        if self.released == 0 && self.buffered.len() > self.seen {
+        if self.released == 0 && self.buffered.len() > self.searched {
             let buffered = std::mem::take(&mut self.buffered);
             let admitted = self.admit(&buffered, bypass);
             self.buffered = buffered;
             match admitted? {
-                AdmittedBytes::First(0) => self.seen = self.buffered.len(),
+                AdmittedBytes::First(0) => self.searched = self.buffered.len(),
                 AdmittedBytes::First(length) => self.release(length),
-                AdmittedBytes::Instead(substitute) => self.replace(substitute),
+                AdmittedBytes::Substitute(substitute) => self.replace(substitute),
             }
         }
+
         let length = self.released.min(buffer.remaining());
         buffer.put_slice(&self.buffered[..length]);
         self.released -= length;
         self.buffered.drain(..length);
+
         if self.buffered.is_empty() {
             // Most connections are idle most of the time, and should not use memory then.
             self.buffered = Vec::new();
@@ -122,7 +125,7 @@ impl Intake {
         Ok(length > 0)
     }
 
-    /// Returns how many bytes of `read` hyper may have immediately; the rest is held. Only valid if nothing is held.
+    /// Returns how many bytes of `read` hyper may have immediately; the rest is buffered. The buffer must be empty.
     ///
     /// # Errors
     /// Like [`drain_into`](Self::drain_into).
@@ -130,10 +133,10 @@ impl Intake {
         match self.admit(read, bypass)? {
             AdmittedBytes::First(length) => {
                 self.buffered.extend_from_slice(&read[length..]);
-                self.seen = if length == 0 { self.buffered.len() } else { 0 };
+                self.searched = if length == 0 { self.buffered.len() } else { 0 };
                 Ok(length)
             }
-            AdmittedBytes::Instead(substitute) => {
+            AdmittedBytes::Substitute(substitute) => {
                 self.buffered.extend_from_slice(read);
                 self.replace(substitute);
                 Ok(0)
@@ -154,7 +157,7 @@ impl Intake {
 
     fn release(&mut self, length: usize) {
         self.released = length;
-        self.seen = 0;
+        self.searched = 0;
     }
 
     fn replace(&mut self, substitute: SubstituteHead) {
@@ -182,47 +185,50 @@ impl Intake {
                 }
                 length
             }
-            StreamPosition::Anywhere => bytes.len(),
-            StreamPosition::Behind | StreamPosition::Over => 0,
+            StreamPosition::Unknown => bytes.len(),
+            StreamPosition::AfterHead | StreamPosition::Finished => 0,
         };
         Ok(AdmittedBytes::First(length))
     }
 
     fn admit_head(&mut self, bytes: &[u8], bypass: &Bypass) -> AdmittedBytes {
         if bypass.may_be_tunnel() {
-            self.position = StreamPosition::Anywhere;
+            self.position = StreamPosition::Unknown;
             return AdmittedBytes::First(bytes.len());
         }
-        let has_more = self.seen == 0
+
+        let is_worth_parsing = self.searched == 0
             || bytes.len() >= HEAD_MAX_BYTES
-            || head::has_first_line(bytes, self.seen)
-            || may_have_ended(bytes, self.seen);
-        if !has_more {
+            || head::has_first_line(bytes, self.searched)
+            || may_have_ended(bytes, self.searched);
+        if !is_worth_parsing {
             return AdmittedBytes::First(0);
         }
+
         match head::parse(bytes) {
             ParseOutcome::Partial => AdmittedBytes::First(0),
             ParseOutcome::Plain(length) => {
-                self.position = StreamPosition::Behind;
+                self.position = StreamPosition::AfterHead;
                 AdmittedBytes::First(length)
             }
             ParseOutcome::Other(mut substitute) => {
                 let original = substitute.original.take();
                 self.position = match original {
-                    Some(OriginalHead::Refused(_)) => StreamPosition::Over,
-                    Some(OriginalHead::Target(_)) | None => StreamPosition::Behind,
+                    Some(OriginalHead::Refused(_)) => StreamPosition::Finished,
+                    Some(OriginalHead::Target(_)) | None => StreamPosition::AfterHead,
                 };
                 bypass.set_original(original);
-                AdmittedBytes::Instead(substitute)
+                AdmittedBytes::Substitute(substitute)
             }
         }
     }
 
     /// Finds out what follows the head that was passed to hyper.
     fn resolve_framing(&mut self, bypass: &Bypass) -> io::Result<()> {
-        if self.position != StreamPosition::Behind {
+        if self.position != StreamPosition::AfterHead {
             return Ok(());
         }
+
         self.position = match bypass.take_framing() {
             Some(BodyFraming::Length(0)) => StreamPosition::Head,
             Some(BodyFraming::Length(length)) => StreamPosition::Length(length),
@@ -238,8 +244,8 @@ impl Intake {
 enum AdmittedBytes {
     /// This many bytes from the start; 0 if more must arrive first.
     First(usize),
-    /// A replacement for them.
-    Instead(SubstituteHead),
+    /// A replacement for the head at the start.
+    Substitute(SubstituteHead),
 }
 
 #[cfg(test)]

@@ -50,9 +50,9 @@ pub(crate) struct Requests {
 /// How serving a connection ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Outcome {
-    Over,
+    Ended,
     /// The connection is idle, and will probably stay idle for a while.
-    Rests,
+    Idle,
 }
 
 impl Requests {
@@ -60,7 +60,8 @@ impl Requests {
         &self,
         request: Request<Incoming>,
     ) -> impl Future<Output = Result<Response<ClientBody>, Infallible>> + use<> {
-        let (worker, client) = (Rc::clone(&self.worker), Rc::clone(&self.client));
+        let worker = Rc::clone(&self.worker);
+        let client = Rc::clone(&self.client);
         proxy::serve(worker, client, &self.bodies, request)
     }
 
@@ -71,12 +72,12 @@ impl Requests {
         let mut builder = http1::Builder::new();
         // This also limits how much is buffered for a slow client.
         builder.max_buf_size(HEAD_MAX_BYTES).max_headers(LINES_MAX);
-        let connection = builder.serve_connection(TokioIo::new(stream), service);
-        let mut connection = connection.with_upgrades();
+        let mut connection = builder.serve_connection(TokioIo::new(stream), service).with_upgrades();
+
         let finish = http1::UpgradeableConnection::graceful_shutdown;
         match drive(Pin::new(&mut connection), finish, watched, remote).await {
-            Outcome::Over => None,
-            Outcome::Rests => connection.into_parts()?.io.into_inner().into_socket(),
+            Outcome::Ended => None,
+            Outcome::Idle => connection.into_parts()?.io.into_inner().into_socket(),
         }
     }
 
@@ -94,13 +95,14 @@ impl Requests {
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
             .max_header_list_size(u32::try_from(HEAD_MAX_BYTES).unwrap_or(u32::MAX));
+
         let connection = pin!(builder.serve_connection(TokioIo::new(stream), service));
         let finish = http2::Connection::graceful_shutdown;
         drive(connection, finish, watched, remote).await;
     }
 }
 
-/// Drives a connection, and follows its worker's orders.
+/// Drives a connection, and obeys its worker's signals.
 async fn drive<C: Future<Output = hyper::Result<()>>>(
     mut connection: Pin<&mut C>,
     finish: impl Fn(Pin<&mut C>),
@@ -117,17 +119,19 @@ async fn drive<C: Future<Output = hyper::Result<()>>>(
                     is_finishing = true;
                     finish(connection.as_mut());
                 }
-                ConnectionSignal::GoOn | ConnectionSignal::Finish => {}
-                ConnectionSignal::End => return Poll::Ready(Outcome::Over),
+                ConnectionSignal::Continue | ConnectionSignal::Finish => {}
+                ConnectionSignal::End => return Poll::Ready(Outcome::Ended),
             }
+
             if let Poll::Ready(result) = connection.as_mut().poll(ctx) {
                 if let Err(error) = result {
                     tracing::debug!(%remote, %error, "a client connection failed");
                 }
-                return Poll::Ready(Outcome::Over);
+                return Poll::Ready(Outcome::Ended);
             }
+
             if watched.can_park() {
-                return Poll::Ready(Outcome::Rests);
+                return Poll::Ready(Outcome::Idle);
             }
             let may_finish = watched.signal() == ConnectionSignal::Finish && !watched.awaits_head();
             if is_finishing || !may_finish {

@@ -51,8 +51,8 @@ const RETRIES_MAX: u32 = 2;
 /// Handles one request of `client`; a failure becomes an error response. `bodies` stores the response bodies lent to
 /// HTTP/2 clients.
 ///
-/// Everything that does not wait happens before the future is created, and the future stores its data only once: it is
-/// moved for each request, and every connection reserves room for it.
+/// Everything that does not wait happens before the future is created, and the future stores its data only once. That
+/// keeps the future small: it is moved for each request, and every connection reserves room for it.
 pub(crate) fn serve(
     worker: Rc<Worker>,
     client: Rc<Client>,
@@ -68,10 +68,12 @@ pub(crate) fn serve(
         Ok(prepared) => own::respond(&worker, &client, &mut record, prepared),
         Err(_) => None,
     };
+
     async move {
         // Admit: apply the rules of the hostname, if it has any.
-        if let (None, Ok(prepared)) = (&local_response, &mut prepared)
-            && worker.with_table(|table| table.lookup_with_rules(prepared.name.as_str()).is_some())
+        if local_response.is_none()
+            && let Ok(prepared) = &mut prepared
+            && worker.with_table(|table| table.lookup_with_rules(prepared.hostname.as_str()).is_some())
         {
             local_response = Box::pin(admission::admit(&worker, &mut record, prepared)).await;
         }
@@ -81,26 +83,32 @@ pub(crate) fn serve(
             record.on_local_response(response.status());
             Outcome::Local(response)
         } else {
-            let answer = match &mut prepared {
+            let exchanged = match &mut prepared {
                 Ok(prepared) => exchange(&worker, &mut record, prepared).await,
                 Err(refusal) => Err(*refusal),
             };
             flush_interim_responses(&client).await;
-            answer
-                .and_then(|answer| outcome_of(answer, &record, &mut prepared))
+            exchanged
+                .and_then(|source| outcome_of(source, &record, &mut prepared))
                 .unwrap_or_else(|refusal| fail(&worker, &mut record, refusal, is_health_check))
         };
 
         // Finish: complete the response, and give it to hyper.
-        let accepted = prepared.as_mut().ok();
-        let visit = accepted.and_then(|prepared| prepared.visit.take());
+        let visit = prepared.as_mut().ok().and_then(|prepared| prepared.visit.take());
         if matches!(outcome, Outcome::Local(_) | Outcome::Refused(..)) {
             drop(prepared);
             stop_reading(&record).await;
         }
-        let connection = (worker, client, http2_bodies);
-        Ok(finish(outcome, visit, record, connection))
+        Ok(finish(outcome, visit, record, ClientConnection { worker, client, http2_bodies }))
     }
+}
+
+/// The connection on which a request arrived, and which gets its response.
+struct ClientConnection {
+    worker: Rc<Worker>,
+    client: Rc<Client>,
+    /// The registry for response bodies that are lent to hyper; `None` with HTTP/1.
+    http2_bodies: Option<Rc<BodyRegistry>>,
 }
 
 /// The result of a request, before its response is completed.
@@ -115,7 +123,7 @@ enum Outcome {
     Refused(Refusal, Option<Duration>),
 }
 
-/// Sends interim responses before the final one, which hyper writes as soon as it has it.
+/// Sends interim responses before the final response, which hyper would write immediately.
 async fn flush_interim_responses(client: &Client) {
     let bypass = &client.activity.bypass;
     if bypass.has_output() {
@@ -130,17 +138,18 @@ fn fail(worker: &Worker, record: &mut Record, refusal: Refusal, is_health_check:
         record.on_local_response(response.status());
         return Outcome::Response(response);
     }
+
     let refusal = match refusal {
         // Load balancers send health checks without a host, and should retry soon.
         Refusal::NoHost if !worker.has_routes() => Refusal::NoTable,
         refusal => refusal,
     };
-    let limit = record.answer_limit();
-    record.refused(refusal);
-    Outcome::Refused(refusal, limit)
+    let answer_limit = record.answer_limit();
+    record.on_refusal(refusal);
+    Outcome::Refused(refusal, answer_limit)
 }
 
-/// Lets hyper notice that the rest of the request will not be read, so that its response says so.
+/// Lets hyper notice that the rest of the request will not be read, so that the response tells the client.
 async fn stop_reading(record: &Record) {
     if record.is_uploading() {
         tokio::task::yield_now().await;
@@ -152,7 +161,7 @@ fn finish(
     outcome: Outcome,
     visit: Option<Box<Visit>>,
     record: Box<Record>,
-    (worker, client, http2_bodies): (Rc<Worker>, Rc<Client>, Option<Rc<BodyRegistry>>),
+    ClientConnection { worker, client, http2_bodies }: ClientConnection,
 ) -> Response<ClientBody> {
     let (mut response, tunnel) = match outcome {
         Outcome::Response(response) => (response, None),
@@ -163,50 +172,52 @@ fn finish(
     if let Some(visit) = visit {
         visit.finish(&record, &mut response);
     }
+
     if let Some(tunnel) = tunnel {
         tunnel.spawn(worker, client, record);
-        return response.map(ClientBody::Given);
+        return response.map(ClientBody::Owned);
     }
+
     response.body_mut().set_record(record);
     client.activity.bypass.set_may_be_tunnel(false);
     if worker.is_closing.get() && http2_bodies.is_none() {
-        let close = HeaderValue::from_static("close");
-        response.headers_mut().insert(CONNECTION, close);
+        response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
     }
+
     response.map(|body| match http2_bodies {
         Some(bodies) => ClientBody::new(bodies, Arc::clone(&client.activity), body),
-        None => ClientBody::Given(body),
+        None => ClientBody::Owned(body),
     })
 }
 
 /// Turns the result of an exchange into a response for the client, or into a tunnel.
 fn outcome_of(
-    answer: ResponseSource,
+    source: ResponseSource,
     record: &Record,
     prepared: &mut Result<Box<PreparedRequest>, Refusal>,
 ) -> Result<Outcome, Refusal> {
     let prepared = prepared.as_mut().map_err(|refusal| *refusal)?;
-    let mut response = match (answer, prepared.upgrade.take()) {
-        (ResponseSource::Backend(answer, _), Some(client_side))
-            if answer.response.status() == StatusCode::SWITCHING_PROTOCOLS =>
+    let mut response = match (source, prepared.upgrade.take()) {
+        (ResponseSource::Backend(backend_response, _), Some(client_side))
+            if backend_response.response.status() == StatusCode::SWITCHING_PROTOCOLS =>
         {
             if record.is_uploading() {
                 return Err(Refusal::BackendProtocol);
             }
-            let (response, tunnel) = tunnel::accept(answer, client_side)?;
+            let (response, tunnel) = tunnel::accept(backend_response, client_side)?;
             return Ok(Outcome::Tunnel(response, tunnel));
         }
-        (ResponseSource::Backend(answer, copy), _) => {
+        (ResponseSource::Backend(backend_response, cache_copy), _) => {
             let idle_limit = record.timeouts().idle.map(Span::duration);
-            respond(answer, &prepared.outgoing, idle_limit, copy)?
+            respond(backend_response, &prepared.outgoing, idle_limit, cache_copy)?
         }
         (ResponseSource::Cache(response), _) => response.map(ResponseBody::text),
     };
+
     if prepared.is_secure
         && let Some(hsts) = record.hsts()
     {
-        let headers = response.headers_mut().entry(STRICT_TRANSPORT_SECURITY);
-        headers.or_insert_with(|| hsts.clone());
+        response.headers_mut().entry(STRICT_TRANSPORT_SECURITY).or_insert_with(|| hsts.clone());
     }
     Ok(Outcome::Response(response))
 }
@@ -224,82 +235,87 @@ struct BackendResponse {
     connection: BackendConnection,
 }
 
-/// Sends a request to a backend of its route, and to another one if that fails and is safe.
+/// Sends a request to a backend of its route, and after a failure to another backend, if that is safe.
 async fn exchange(
     worker: &Rc<Worker>,
     record: &mut Record,
     prepared: &mut PreparedRequest,
 ) -> Result<ResponseSource, Refusal> {
     let mut failed = FailedAttempts::default();
-    let mut last = None;
+    let mut last_refusal = None;
     for retries in 0..=RETRIES_MAX {
         if retries > 0 {
-            record.retry();
+            record.on_retry();
             failed.attempts = retries;
         }
+
         let mut chosen = match backends::choose(worker, record, prepared, &failed).await {
             Ok(chosen) => chosen,
-            // If no other backend is left, report why the last one failed.
-            Err(refusal) => return Err(last.unwrap_or(refusal)),
+            // If no other backend is left, report why the last attempt failed.
+            Err(refusal) => return Err(last_refusal.unwrap_or(refusal)),
         };
         if chosen.backend.may_sleep() {
             Box::pin(chosen.backend.wake()).await;
             chosen.at = Instant::now();
         }
-        let key = || prepared.outgoing.file_key(record);
-        if let Some(response) = worker.file_cache.get(chosen.backend.number, chosen.at, key) {
+
+        let file_key = || prepared.outgoing.file_key(record);
+        if let Some(response) = worker.file_cache.get(chosen.backend.number, chosen.at, file_key) {
             record.on_cached_response();
             return Ok(ResponseSource::Cache(response));
         }
+
         if let Some(proxy_secret) = record.proxy_secret() {
             prepared.outgoing.add_proxy_secret(proxy_secret.clone());
         }
         match attempt(worker, record, &chosen, prepared, &mut failed).await {
-            Ok(answer) => {
-                let key = || prepared.outgoing.file_key(record);
-                let copy = worker.file_cache.begin(chosen.backend.number, &answer.response, key);
-                return Ok(ResponseSource::Backend(answer, copy));
+            Ok(backend_response) => {
+                let file_key = || prepared.outgoing.file_key(record);
+                let cache_copy = worker.file_cache.begin(chosen.backend.number, &backend_response.response, file_key);
+                return Ok(ResponseSource::Backend(backend_response, cache_copy));
             }
-            Err(Attempt::Final(refusal)) => return Err(refusal),
-            Err(Attempt::Retry(refusal)) => last = Some(refusal),
+            Err(AttemptError::Final(refusal)) => return Err(refusal),
+            Err(AttemptError::Retry(refusal)) => last_refusal = Some(refusal),
         }
     }
-    Err(last.unwrap_or(Refusal::BackendRefused))
+
+    Err(last_refusal.unwrap_or(Refusal::BackendRefused))
 }
 
 /// How one attempt failed.
-enum Attempt {
-    /// Another attempt is allowed; this is the error if none is left.
+enum AttemptError {
+    /// Another attempt is allowed; the client gets this error if no attempt is left.
     Retry(Refusal),
     /// The request must not be sent again.
     Final(Refusal),
 }
 
+/// Sends a request to the chosen backend once, over an idle connection from the pool or over a new connection.
 async fn attempt(
     worker: &Rc<Worker>,
     record: &mut Record,
     chosen: &ChosenBackend,
     prepared: &mut PreparedRequest,
     failed: &mut FailedAttempts,
-) -> Result<BackendResponse, Attempt> {
+) -> Result<BackendResponse, AttemptError> {
     let ChosenBackend { backend, at, .. } = chosen;
-    let purpose = prepared.adapt(record).map_err(Attempt::Final)?;
+    let purpose = prepared.adapt_to_backend(record).map_err(AttemptError::Final)?;
     let outgoing = &mut prepared.outgoing;
-    let idle = match purpose {
-        Purpose::Request | Purpose::Http2 if !failed.needs_fresh => worker.pool.take(backend, *at),
-        Purpose::Request | Purpose::Http2 | Purpose::Upgrade => None,
-    };
-    let was_idle = idle.is_some();
-    let mut connection = match idle {
+
+    let may_reuse = purpose != Purpose::Upgrade && !failed.needs_fresh;
+    let pooled = if may_reuse { worker.pool.take(backend, *at) } else { None };
+    let is_reused = pooled.is_some();
+    let mut connection = match pooled {
         Some(connection) => connection,
         None => match Box::pin(backends::connect(worker, backend, purpose)).await {
             Ok(connection) => connection,
             Err(refusal) => {
                 failed.exclude(backend);
-                return Err(Attempt::Retry(refusal));
+                return Err(AttemptError::Retry(refusal));
             }
         },
     };
+
     match send(worker, chosen, outgoing, &mut connection, failed).await? {
         Ok(response) => {
             backend.reach.clear();
@@ -307,7 +323,7 @@ async fn attempt(
             Ok(BackendResponse { response, connection })
         }
         Err(failure) => {
-            if was_idle {
+            if is_reused {
                 failed.needs_fresh = true;
                 failed.suspect = Some(backend.number);
             } else {
@@ -319,33 +335,38 @@ async fn attempt(
 }
 
 /// Sends a request and waits for the head of its response, as long as the backend may be alive.
+///
+/// The outer error means that the router stopped waiting. The error in [`Sent`] means that the connection failed.
 async fn send(
     worker: &Rc<Worker>,
     ChosenBackend { backend, at, answer_limit }: &ChosenBackend,
     outgoing: &mut OutgoingRequest,
     connection: &mut BackendConnection,
     failed: &mut FailedAttempts,
-) -> Result<Sent, Attempt> {
+) -> Result<Sent, AttemptError> {
     let is_replayable = outgoing.is_replayable;
     let should_probe = || {
         let is_suspect = || backend.is_draining() || backends::is_suspect(worker, backend);
         is_replayable && (is_suspect() || backend.reach.claim_probe())
     };
+
     connection.set_target(outgoing.backend_target());
-    let (request, upload) = (outgoing.take(), outgoing.upload.clone());
+    let request = outgoing.take();
+    let upload = outgoing.upload.clone();
     let mut sending = pin!(connection.send(request, *at, *answer_limit, upload, should_probe));
-    let mut result = sending.as_mut().await;
+
+    let mut outcome = sending.as_mut().await;
     loop {
-        result = match result {
+        outcome = match outcome {
             WaitOutcome::Sent(sent) => return Ok(sent),
-            WaitOutcome::Over if outgoing.awaits_client() => {
-                return Err(Attempt::Final(Refusal::BadBody));
+            WaitOutcome::TimedOut if outgoing.awaits_client() => {
+                return Err(AttemptError::Final(Refusal::BadBody));
             }
-            WaitOutcome::Over => return Err(Attempt::Final(Refusal::BackendTimeout)),
+            WaitOutcome::TimedOut => return Err(AttemptError::Final(Refusal::BackendTimeout)),
             // Boxed, like every rare wait, because each connection reserves room for this future.
-            WaitOutcome::Doubted => tokio::select! {
+            WaitOutcome::ShouldProbe => tokio::select! {
                 biased;
-                result = sending.as_mut() => result,
+                outcome = sending.as_mut() => outcome,
                 has_vanished = Box::pin(backends::is_unreachable(worker, backend)) => {
                     if has_vanished {
                         return Err(give_up(backend, failed));
@@ -358,64 +379,76 @@ async fn send(
 }
 
 /// Abandons a backend that has vanished; only for repeatable requests.
-fn give_up(backend: &Backend, failed: &mut FailedAttempts) -> Attempt {
+fn give_up(backend: &Backend, failed: &mut FailedAttempts) -> AttemptError {
     tracing::debug!(instance = backend.instance.0, address = %backend.address, "a backend vanished during a request");
+
     failed.exclude(backend);
-    if std::mem::replace(&mut failed.was_sent, true) {
-        Attempt::Final(Refusal::BackendUnreachable)
+    let was_sent_before = std::mem::replace(&mut failed.was_sent, true);
+    if was_sent_before {
+        AttemptError::Final(Refusal::BackendUnreachable)
     } else {
-        Attempt::Retry(Refusal::BackendUnreachable)
+        AttemptError::Retry(Refusal::BackendUnreachable)
     }
 }
 
 /// Decides whether a request that got no response may be sent again.
-fn decide_retry(outgoing: &mut OutgoingRequest, mut failure: SendFailure, failed: &mut FailedAttempts) -> Attempt {
+fn decide_retry(outgoing: &mut OutgoingRequest, mut failure: SendFailure, failed: &mut FailedAttempts) -> AttemptError {
     let unsent = failure.take_message();
-    let was_sent_before = unsent.is_none() && std::mem::replace(&mut failed.was_sent, true);
-    let error = failure.error();
-    match &outgoing.upload {
-        Some(upload) if upload.is_too_large() => return Attempt::Final(Refusal::BodyTooLarge),
-        Some(upload) if upload.has_failed.get() => return Attempt::Final(Refusal::BadBody),
-        Some(_) | None => {}
+    let was_sent = unsent.is_none();
+    let was_sent_twice = was_sent && failed.was_sent;
+    failed.was_sent |= was_sent;
+
+    if let Some(upload) = &outgoing.upload {
+        if upload.is_too_large() {
+            return AttemptError::Final(Refusal::BodyTooLarge);
+        }
+        if upload.has_failed.get() {
+            return AttemptError::Final(Refusal::BadBody);
+        }
     }
+
+    let error = failure.error();
     if error.is_parse_too_large() {
-        return Attempt::Final(Refusal::BackendHeadTooLarge);
+        return AttemptError::Final(Refusal::BackendHeadTooLarge);
     }
     if error.is_parse() || error.is_user() {
-        return Attempt::Final(Refusal::BackendProtocol);
+        return AttemptError::Final(Refusal::BackendProtocol);
     }
-    if outgoing.restore(unsent) && !was_sent_before {
-        Attempt::Retry(Refusal::BackendClosed)
+
+    if outgoing.restore(unsent) && !was_sent_twice {
+        AttemptError::Retry(Refusal::BackendClosed)
     } else {
-        Attempt::Final(Refusal::BackendClosed)
+        AttemptError::Final(Refusal::BackendClosed)
     }
 }
 
-/// Turns a backend's response into the one for the client.
+/// Turns a backend's response into the response for the client.
 fn respond(
-    answer: BackendResponse,
+    backend_response: BackendResponse,
     outgoing: &OutgoingRequest,
     idle_limit: Option<Duration>,
-    copy: Option<Box<PartialFile>>,
+    cache_copy: Option<Box<PartialFile>>,
 ) -> Result<Response<ResponseBody>, Refusal> {
-    let BackendResponse { response, mut connection } = answer;
+    let BackendResponse { response, mut connection } = backend_response;
     let (mut parts, body) = response.into_parts();
     if parts.status.is_informational() {
         return Err(Refusal::BackendProtocol);
     }
-    let mut is_last = false;
+
+    let mut should_close = false;
     if let Some(upload) = &outgoing.upload
         && !upload.is_complete.get()
     {
         // A backend that closes its connection will not read the rest of the request, and the client should know.
-        is_last = upload.has_ended.get() || parts.version < Version::HTTP_11 || headers::wants_close(&parts.headers);
+        should_close =
+            upload.has_ended.get() || parts.version < Version::HTTP_11 || headers::wants_close(&parts.headers);
         connection.detach();
     }
+
     headers::forward_response(&mut parts.headers);
-    if is_last {
-        let close = HeaderValue::from_static("close");
-        parts.headers.insert(CONNECTION, close);
+    if should_close {
+        parts.headers.insert(CONNECTION, HeaderValue::from_static("close"));
     }
     parts.version = Version::HTTP_11;
-    Ok(Response::from_parts(parts, ResponseBody::backend(body, connection, idle_limit, copy)))
+    Ok(Response::from_parts(parts, ResponseBody::backend(body, connection, idle_limit, cache_copy)))
 }

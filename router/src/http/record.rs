@@ -41,29 +41,31 @@ pub(crate) struct Record {
     is_complete: bool,
     /// The backend ended its response early.
     is_aborted: bool,
-    /// It is counted in [`Worker::requests`].
+    /// The request is counted in [`Worker::requests`].
     has_slot: bool,
     /// The response has no length, so the client reads until the connection ends.
     ends_with_connection: bool,
     bytes_out: u64,
     upload: Option<Rc<Upload>>,
     retries: u32,
-    upstream: Option<Duration>,
+    /// The time from choosing the backend to the head of its response.
+    upstream_time: Option<Duration>,
     in_flight: Option<InFlight>,
     /// Set if the route is known but no backend was chosen, or none responded.
     statistics: Option<Arc<RouteStatistics>>,
     /// The backend that did not respond, if the router generated the response.
-    failed: Option<Arc<Backend>>,
-    /// Returns to the pool if the response is complete.
+    failed_backend: Option<Arc<Backend>>,
+    /// The connection to the backend, which returns to the pool. Set only if the response is complete.
     connection: Option<BackendConnection>,
-    head: Option<Head>,
-    /// Its turn within the application's limit on concurrent requests.
+    /// None if the router keeps no access log.
+    logged_head: Option<LoggedHead>,
+    /// The request's turn within the application's limit on concurrent requests.
     pub(crate) permit: Option<OwnedSemaphorePermit>,
 }
 
 /// Parts of the request's head that only the log needs.
 #[derive(Debug)]
-struct Head {
+struct LoggedHead {
     method: Method,
     uri: Uri,
     host: Option<HeaderValue>,
@@ -73,17 +75,17 @@ struct Head {
 }
 
 impl Record {
-    /// Boxed, because it moves many times with its request and response.
+    /// Starts the record of a request. Boxed, because the record moves many times with its request and response.
     pub(crate) fn begin<B>(worker: &Rc<Worker>, client: &Rc<Client>, request: &Request<B>) -> Box<Self> {
-        let is_multiplexed = request.version() == http::Version::HTTP_2;
-        client.activity.on_request(is_multiplexed);
-        let head = worker.log.is_some().then(|| Head {
+        client.activity.on_request(request.version());
+        let logged_head = worker.log.is_some().then(|| LoggedHead {
             method: request.method().clone(),
             uri: request.uri().clone(),
             host: host(request),
             request_id: None,
             visitor: None,
         });
+
         Box::new(Self {
             worker: Rc::clone(worker),
             client: Rc::clone(client),
@@ -97,43 +99,45 @@ impl Record {
             bytes_out: 0,
             upload: None,
             retries: 0,
-            upstream: None,
+            upstream_time: None,
             in_flight: None,
             statistics: None,
-            failed: None,
+            failed_backend: None,
             connection: None,
-            head,
+            logged_head,
             permit: None,
         })
     }
 
-    /// Reserves one of the worker's places for requests until the request ends.
+    /// Reserves one of the worker's slots for requests until the request ends.
     pub(crate) fn acquire_slot(&mut self) -> Result<(), Refusal> {
         let in_use = self.worker.requests.get();
         if in_use >= self.worker.shared.limits.requests {
             return Err(Refusal::Overloaded);
         }
+
         self.worker.requests.set(in_use + 1);
         self.has_slot = true;
         Ok(())
     }
 
     fn release_slot(&mut self) {
-        if std::mem::take(&mut self.has_slot) {
+        if self.has_slot {
+            self.has_slot = false;
             let in_use = self.worker.requests.get();
             self.worker.requests.set(in_use.saturating_sub(1));
         }
     }
 
     pub(crate) fn set_request_id(&mut self, id: HeaderValue) {
-        if let Some(head) = &mut self.head {
+        if let Some(head) = &mut self.logged_head {
             head.request_id = Some(id);
         }
     }
 
     /// Logs this address instead of the proxy's. Its port is unknown.
     pub(crate) fn set_visitor(&mut self, visitor: IpAddr) {
-        if let Some(head) = &mut self.head {
+        if let Some(head) = &mut self.logged_head {
             head.visitor = Some(SocketAddr::new(visitor, 0).to_string());
         }
     }
@@ -141,8 +145,10 @@ impl Record {
     /// The ID by which users can find this request: none without an access log, or without an application.
     pub(crate) fn searchable_id(&self) -> Option<&HeaderValue> {
         let has_application = self.in_flight.is_some() || self.statistics.is_some();
-        let head = self.head.as_ref().filter(|_| has_application)?;
-        head.request_id.as_ref()
+        if !has_application {
+            return None;
+        }
+        self.logged_head.as_ref()?.request_id.as_ref()
     }
 
     pub(crate) fn set_upload(&mut self, upload: Rc<Upload>) {
@@ -164,7 +170,7 @@ impl Record {
     }
 
     /// Counts a failed attempt that is followed by another.
-    pub(crate) fn retry(&mut self) {
+    pub(crate) fn on_retry(&mut self) {
         self.retries += 1;
         self.worker.statistics().retries.add(1);
     }
@@ -176,8 +182,7 @@ impl Record {
 
     /// The timeouts in the manifest of the chosen backend.
     pub(crate) fn timeouts(&self) -> TimeoutsSpec {
-        let route = self.in_flight.as_ref().map(InFlight::route);
-        route.map_or_else(TimeoutsSpec::default, |route| route.timeouts)
+        self.in_flight.as_ref().map_or_else(TimeoutsSpec::default, |in_flight| in_flight.route().timeouts)
     }
 
     /// The `Strict-Transport-Security` header of the chosen backend's application.
@@ -207,7 +212,7 @@ impl Record {
     }
 
     /// Called if the backend sends nothing for too long in the middle of its response.
-    pub(crate) fn stopped(&mut self) {
+    pub(crate) fn on_backend_silent(&mut self) {
         self.refusal = Some(Refusal::BackendTimeout);
         self.mark_aborted();
     }
@@ -218,18 +223,21 @@ impl Record {
     }
 
     /// Called when the head of the backend's response has arrived.
-    pub(crate) fn on_response<B: Body>(&mut self, response: &Response<B>, upstream: Duration) {
+    pub(crate) fn on_response<B: Body>(&mut self, response: &Response<B>, upstream_time: Duration) {
         self.status = Some(response.status());
-        self.ends_with_connection &= response.body().size_hint().exact().is_none();
-        self.upstream = Some(upstream);
+        let has_length = response.body().size_hint().exact().is_some();
+        if has_length {
+            self.ends_with_connection = false;
+        }
+        self.upstream_time = Some(upstream_time);
         if let Some(in_flight) = &self.in_flight {
             in_flight.backend().trouble.record_answer();
         }
-        // Like a WebSocket, an event stream is idle for most of its life.
-        self.permit.take_if(|_| {
-            let content_type = response.headers().get(header::CONTENT_TYPE);
-            content_type.is_some_and(|one| one.as_bytes().starts_with(b"text/event-stream"))
-        });
+
+        // Like a WebSocket, an event stream is idle for most of its life, so it gives up its turn.
+        if self.permit.is_some() && is_event_stream(response) {
+            self.permit = None;
+        }
     }
 
     /// Called if the response comes from the cache instead of the chosen backend.
@@ -243,14 +251,15 @@ impl Record {
     }
 
     /// Called if the router responds with an error of its own.
-    pub(crate) fn refused(&mut self, refusal: Refusal) {
+    pub(crate) fn on_refusal(&mut self, refusal: Refusal) {
         self.status = Some(refusal.status());
         self.refusal = Some(refusal);
         self.worker.statistics().refusals.0[refusal.index()].add(1);
+
         self.release_slot();
         if let Some(in_flight) = self.in_flight.take() {
             self.statistics = Some(Arc::clone(&in_flight.route().statistics));
-            self.failed = Some(Arc::clone(in_flight.backend()));
+            self.failed_backend = Some(Arc::clone(in_flight.backend()));
         }
     }
 
@@ -259,7 +268,7 @@ impl Record {
         self.refusal
     }
 
-    /// Called if the router itself is the right one to respond, as to a health check.
+    /// Called if the router responds instead of a backend, for example to a health check.
     pub(crate) fn on_local_response(&mut self, status: StatusCode) {
         self.status = Some(status);
         self.release_slot();
@@ -282,17 +291,25 @@ impl Record {
         self.is_complete = true;
     }
 
-    /// Stores the connection for later requests to the same backend.
-    pub(crate) fn return_to_pool(&mut self, connection: BackendConnection) {
+    /// Keeps the connection until the request ends. It then returns to the pool, for later requests to its backend.
+    pub(crate) fn keep_for_pool(&mut self, connection: BackendConnection) {
         self.connection = Some(connection);
     }
 
+    /// The counters of the request's route, if the route is known.
+    fn route_statistics(&self) -> Option<&Arc<RouteStatistics>> {
+        match &self.in_flight {
+            Some(in_flight) => Some(&in_flight.route().statistics),
+            None => self.statistics.as_ref(),
+        }
+    }
+
+    /// Counts the request in the metrics of its route, and in the statistics of its backend.
     fn count(&self, status: StatusCode, duration: Duration, bytes_in: u64) {
-        let statistics = match (&self.in_flight, &self.statistics) {
-            (Some(in_flight), _) => &in_flight.route().statistics,
-            (None, Some(statistics)) => statistics,
-            (None, None) => return,
+        let Some(statistics) = self.route_statistics() else {
+            return;
         };
+
         let counters = statistics.for_worker(self.worker.index);
         counters.record(status, duration);
         counters.bytes_out.add(self.bytes_out);
@@ -300,47 +317,53 @@ impl Record {
         if !self.is_complete {
             counters.aborted.add(1);
         }
+
         let backend = match &self.in_flight {
             Some(in_flight) => Some(in_flight.backend()),
-            None => self.failed.as_ref(),
+            None => self.failed_backend.as_ref(),
         };
         if let Some(backend) = backend {
             self.record_trouble(backend, status, duration);
         }
-        let tallies = backend.map_or(&statistics.no_backend, |backend| &backend.tallies);
-        let ended = FinishedRequest {
-            duration: match status {
-                // The life of a tunnel says nothing about speed, so only the time until the 101 is counted.
-                StatusCode::SWITCHING_PROTOCOLS => self.upstream.unwrap_or(duration),
-                _ => duration,
-            },
-            // Planned maintenance should not wake anyone.
-            is_error: status.is_server_error() && self.refusal != Some(Refusal::Maintenance) || self.is_aborted,
+
+        // The life of a tunnel says nothing about speed, so only the time until the 101 is counted.
+        let is_tunnel = status == StatusCode::SWITCHING_PROTOCOLS;
+        let latency = if is_tunnel { self.upstream_time.unwrap_or(duration) } else { duration };
+        // Planned maintenance should not wake anyone.
+        let is_unplanned_error = status.is_server_error() && self.refusal != Some(Refusal::Maintenance);
+        let request = FinishedRequest {
+            duration: latency,
+            is_error: is_unplanned_error || self.is_aborted,
             bytes_in,
             bytes_out: self.bytes_out,
         };
-        tallies.count(self.worker.index, ended);
+        let tallies = backend.map_or(&statistics.no_backend, |backend| &backend.tallies);
+        tallies.count(self.worker.index, request);
     }
 
+    /// Records a timeout or a server error as evidence that the backend hangs or fails.
     fn record_trouble(&self, backend: &Backend, status: StatusCode, duration: Duration) {
-        let has_timed_out =
-            status == StatusCode::GATEWAY_TIMEOUT || self.status.is_none() && duration >= GIVEN_UP_AFTER;
-        if has_timed_out && self.upstream.is_none() && !self.is_uploading() {
+        let has_client_given_up = self.status.is_none() && duration >= GIVEN_UP_AFTER;
+        let has_timed_out = status == StatusCode::GATEWAY_TIMEOUT || has_client_given_up;
+        let has_backend_responded = self.upstream_time.is_some();
+        if has_timed_out && !has_backend_responded && !self.is_uploading() {
             backend.trouble.record_timeout(self.started + duration);
         }
-        if (has_timed_out || status.is_server_error())
-            && let Some(head) = self.head.as_ref().filter(|head| head.method == Method::GET)
+
+        let has_failed = has_timed_out || status.is_server_error();
+        if has_failed
+            && let Some(head) = &self.logged_head
+            && head.method == Method::GET
         {
             backend.trouble.record_error(head.uri.path(), self.started + duration);
         }
     }
 
-    fn line(&self, status: StatusCode, duration: Duration, bytes_in: u64) -> Option<Line<'_>> {
-        let head = self.head.as_ref()?;
-        let labels = match (&self.in_flight, &self.statistics) {
-            (Some(in_flight), _) => Some(&in_flight.route().statistics),
-            (None, statistics) => statistics.as_ref(),
-        };
+    /// The line for the access log; none if the router keeps no log.
+    fn log_line(&self, status: StatusCode, duration: Duration, bytes_in: u64) -> Option<Line<'_>> {
+        let head = self.logged_head.as_ref()?;
+        let backend = self.in_flight.as_ref().map(InFlight::backend);
+
         Some(Line {
             time: SystemTime::now(),
             remote: head.visitor.as_deref().unwrap_or(&self.client.remote_text),
@@ -350,20 +373,22 @@ impl Record {
             host: head.host.as_ref(),
             request_id: head.request_id.as_ref(),
             status: status.as_u16(),
-            route: labels.map(|statistics| &statistics.labels),
-            backend: self
-                .in_flight
-                .as_ref()
-                .map(|in_flight| (in_flight.backend().instance, in_flight.backend().version)),
+            route: self.route_statistics().map(|statistics| &statistics.labels),
+            backend: backend.map(|backend| (backend.instance, backend.version)),
             bytes_in,
             bytes_out: self.bytes_out,
             duration,
-            upstream: self.upstream,
+            upstream: self.upstream_time,
             retries: self.retries,
             refusal: self.refusal,
             is_complete: self.is_complete,
         })
     }
+}
+
+fn is_event_stream<B>(response: &Response<B>) -> bool {
+    let content_type = response.headers().get(header::CONTENT_TYPE);
+    content_type.is_some_and(|content_type| content_type.as_bytes().starts_with(b"text/event-stream"))
 }
 
 /// The host as the client wrote it; in HTTP/2, it is part of the target.
@@ -379,20 +404,26 @@ impl Drop for Record {
         let status = self.status.unwrap_or(CLIENT_CLOSED);
         let now = Instant::now();
         let duration = now.saturating_duration_since(self.started);
-        if let (Some(connection), Some(in_flight)) = (self.connection.take(), &self.in_flight) {
+
+        if let Some(connection) = self.connection.take()
+            && let Some(in_flight) = &self.in_flight
+        {
             self.worker.pool.put(in_flight.backend(), connection, now);
         }
         self.release_slot();
+
         let bytes_in = self.upload.as_ref().map_or(0, |upload| upload.progress.get().bytes);
         self.count(status, duration, bytes_in);
-        if let Some(line) = self.line(status, duration, bytes_in)
+        if let Some(line) = self.log_line(status, duration, bytes_in)
             && let Some(log) = &self.worker.log
         {
             log.add(&line, now);
         }
+
+        // Without a length, the client would take an orderly close for the end of a complete response.
         if !self.is_complete && self.ends_with_connection {
             self.client.activity.abort();
         }
-        self.client.activity.request_ends();
+        self.client.activity.on_request_end();
     }
 }

@@ -21,7 +21,7 @@ pub(crate) enum Refusal {
     BadHeader,
     /// The head is too long, or has too many lines.
     HeadTooLarge,
-    /// `Content-Length` is not a number, or there are two different ones.
+    /// `Content-Length` is not a number, or there are two different values.
     BadLength,
     /// A transfer coding other than `chunked`.
     BadTransferCoding,
@@ -211,7 +211,9 @@ impl Refusal {
     /// The explanation for people.
     pub(crate) fn message(self) -> &'static str {
         match self {
-            Self::BadRequest => "This is not an HTTP request. If it was TLS: the port for HTTP does not accept it.",
+            Self::BadRequest => {
+                "This is not an HTTP request. This port does not accept TLS: for HTTPS, use the HTTPS port."
+            }
             Self::NeedsTls => "This port expects HTTPS, but the request used plain HTTP.",
             Self::BadVersion => "This router supports only HTTP/1.0, HTTP/1.1 and HTTP/2.",
             Self::BadMethod => "This router does not support CONNECT.",

@@ -1,7 +1,7 @@
 //! Finds out which host a request is for, and whether it may be forwarded at all. Pure.
 //!
 //! A request names its host once. HTTP/1.1 allows it twice, in an absolute request target and in `Host` (RFC 9112,
-//! section 3.2.2). If they differ, the request is refused: a backend that reads the other one could respond for
+//! section 3.2.2). If they differ, the request is refused: a backend that reads the other name could respond for
 //! another tenant.
 
 use http::header::HOST;
@@ -20,6 +20,7 @@ pub(crate) fn resolve_host(parts: &mut Parts) -> Result<HeaderValue, Refusal> {
     if !headers::has_plain_framing(&parts.headers) {
         return Err(Refusal::BadTransferCoding);
     }
+
     let mut hosts = parts.headers.get_all(HOST).iter();
     let host_header = hosts.next();
     if hosts.next().is_some() {
@@ -33,9 +34,9 @@ pub(crate) fn resolve_host(parts: &mut Parts) -> Result<HeaderValue, Refusal> {
             if authority.as_str().contains('@') {
                 return Err(Refusal::BadHost);
             }
-            let matches =
+            let is_same_host =
                 host_header.is_none_or(|host| host.as_bytes().eq_ignore_ascii_case(authority.as_str().as_bytes()));
-            if !matches {
+            if !is_same_host {
                 return Err(Refusal::HostMismatch);
             }
             HeaderValue::from_str(authority.as_str()).map_err(|_| Refusal::BadHost)?
@@ -44,6 +45,7 @@ pub(crate) fn resolve_host(parts: &mut Parts) -> Result<HeaderValue, Refusal> {
     if host.is_empty() {
         return Err(Refusal::NoHost);
     }
+
     if parts.uri.authority().is_some() {
         let path = parts.uri.path_and_query().cloned().unwrap_or_else(|| PathAndQuery::from_static("/"));
         parts.uri = Uri::from(path);
@@ -68,10 +70,11 @@ mod tests {
             request = request.header(HOST, *host);
         }
         let (mut parts, ()) = request.body(()).unwrap().into_parts();
+
         let resolved = resolve_host(&mut parts);
-        let found = resolved.as_ref().map(|host| (host.to_str().unwrap(), parts.uri.to_string()));
+        let actual = resolved.as_ref().map(|host| (host.to_str().unwrap(), parts.uri.to_string()));
         match expected {
-            Ok((host, path)) => assert_eq!(found, Ok((host, path.to_owned())), "{target}"),
+            Ok((host, path)) => assert_eq!(actual, Ok((host, path.to_owned())), "{target}"),
             Err(refusal) => assert_eq!(resolved, Err(refusal), "{target} {hosts:?}"),
         }
     }

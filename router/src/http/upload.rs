@@ -24,7 +24,7 @@ pub(crate) struct Progress {
 #[derive(Debug, Default)]
 pub(crate) struct Upload {
     pub(crate) progress: Cell<Progress>,
-    /// The client has sent all of it.
+    /// The client has sent the whole body.
     pub(crate) is_complete: Cell<bool>,
     /// The body is not read any more.
     pub(crate) has_ended: Cell<bool>,
@@ -94,6 +94,7 @@ impl Body for RequestBody {
         let Self::Stream { incoming, upload, activity } = self.get_mut() else {
             return Poll::Ready(None);
         };
+
         let polled = Pin::new(&mut *incoming).poll_frame(ctx);
         let mut progress = upload.progress.get();
         progress.is_awaited = polled.is_pending();
@@ -113,6 +114,7 @@ impl Body for RequestBody {
             }
         }
         upload.progress.set(progress);
+
         if upload.is_too_large() {
             return Poll::Ready(Some(Err(UploadError::TooLarge)));
         }

@@ -19,18 +19,22 @@ pub(crate) struct AccessRequest {
 
 impl AccessRequest {
     fn is_exempt(&self, guard: &Guard) -> bool {
-        let is_open = guard.open_paths.iter().any(|open| is_below(&self.path, open));
-        is_open && is_unambiguous(&self.path) || guard.preflights && self.is_preflight
+        let is_below_open_path = guard.open_paths.iter().any(|open_path| is_below(&self.path, open_path));
+        let is_open = is_below_open_path && is_unambiguous(&self.path);
+        let is_allowed_preflight = guard.preflights && self.is_preflight;
+        is_open || is_allowed_preflight
     }
 }
 
 /// Refuses an address that is blocked, or missing in one of the lists.
 pub(crate) fn check_address(restrictions: &Restrictions, address: IpAddr) -> Result<(), Refusal> {
-    if restrictions.blocked.iter().any(|one| one.contains(address)) {
+    if restrictions.blocked.iter().any(|network| network.contains(address)) {
         return Err(Refusal::AddressDenied);
     }
-    let mut lists = restrictions.networks.iter();
-    lists.all(|list| list.iter().any(|network| network.contains(address))).then_some(()).ok_or(Refusal::AddressDenied)
+
+    let is_in_every_list =
+        restrictions.networks.iter().all(|list| list.iter().any(|network| network.contains(address)));
+    if is_in_every_list { Ok(()) } else { Err(Refusal::AddressDenied) }
 }
 
 /// The visitor's name at the application that gets the request; none if it needs no name. The error is a guard that
@@ -40,7 +44,7 @@ pub(crate) fn identify<'a>(
     visitor: &Visitor,
     request: &AccessRequest,
 ) -> Result<Option<String>, &'a Guard> {
-    let mut first = None;
+    let mut first_user = None;
     for guard in guards {
         let user = login::user(guard, visitor)
             .or_else(|| password::user(guard, visitor))
@@ -48,7 +52,7 @@ pub(crate) fn identify<'a>(
         if user.is_none() && !request.is_exempt(guard) {
             return Err(guard);
         }
-        first.get_or_insert(user);
+        first_user.get_or_insert(user);
     }
-    Ok(first.flatten())
+    Ok(first_user.flatten())
 }

@@ -63,11 +63,13 @@ impl Compressor {
         response.insert(CONTENT_ENCODING, HeaderValue::from_static("gzip"));
         response.remove(CONTENT_LENGTH);
         response.remove(ACCEPT_RANGES);
+
         if let Some(tag) = response.get_mut(ETAG).filter(|tag| !tag.as_bytes().starts_with(b"W/"))
             && let Ok(weak) = HeaderValue::from_bytes(&[b"W/", tag.as_bytes()].concat())
         {
             *tag = weak;
         }
+
         Self(GzEncoder::new(Vec::new(), LEVEL))
     }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use common::rules::RequestLimits;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::password::{ADDRESS_GUESS_RATE, GUESS_RATE};
@@ -35,27 +35,27 @@ impl Limiter {
 
     /// Counts a request against the rate of its address.
     pub(crate) fn count(&self, address: IpAddr, now: Instant) -> Result<(), Refusal> {
-        let is_allowed = self.requests.as_ref().is_none_or(|rate| lock(rate).take(RateKey::of(address), now));
-        is_allowed.then_some(()).ok_or(Refusal::RateLimited)
+        let is_allowed = self.requests.as_ref().is_none_or(|rate| rate.lock().take(RateKey::of(address), now));
+        if is_allowed { Ok(()) } else { Err(Refusal::RateLimited) }
     }
 
     /// Counts a wrong password.
     pub(crate) fn count_guess(&self, address: IpAddr, name: &str, now: Instant) {
         let key = RateKey::of(address);
-        lock(&self.guesses).take(key.with_name(name), now);
-        lock(&self.address_guesses).take(key, now);
+        self.guesses.lock().take(key.with_name(name), now);
+        self.address_guesses.lock().take(key, now);
     }
 
     /// The time until an address may try another password for a name.
     pub(crate) fn guess_wait(&self, address: IpAddr, name: &str, now: Instant) -> Duration {
         let key = RateKey::of(address);
-        let wait = lock(&self.guesses).wait(key.with_name(name), now);
-        wait.max(lock(&self.address_guesses).wait(key, now))
+        let wait = self.guesses.lock().wait(key.with_name(name), now);
+        wait.max(self.address_guesses.lock().wait(key, now))
     }
 
     /// The time until an address is within all rates again.
     pub(crate) fn wait(&self, address: IpAddr, name: &str, now: Instant) -> Duration {
-        let wait = self.requests.as_ref().map(|rate| lock(rate).wait(RateKey::of(address), now));
+        let wait = self.requests.as_ref().map(|rate| rate.lock().wait(RateKey::of(address), now));
         self.guess_wait(address, name, now).max(wait.unwrap_or_default())
     }
 
@@ -67,12 +67,9 @@ impl Limiter {
         if let Ok(permit) = Arc::clone(running).try_acquire_owned() {
             return Ok(Some(permit));
         }
+
         let _in_queue = self.waiting.try_acquire().map_err(|_| Refusal::QueueFull)?;
         let permit = tokio::time::timeout(timeout, Arc::clone(running).acquire_owned());
         permit.await.map(Result::ok).map_err(|_| Refusal::QueueFull)
     }
-}
-
-fn lock(rate: &Mutex<RateLimit>) -> MutexGuard<'_, RateLimit> {
-    rate.lock()
 }

@@ -28,9 +28,11 @@ fn session_cookie(application: ApplicationId) -> String {
 pub(crate) fn user(guard: &Guard, visitor: &Visitor) -> Option<String> {
     let cookie = visitor.cookie(&session_cookie(guard.application))?;
     let session: VisitorSession = visitor.arrival.key.as_ref()?.read(SignedFor::Session(&visitor.origin()), cookie)?;
+
     // The console may know of a revocation sooner than this router.
-    let missed = usize::try_from(guard.login?.saturating_sub(session.login)).ok()?;
-    let revoked = &guard.revoked_users[guard.revoked_users.len().checked_sub(missed)?..];
+    let missed_revocations = usize::try_from(guard.login?.saturating_sub(session.login)).ok()?;
+    let revoked = &guard.revoked_users[guard.revoked_users.len().checked_sub(missed_revocations)?..];
+
     // Routers do not know who owns a token.
     let is_affected = |user: &String| *user == session.user || session.user.starts_with("token:");
     let is_valid = session.application == guard.application
@@ -55,13 +57,15 @@ pub(crate) fn begin(guard: &Guard, visitor: &mut Visitor, next: String, secret: 
 
 /// Exchanges a ticket for a session; returns the URL to continue at.
 pub(crate) fn finish(visitor: &mut Visitor, ticket: &str) -> Option<String> {
-    let (key, origin) = (visitor.arrival.key.as_ref()?, visitor.origin());
+    let key = visitor.arrival.key.as_ref()?;
+    let origin = visitor.origin();
     let state = Digest::of(visitor.cookie(STATE_COOKIE)?.as_bytes());
     let (session, next, expires): (VisitorSession, String, Timestamp) =
         key.read(SignedFor::Ticket(&origin, state.as_str()), ticket)?;
     if expires < visitor.arrival.time {
         return None;
     }
+
     let cookie = key.sign(SignedFor::Session(&origin), &session);
     visitor.set_cookie(&session_cookie(session.application), &cookie, session.expires.since(visitor.arrival.time));
     Some(format!("{origin}/{}", next.strip_prefix('/')?))

@@ -9,13 +9,18 @@ use crate::http::refusal::Refusal;
 
 /// Refuses an address that maintenance keeps out.
 pub(crate) fn check(restrictions: &Restrictions, address: IpAddr) -> Result<(), Refusal> {
-    blocking(restrictions, address).map_or(Ok(()), |_| Err(Refusal::Maintenance))
+    if blocking(restrictions, address).is_some() {
+        return Err(Refusal::Maintenance);
+    }
+    Ok(())
 }
 
 /// The maintenance that keeps an address out.
 pub(crate) fn blocking(restrictions: &Restrictions, address: IpAddr) -> Option<&Maintenance> {
-    let mut all = restrictions.maintenance.iter();
-    all.find(|one| !one.allow.iter().any(|network| network.contains(address)))
+    restrictions
+        .maintenance
+        .iter()
+        .find(|maintenance| !maintenance.allow.iter().any(|network| network.contains(address)))
 }
 
 /// Until when a request that maintenance keeps out may wait; none if it must not.

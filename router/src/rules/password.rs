@@ -12,10 +12,10 @@ use super::visitor::Visitor;
 /// The `WWW-Authenticate` header.
 pub(crate) const CHALLENGE: HeaderValue = HeaderValue::from_static("Basic realm=\"Restricted\", charset=\"UTF-8\"");
 
-/// The wrong passwords of one address for one name. A page with an old password sends one per asset.
+/// The wrong passwords of one address for one name. A page with an old password sends it once per asset.
 pub(crate) const GUESS_RATE: RequestRate = RequestRate { count: 60, per: Span::seconds(600) };
 
-/// The same for all names together: ten colleagues in one office.
+/// The wrong passwords of one address for all names together: ten colleagues in one office.
 pub(crate) const ADDRESS_GUESS_RATE: RequestRate = RequestRate { count: 600, ..GUESS_RATE };
 
 /// As long as a session of the login.
@@ -29,7 +29,11 @@ pub(crate) fn claimed_name(visitor: &Visitor) -> Option<String> {
 /// The user and password of a request, with a colon between them.
 fn credentials(visitor: &Visitor) -> Option<String> {
     let (scheme, encoded) = visitor.authorization.as_ref()?.to_str().ok()?.split_once(' ')?;
-    let bytes = STANDARD.decode(encoded.trim()).ok().filter(|_| scheme.eq_ignore_ascii_case("basic"))?;
+    if !scheme.eq_ignore_ascii_case("basic") {
+        return None;
+    }
+
+    let bytes = STANDARD.decode(encoded.trim()).ok()?;
     // Python's `requests` sends Latin-1.
     Some(String::from_utf8(bytes).unwrap_or_else(|error| error.as_bytes().iter().copied().map(char::from).collect()))
 }
@@ -38,7 +42,7 @@ fn credentials(visitor: &Visitor) -> Option<String> {
 pub(crate) fn user(guard: &Guard, visitor: &Visitor) -> Option<String> {
     let credentials = credentials(visitor)?;
     let (user, password) = credentials.split_once(':')?;
-    let signature = guard.passwords.get(user).map_or("", |known| known.reveal());
+    let signature = guard.passwords.get(user).map_or("", |secret| secret.reveal());
     let key = visitor.arrival.key.as_ref()?;
     key.verifies(SignedFor::Password(user), password, signature).then(|| user.to_owned())
 }
@@ -49,8 +53,8 @@ fn session_cookie(guard: &Guard) -> String {
 
 /// The user of the visitor's session.
 pub(crate) fn session_user(guard: &Guard, visitor: &Visitor) -> Option<String> {
-    let (name, signed) = visitor.cookie(&session_cookie(guard))?.split_once('.')?;
-    let user = String::from_utf8(STANDARD.decode(name).ok()?).ok()?;
+    let (encoded_user, signed) = visitor.cookie(&session_cookie(guard))?.split_once('.')?;
+    let user = String::from_utf8(STANDARD.decode(encoded_user).ok()?).ok()?;
     let origin = visitor.origin();
     let purpose = SignedFor::PasswordSession(&origin, guard.passwords.get(&user)?.reveal());
     let expires: Timestamp = visitor.arrival.key.as_ref()?.read(purpose, signed)?;
@@ -60,7 +64,8 @@ pub(crate) fn session_user(guard: &Guard, visitor: &Visitor) -> Option<String> {
 /// Begins a session after a correct password, so that the page's scripts can use `Authorization` for their tokens.
 pub(crate) fn begin_session(guard: &Guard, visitor: &mut Visitor, user: &str) {
     if session_user(guard, visitor).as_deref() != Some(user)
-        && let Some((key, password)) = visitor.arrival.key.as_ref().zip(guard.passwords.get(user))
+        && let Some(key) = &visitor.arrival.key
+        && let Some(password) = guard.passwords.get(user)
     {
         let signed = key.sign(
             SignedFor::PasswordSession(&visitor.origin(), password.reveal()),

@@ -12,17 +12,20 @@ const ADDRESSES_MAX: usize = 100_000;
 
 /// The sender whose requests are counted together: an address, and perhaps the hash of a name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct RateKey(IpAddr, u64);
+pub(crate) struct RateKey {
+    address: IpAddr,
+    name_hash: u64,
+}
 
 impl RateKey {
     pub(crate) fn of(address: IpAddr) -> Self {
-        Self(client_key(address), 0)
+        Self { address: client_key(address), name_hash: 0 }
     }
 
     pub(crate) fn with_name(self, name: &str) -> Self {
         let mut hasher = DefaultHasher::new();
         hasher.write(name.as_bytes());
-        Self(self.0, hasher.finish())
+        Self { address: self.address, name_hash: hasher.finish() }
     }
 }
 
@@ -62,6 +65,7 @@ impl RateLimit {
         if refilled > now + self.period {
             return false;
         }
+
         if self.recent.len() >= ADDRESSES_MAX || self.rotate_at.is_none_or(|at| at <= now) {
             self.older = std::mem::take(&mut self.recent);
             self.rotate_at = Some(now + self.period);
@@ -71,8 +75,8 @@ impl RateLimit {
     }
 
     fn next_refill(&self, key: RateKey, now: Instant) -> Instant {
-        let known = self.recent.get(&key).or_else(|| self.older.get(&key));
-        known.map_or(now, |refilled| now.max(*refilled)) + self.interval
+        let stored = self.recent.get(&key).or_else(|| self.older.get(&key));
+        stored.map_or(now, |refilled| now.max(*refilled)) + self.interval
     }
 }
 
@@ -94,7 +98,8 @@ mod tests {
 
     #[test]
     fn ipv6_subnet_gets_one_burst_and_then_the_steady_rate() {
-        let (mut limit, start) = (RateLimit::new(TEN), Instant::now());
+        let mut limit = RateLimit::new(TEN);
+        let start = Instant::now();
 
         let allowed = (0..5000).filter(|ms| {
             let address = Ipv6Addr::new(0xfd00, 0, 0, 0, 0, 0, 0, *ms);
@@ -106,7 +111,8 @@ mod tests {
 
     #[test]
     fn many_addresses_neither_fill_the_memory_nor_lock_others_out() {
-        let (mut limit, now) = (RateLimit::new(TEN), Instant::now());
+        let mut limit = RateLimit::new(TEN);
+        let now = Instant::now();
 
         assert!((0..250_000_u32).all(|number| limit.take(RateKey::of(number.to_be_bytes().into()), now)));
         assert!(limit.recent.len() + limit.older.len() <= 2 * ADDRESSES_MAX);

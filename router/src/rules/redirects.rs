@@ -20,8 +20,9 @@ pub(crate) fn find(redirects: &[Redirect], uri: &Uri, prefix: &str) -> Option<(S
     if redirects.is_empty() || uri.path().len() > PATH_MAX_BYTES {
         return None;
     }
+
     let names = names(uri.path().strip_prefix(prefix)?);
-    let (redirect, mut target) = redirects.iter().find_map(|one| Some((one, one.target(&names)?)))?;
+    let (redirect, mut target) = redirects.iter().find_map(|line| Some((line, line.target(&names)?)))?;
     if redirect.ends_with_splat() && uri.path().ends_with('/') && !target.ends_with('/') {
         target.push('/');
     }

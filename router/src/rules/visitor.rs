@@ -10,7 +10,7 @@ use node::rule_key::RuleKey;
 
 /// The beginning of the names of the router's cookies.
 const PREFIX: &str = "pm_router_";
-/// The same over HTTPS, where browsers then keep sibling hostnames from setting them.
+/// The prefix over HTTPS, with which browsers keep sibling hostnames from setting these cookies.
 const SECURE_PREFIX: &str = "__Host-pm_router_";
 
 /// The facts about a request that are not in its headers.
@@ -19,7 +19,7 @@ pub(crate) struct Arrival {
     pub(crate) address: IpAddr,
     pub(crate) is_secure: bool,
     pub(crate) time: Timestamp,
-    /// None until the router has received it.
+    /// None until the router has received the key.
     pub(crate) key: Option<Arc<RuleKey>>,
 }
 
@@ -55,7 +55,7 @@ impl Visitor {
         self.origin_at(self.host.split(':').next().unwrap_or_default())
     }
 
-    /// The same with another hostname.
+    /// The request's scheme and port, with another hostname.
     pub(crate) fn origin_at(&self, hostname: &str) -> String {
         let scheme = if self.arrival.is_secure { "https" } else { "http" };
         let port = self.host.find(':').map_or("", |colon| &self.host[colon..]);
@@ -64,13 +64,16 @@ impl Visitor {
 
     /// The value of one of the router's cookies.
     pub(crate) fn cookie(&self, name: &str) -> Option<&str> {
-        let mut matching = self.cookies.iter().filter_map(|cookie| cookie.strip_prefix(self.prefix()));
-        matching.find_map(|cookie| cookie.strip_prefix(name)?.strip_prefix('='))
+        self.cookies
+            .iter()
+            .filter_map(|cookie| cookie.strip_prefix(self.prefix()))
+            .find_map(|cookie| cookie.strip_prefix(name)?.strip_prefix('='))
     }
 
-    /// Sets one of them with the response.
+    /// Sets one of the router's cookies with the response.
     pub(crate) fn set_cookie(&mut self, name: &str, value: &str, age: Span) {
-        let (prefix, age) = (self.prefix(), age.duration().as_secs());
+        let prefix = self.prefix();
+        let age = age.duration().as_secs();
         let secure = if self.arrival.is_secure { "; Secure" } else { "" };
         let cookie = format!("{prefix}{name}={value}; Path=/; Max-Age={age}; HttpOnly; SameSite=Lax{secure}");
         self.new_cookies.extend(HeaderValue::try_from(cookie));
@@ -81,15 +84,17 @@ impl Visitor {
     }
 }
 
-/// Leaves the application's cookies as they are, even if they are not ASCII.
+/// Removes and returns the router's cookies. Leaves the application's cookies as they are, even if they are not ASCII.
 fn take_cookies(headers: &mut HeaderMap) -> Vec<String> {
     let Some(line) = headers.get(COOKIE).cloned() else {
         return Vec::new();
     };
+
     let is_ours = |cookie: &&[u8]| {
         [PREFIX, SECURE_PREFIX].iter().any(|prefix| cookie.trim_ascii().starts_with(prefix.as_bytes()))
     };
     let (ours, others): (Vec<_>, Vec<_>) = line.as_bytes().split(|byte| *byte == b';').partition(is_ours);
+
     match HeaderValue::from_bytes(others.join(&b';').trim_ascii()) {
         Ok(rest) if !rest.is_empty() => headers.insert(COOKIE, rest),
         _ => headers.remove(COOKIE),

@@ -12,13 +12,14 @@ const COOKIE: &str = "release";
 /// Longer than a release is tried.
 const AGE: Span = Span::seconds(30 * 24 * 3600);
 
-/// The visitor's number for a release. A visitor without one gets it from `random`, and keeps it in a cookie.
+/// The visitor's number for a release. A visitor who has none draws it from `random`, and keeps it in a cookie.
 pub(crate) fn bucket(version: VersionNumber, visitor: &mut Visitor, random: u64) -> u64 {
     let prefix = format!("r{version}.");
-    let known = visitor.cookie(COOKIE).and_then(|value| value.strip_prefix(&prefix)?.parse().ok());
-    known.unwrap_or_else(|| {
-        let number = random % 100;
-        visitor.set_cookie(COOKIE, &format!("{prefix}{number}"), AGE);
-        number
-    })
+    if let Some(number) = visitor.cookie(COOKIE).and_then(|value| value.strip_prefix(&prefix)?.parse::<u64>().ok()) {
+        return number;
+    }
+
+    let number = random % 100;
+    visitor.set_cookie(COOKIE, &format!("{prefix}{number}"), AGE);
+    number
 }

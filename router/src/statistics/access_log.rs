@@ -56,13 +56,14 @@ impl AccessLog {
     /// Opens the log in `directory` and starts its writer, which runs until [`end`](Self::end).
     pub(crate) fn open(directory: &Path) -> Result<(Self, std::thread::JoinHandle<()>), OpenError> {
         let path = directory.join(FILE_NAME);
-        let failed = |source| OpenError { path: path.clone(), source };
-        let file = LogFile::open(path.clone()).map_err(failed)?;
+        let open_error = |source| OpenError { path: path.clone(), source };
+        let file = LogFile::open(path.clone()).map_err(open_error)?;
+
         let (entries, queue) = sync_channel(QUEUE_CHUNKS);
         let writer = std::thread::Builder::new()
             .name("access-log".to_owned())
             .spawn(move || write_all(file, &queue))
-            .map_err(failed)?;
+            .map_err(open_error)?;
         let dropped = Arc::new(AtomicU64::new(0));
         Ok((Self { entries, dropped }, writer))
     }
@@ -114,6 +115,7 @@ impl Lines {
         let LineBuffer { bytes, clock, .. } = &mut *buffer;
         line.write(clock, bytes);
         buffer.count += 1;
+
         let is_due = buffer.flushed_at.is_none_or(|last| now.saturating_duration_since(last) >= FLUSH_INTERVAL);
         if is_due || buffer.bytes.len() >= CHUNK_BYTES {
             self.send_chunk(&mut buffer, now);

@@ -32,11 +32,13 @@ pub(crate) fn scraper(shared: &Arc<Shared>) -> Arc<dyn Fn(Names) -> String + Sen
         registry.register_collector(Box::new(Workers { shared, names }));
         registry
     };
-    let (hidden, shown) = (registry(Names::Hidden), registry(Names::Shown));
+
+    let without_names = registry(Names::Hidden);
+    let with_names = registry(Names::Shown);
     Arc::new(move |names| {
         let registry = match names {
-            Names::Hidden => &hidden,
-            Names::Shown => &shown,
+            Names::Hidden => &without_names,
+            Names::Shown => &with_names,
         };
         let mut text = String::new();
         if let Err(error) = prometheus_client::encoding::text::encode_registry(&mut text, registry) {
@@ -82,17 +84,17 @@ impl Series<'_> {
 }
 
 fn series(routes: &[Arc<RouteStatistics>], names: Names) -> BTreeMap<Labels<'_>, Series<'_>> {
-    let mut all = BTreeMap::new();
+    let mut series_by_labels = BTreeMap::new();
     for route in routes {
-        let series = all.entry(labels(&route.labels, names)).or_insert_with(|| Series(Vec::new()));
+        let series = series_by_labels.entry(labels(&route.labels, names)).or_insert_with(|| Series(Vec::new()));
         series.0.push(route);
     }
-    all
+    series_by_labels
 }
 
 fn encode_requests(
     encoder: &mut DescriptorEncoder<'_>,
-    all: &BTreeMap<Labels<'_>, Series<'_>>,
+    series_by_labels: &BTreeMap<Labels<'_>, Series<'_>>,
 ) -> Result<(), fmt::Error> {
     let mut requests = encoder.encode_descriptor(
         "requests",
@@ -100,7 +102,7 @@ fn encode_requests(
         None,
         MetricType::Counter,
     )?;
-    for (labels, series) in all {
+    for (labels, series) in series_by_labels {
         for (index, class) in STATUS_CLASSES.into_iter().enumerate() {
             let mut labels = labels.clone();
             labels.push(("class", class));
@@ -108,6 +110,7 @@ fn encode_requests(
             counter(requests.encode_family(&labels)?, count)?;
         }
     }
+
     let sums: [Described<RouteCounters>; 3] = [
         ("requests_aborted", "Requests that ended before their response was complete", |counters| &counters.aborted),
         ("request_bytes", "Bytes of request bodies", |counters| &counters.bytes_in),
@@ -115,17 +118,18 @@ fn encode_requests(
     ];
     for (name, help, sum) in sums {
         let mut metric = encoder.encode_descriptor(name, help, None, MetricType::Counter)?;
-        for (labels, series) in all {
+        for (labels, series) in series_by_labels {
             counter(metric.encode_family(labels)?, series.sum(sum))?;
         }
     }
+
     let mut durations = encoder.encode_descriptor(
         "request_duration_seconds",
         "Time from a request's head to the end of its response",
         None,
         MetricType::Histogram,
     )?;
-    for (labels, series) in all {
+    for (labels, series) in series_by_labels {
         histogram(durations.encode_family(labels)?, series)?;
     }
     Ok(())
@@ -162,10 +166,11 @@ fn encode_workers(encoder: &mut DescriptorEncoder<'_>, shared: &Shared) -> Resul
         ("ejections", "Backends ejected because they could not be reached", |worker| &worker.ejections),
         ("readmissions", "Ejected backends that accept connections again", |worker| &worker.readmissions),
     ];
-    for (name, help, pick) in counters {
+    for (name, help, select_counter) in counters {
         let metric = encoder.encode_descriptor(name, help, None, MetricType::Counter)?;
-        counter(metric, sum(&shared.statistics, pick))?;
+        counter(metric, sum(&shared.statistics, select_counter))?;
     }
+
     let dropped = shared.log.as_ref().map_or(0, |log| log.dropped());
     let metric = encoder.encode_descriptor(
         "access_log_lines_dropped",
@@ -182,6 +187,7 @@ fn encode_levels(encoder: &mut DescriptorEncoder<'_>, shared: &Shared) -> Result
         sum(&shared.statistics, up).saturating_sub(down)
     };
     let held = shared.statistics.iter().map(|worker| worker.requests_held.load(Ordering::Relaxed)).sum();
+
     let gauges = [
         (
             "connections_open",
@@ -205,6 +211,7 @@ fn encode_levels(encoder: &mut DescriptorEncoder<'_>, shared: &Shared) -> Result
             shared.tables.with_registry(|registry| registry.in_flight()),
         ),
     ];
+
     for (name, help, value) in gauges {
         gauge(encoder, name, help, value)?;
     }
@@ -228,9 +235,11 @@ fn encode_table(encoder: &mut DescriptorEncoder<'_>, shared: &Shared) -> Result<
         "1 if a pacemaker has responded since the router started",
         u64::from(shared.tables.has_had_contact()),
     )?;
+
     let mut metric = encoder.encode_descriptor(
         "table_age_seconds",
-        "Time since a pacemaker last responded to a watch of the routes, including before a restart; up to 30 is normal",
+        "Time since a pacemaker last responded to a watch of the routes, including before a restart; \
+         up to 30 is normal",
         None,
         MetricType::Gauge,
     )?;
@@ -246,14 +255,15 @@ fn encode_certificates(encoder: &mut DescriptorEncoder<'_>, keyring: &Keyring) -
         keyring.generation.0,
     )?;
     gauge(encoder, "certificate_names", "Hostnames and wildcards that have a certificate", names)?;
-    let Some(ends) = keyring.first_end() else {
+
+    let Some(expires_at) = keyring.earliest_expiry() else {
         return Ok(());
     };
     gauge(
         encoder,
         "certificate_expires_timestamp_seconds",
         "When the first of the certificates in use expires",
-        u64::try_from(ends).unwrap_or(0),
+        u64::try_from(expires_at).unwrap_or(0),
     )
 }
 
@@ -267,8 +277,8 @@ fn labels(labels: &RouteLabels, names: Names) -> Labels<'_> {
     }
 }
 
-fn sum(workers: &[WorkerStatistics], pick: impl Fn(&WorkerStatistics) -> &Counter) -> u64 {
-    workers.iter().map(|worker| pick(worker).get()).sum()
+fn sum(workers: &[WorkerStatistics], select_counter: impl Fn(&WorkerStatistics) -> &Counter) -> u64 {
+    workers.iter().map(|worker| select_counter(worker).get()).sum()
 }
 
 fn counter(mut metric: MetricEncoder<'_>, value: u64) -> Result<(), fmt::Error> {
@@ -285,11 +295,12 @@ fn histogram(mut metric: MetricEncoder<'_>, series: &Series<'_>) -> Result<(), f
     for index in 0..=BUCKETS.len() {
         // Bounds in microseconds are exact as floats. The last bucket is unbounded; without it, Prometheus calculates
         // no quantiles.
-        let bound = BUCKETS
-            .get(index)
-            .map_or(f64::INFINITY, |us| f64::from(u32::try_from(*us).unwrap_or(u32::MAX)) * MICROSECONDS);
+        let bound = BUCKETS.get(index).map_or(f64::INFINITY, |microseconds| {
+            f64::from(u32::try_from(*microseconds).unwrap_or(u32::MAX)) * MICROSECONDS
+        });
         buckets.push((bound, series.sum(|counters| &counters.durations[index])));
     }
+
     let count = buckets.iter().map(|(_, count)| count).sum();
     #[expect(clippy::cast_precision_loss, reason = "a sum of times is shown, not calculated with")]
     let sum = series.sum(|counters| &counters.duration_sum_us) as f64 * MICROSECONDS;

@@ -29,8 +29,8 @@ impl RetiredCounters {
                 continue;
             }
             match self.sums.entry(statistics.labels.instance_type.clone()) {
-                Entry::Vacant(location) => {
-                    location.insert(statistics);
+                Entry::Vacant(entry) => {
+                    entry.insert(statistics);
                 }
                 Entry::Occupied(sum) => sum.get().merge(&statistics),
             }

@@ -14,7 +14,7 @@ use common::statistics::{BUCKETS, Counters, Latency, PeriodMetrics, Subject, buc
 /// A request that has ended.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct FinishedRequest {
-    /// The time from its head to the end of its response, or to the response's head if a tunnel followed.
+    /// The time from the request's head to the end of its response, or to the response's head if a tunnel followed.
     pub(crate) duration: Duration,
     /// The application failed.
     pub(crate) is_error: bool,
@@ -56,9 +56,9 @@ impl Tallies {
     }
 
     /// Counts a request that `worker` has handled.
-    pub(crate) fn count(&self, worker: usize, ended: FinishedRequest) {
+    pub(crate) fn count(&self, worker: usize, request: FinishedRequest) {
         let tally = self.workers[worker].get_or_init(|| Arc::new(Tally::new(self.subject.clone())));
-        tally.add(ended);
+        tally.add(request);
         // Sequentially consistent with `take`: either `take` reads what was just added, or the copy is sent again.
         if !tally.is_queued.load(Ordering::SeqCst) && !tally.is_queued.swap(true, Ordering::SeqCst) {
             self.reader.send(tally);
@@ -103,25 +103,25 @@ impl Tally {
         }
     }
 
-    fn add(&self, ended: FinishedRequest) {
+    fn add(&self, request: FinishedRequest) {
         let counts = [
-            (&self.errors, u64::from(ended.is_error)),
-            (&self.bytes_in, ended.bytes_in),
-            (&self.bytes_out, ended.bytes_out),
+            (&self.errors, u64::from(request.is_error)),
+            (&self.bytes_in, request.bytes_in),
+            (&self.bytes_out, request.bytes_out),
         ];
         for (counter, amount) in counts.into_iter().filter(|(_, amount)| *amount > 0) {
             counter.fetch_add(amount, Ordering::SeqCst);
         }
-        let us = u64::try_from(ended.duration.as_micros()).unwrap_or(u64::MAX);
-        self.durations[bucket(us)].fetch_add(1, Ordering::SeqCst);
+
+        let microseconds = u64::try_from(request.duration.as_micros()).unwrap_or(u64::MAX);
+        self.durations[bucket(microseconds)].fetch_add(1, Ordering::SeqCst);
     }
 
     /// Returns and resets the counts since the last reading.
     fn take(&self) -> PeriodMetrics {
         self.is_queued.store(false, Ordering::SeqCst);
         let take = |counter: &AtomicU64| counter.swap(0, Ordering::SeqCst);
-        let durations = self.durations.iter();
-        let durations = durations.map(|count| match count.load(Ordering::SeqCst) {
+        let durations = self.durations.iter().map(|count| match count.load(Ordering::SeqCst) {
             0 => 0,
             _ => u64::from(count.swap(0, Ordering::SeqCst)),
         });
@@ -162,8 +162,7 @@ mod tests {
 
         tallies.count(0, ENDED);
         tallies.count(1, ENDED);
-        let is_error = true;
-        tallies.count(1, FinishedRequest { is_error, ..ENDED });
+        tallies.count(1, FinishedRequest { is_error: true, ..ENDED });
         drop(tallies);
         Tallies::new(subject(0), 1, channel).count(0, ENDED);
 

@@ -56,8 +56,8 @@ impl TableFile {
 
     /// Loads the newest table of `cluster` (empty: any); `None` if there is none or none is readable.
     pub(crate) fn load(&self, cluster: &str) -> Option<RoutingTable> {
-        let tables = [&self.path, &self.unsynced].map(|path| load(path));
-        tables
+        [&self.path, &self.unsynced]
+            .map(|path| load(path))
             .into_iter()
             .flatten()
             .filter(|table| {
@@ -100,7 +100,11 @@ impl TableFile {
     pub(crate) fn discard(&self) {
         for path in [&self.path, &self.unsynced] {
             if let Err(error) = host::remove_file_if_present(path) {
-                tracing::error!(path = %path.display(), %error, "could not delete the saved routing table: a restart would use it");
+                tracing::error!(
+                    path = %path.display(),
+                    %error,
+                    "could not delete the saved routing table: a restart would use it"
+                );
             }
         }
     }
@@ -130,14 +134,23 @@ fn load(path: &Path) -> Option<RoutingTable> {
         Ok(_) => {}
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return None,
         Err(error) => {
-            tracing::warn!(path = %path.display(), %error, "could not read the saved routing table: starting without it");
+            tracing::warn!(
+                path = %path.display(),
+                %error,
+                "could not read the saved routing table: starting without it"
+            );
             return None;
         }
     }
+
     match serde_json::from_slice::<StoredTable>(&bytes) {
-        Ok(found) if found.format == FORMAT => Some(found.table),
-        Ok(found) => {
-            tracing::warn!(path = %path.display(), format = found.format, "the saved routing table has an unknown format: starting without it");
+        Ok(stored) if stored.format == FORMAT => Some(stored.table),
+        Ok(stored) => {
+            tracing::warn!(
+                path = %path.display(),
+                format = stored.format,
+                "the saved routing table has an unknown format: starting without it"
+            );
             None
         }
         Err(error) => {

@@ -35,7 +35,7 @@ pub(crate) struct CompiledRoute {
     pub(crate) hsts: Option<HeaderValue>,
     /// The secret for the local API proxy.
     pub(crate) proxy_secret: Option<HeaderValue>,
-    /// The routes for some paths, longer ones before those that they begin with.
+    /// The routes for some paths, by prefix. A longer prefix comes before the prefixes that it begins with.
     paths: Box<[(Box<str>, Arc<Self>)]>,
     pub(crate) application: ApplicationId,
     /// Set for all routes of a hostname if one of them has a rule.
@@ -54,8 +54,10 @@ pub(crate) struct CompiledWeight {
 impl CompiledRoute {
     /// The route of this hostname for a visitor who has drawn this number.
     pub(crate) fn for_bucket(self: &Arc<Self>, bucket: u64) -> &Arc<Self> {
-        let weighted = self.weighted.as_ref().filter(|weighted| bucket < weighted.percent);
-        weighted.map_or(self, |weighted| &weighted.route)
+        match &self.weighted {
+            Some(weighted) if bucket < weighted.percent => &weighted.route,
+            _ => self,
+        }
     }
 
     /// The route for a path of this hostname. `path` is only called if that matters.
@@ -97,6 +99,7 @@ impl CompiledTable {
         if self.wildcards.is_empty() {
             return None;
         }
+
         let mut rest = host;
         while let Some((_, parent)) = rest.split_once('.') {
             if let Some(route) = self.wildcards.get(parent) {
@@ -109,14 +112,18 @@ impl CompiledTable {
 
     /// Finds the route of a hostname if it redirects to HTTPS. If no route does, this skips the search.
     pub(crate) fn lookup_redirecting(&self, host: &str) -> Option<&Arc<CompiledRoute>> {
-        let route = self.redirects.then(|| self.lookup(host))?;
-        route.filter(|route| route.redirects)
+        if !self.redirects {
+            return None;
+        }
+        self.lookup(host).filter(|route| route.redirects)
     }
 
     /// Finds the route of a hostname if it has rules. If no route has, this skips the search.
     pub(crate) fn lookup_with_rules(&self, host: &str) -> Option<&Arc<CompiledRoute>> {
-        let route = self.has_rules.then(|| self.lookup(host))?;
-        route.filter(|route| route.rules.is_some())
+        if !self.has_rules {
+            return None;
+        }
+        self.lookup(host).filter(|route| route.rules.is_some())
     }
 
     /// True for the hostname of an application or of the API.

@@ -27,14 +27,16 @@ use crate::worker::Worker;
 
 /// Forwards a connection until it ends.
 pub(super) async fn serve(worker: &Worker, stream: TcpStream, tls: Arc<ServerConfig>) -> io::Result<()> {
-    let (remote, local, limits) = (stream.peer_addr()?, stream.local_addr()?, worker.shared.limits);
+    let remote = stream.peer_addr()?;
+    let local = stream.local_addr()?;
+    let limits = worker.shared.limits;
     let (route, service) = find(worker, local.port())?;
     let rules = route.rules.as_ref().ok_or_else(|| refused(Refusal::NoRoute))?;
     access::check_address(&rules.spec.restrictions, remote.ip()).map_err(refused)?;
     maintenance::check(&rules.spec.restrictions, remote.ip()).map_err(refused)?;
     rules.limiter.count(remote.ip(), Instant::now()).map_err(refused)?;
 
-    // Both sockets note what is written to them, which is all that passes.
+    // Both sockets note what is written to them, which covers all traffic in both directions.
     let activity = Arc::new(Activity::new(Arc::clone(&worker.clock), limits.timeouts));
     let tracked = |stream| TrackedSocket { stream, activity: Arc::clone(&activity) };
     let mut client = if service.tls {
@@ -43,18 +45,22 @@ pub(super) async fn serve(worker: &Worker, stream: TcpStream, tls: Arc<ServerCon
     } else {
         ClientSocket::Plain(tracked(stream))
     };
+
     let started = Instant::now();
-    let (mut backend, in_flight, service) = timeout(limits.hold, connect(worker, service.port)).await??;
+    let ConnectedBackend { stream: mut backend, in_flight, service } =
+        timeout(limits.hold, connect(worker, service.port)).await??;
     let duration = started.elapsed();
     if service.proxy {
         backend.write_all(proxy_header(remote, local).as_bytes()).await?;
     }
     backend.flush().await?;
+
     let mut backend = TrackedSocket { stream: backend, activity: Arc::clone(&activity) };
     let copied = tokio::select! {
         copied = copy_bidirectional(&mut client, &mut backend) => copied,
         () = activity.until_idle(route.timeouts.idle) => Err(io::ErrorKind::TimedOut.into()),
     };
+
     let (bytes_in, bytes_out) = copied.as_ref().copied().unwrap_or_default();
     in_flight.backend().tallies.count(worker.index, FinishedRequest { duration, is_error: false, bytes_in, bytes_out });
     copied.map(drop)
@@ -85,8 +91,16 @@ async fn tls_handshake(
     Ok(ClientSocket::Tls(Box::new(start.into_stream(tls).await?)))
 }
 
+/// A backend that has accepted a connection.
+struct ConnectedBackend {
+    stream: Stream,
+    in_flight: InFlight,
+    /// The port's settings in the table from which the backend was chosen.
+    service: TcpService,
+}
+
 /// Tries the backends of a port until one accepts, and waits for one during a handover.
-async fn connect(worker: &Worker, port: u16) -> io::Result<(Stream, InFlight, TcpService)> {
+async fn connect(worker: &Worker, port: u16) -> io::Result<ConnectedBackend> {
     let mut failed = Vec::new();
     loop {
         let changed = worker.table_changed.notified();
@@ -99,24 +113,26 @@ async fn connect(worker: &Worker, port: u16) -> io::Result<(Stream, InFlight, Tc
             changed.await;
             continue;
         }
-        let in_flight = InFlight::begin(route, chosen.ok_or_else(|| refused(Refusal::NoBackend))?);
+
+        let index = chosen.ok_or_else(|| refused(Refusal::NoBackend))?;
+        let in_flight = InFlight::begin(route, index);
         let backend = in_flight.backend();
         backend.wake().await;
         if let Ok(Ok(stream)) =
             timeout(worker.shared.limits.connect, dial(&worker.shared.dialer, backend.destination(), service.to)).await
         {
-            return Ok((stream, in_flight, service));
+            return Ok(ConnectedBackend { stream, in_flight, service });
         }
         failed.push(backend.number);
     }
 }
 
-/// Connects to a port in an own network, or else to the allocated one.
-async fn dial(dialer: &Dialer, to: Destination, inner_port: Option<u16>) -> io::Result<Stream> {
-    match (dialer.connect(Destination { inner_port, ..to }).await, inner_port) {
+/// Connects to a port in the instance's own network, or else to its allocated port.
+async fn dial(dialer: &Dialer, destination: Destination, inner_port: Option<u16>) -> io::Result<Stream> {
+    match (dialer.connect(Destination { inner_port, ..destination }).await, inner_port) {
         // The forwarders of older releases read the port from the connection.
         (Err(error), Some(port)) if error.kind() == io::ErrorKind::ConnectionRefused => {
-            let mut stream = dialer.connect(to.address.into()).await?;
+            let mut stream = dialer.connect(destination.address.into()).await?;
             stream.write_all(&[&PORT_PREAMBLE[..], &port.to_be_bytes()].concat()).await?;
             Ok(stream)
         }
@@ -125,7 +141,8 @@ async fn dial(dialer: &Dialer, to: Destination, inner_port: Option<u16>) -> io::
 }
 
 fn proxy_header(remote: SocketAddr, local: SocketAddr) -> String {
-    let (from, to) = (remote.ip().to_canonical(), local.ip().to_canonical());
+    let from = remote.ip().to_canonical();
+    let to = local.ip().to_canonical();
     let family = if from.is_ipv4() { 4 } else { 6 };
     format!("PROXY TCP{family} {from} {to} {} {}\r\n", remote.port(), local.port())
 }

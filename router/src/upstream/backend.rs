@@ -29,11 +29,11 @@ pub(crate) struct Backend {
     pub(crate) address: SocketAddr,
     /// Whether the backend accepts connections.
     pub(crate) reach: Reachability,
-    /// Its recent failures.
+    /// The backend's recent failures.
     pub(crate) trouble: Trouble,
     /// Request counts for the node's statistics.
     pub(crate) tallies: Tallies,
-    /// Set if it sleeps while it gets no requests.
+    /// Set if the backend sleeps while it gets no requests.
     pub(crate) lease: Option<Box<AwakeLease>>,
     in_flight: AtomicU64,
     is_draining: AtomicBool,
@@ -58,6 +58,7 @@ impl Backend {
             lease.renew(self.instance, self.address).await;
         }
     }
+
     pub(crate) fn new(
         number: u64,
         slot: usize,
@@ -102,7 +103,7 @@ impl Backend {
         self.is_overloaded.store(source.is_overloaded, Ordering::Relaxed);
     }
 
-    /// True if the table says that it drops connections because it is too slow. Its machine is alive then.
+    /// True if the table says that the backend drops connections because it is too slow. Its machine is alive then.
     pub(crate) fn is_overloaded(&self) -> bool {
         self.is_overloaded.load(Ordering::Relaxed) && !self.is_draining()
     }

@@ -26,7 +26,7 @@ pub(crate) struct StreamState {
     has_target: AtomicBool,
     target: Mutex<Option<Bytes>>,
     /// The next bytes from the backend start a response.
-    is_answer_next: AtomicBool,
+    is_response_next: AtomicBool,
     /// The backend accepts no further request on this connection.
     is_last: AtomicBool,
 }
@@ -34,7 +34,7 @@ pub(crate) struct StreamState {
 impl StreamState {
     /// Announces that a request is written next, with this target instead of hyper's.
     pub(crate) fn request(&self, target: Option<Bytes>) {
-        self.is_answer_next.store(true, Ordering::Relaxed);
+        self.is_response_next.store(true, Ordering::Relaxed);
         let has_target = target.is_some();
         if has_target {
             *self.target.lock() = target;
@@ -43,9 +43,9 @@ impl StreamState {
     }
 
     /// Corrects the start of a response before hyper reads it.
-    fn fix_response(&self, answer: &mut [u8]) {
-        self.is_answer_next.store(false, Ordering::Relaxed);
-        if fix_version(answer) {
+    fn fix_response(&self, response: &mut [u8]) {
+        self.is_response_next.store(false, Ordering::Relaxed);
+        if fix_version(response) {
             self.is_last.store(true, Ordering::Relaxed);
         }
     }
@@ -99,10 +99,13 @@ impl BackendStream {
     /// Writes `slices`. If a request starts, the first piece starts with its head.
     fn poll_slices(&mut self, ctx: &mut Context<'_>, slices: &[IoSlice<'_>]) -> Poll<io::Result<usize>> {
         ready!(self.poll_head(ctx))?;
-        if let (Some(target), Some(first)) = (self.state.take_target(), slices.first()) {
+        if let Some(target) = self.state.take_target()
+            && let Some(first) = slices.first()
+        {
             self.head = with_target(first, &target);
             return Poll::Ready(Ok(first.len()));
         }
+
         let length = slices.iter().map(|piece| piece.len()).sum();
         if self.write_closed {
             return Poll::Ready(Ok(length));
@@ -144,63 +147,65 @@ fn with_target(head: &[u8], target: &[u8]) -> Vec<u8> {
     [method, target, rest].join(&b' ')
 }
 
-/// True when `answer` may use HTTP/1.0 and its head is incomplete. The bytes before `seen` have already been searched.
-fn is_partial(answer: &[u8], seen: usize) -> bool {
+/// True when `response` may use HTTP/1.0 and its head is incomplete. The bytes before `seen` were already searched.
+fn is_partial(response: &[u8], seen: usize) -> bool {
     const OLD: &[u8] = b"HTTP/1.0";
-    (1..HEAD_MAX_BYTES).contains(&answer.len())
-        && (answer.starts_with(OLD) || OLD.starts_with(answer))
-        && !may_have_ended(answer, seen)
+    (1..HEAD_MAX_BYTES).contains(&response.len())
+        && (response.starts_with(OLD) || OLD.starts_with(response))
+        && !may_have_ended(response, seen)
 }
 
 /// Corrects the version of a response that hyper would reject; true when the connection must not be reused.
 ///
 /// Simple servers say `HTTP/1.0` but send a chunked body. Every client accepts that.
-fn fix_version(answer: &mut [u8]) -> bool {
-    let Some((version, rest)) = answer.split_at_mut_checked(b"HTTP/1.1".len()) else {
+fn fix_version(response: &mut [u8]) -> bool {
+    let Some((version, rest)) = response.split_at_mut_checked(b"HTTP/1.1".len()) else {
         return false;
     };
     let [b'H', b'T', b'T', b'P', b'/', b'1', b'.', minor] = version else {
         return false;
     };
-    let is_old = match minor {
-        b'0' => {
-            let head = rest.split(|byte| *byte == b'\n');
-            let mut lines = head.take_while(|line| !line.trim_ascii().is_empty());
-            lines.any(|line| {
-                let name = line.get(..b"transfer-encoding".len());
-                name.is_some_and(|name| name.eq_ignore_ascii_case(b"transfer-encoding"))
-            })
-        }
+
+    let needs_fix = match minor {
+        b'0' => rest.split(|byte| *byte == b'\n').take_while(|line| !line.trim_ascii().is_empty()).any(|line| {
+            let name = line.get(..b"transfer-encoding".len());
+            name.is_some_and(|name| name.eq_ignore_ascii_case(b"transfer-encoding"))
+        }),
         b'2'..=b'9' => true,
         _ => false,
     };
-    if is_old {
+
+    if needs_fix {
         *minor = b'1';
     }
-    is_old
+    needs_fix
 }
 
 impl AsyncRead for BackendStream {
     fn poll_read(self: Pin<&mut Self>, ctx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let this = self.get_mut();
-        while this.state.is_answer_next.load(Ordering::Relaxed) {
+        while this.state.is_response_next.load(Ordering::Relaxed) {
             let before = buffer.filled().len();
             ready!(Pin::new(&mut this.stream).poll_read(ctx, buffer))?;
-            let read = &mut buffer.filled_mut()[before..];
-            if this.buffered.is_empty() && !is_partial(read, 0) {
-                this.state.fix_response(read);
+            let received = &mut buffer.filled_mut()[before..];
+            if this.buffered.is_empty() && !is_partial(received, 0) {
+                this.state.fix_response(received);
                 return Poll::Ready(Ok(()));
             }
-            let (seen, has_ended) = (this.buffered.len(), read.is_empty());
-            this.buffered.extend_from_slice(read);
+
+            let seen = this.buffered.len();
+            let has_ended = received.is_empty();
+            this.buffered.extend_from_slice(received);
             buffer.set_filled(before);
             if has_ended || !is_partial(&this.buffered, seen) {
                 this.state.fix_response(&mut this.buffered);
             }
         }
+
         if this.buffered.is_empty() {
             return Pin::new(&mut this.stream).poll_read(ctx, buffer);
         }
+
         let length = this.buffered.len().min(buffer.remaining());
         buffer.put_slice(&this.buffered[..length]);
         this.buffered.drain(..length);
@@ -257,10 +262,10 @@ mod tests {
 
     #[test]
     fn chunked_http_1_0_responses_are_rewritten_to_http_1_1() {
-        let check = |answer: &str, expected: Option<&str>| {
-            let mut bytes = answer.as_bytes().to_vec();
+        let check = |response: &str, expected: Option<&str>| {
+            let mut bytes = response.as_bytes().to_vec();
             let changed = fix_version(&mut bytes).then(|| String::from_utf8(bytes).unwrap());
-            assert_eq!(changed.as_deref(), expected, "{answer:?}");
+            assert_eq!(changed.as_deref(), expected, "{response:?}");
         };
         check(
             "HTTP/1.0 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n",

@@ -47,7 +47,7 @@ pub(crate) struct BackendConnection {
     sender: Sender,
     driver: Driver,
     state: Arc<StreamState>,
-    /// The generation of the mesh that chose its way.
+    /// The generation of the mesh that chose this connection's path.
     pub(crate) mesh: Generation,
 }
 
@@ -155,7 +155,7 @@ impl BackendConnection {
             deadline: chosen_at + limit,
             limit,
             upload,
-            doubts: should_probe,
+            should_probe,
             progress: Progress::default(),
             has_waited: false,
         }
@@ -195,10 +195,12 @@ impl Driver {
         if matches!(self, Self::Task) {
             return poll(ctx);
         }
+
         let mut without_waker = Context::from_waker(Waker::noop());
         if let Poll::Ready(output) = poll(&mut without_waker) {
             return Poll::Ready(output);
         }
+
         self.drive(ctx);
         poll(&mut without_waker)
     }
@@ -229,10 +231,10 @@ pub(crate) type Sent = Result<Response<Incoming>, SendFailure>;
 pub(crate) enum WaitOutcome {
     /// The head of the response arrived, or the connection ended.
     Sent(Sent),
-    /// The backend's timeout has expired, or the client's if its upload is awaited.
-    Over,
+    /// The backend's timeout has expired, or the client's timeout if the backend was waiting for the upload.
+    TimedOut,
     /// The backend may be gone. Poll again to continue waiting.
-    Doubted,
+    ShouldProbe,
 }
 
 pin_project! {
@@ -246,7 +248,7 @@ pin_project! {
         deadline: Instant,
         limit: Duration,
         upload: Option<Rc<Upload>>,
-        doubts: D,
+        should_probe: D,
         progress: Progress,
         has_waited: bool,
     }
@@ -265,10 +267,12 @@ where
         if std::mem::replace(this.has_waited, true) && this.upload.is_none() {
             this.driver.drive(&mut Context::from_waker(Waker::noop()));
         }
+
         let response = |ctx: &mut Context<'_>| this.response.as_mut().poll(ctx);
         if let Poll::Ready(sent) = this.driver.poll_output(ctx, response) {
             return Poll::Ready(WaitOutcome::Sent(sent));
         }
+
         if let Some(upload) = this.upload
             && *this.progress != upload.progress.get()
         {
@@ -278,20 +282,22 @@ where
             if this.progress.is_awaited {
                 *this.deadline += UPLOAD_IDLE_TIMEOUT;
             }
-            let next = now + CHECK_INTERVAL.min(*this.limit);
-            this.timer.as_mut().reset(next);
+            let next_check = now + CHECK_INTERVAL.min(*this.limit);
+            this.timer.as_mut().reset(next_check);
         }
+
         while this.timer.as_mut().poll(ctx).is_ready() {
             let now = Instant::now();
             if now >= *this.deadline {
-                return Poll::Ready(WaitOutcome::Over);
+                return Poll::Ready(WaitOutcome::TimedOut);
             }
-            let next = (now + CHECK_INTERVAL).min(*this.deadline);
-            this.timer.as_mut().reset(next);
-            if (this.doubts)() {
-                return Poll::Ready(WaitOutcome::Doubted);
+            let next_check = (now + CHECK_INTERVAL).min(*this.deadline);
+            this.timer.as_mut().reset(next_check);
+            if (this.should_probe)() {
+                return Poll::Ready(WaitOutcome::ShouldProbe);
             }
         }
+
         Poll::Pending
     }
 }

@@ -1,6 +1,6 @@
 //! A connection to a backend that speaks HTTP/2.
 //!
-//! It carries one request at a time, so that a slow client or a failed connection affects no other.
+//! It carries one request at a time, so that a slow client or a failed connection affects no other request.
 
 use hyper::client::conn::http2::{Builder, SendRequest};
 use hyper::rt::Executor;

@@ -16,7 +16,7 @@ impl InFlight {
     /// Counts a request to the backend at `index` of `route`.
     ///
     /// The caller must have taken `route` from its worker's table without awaiting anything since. Therefore, once the
-    /// worker has acknowledged a newer table, no request can use the old one.
+    /// worker has acknowledged a newer table, no request can use the old table.
     pub(crate) fn begin(route: Arc<CompiledRoute>, index: usize) -> Self {
         route.backends[index].start_request();
         Self { route, index }

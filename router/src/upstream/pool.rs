@@ -95,13 +95,13 @@ impl Pool {
     /// Adds slots for the backends of `table`, and removes those of all others.
     pub(crate) fn reconcile(&self, table: &CompiledTable) {
         let mut slots = self.slots.borrow_mut();
-        let mut before = std::mem::take(&mut *slots);
+        let mut old_slots = std::mem::take(&mut *slots);
         for backend in &table.backends {
             if slots.len() <= backend.slot {
                 slots.resize_with(backend.slot + 1, || None);
             }
             let existing =
-                before.get_mut(backend.slot).and_then(Option::take).filter(|slot| slot.number == backend.number);
+                old_slots.get_mut(backend.slot).and_then(Option::take).filter(|slot| slot.number == backend.number);
             slots[backend.slot] =
                 Some(existing.unwrap_or_else(|| Slot { number: backend.number, idle: Vec::new(), is_ejected: false }));
         }

@@ -20,8 +20,8 @@ pub(crate) const PROBE_TIMEOUT: Duration = Duration::from_millis(1_500);
 /// A backend that accepts no connection and answers no request for this long is unreachable. A busy one would have
 /// answered something by then, and a machine with a new address would have reported it.
 const SILENCE_LIMIT: Duration = Duration::from_secs(6);
-/// The same for a backend that refuses connections. A server that reloads its code is away for seconds, and its heart
-/// restarts one that does not come back.
+/// The limit for a backend that refuses connections. A server that reloads its code is away for seconds, and its heart
+/// restarts a server that does not come back.
 const REFUSAL_LIMIT: Duration = Duration::from_secs(10);
 /// The least time between two checks of a backend because of slow responses.
 const PROBE_INTERVAL: Duration = Duration::from_secs(10);
@@ -43,10 +43,18 @@ pub(crate) struct Reachability {
 struct BackendReach {
     /// Set while workers cannot connect.
     failing: Option<FailureStreak>,
-    /// When it was last checked because of a slow response.
+    /// When the backend was last checked because of a slow response.
     probed_at: Option<Instant>,
-    /// When the last requested check ended, and its result.
-    last_probe: Option<(Instant, Option<FailureStreak>)>,
+    /// The last check that a pacemaker has requested.
+    last_probe: Option<ProbeResult>,
+}
+
+/// The result of a requested check.
+#[derive(Clone, Copy, Debug)]
+struct ProbeResult {
+    ended_at: Instant,
+    /// `None` if the backend accepted the connection.
+    failing: Option<FailureStreak>,
 }
 
 /// A series of connection attempts that have all failed in the same way.
@@ -58,8 +66,8 @@ struct FailureStreak {
 
 impl FailureStreak {
     /// Adds a failed attempt that started at `started`.
-    fn extend(before: Option<Self>, started: Instant, is_refusing: bool) -> Self {
-        before.filter(|before| before.is_refusing == is_refusing).unwrap_or(Self { since: started, is_refusing })
+    fn extend(previous: Option<Self>, started: Instant, is_refusing: bool) -> Self {
+        previous.filter(|previous| previous.is_refusing == is_refusing).unwrap_or(Self { since: started, is_refusing })
     }
 
     fn has_lasted(self, limit: Duration, now: Instant) -> bool {
@@ -97,7 +105,7 @@ impl Reachability {
     }
 
     /// True if the caller should check whether the backend is alive, because no check was made recently. If the
-    /// network failed while a connection was idle, a request on it looks just like one with a slow response.
+    /// network failed while a connection was idle, a request on it looks just like a request with a slow response.
     pub(crate) fn claim_probe(&self) -> bool {
         let mut state = self.state.lock();
         let is_due = state.probed_at.is_none_or(|at| at.elapsed() >= PROBE_INTERVAL);
@@ -116,10 +124,11 @@ impl Reachability {
             Ok(Err(error)) => Some(is_refusal(&error)),
             Err(_elapsed) => Some(false),
         };
+
         let mut state = self.state.lock();
-        let before = state.last_probe.and_then(|(_, failing)| failing);
-        let failing = is_refusing.map(|is_refusing| FailureStreak::extend(before, started, is_refusing));
-        state.last_probe = Some((Instant::now(), failing));
+        let previous = state.last_probe.and_then(|probe| probe.failing);
+        let failing = is_refusing.map(|is_refusing| FailureStreak::extend(previous, started, is_refusing));
+        state.last_probe = Some(ProbeResult { ended_at: Instant::now(), failing });
         self.should_report.store(true, Ordering::Relaxed);
     }
 
@@ -128,18 +137,20 @@ impl Reachability {
         if !self.should_report.load(Ordering::Relaxed) {
             return None;
         }
+
         let mut state = self.state.lock();
         let is_fresh = |at: Instant| now.saturating_duration_since(at) < RESULT_TTL;
-        state.last_probe = state.last_probe.filter(|(at, _)| is_fresh(*at));
+        state.last_probe = state.last_probe.filter(|probe| is_fresh(probe.ended_at));
         let should_report = state.failing.is_some() || state.last_probe.is_some();
         self.should_report.store(should_report, Ordering::Relaxed);
+
         if state.failing.is_some_and(|failing| failing.has_lasted(SILENCE_LIMIT, now)) {
             return Some(false);
         }
-        match state.last_probe? {
-            (_, None) => Some(true),
+        match state.last_probe?.failing {
+            None => Some(true),
             // Another router has already waited long enough.
-            (_, Some(failing)) => failing.has_lasted(Duration::ZERO, now).then_some(false),
+            Some(failing) => failing.has_lasted(Duration::ZERO, now).then_some(false),
         }
     }
 }
@@ -188,11 +199,11 @@ mod tests {
         let reach = Reachability::default();
         let now = Instant::now();
         reach.should_report.store(true, Ordering::Relaxed);
-        reach.state.lock().last_probe = Some((now, None));
+        reach.state.lock().last_probe = Some(ProbeResult { ended_at: now, failing: None });
         assert_eq!(reach.verdict(now), Some(true));
 
         let failing = FailureStreak::extend(None, now, false);
-        reach.state.lock().last_probe = Some((now, Some(failing)));
+        reach.state.lock().last_probe = Some(ProbeResult { ended_at: now, failing: Some(failing) });
         assert_eq!(reach.verdict(now), Some(false));
         assert!(!reach.is_failing(), "workers find out by themselves");
 

@@ -20,22 +20,24 @@ pub(crate) fn choose(count: usize, random: u64, candidate: impl Fn(usize) -> Can
     if count == 0 {
         return None;
     }
+
     let first = random_index(random, count);
     if count > 1 {
         let second = (first + 1 + random_index(random.rotate_right(32), count - 1)) % count;
         match (candidate(first), candidate(second)) {
-            (Candidate::Usable(one), Candidate::Usable(other)) => {
-                return Some(if other < one { second } else { first });
+            (Candidate::Usable(first_load), Candidate::Usable(second_load)) => {
+                return Some(if second_load < first_load { second } else { first });
             }
             (Candidate::Usable(_), _) => return Some(first),
             (_, Candidate::Usable(_)) => return Some(second),
             (Candidate::Ejected | Candidate::Excluded, Candidate::Ejected | Candidate::Excluded) => {}
         }
     }
+
     let find = |wanted: fn(Candidate) -> bool| {
         (0..count).map(|step| (first + step) % count).find(|index| wanted(candidate(*index)))
     };
-    find(|found| matches!(found, Candidate::Usable(_))).or_else(|| find(|found| found == Candidate::Ejected))
+    find(|state| matches!(state, Candidate::Usable(_))).or_else(|| find(|state| state == Candidate::Ejected))
 }
 
 /// Maps a random number to `0..count` with Lemire's multiplication method, using its low half.
@@ -80,7 +82,7 @@ mod tests {
         #[test]
         fn usable_backend_is_always_found_if_one_exists(list in candidates(), random: u64) {
             let chosen = choose(list.len(), random, |index| list[index]);
-            let has_usable = list.iter().any(|found| matches!(found, Candidate::Usable(_)));
+            let has_usable = list.iter().any(|candidate| matches!(candidate, Candidate::Usable(_)));
             let has_ejected = list.contains(&Candidate::Ejected);
             match chosen.map(|index| list[index]) {
                 Some(Candidate::Usable(_)) => prop_assert!(has_usable),

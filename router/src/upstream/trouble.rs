@@ -60,7 +60,7 @@ impl Trouble {
         let mut history = self.history.lock();
         history.last_failure = Some(now);
         if path.len() <= PATH_MAX_BYTES {
-            history.paths.retain(|known| known != path);
+            history.paths.retain(|earlier| earlier != path);
             history.paths.truncate(PATHS_MAX - 1);
             history.paths.push_front(path.to_owned());
         }
@@ -74,17 +74,22 @@ impl Trouble {
     /// Updates the history for a report, and returns it unless all is well.
     pub(crate) fn report(&self, instance: InstanceId, in_flight: u64, now: Instant) -> Option<InstanceTrouble> {
         let mut history = self.history.lock();
-        if history.last_failure.take_if(|at| now.duration_since(*at) > MEMORY).is_some() {
-            (history.timeouts, history.paths) = Default::default();
+        if history.last_failure.is_some_and(|at| now.duration_since(at) > MEMORY) {
+            history.last_failure = None;
+            history.timeouts = 0;
+            history.paths = VecDeque::new();
         }
         if self.has_answered.swap(false, Ordering::Relaxed) {
-            (history.open, history.timeouts) = (in_flight, 0);
+            history.open = in_flight;
+            history.timeouts = 0;
         }
+
         history.open = history.open.min(in_flight);
         let unanswered = history.timeouts + in_flight - history.open;
-        history.silent_since = history.silent_since.or(Some(now)).filter(|_| unanswered > 0);
+        history.silent_since = if unanswered > 0 { history.silent_since.or(Some(now)) } else { None };
         let silent_for = history.silent_since.map(|since| now.duration_since(since)).unwrap_or_default();
         self.is_avoided.store(history.timeouts >= 3 && silent_for >= AVOIDED_AFTER, Ordering::Relaxed);
+
         (history.last_failure.is_some() || unanswered >= WAITING_MIN).then(|| InstanceTrouble {
             instance,
             silent_for: Span::seconds(silent_for.as_secs()),
@@ -100,15 +105,20 @@ mod tests {
 
     #[test]
     fn open_streams_are_no_trouble_but_timeouts_are_until_a_response() {
-        let (trouble, start) = (Trouble::default(), Instant::now());
+        let trouble = Trouble::default();
+        let start = Instant::now();
         let report = |seconds| {
-            let found = trouble.report(InstanceId(1), 50, start + Duration::from_secs(seconds));
-            found.map(|one| (one.silent_for, one.unanswered, trouble.is_avoided()))
+            trouble
+                .report(InstanceId(1), 50, start + Duration::from_secs(seconds))
+                .map(|report| (report.silent_for, report.unanswered, trouble.is_avoided()))
         };
+
         trouble.record_answer();
         assert_eq!([report(0), report(10)], [None, None]);
+
         (0..3).for_each(|_| trouble.record_timeout(start));
         assert_eq!([report(11), report(20)], [Some((Span(0), 3, false)), Some((Span::seconds(9), 3, true))]);
+
         trouble.record_answer();
         assert_eq!([report(21), report(61)], [Some((Span(0), 0, false)), None]);
     }

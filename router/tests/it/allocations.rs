@@ -41,7 +41,7 @@ unsafe impl GlobalAlloc for CountingAllocator {
     }
 }
 
-/// The count of the best round, because the first connects to the backend, and timers may run in any.
+/// The count of the best round, because the first round connects to the backend, and timers may run in any round.
 async fn allocations_per_request(mut wire: Wire<impl AsyncRead + AsyncWrite + Unpin>) -> usize {
     let mut fewest = usize::MAX;
     for _ in 0..5 {

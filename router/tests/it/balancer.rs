@@ -32,6 +32,7 @@ async fn no_request_fails_when_one_of_two_routers_behind_haproxy_ends() {
     let https = Port::reserve();
     let http = Port::reserve();
     let balancer = [http.address, https.address];
+
     let directory = server_dir();
     let file = directory.path().join("haproxy.cfg");
     std::fs::write(&file, configuration(balancer, [&first, &second])).unwrap();
@@ -42,7 +43,8 @@ async fn no_request_fails_when_one_of_two_routers_behind_haproxy_ends() {
     let answered = Arc::new(AtomicUsize::new(0));
     let stop = CancellationToken::new();
     let clients = [(); CLIENTS].map(|()| {
-        let (answered, stop) = (Arc::clone(&answered), stop.clone());
+        let answered = Arc::clone(&answered);
+        let stop = stop.clone();
         tokio::spawn(async move {
             while !stop.is_cancelled() {
                 request_both(balancer).await;
@@ -50,15 +52,18 @@ async fn no_request_fails_when_one_of_two_routers_behind_haproxy_ends() {
             }
         })
     });
+
     eventually("both routers serve, and HAProxy knows", || {
         [&first, &second].iter().all(|router| {
             let log = router.directory.path().join("router/access.log");
+            // A log that does not exist yet counts as empty.
             let log = std::fs::read_to_string(log).unwrap_or_default();
             let is_checked = |line: &str| line.contains("/healthz") && line.contains(r#""status":200"#);
             log.lines().any(is_checked) && log.lines().count() > 50
         })
     })
     .await;
+
     first.stop().await;
     let before = answered.load(Ordering::SeqCst);
     eventually("the other one serves everybody", || answered.load(Ordering::SeqCst) > before + 100).await;
@@ -83,15 +88,15 @@ async fn router(application: &Application) -> World {
 
 /// The file with the addresses of this test.
 fn configuration(balancer: [SocketAddr; 2], routers: [&World; 2]) -> String {
-    let [one, two] = routers.map(|router| (router.address(), router.https()));
+    let [first, second] = routers;
     let mut text = CONFIGURATION.to_owned();
     for (shipped, replacement) in [
         ("bind :80", format!("bind {}", balancer[0])),
         ("bind :443", format!("bind {}", balancer[1])),
-        ("192.0.2.11:80", one.0.to_string()),
-        ("192.0.2.11:443", one.1.to_string()),
-        ("192.0.2.12:80", two.0.to_string()),
-        ("192.0.2.12:443", two.1.to_string()),
+        ("192.0.2.11:80", first.address().to_string()),
+        ("192.0.2.11:443", first.https().to_string()),
+        ("192.0.2.12:80", second.address().to_string()),
+        ("192.0.2.12:443", second.https().to_string()),
     ] {
         assert_eq!(text.matches(shipped).count(), 1, "{shipped}");
         text = text.replace(shipped, &replacement);
@@ -99,7 +104,7 @@ fn configuration(balancer: [SocketAddr; 2], routers: [&World; 2]) -> String {
     text
 }
 
-/// Asks by http and by https, on a connection of its own each.
+/// Sends one request over http and one over https, each on a new connection.
 async fn request_both([http, https]: [SocketAddr; 2]) {
     let mut plain = Wire::new(connect(http).await);
     plain.send(REQUEST).await;
@@ -119,7 +124,7 @@ async fn connect(address: SocketAddr) -> TcpStream {
 
 fn check(answer: Option<WireResponse>) {
     let answer = answer.expect("the connection broke off");
-    let seen = String::from_utf8_lossy(&answer.body);
+    let headers = String::from_utf8_lossy(&answer.body);
     let address = format!("x-forwarded-for: {CLIENT}\n");
-    assert!(answer.status == 200 && seen.contains(&address), "{seen}");
+    assert!(answer.status == 200 && headers.contains(&address), "{headers}");
 }

@@ -8,7 +8,7 @@ use tokio::net::TcpSocket;
 use crate::harness::wire::Wire;
 use crate::harness::{World, with_timeout};
 
-/// Set for the process in which the limit is lowered: its other tests would suffer.
+/// Set for the child process that lowers the limit. Lowering it in this process would harm other tests.
 const INNER: &str = "ROUTER_TEST_DESCRIPTORS";
 /// Clients that only sit there.
 const IDLE_CLIENTS: usize = 8;
@@ -18,6 +18,7 @@ async fn idle_clients_are_closed_when_descriptors_run_out() {
     if std::env::var_os(INNER).is_some() {
         return use_up_descriptors().await;
     }
+
     let inner = tokio::process::Command::new(std::env::current_exe().unwrap())
         .args(["--exact", "descriptors::idle_clients_are_closed_when_descriptors_run_out"])
         .env(INNER, "1")
@@ -31,6 +32,7 @@ async fn idle_clients_are_closed_when_descriptors_run_out() {
 async fn use_up_descriptors() {
     let world = World::start_with(|config| config.workers = 1).await;
     world.publish(&[]).await;
+
     let request = "GET / HTTP/1.1\r\nhost: unknown.test\r\n\r\n";
     let mut idle = Vec::new();
     for _ in 0..IDLE_CLIENTS {
@@ -39,6 +41,7 @@ async fn use_up_descriptors() {
         assert_eq!(wire.read_answer().await.unwrap().status, 404);
         idle.push(wire);
     }
+
     let next = TcpSocket::new_v4().unwrap();
     let mut limit = getrlimit(Resource::Nofile);
     limit.current = Some(256);

@@ -1,4 +1,4 @@
-//! Shutdown: nothing new is taken, what is in flight ends.
+//! Shutdown: no new connections are accepted, and requests in flight complete.
 
 use std::time::Duration;
 
@@ -12,6 +12,7 @@ async fn requests_in_flight_end_and_their_connections_close() {
     let world = World::start().await;
     world.publish(&[("one.test", route(&[(1, application.address)]))]).await;
     let address = world.address();
+
     let mut idle = Wire::connect(address).await;
     idle.send("GET / HTTP/1.1\r\nhost: one.test\r\n\r\n").await;
     assert_eq!(idle.read_answer().await.unwrap().status, 200);
@@ -22,7 +23,7 @@ async fn requests_in_flight_end_and_their_connections_close() {
     let stopped = tokio::spawn(world.stop());
     assert_eq!(idle.read_to_end().await, b"", "idle connections close first");
     eventually("nobody is accepted", || std::net::TcpStream::connect(address).is_err()).await;
-    application.open();
+    application.release_request();
 
     let answer = busy.read_answer().await.unwrap();
     assert_eq!((answer.status, &answer.body[..]), (200, &b"one"[..]));
@@ -100,7 +101,7 @@ async fn a_request_whose_head_has_begun_is_served_before_its_connection_closes()
         assert_eq!(wire.read_answer().await.unwrap().status, 200);
     }
     keep_alive.send("GET / HTTP/1.1\r\nhost: one.").await;
-    // What the only worker answers here came after the beginning above.
+    // There is only one worker, so once it has answered this request, it has also read the partial head above.
     other.send("GET / HTTP/1.1\r\nhost: one.test\r\n\r\n").await;
     assert_eq!(other.read_answer().await.unwrap().status, 200);
 

@@ -1,4 +1,4 @@
-//! Backends that refuse: passed over, asked again in the background, never all of them.
+//! Backends that refuse connections are skipped and probed in the background. If all refuse, all are tried.
 
 use crate::harness::backend::Application;
 use crate::harness::{World, eventually, route};
@@ -35,7 +35,8 @@ async fn when_all_are_ejected_all_are_tried() {
     let second = Application::start("second").await;
     let world = World::start_with(|config| config.workers = 1).await;
     world.publish(&[("one.test", route(&[(1, first.address), (2, second.address)]))]).await;
-    let (first, second) = (first.stop().await, second.stop().await);
+    let first = first.stop().await;
+    let second = second.stop().await;
     while world.metric("pm_router_ejections_total") < 2.0 {
         assert_eq!(world.get("one.test", "/").await.status(), 502);
     }

@@ -20,6 +20,7 @@ use crate::harness::{World, eventually, route};
 /// Reads one request's head and lets the connection close.
 async fn read_and_close(mut stream: TcpStream) {
     let mut buffer = [0; 4096];
+    // The connection is closed whether or not the read succeeds.
     let _read = stream.read(&mut buffer).await;
 }
 
@@ -73,6 +74,7 @@ async fn a_get_that_kills_backends_kills_no_more_than_two() {
         });
         scripts.push(script.await);
     }
+
     let backends: Vec<_> = (1..).zip(scripts.iter().map(|script| script.address)).collect();
     let world = World::start().await;
     world.publish(&[("one.test", route(&backends))]).await;
@@ -100,6 +102,7 @@ async fn a_post_is_never_sent_twice() {
         }
     })
     .await;
+
     let world = World::start().await;
     world.publish(&[("one.test", route(&[(1, dying.address), (2, other.address)]))]).await;
 
@@ -155,7 +158,8 @@ async fn a_dying_backend_that_still_accepts_fails_no_request() {
         }
     })
     .await;
-    // As busy as the dying one with the request under way, so that a retry may go to either.
+
+    // One request hangs here, so this backend is as busy as the dying one, and a retry may go to either.
     let hanging = Arc::new(Notify::new());
     let hangs = Arc::clone(&hanging);
     let busy = Script::start(move |mut stream: TcpStream, _| {
@@ -194,6 +198,7 @@ async fn a_dying_backend_that_still_accepts_fails_no_request() {
     }
 }
 
+/// A router in front of a backend that sends these bytes and closes the connection.
 async fn truncated(answer: &'static [u8]) -> (World, Script) {
     let backend = Script::start(move |mut stream: TcpStream, _| async move {
         let mut buffer = [0; 4096];
@@ -302,8 +307,7 @@ async fn post_has_the_same_response_timeout_as_get() {
     world.publish(&[("one.test", route(&[(1, silent.address)]))]).await;
 
     let started = Instant::now();
-    let post = world.request(reqwest::Method::POST, "one.test", "/");
-    let answer = post.body("payload").send().await.unwrap();
+    let answer = world.request(reqwest::Method::POST, "one.test", "/").body("payload").send().await.unwrap();
 
     assert_eq!(answer.headers()["x-pm-router-error"], "backend_timeout");
     assert!(started.elapsed() < 2 * LIMIT, "{:?}", started.elapsed());
@@ -370,8 +374,8 @@ async fn instance_type_can_override_the_timeouts() {
     let long_limit = tokio::spawn(world.request(reqwest::Method::GET, "patient.test", "/wait").send());
     eventually("the request arrives", || application.requests() == 2).await;
     // Both have waited for longer than the router's own limit by now.
-    application.open();
-    application.open();
+    application.release_request();
+    application.release_request();
     assert_eq!(long_limit.await.unwrap().unwrap().status(), 200);
 }
 

@@ -23,7 +23,8 @@ impl CachedSite {
     async fn start() -> Self {
         let count = Arc::new(AtomicUsize::new(0));
         let backend = Script::start(move |stream, _| {
-            let (mut wire, count) = (Wire::new(stream), Arc::clone(&count));
+            let mut wire = Wire::new(stream);
+            let count = Arc::clone(&count);
             async move {
                 while wire.read_head().await.is_some() {
                     let number = count.fetch_add(1, Ordering::SeqCst);

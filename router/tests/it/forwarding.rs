@@ -22,7 +22,7 @@ async fn backend_gets_the_client_address_and_no_forged_headers() {
     let world = World::start().await;
     world.publish(&[("one.test", route(&[(1, application.address)]))]).await;
 
-    let seen = world
+    let headers = world
         .request(reqwest::Method::GET, "One.test:80", "/headers")
         .header("x-forwarded-for", "10.9.9.9")
         .header("x_forwarded_for", "10.9.9.9")
@@ -49,10 +49,10 @@ async fn backend_gets_the_client_address_and_no_forged_headers() {
         "traceparent: 00-1-2-01",
         "cookie: a=b",
     ] {
-        assert!(seen.lines().any(|found| found == line), "{line} in\n{seen}");
+        assert!(headers.lines().any(|header| header == line), "{line} in\n{headers}");
     }
     for stripped in ["10.9.9.9", "forged", "x-drop-me", "proxy-authorization", "via:"] {
-        assert!(!seen.contains(stripped), "{stripped} in\n{seen}");
+        assert!(!headers.contains(stripped), "{stripped} in\n{headers}");
     }
 }
 
@@ -65,7 +65,7 @@ async fn headers_from_a_trusted_client_are_forwarded() {
     .await;
     world.publish(&[("one.test", route(&[(1, application.address)]))]).await;
 
-    let seen = world
+    let headers = world
         .request(reqwest::Method::GET, "one.test", "/headers")
         .header("x-forwarded-for", "10.9.9.9")
         .header("x-forwarded-proto", "https")
@@ -78,7 +78,7 @@ async fn headers_from_a_trusted_client_are_forwarded() {
         .unwrap();
 
     for line in ["x-forwarded-for: 10.9.9.9, 127.0.0.1", "x-forwarded-proto: https", "x-request-id: theirs"] {
-        assert!(seen.lines().any(|found| found == line), "{line} in\n{seen}");
+        assert!(headers.lines().any(|header| header == line), "{line} in\n{headers}");
     }
 }
 
@@ -90,14 +90,17 @@ async fn visitor_behind_two_proxies_is_the_last_address_that_is_not_trusted() {
     })
     .await;
     world.publish(&[("one.test", route(&[(1, application.address)]))]).await;
-    let seen = async |list: &str| {
-        let request = world.request(reqwest::Method::GET, "one.test", "/headers");
-        let forged = request.header("connection", "x-forwarded-visitor").header("x-forwarded-visitor", "10.6.6.6");
-        forged.header("x-forwarded-for", list).send().await.unwrap().text().await.unwrap()
+    let headers_at_backend = async |list: &str| {
+        let request = world
+            .request(reqwest::Method::GET, "one.test", "/headers")
+            .header("connection", "x-forwarded-visitor")
+            .header("x-forwarded-visitor", "10.6.6.6")
+            .header("x-forwarded-for", list);
+        request.send().await.unwrap().text().await.unwrap()
     };
 
-    let behind_two = seen("10.6.6.6, 192.0.2.7:5000, 10.0.0.1").await;
-    let behind_one = seen("10.6.6.6, 192.0.2.7").await;
+    let behind_two = headers_at_backend("10.6.6.6, 192.0.2.7:5000, 10.0.0.1").await;
+    let behind_one = headers_at_backend("10.6.6.6, 192.0.2.7").await;
 
     for line in ["x-forwarded-visitor: 192.0.2.7", "connection: x-forwarded-visitor"] {
         assert!(behind_two.contains(line), "{behind_two}");
@@ -108,8 +111,8 @@ async fn visitor_behind_two_proxies_is_the_last_address_that_is_not_trusted() {
 #[tokio::test]
 async fn hop_by_hop_response_headers_are_stripped() {
     let backend = Script::start(|mut stream: TcpStream, _| async move {
-        let mut wire = [0; 1024];
-        let _read = stream.read(&mut wire).await;
+        let mut buffer = [0; 1024];
+        let _read = stream.read(&mut buffer).await;
         stream
             .write_all(
                 b"HTTP/1.1 200 OK\r\nconnection: x-mine, close\r\nx-mine: 1\r\nkeep-alive: timeout=5\r\n\
@@ -166,6 +169,7 @@ async fn request_and_response_bodies_stream_simultaneously() {
         .await
         .unwrap();
     assert_eq!(answer.chunk().await.unwrap().unwrap(), "one");
+
     send.send(Ok("two")).await.unwrap();
     assert_eq!(answer.chunk().await.unwrap().unwrap(), "two");
     drop(send);
@@ -227,6 +231,7 @@ async fn slow_backend_applies_backpressure_to_the_upload() {
     .await;
     let world = World::start().await;
     world.publish(&[("one.test", route(&[(1, backend.address)]))]).await;
+
     let sent = Arc::new(AtomicUsize::new(0));
     let counted = Arc::clone(&sent);
     let mut wire = Wire::connect(world.address()).await;

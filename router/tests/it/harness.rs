@@ -87,7 +87,7 @@ impl World {
         .await;
     }
 
-    /// The value of a metric's line that begins like this, summed over all that do.
+    /// The sum of the values of all metric lines that begin with `prefix`.
     pub(crate) fn metric(&self, prefix: &str) -> f64 {
         (self.router.metrics)(Names::Shown)
             .lines()
@@ -119,7 +119,8 @@ impl World {
 
 /// An HTTP client without a proxy.
 pub(crate) fn client() -> reqwest::Client {
-    reqwest::Client::builder().no_proxy().build().unwrap()
+    // Loading the system's certificates would take longer than a request.
+    reqwest::Client::builder().no_proxy().tls_certs_only([]).build().unwrap()
 }
 
 /// A configuration for tests: two workers on a free port of the loopback.
@@ -176,11 +177,11 @@ pub(crate) fn table(generation: Generation, routes: &[(&str, Route)]) -> Routing
     }
 }
 
-/// Waits until `level` holds.
+/// Waits until `condition` holds.
 #[expect(clippy::disallowed_methods, reason = "the one place where tests wait between looks")]
-pub(crate) async fn eventually(what: &str, mut level: impl FnMut() -> bool) {
+pub(crate) async fn eventually(what: &str, mut condition: impl FnMut() -> bool) {
     let started = Instant::now();
-    while !level() {
+    while !condition() {
         assert!(started.elapsed() < TIMEOUT, "not in time: {what}");
         tokio::time::sleep(Duration::from_millis(2)).await;
     }

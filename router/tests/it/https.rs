@@ -1,4 +1,4 @@
-//! Requests by https pass as they do by http: HTTP/2, WebSockets, early answers, answers that break off.
+//! Requests over https are forwarded like those over http: HTTP/2, WebSockets, early answers, answers that break off.
 
 use std::time::Duration;
 
@@ -47,9 +47,9 @@ async fn https_requests_are_marked_as_https_for_the_backend() {
     let mut wire = connect(&world).await;
     for _ in 0..2 {
         wire.send(GET.replace('/', "/headers").replace("HTTP/headers", "HTTP/")).await;
-        let seen = String::from_utf8(wire.read_answer().await.unwrap().body).unwrap();
-        assert!(seen.contains("x-forwarded-proto: https\n"), "{seen}");
-        assert!(seen.contains(&port), "{seen}");
+        let headers = String::from_utf8(wire.read_answer().await.unwrap().body).unwrap();
+        assert!(headers.contains("x-forwarded-proto: https\n"), "{headers}");
+        assert!(headers.contains(&port), "{headers}");
     }
     drop(wire);
 
@@ -101,6 +101,7 @@ async fn a_websocket_echoes_through_tls() {
         wire.send(message).await;
         assert!(wire.read_bytes(message.len()).await == message);
     }
+
     with_timeout("the client's end", wire.stream.shutdown()).await.unwrap();
     let end = with_timeout("the end", wire.stream.read(&mut [0; 8])).await;
     assert_eq!(end.unwrap(), 0, "the end was not said");
@@ -123,6 +124,7 @@ async fn upload_rejected_early_gets_its_response_without_a_reset() {
             }
         })
         .await;
+
         let answer = wire.read_answer().await.expect("the client was reset");
         assert_eq!(answer.status, status);
         let end = with_timeout("the end", wire.stream.read(&mut [0; 8])).await;
@@ -181,9 +183,10 @@ async fn idle_connection_closes_cleanly_and_a_drain_waits_for_requests() {
     let mut busy = connect(&world).await;
     busy.send(GET.replacen('/', "/wait", 1)).await;
     eventually("the request arrives", || application.requests() == 2).await;
+
     let late = connect(&world).await;
     let stopped = tokio::spawn(world.stop());
-    application.open();
+    application.release_request();
 
     assert_eq!(busy.read_answer().await.unwrap().body, b"one");
     drop(late);
@@ -197,7 +200,7 @@ async fn client_that_stops_reading_is_disconnected() {
         let _read = stream.read(&mut buffer).await;
         let head = format!("HTTP/1.1 200 OK\r\ncontent-length: {BODY_BYTES}\r\n\r\n");
         stream.write_all(head.as_bytes()).await.unwrap();
-        // It ends when the router does not want the rest.
+        // The write fails when the router closes the connection, which is expected.
         let _sent = stream.write_all(&vec![b'x'; BODY_BYTES]).await;
     })
     .await;

@@ -1,4 +1,4 @@
-//! Connections without a request for a moment, of which the router keeps nothing but the socket.
+//! Idle connections, which the router parks: it keeps nothing but their sockets.
 
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 
@@ -14,28 +14,29 @@ async fn is_served<S: AsyncRead + AsyncWrite + Unpin>(wire: &mut Wire<S>) -> boo
     answer.is_some_and(|answer| (answer.status, &answer.body[..]) == (200, b"one"))
 }
 
-async fn rests(world: &World, count: f64) {
+async fn wait_parked(world: &World, count: f64) {
     eventually("the connection rests", || world.metric("pm_router_connections_idle") == count).await;
 }
 
-/// Asks, rests, and asks again in each way that a client may.
+/// Sends a request, waits until the connection is parked, and sends another, in each way that a client may.
 async fn check_resumes<S: AsyncRead + AsyncWrite + Unpin>(world: World, mut wire: Wire<S>) {
     for chunks in [&[REQUEST][..], &["\r\n", REQUEST], &["G", "ET / HTTP/1.1\r\nhost: one.test\r\n", "\r\n"]] {
         wire.send(REQUEST).await;
         assert!(is_served(&mut wire).await);
-        rests(&world, 1.0).await;
+        wait_parked(&world, 1.0).await;
         for chunk in chunks {
             wire.send(chunk).await;
             wire.stream.flush().await.unwrap();
         }
         assert!(is_served(&mut wire).await, "{chunks:?}");
     }
-    rests(&world, 1.0).await;
-    // Two at once, the second of which hyper has not seen yet when it answers the first.
+
+    wait_parked(&world, 1.0).await;
+    // Two pipelined requests: hyper has not seen the second yet when it answers the first.
     wire.send([REQUEST, REQUEST].concat()).await;
     assert!(is_served(&mut wire).await && is_served(&mut wire).await);
 
-    rests(&world, 1.0).await;
+    wait_parked(&world, 1.0).await;
     world.shutdown.cancel();
     assert_eq!(wire.read_to_end().await, b"", "it is closed cleanly");
 }
@@ -61,7 +62,7 @@ async fn parked_idle_tls_connection_serves_further_requests() {
 
 #[tokio::test]
 async fn connection_is_not_parked_in_the_middle_of_a_body() {
-    // It answers before the body has come whole.
+    // This backend answers before the whole body has arrived.
     let hasty = Script::start(|mut stream, _| async move {
         let mut wire = Wire::new(&mut stream);
         wire.read_head().await;
@@ -71,6 +72,7 @@ async fn connection_is_not_parked_in_the_middle_of_a_body() {
     .await;
     let world = World::start().await;
     world.publish(&[("one.test", route(&[(1, hasty.address)]))]).await;
+
     let mut other = Wire::connect(world.address()).await;
     let mut wire = Wire::connect(world.address()).await;
     let length = "begun".len() + REQUEST.len();
@@ -80,10 +82,10 @@ async fn connection_is_not_parked_in_the_middle_of_a_body() {
     other.send(REQUEST).await;
     assert!(is_served(&mut other).await);
 
-    // Long enough for the other one.
-    rests(&world, 1.0).await;
+    // By the time `other` is parked, `wire` has been silent for even longer, but its body is unfinished.
+    wait_parked(&world, 1.0).await;
     wire.send(REQUEST).await;
-    rests(&world, 2.0).await;
+    wait_parked(&world, 2.0).await;
 
     assert_eq!(hasty.connections(), 2, "the rest of a body is no request");
 }

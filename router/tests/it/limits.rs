@@ -17,6 +17,7 @@ async fn a_head_that_trickles_is_cut_off_while_others_are_served() {
         wire.send(prefix).await;
         slow.push(wire);
     }
+
     let mut keep_alive = Wire::connect(world.address()).await;
     keep_alive.send("GET / HTTP/1.1\r\nhost: one.test\r\n\r\n").await;
     assert_eq!(keep_alive.read_answer().await.unwrap().status, 200);
@@ -26,13 +27,14 @@ async fn a_head_that_trickles_is_cut_off_while_others_are_served() {
         eventually("the slow client is cut off", || {
             trickle += 1;
             if trickle % 100 == 0 {
-                // A failure is the end that is waited for.
+                // A failed write means that the connection was closed, which is what the test waits for.
                 let _sent = wire.stream.try_write(b"x");
             }
             matches!(wire.stream.try_read(&mut [0; 64]), Ok(0)) || was_reset(&wire)
         })
         .await;
     }
+
     assert!(world.metric("pm_router_connections_timed_out_total") >= 4.0);
     keep_alive.send("GET / HTTP/1.1\r\nhost: one.test\r\n\r\n").await;
     assert_eq!(keep_alive.read_answer().await.unwrap().status, 200, "an idle connection stays");
@@ -91,8 +93,7 @@ async fn backend_is_freed_when_an_http_2_client_stops_reading() {
         .unwrap();
     let url = |path: &str| format!("http://one.test:{}{path}", world.address().port());
 
-    let large = client.post(url("/collect")).body(vec![b'x'; 1024 * 1024]);
-    let unread = large.send().await.unwrap();
+    let unread = client.post(url("/collect")).body(vec![b'x'; 1024 * 1024]).send().await.unwrap();
     assert_eq!(unread.status(), 200);
     eventually("the router gives it up", || {
         world.metric("pm_router_responses_stalled_total") == 1.0 && world.metric("pm_router_requests_in_flight") == 0.0
@@ -134,8 +135,8 @@ async fn next_client_waits_at_the_connection_limit() {
     busy.pop();
 
     assert_eq!(waiting.read_answer().await.unwrap().status, 200);
-    application.open();
-    application.open();
+    application.release_request();
+    application.release_request();
     assert_eq!(busy[0].read_answer().await.unwrap().status, 200);
 }
 
@@ -148,7 +149,7 @@ async fn idle_clients_do_not_lock_others_out() {
     let mut slow = Wire::connect(world.address()).await;
     slow.send("GET / HTT").await;
 
-    // Each stays, so that the next one finds no place but one that is made for it.
+    // Each connection stays open, so that the router must evict a connection to accept the next.
     let mut still_open = Vec::new();
     for _ in 0..5 {
         let mut next = Wire::connect(world.address()).await;
@@ -156,6 +157,7 @@ async fn idle_clients_do_not_lock_others_out() {
         assert_eq!(next.read_answer().await.unwrap().status, 200);
         still_open.push(next);
     }
+
     assert_eq!(application.requests(), 6);
     assert!(world.metric("pm_router_connections_evicted_total") >= 2.0);
     assert_eq!(idle.read_to_end().await, b"");
@@ -183,7 +185,7 @@ async fn multiplexed_requests_cannot_exceed_the_worker_limit() {
     assert_eq!(application.requests(), 2);
 
     for request in waiting {
-        application.open();
+        application.release_request();
         let answer = request.await.unwrap().unwrap();
         assert_eq!(answer.text().await.unwrap(), "one");
     }

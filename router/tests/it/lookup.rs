@@ -105,7 +105,6 @@ async fn health_check_shows_load_balancers_whether_the_router_is_serving() {
         wire.read_answer().await.unwrap()
     };
     let query = "GET /healthz HTTP/1.1\r\nhost: 10.0.0.1:4253\r\n\r\n";
-
     let hostless = "GET /healthz HTTP/1.0\r\n\r\n";
 
     for early in [query, hostless, "GET / HTTP/1.0\r\n\r\n", "GET / HTTP/1.1\r\nhost: one.test\r\n\r\n"] {
@@ -117,9 +116,11 @@ async fn health_check_shows_load_balancers_whether_the_router_is_serving() {
         let answer = send(query).await;
         assert_eq!((answer.status, answer.body.as_slice()), (200, &b"ok\n"[..]));
     }
+
     let answer = send("POST /healthz HTTP/1.1\r\nhost: x\r\ncontent-length: 0\r\n\r\n").await;
     assert_eq!(answer.status, 404);
-    // Who has a name has all its paths.
+
+    // An application gets every path of its hostname, including `/healthz`.
     let answer = send("GET /healthz HTTP/1.1\r\nhost: one.test\r\n\r\n").await;
     assert_ne!(answer.body, b"ok\n");
     assert_eq!(application.requests(), 1);

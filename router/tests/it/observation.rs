@@ -14,8 +14,8 @@ async fn requests_are_counted_by_instance_type() {
     world.publish(&[("one.test", route(&[(1, application.address)]))]).await;
 
     for _ in 0..3 {
-        let body = world.request(reqwest::Method::POST, "one.test", "/echo").body("12345").send().await.unwrap();
-        assert_eq!(body.text().await.unwrap(), "12345");
+        let answer = world.request(reqwest::Method::POST, "one.test", "/echo").body("12345").send().await.unwrap();
+        assert_eq!(answer.text().await.unwrap(), "12345");
     }
     assert_eq!(world.get("one.test", "/nothing").await.status(), 404);
     assert_eq!(world.get("unknown.test", "/").await.status(), 404);
@@ -23,7 +23,7 @@ async fn requests_are_counted_by_instance_type() {
     let labels = "workspace=\"test\",application=\"shop\",instance_type=\"web\"";
     let count = |class: &str| world.metric(&format!("pm_router_requests_total{{{labels},class=\"{class}\"}}"));
     eventually("every request is counted", || {
-        // What is in flight is counted down last.
+        // The gauge of requests in flight is updated last.
         count("2xx") == 3.0 && count("4xx") == 1.0 && world.metric("pm_router_requests_in_flight") == 0.0
     })
     .await;
@@ -32,6 +32,7 @@ async fn requests_are_counted_by_instance_type() {
     assert_eq!(world.metric("pm_router_request_duration_seconds_count"), 4.0);
     assert_eq!(world.metric("pm_router_refusals_total{code=\"no_route\"}"), 1.0);
     assert_eq!(world.metric("pm_router_table_generation"), 1.0);
+
     for names in [Names::Hidden, Names::Shown] {
         let text = (world.router.metrics)(names);
         assert!(!text.contains("# EOF"), "{text}");
@@ -42,6 +43,7 @@ async fn requests_are_counted_by_instance_type() {
         assert!(!text.contains("e308"), "{text}");
         assert_eq!(text.contains("shop"), names == Names::Shown, "{text}");
     }
+
     let sum = "pm_router_requests_total{instance_type=\"web\",class=\"2xx\"} 3\n";
     let text = (world.router.metrics)(Names::Hidden);
     assert!(text.contains(sum), "{text}");
@@ -55,6 +57,7 @@ async fn every_request_leaves_one_line_in_the_access_log() {
 
     assert_eq!(world.get("one.test", "/path/x?token=secret").await.status(), 200);
     assert_eq!(world.get("unknown.test", "/").await.status(), 404);
+
     let log = world.directory.path().join("router/access.log");
     let mut lines: Vec<Value> = Vec::new();
     eventually("both lines are written", || {
@@ -100,6 +103,7 @@ async fn the_access_log_names_the_host_of_an_http_2_request() {
     let mut line = Value::Null;
     eventually("the line is written", || {
         let text = std::fs::read_to_string(&log).unwrap();
+        // Until the whole line is written, the text does not parse.
         line = serde_json::from_str(&text).unwrap_or_default();
         line.is_object()
     })
@@ -127,6 +131,7 @@ async fn api_reports_which_table_is_applied() {
     for invalid in ["", "known", "Bearer ", "Bearer other", "Basic known"] {
         assert_eq!(send(invalid).await.status(), 401, "{invalid}");
     }
+
     let answer = send("Bearer known").await;
     assert_eq!(answer.status(), 200);
     let bytes = axum::body::to_bytes(answer.into_body(), 4096).await.unwrap();

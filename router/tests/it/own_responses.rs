@@ -1,4 +1,4 @@
-//! What the router answers for applications by http: challenges of ACME, and the way to https.
+//! The router's own responses for applications over http: ACME challenges, and redirects to https.
 
 use std::net::SocketAddr;
 
@@ -59,10 +59,12 @@ async fn http_redirects_to_https_when_enabled_and_available() {
         assert!(head.starts_with(&format!("HTTP/1.1 {status} ")), "{request}\n{head}");
         assert!(head.contains(&format!("\r\nlocation: {location}\r\n")), "{request}\n{head}");
     }
+
     for host in ["both.test", "uncovered.test"] {
         assert_eq!(get(&world, host, "/").await.status, 200, "{host}");
     }
     assert_eq!(application.requests(), 2);
+
     let mut wire = TlsClient::new().connect(world.https(), "one.test").await;
     wire.send("GET / HTTP/1.1\r\nhost: one.test\r\n\r\n").await;
     assert_eq!(wire.read_answer().await.unwrap().status, 200);
@@ -79,9 +81,9 @@ async fn https_request_through_a_trusted_balancer_is_not_redirected() {
     world.publish(&[("one.test", with_https(application.address, true, Some(60)))]).await;
     world.publish_certs(&[&certificate(&["one.test"])]).await;
 
-    let output = |scheme: &str| format!("GET / HTTP/1.1\r\nhost: one.test\r\nx-forwarded-proto: {scheme}\r\n\r\n");
-    assert_eq!(send(&world, output("http")).await.status, 301);
-    let answer = send(&world, output("https")).await;
+    let request = |scheme: &str| format!("GET / HTTP/1.1\r\nhost: one.test\r\nx-forwarded-proto: {scheme}\r\n\r\n");
+    assert_eq!(send(&world, request("http")).await.status, 301);
+    let answer = send(&world, request("https")).await;
     assert_eq!(answer.status, 200);
     assert_eq!(answer.header("strict-transport-security"), Some("max-age=60"));
 }
@@ -119,10 +121,12 @@ async fn challenges_are_answered_for_hostnames_of_the_cluster() {
     with_api.api = Some("paasmaker.test".to_owned());
     world.pacemaker.publish_table(with_api);
     world.wait_applied(common::id::Generation(generation.0 + 1)).await;
+
     assert_eq!(get(&world, "one.test", &format!("{PATH}a")).await.status, 404);
     assert_eq!(application.requests(), 1, "without an account it is the application's");
-    let changed = world.pacemaker.change_certificates(|all| {
-        all.thumbprint = Some("thumb".to_owned());
+
+    let changed = world.pacemaker.change_certificates(|certificates| {
+        certificates.thumbprint = Some("thumb".to_owned());
     });
     world.wait_for_certs(changed).await;
 
@@ -132,14 +136,17 @@ async fn challenges_are_answered_for_hostnames_of_the_cluster() {
     }
     assert_eq!(get(&world, "other.test", &format!("{PATH}a")).await.status, 404);
     assert_eq!(application.requests(), 1);
+
     let long = "a".repeat(257);
     for (number, other) in ["", "a.b", "a/b", "%41", &long].into_iter().enumerate() {
         let answer = get(&world, "one.test", &format!("{PATH}{other}")).await;
         assert_eq!(answer.status, 404, "{other}");
         assert_eq!(application.requests(), number + 2, "{other}");
     }
+
     world.publish_certs(&[&certificate(&["one.test"])]).await;
-    let changed = world.pacemaker.change_certificates(|all| all.thumbprint = Some("thumb".to_owned()));
+    let changed =
+        world.pacemaker.change_certificates(|certificates| certificates.thumbprint = Some("thumb".to_owned()));
     world.wait_for_certs(changed).await;
     let mut secure = TlsClient::new().connect(world.https(), "one.test").await;
     secure.send(format!("GET {PATH}a HTTP/1.1\r\nhost: one.test\r\n\r\n")).await;

@@ -1,4 +1,4 @@
-//! Connections that a load balancer passes on unopened, and says whose they are.
+//! The PROXY protocol: a load balancer passes a connection on unopened, and names the client in a header.
 
 use crate::harness::backend::Application;
 use crate::harness::tls::TlsClient;
@@ -69,8 +69,7 @@ async fn the_header_comes_before_tls() {
     for header in [TEXT, BINARY] {
         let mut wire = Wire::connect(world.https()).await;
         wire.send(header).await;
-        let client = TlsClient::new();
-        let mut wire = client.handshake(wire.stream, "one.test").await.unwrap();
+        let mut wire = TlsClient::new().handshake(wire.stream, "one.test").await.unwrap();
         wire.send(REQUEST).await;
         let answer = wire.read_answer().await.unwrap();
         assert_eq!(addresses(&answer.body), "192.0.2.7");
@@ -101,6 +100,7 @@ async fn malformed_or_untrusted_proxy_headers_are_rejected() {
     let mut wire = Wire::connect(trusting.address()).await;
     wire.send("PROXY TCP4 nonsense\r\n").await;
     assert_eq!(wire.read_to_end().await, b"");
+
     for header in [TEXT, BINARY] {
         let mut wire = Wire::connect(world.address()).await;
         wire.send([header, REQUEST.as_bytes()].concat()).await;

@@ -53,7 +53,7 @@ const CASES: &[Case] = &[
 
 #[tokio::test]
 async fn every_refusal_says_why_and_is_logged() {
-    // It answers nobody, so that a body's fault is what ends the request.
+    // The backend never answers, so that a malformed body is what ends the request.
     let (backend, _) = crate::harness::backend::Script::recording(|_| None).await;
     let world = World::start_with(|config| {
         config.access_log = true;
@@ -66,8 +66,8 @@ async fn every_refusal_says_why_and_is_logged() {
         let mut wire = Wire::connect(world.address()).await;
         wire.send(request).await;
         let answer = wire.read_answer().await.expect(code);
-        let found = (answer.status, answer.header("x-pm-router-error"));
-        assert_eq!(found, (*status, Some(*code)), "{}", request.escape_ascii());
+        let actual = (answer.status, answer.header("x-pm-router-error"));
+        assert_eq!(actual, (*status, Some(*code)), "{}", request.escape_ascii());
         let id = answer.header("x-request-id");
         let end = id.map_or_else(|| ".".to_owned(), |id| format!(".\n\nRequest ID: {id}\n"));
         assert!(answer.body.ends_with(end.as_bytes()), "a sentence");
@@ -88,6 +88,7 @@ async fn every_refusal_says_why_and_is_logged() {
         lines.len() == CASES.len()
     })
     .await;
+
     for (line, (_, status, code, method, path)) in lines.iter().zip(CASES) {
         assert_eq!(line["status"], *status, "{line}");
         assert_eq!(line["error"], *code, "{line}");
@@ -120,7 +121,7 @@ async fn refusal_waits_for_the_previous_response() {
     let mut wire = Wire::connect(world.address()).await;
     wire.send("GET /wait HTTP/1.1\r\nhost: one.test\r\n\r\nGET /a b HTTP/1.1\r\n\r\nGET / HTTP/1.1\r\n").await;
     eventually("the request arrives", || application.requests() == 1).await;
-    application.open();
+    application.release_request();
 
     assert_eq!(wire.read_answer().await.unwrap().body, b"one");
     assert_eq!(wire.read_answer().await.unwrap().status, 400);

@@ -33,7 +33,7 @@ impl EchoSite {
         })
         .await;
         let world = World::with_https().await;
-        let generation = world.pacemaker.change_certificates(|all| all.tickets = secret());
+        let generation = world.pacemaker.change_certificates(|certificates| certificates.tickets = secret());
         world.wait_for_certs(generation).await;
         let site = Self { world, backend };
         site.publish(change).await;
@@ -107,10 +107,10 @@ async fn session_admits_bearer_tokens_until_the_password_changes() {
     let (cookie, _) = first.header("set-cookie").unwrap().split_once(';').unwrap();
     let headers = format!("cookie: {cookie}\r\nauthorization: Bearer token\r\n");
 
-    let seen = String::from_utf8(site.send("GET /", &headers).await.body).unwrap();
+    let echoed = String::from_utf8(site.send("GET /", &headers).await.body).unwrap();
     site.publish(|route| protect(route, "new")).await;
 
-    assert!(seen.contains("Bearer token") && seen.contains(": anna"), "{seen}");
+    assert!(echoed.contains("Bearer token") && echoed.contains(": anna"), "{echoed}");
     assert_eq!(site.send("GET /", &headers).await.status, 401);
 }
 
@@ -125,8 +125,8 @@ async fn wrong_passwords_do_not_lock_out_a_colleague() {
     assert_eq!(site.send("GET /", &basic("anna:right")).await.status, 429);
     assert_eq!(site.send("GET /", &basic("bob:right")).await.status, 200);
     let open = site.send("GET /hooks", &basic("anna:right")).await;
-    let seen = String::from_utf8(open.body).unwrap();
-    assert!(open.status == 200 && !seen.contains("Basic"), "{seen}");
+    let echoed = String::from_utf8(open.body).unwrap();
+    assert!(open.status == 200 && !echoed.contains("Basic"), "{echoed}");
 }
 
 #[tokio::test]

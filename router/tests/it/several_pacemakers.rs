@@ -27,7 +27,7 @@ async fn hung_pacemaker_delays_a_table_only_briefly() {
     let routes = [("one.test", route(&[(1, application.address)]))];
     world.publish(&routes).await;
 
-    // The watch waits for the one that begins to hang; a watch takes half a minute.
+    // The router's watch is open at the pacemaker that now hangs. Waiting out a watch would take half a minute.
     let started = Instant::now();
     world.pacemaker.hang(true);
     world.publish(&routes).await;
@@ -46,20 +46,20 @@ async fn another_clusters_table_is_refused_whatever_its_generation() {
     let ours = Application::start("ours").await;
     let theirs = Application::start("theirs").await;
     let world = World::start().await;
-    let of = |cluster: &str, generation, application: &Application| RoutingTable {
+    let table_of = |cluster: &str, generation, application: &Application| RoutingTable {
         cluster: cluster.to_owned(),
         ..table(Generation(generation), &[("one.test", route(&[(1, application.address)]))])
     };
-    world.pacemaker.publish_table(of("a", 1, &ours));
+    world.pacemaker.publish_table(table_of("a", 1, &ours));
     world.wait_applied(Generation(1)).await;
     eventually("the report says whose the router is", || world.pacemaker.reported_cluster() == "a").await;
 
     let before = world.pacemaker.tables_served();
-    world.pacemaker.publish_table(of("b", 99, &theirs));
+    world.pacemaker.publish_table(table_of("b", 99, &theirs));
     eventually("it is given more than once", || world.pacemaker.tables_served() > before + 2).await;
     assert_eq!(world.text("one.test").await, "ours");
 
-    world.pacemaker.publish_table(of("a", 2, &theirs));
+    world.pacemaker.publish_table(table_of("a", 2, &theirs));
     world.wait_applied(Generation(2)).await;
     assert_eq!(world.text("one.test").await, "theirs");
 }

@@ -1,7 +1,7 @@
-//! Requests on whose borders two parsers could disagree.
+//! Requests on whose boundaries two parsers could disagree.
 //!
-//! For each the backend sees either nothing, and the client an error and a close, or exactly one
-//! request whose framing nobody can read in two ways.
+//! For each request, either the backend sees nothing and the client gets an error and a closed connection, or the
+//! backend sees exactly one request with unambiguous framing.
 
 mod corpus;
 mod kinds;
@@ -17,24 +17,27 @@ use crate::harness::{World, eventually, route};
 /// Splits what a backend received into heads and bodies by the strictest reading; panics when a
 /// head could be read in two ways.
 fn requests(mut bytes: &[u8]) -> Vec<(String, Vec<u8>)> {
-    let mut all = Vec::new();
+    let mut parsed = Vec::new();
     while !bytes.is_empty() {
         let Some(end) = find(bytes, b"\r\n\r\n") else {
             break;
         };
         let head = String::from_utf8(bytes[..end + 4].to_vec()).unwrap();
         bytes = &bytes[end + 4..];
+
         let values = |name: &str| -> Vec<&str> {
             head.lines()
                 .skip(1)
                 .filter_map(|line| line.split_once(':'))
-                .filter(|(found, _)| found.eq_ignore_ascii_case(name))
+                .filter(|(header_name, _)| header_name.eq_ignore_ascii_case(name))
                 .map(|(_, value)| value.trim())
                 .collect()
         };
-        let (lengths, codings) = (values("content-length"), values("transfer-encoding"));
+        let lengths = values("content-length");
+        let codings = values("transfer-encoding");
         assert!(lengths.len() + codings.len() <= 1, "two framings:\n{head}");
         assert_eq!(values("host").len(), 1, "{head}");
+
         let mut body = Vec::new();
         if let [length] = lengths[..] {
             let length = length.parse::<usize>().unwrap();
@@ -53,9 +56,10 @@ fn requests(mut bytes: &[u8]) -> Vec<(String, Vec<u8>)> {
                 }
             }
         }
-        all.push((head, body));
+
+        parsed.push((head, body));
     }
-    all
+    parsed
 }
 
 /// Answers as soon as a whole request seems to be there.
@@ -63,11 +67,7 @@ fn answer(received: &[u8]) -> Option<&'static [u8]> {
     let head = find(received, b"\r\n\r\n")? + 4;
     let is_chunked = find(&received[..head], b"transfer-encoding: chunked").is_some();
     let has_body = find(&received[..head], b"content-length: 1").is_some();
-    let is_complete = match (is_chunked, has_body) {
-        (true, _) => received.ends_with(b"0\r\n\r\n"),
-        (false, true) => received.len() > head,
-        (false, false) => true,
-    };
+    let is_complete = if is_chunked { received.ends_with(b"0\r\n\r\n") } else { !has_body || received.len() > head };
     is_complete.then_some(b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nok")
 }
 
@@ -98,8 +98,8 @@ async fn every_hostile_request_is_refused_or_forwarded_as_one() {
         settle(&world).await;
 
         let received: Vec<u8> = received.lock().unwrap().concat();
-        let seen = match verdict {
-            // A body may have begun before its fault showed; no whole request may have arrived.
+        let forwarded = match verdict {
+            // Part of a body may have been forwarded before the router saw its fault, but no smuggled request.
             Verdict::Refused => {
                 assert_eq!(find(&received, MARKER), None, "{name}");
                 continue;
@@ -108,11 +108,11 @@ async fn every_hostile_request_is_refused_or_forwarded_as_one() {
         };
         match verdict {
             Verdict::One(body) => {
-                assert_eq!(seen.len(), 1, "{name}: {seen:?}");
-                assert_eq!(&seen[0].1, body, "{name}");
+                assert_eq!(forwarded.len(), 1, "{name}: {forwarded:?}");
+                assert_eq!(&forwarded[0].1, body, "{name}");
                 assert_eq!(find(&received, MARKER), None, "{name}");
             }
-            Verdict::Two => assert_eq!(seen.len(), 2, "{name}"),
+            Verdict::Two => assert_eq!(forwarded.len(), 2, "{name}"),
             Verdict::Refused => {}
         }
     }

@@ -1,4 +1,4 @@
-//! Tables that change, and what the cluster hears of it.
+//! Tables that change, and what the router reports about them.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -28,7 +28,9 @@ async fn tables_swapped_under_load_lose_no_request() {
 
     let clients: Vec<_> = (0..CLIENTS)
         .map(|number| {
-            let (done, stop, address) = (Arc::clone(&done), Arc::clone(&stop), world.address());
+            let done = Arc::clone(&done);
+            let stop = Arc::clone(&stop);
+            let address = world.address();
             tokio::spawn(async move {
                 let mut wire = Wire::connect(address).await;
                 while !stop.load(Ordering::SeqCst) {
@@ -45,6 +47,7 @@ async fn tables_swapped_under_load_lose_no_request() {
             })
         })
         .collect();
+
     let mut swaps = 0;
     while done.load(Ordering::SeqCst) < MIN_REQUESTS || swaps < 50 {
         swaps += 1;
@@ -102,6 +105,7 @@ async fn removed_router_stops_routing_even_after_a_restart() {
     let removed = Some("node_removed".to_owned());
     assert_eq!(code("/").await, (503, removed));
     assert_eq!(code("/healthz").await, (503, None));
+
     let directory = world.stop().await;
     let dead_url = "http://127.0.0.1:1";
     let shutdown = CancellationToken::new();
@@ -123,11 +127,12 @@ async fn a_restarted_router_serves_its_last_table_without_a_pacemaker() {
     })
     .await;
     let directory = world.stop().await;
-    // The last word of a pacemaker is an hour old.
+
+    // Pretend that the last contact with a pacemaker was an hour ago.
     let hour_ago = std::time::SystemTime::now() - std::time::Duration::from_secs(3600);
     for name in ["routes.json", "routes.new.json"] {
-        let file = std::fs::File::options().write(true).open(directory.path().join("router").join(name));
-        file.unwrap().set_modified(hour_ago).unwrap();
+        let path = directory.path().join("router").join(name);
+        std::fs::File::options().write(true).open(path).unwrap().set_modified(hour_ago).unwrap();
     }
 
     let shutdown = CancellationToken::new();
@@ -137,6 +142,7 @@ async fn a_restarted_router_serves_its_last_table_without_a_pacemaker() {
         metrics.lines().find_map(|line| line.strip_prefix("pm_router_table_age_seconds ")?.parse().ok()).unwrap();
     assert!((3600.0..3700.0).contains(&age), "{age}");
     assert!(metrics.contains("pm_router_pacemaker_contact 0"), "{metrics}");
+
     let mut wire = Wire::connect(router.address).await;
     wire.send("GET / HTTP/1.1\r\nhost: one.test\r\n\r\n").await;
     assert_eq!(wire.read_answer().await.unwrap().body, b"one");
@@ -172,7 +178,7 @@ async fn a_removed_instance_is_reported_until_its_last_request_ends() {
     assert_eq!(world.pacemaker.in_flight(7), Some(1));
     assert_eq!(world.text("one.test").await, "new");
     assert_eq!(world.pacemaker.in_flight(7), Some(1));
-    old.open();
+    old.release_request();
 
     assert_eq!(wire.read_answer().await.unwrap().body, b"old");
     eventually("its end is reported", || world.pacemaker.in_flight(7) == Some(0)).await;
@@ -197,6 +203,7 @@ async fn an_older_table_is_ignored() {
     for _ in 0..20 {
         assert_eq!(world.text("one.test").await, "new");
     }
+
     world.pacemaker.publish_table(table(Generation(9), &[("one.test", route(&[(1, old.address)]))]));
     world.wait_applied(Generation(9)).await;
     assert_eq!(world.text("one.test").await, "old");
@@ -241,7 +248,7 @@ async fn held_request_fails_at_its_timeout() {
     assert_eq!(answer.headers()["x-pm-router-error"], "hold_expired");
 }
 
-/// Answers every request of a connection with one text, until told to close.
+/// Answers every request of a connection with one text, until the router closes the connection.
 async fn canned_backend(text: &'static str) -> Script {
     Script::start(move |mut stream, _| async move {
         use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -264,7 +271,7 @@ async fn an_address_reused_by_another_instance_gets_no_old_connection() {
         wire.send("GET / HTTP/1.1\r\nhost: one.test\r\n\r\n").await;
         assert_eq!(wire.read_answer().await.unwrap().status, 200);
     }
-    // Not one: what was idle for long on a busy machine is opened anew.
+    // There may be more than one connection: on a busy machine, a connection that was idle for long is replaced.
     let opened = backend.connections();
     assert!(opened < 5, "connections are kept");
 

@@ -1,4 +1,4 @@
-//! Who is shown which certificate, and how sessions and certificates outlive routers and connections.
+//! Which certificate a client is shown, and how sessions and certificates outlive routers and connections.
 
 use common::certificate::Certificate;
 use rustls::HandshakeKind;
@@ -36,7 +36,7 @@ async fn certificate_is_selected_by_sni_hostname() {
         let wire = client.connect(world.https(), name).await;
         assert!(wire.was_presented(presented), "{name}");
     }
-    // An address is never named to the server.
+    // A client does not send an IP address as the server name.
     for unknown in ["a.two.test", "other", "127.0.0.1"] {
         let mut wire = client.connect(world.https(), unknown).await;
         let (_, presented) = x509_parser::parse_x509_certificate(&wire.peer_cert())
@@ -87,6 +87,7 @@ async fn certificates_change_without_a_failed_request() {
     let first = certificate(&["one.test"]);
     let (world, _application) = world(&[&first]).await;
     let address = world.https();
+
     let mut keep_alive = TlsClient::new().connect(address, "one.test").await;
     let (stop, stopped) = tokio::sync::watch::channel(false);
     let load = tokio::spawn(async move {
@@ -110,8 +111,8 @@ async fn certificates_change_without_a_failed_request() {
     stop.send_replace(true);
     assert!(with_timeout("the load ends", load).await.unwrap() > 0);
     assert_eq!(world.metric("pm_router_tls_handshakes_failed_total"), 0.0);
-    let ends = world.metric("pm_router_certificate_expires_timestamp_seconds");
-    assert!(ends > 4_417_000_000.0, "{ends}");
+    let expires = world.metric("pm_router_certificate_expires_timestamp_seconds");
+    assert!(expires > 4_417_000_000.0, "{expires}");
 }
 
 #[tokio::test]

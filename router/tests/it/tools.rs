@@ -29,12 +29,13 @@ async fn h2load_counts_no_failed_request() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn others_are_served_while_slowhttptest_sends_and_reads_slowly() {
     let slowhttptest = need::SLOWHTTPTEST.path();
-    // The tool's requests keep their application busy, so others have one of their own.
+    // The tool's requests keep their application busy, so the other clients get a separate application.
     let slow = Application::start("slow").await;
     let (world, application) = world().await;
     world
         .publish(&[("127.0.0.1", route(&[(1, slow.address)])), ("one.test", route(&[(2, application.address)]))])
         .await;
+
     let mut tools = JoinSet::new();
     for (mode, path, connections) in [("-H", "/", "200"), ("-B", "/collect", "200"), ("-X", "/large", "50")] {
         let mut command = Command::new(&slowhttptest);
@@ -46,17 +47,17 @@ async fn others_are_served_while_slowhttptest_sends_and_reads_slowly() {
     }
 
     let mut answered = 0;
-    let mut text = Vec::new();
+    let mut outputs = Vec::new();
     while !tools.is_empty() {
         assert_eq!(world.text("one.test").await, "one");
         answered += 1;
         while let Some(tool) = tools.try_join_next() {
-            text.push(tool.unwrap());
+            outputs.push(tool.unwrap());
         }
     }
 
     assert!(answered > 10, "others got {answered} answers");
-    for text in text {
+    for text in outputs {
         assert!(text.contains("Hit test time limit"), "{text}");
     }
 }
@@ -70,11 +71,10 @@ async fn world() -> (World, Application) {
     (world, application)
 }
 
-/// What a tool prints, until it has ended well.
+/// Runs a tool to its end, checks that it succeeded, and returns what it printed.
 async fn output(mut command: Command) -> String {
     let running = command.kill_on_drop(true).output();
-    let output = tokio::time::timeout(TIMEOUT, running).await;
-    let output = output.expect("the tool ends in time").unwrap();
+    let output = tokio::time::timeout(TIMEOUT, running).await.expect("the tool ends in time").unwrap();
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
     assert!(output.status.success(), "{text}");
     text

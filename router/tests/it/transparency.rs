@@ -10,7 +10,7 @@ use crate::harness::backend::Script;
 use crate::harness::wire::{Wire, find};
 use crate::harness::{World, route};
 
-/// A router before a backend that answers each request with these bytes, and keeps what it gets.
+/// A router in front of a backend that answers each request with these bytes, and keeps what it gets.
 async fn canned_backend(answer: &'static [u8]) -> (World, Arc<Mutex<Vec<Vec<u8>>>>, Script) {
     let (backend, received) = Script::recording(move |request| {
         let head = find(request, b"\r\n\r\n")? + 4;
@@ -29,7 +29,7 @@ const OK: &[u8] = b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nok";
 async fn a_url_arrives_byte_for_byte() {
     let (world, received, _backend) = canned_backend(OK).await;
     let mut wire = Wire::connect(world.address()).await;
-    let mut seen = 0;
+    let mut offset = 0;
     for (target, expected) in [
         (&b"/search?q=\"x\""[..], &b"/search?q=\"x\""[..]),
         (b"/a\"b<c>d`e{f}|g^h\\i", b"/a\"b<c>d`e{f}|g^h\\i"),
@@ -47,10 +47,10 @@ async fn a_url_arrives_byte_for_byte() {
         assert_eq!(answer.status, 200, "{}", target.escape_ascii());
 
         let received = received.lock().unwrap().concat();
-        let found = received[seen..].split(|byte| *byte == b'\r').next();
-        seen = received.len();
+        let request_line = received[offset..].split(|byte| *byte == b'\r').next();
+        offset = received.len();
         let expected = [&b"GET "[..], expected, b" HTTP/1.1"].concat();
-        assert_eq!(found.unwrap().escape_ascii().to_string(), expected.escape_ascii().to_string());
+        assert_eq!(request_line.unwrap().escape_ascii().to_string(), expected.escape_ascii().to_string());
     }
 }
 
@@ -115,9 +115,9 @@ async fn nonstandard_responses_are_parsed_leniently() {
     ] {
         let (world, _, _backend) = canned_backend(answer).await;
         for _ in 0..2 {
-            let found = world.get("one.test", "/").await;
-            assert_eq!(found.status(), 200, "{}", answer.escape_ascii());
-            assert_eq!(found.text().await.unwrap(), body, "{}", answer.escape_ascii());
+            let response = world.get("one.test", "/").await;
+            assert_eq!(response.status(), 200, "{}", answer.escape_ascii());
+            assert_eq!(response.text().await.unwrap(), body, "{}", answer.escape_ascii());
         }
     }
 }

@@ -37,7 +37,7 @@ async fn upload(world: &World, host: &str) -> Wire {
 
 #[tokio::test]
 async fn client_receives_the_response_when_the_application_rejects_an_upload() {
-    for (answer, says_so) in [
+    for (answer, announces_close) in [
         (&b"HTTP/1.0 413 Too Large\r\ncontent-length: 8\r\n\r\ntoo big\n"[..], true),
         (b"HTTP/1.1 413 Too Large\r\ncontent-length: 8\r\nconnection: close\r\n\r\ntoo big\n", true),
         (b"HTTP/1.1 413 Too Large\r\ncontent-length: 8\r\n\r\ntoo big\n", false),
@@ -49,7 +49,7 @@ async fn client_receives_the_response_when_the_application_rejects_an_upload() {
             let mut wire = upload(&world, "one.test").await;
             let answer = wire.read_answer().await.expect("the client was reset");
             assert_eq!((answer.status, &answer.body[..]), (413, &b"too big\n"[..]));
-            if says_so {
+            if announces_close {
                 assert_eq!(answer.header("connection"), Some("close"));
             }
         }

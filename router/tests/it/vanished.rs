@@ -1,4 +1,4 @@
-//! Backends whose machine vanishes under a request: nothing ends, nothing answers.
+//! Backends whose machine vanishes under a request: the connection stays open, but no response comes.
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -17,9 +17,9 @@ use tower::ServiceExt as _;
 use crate::harness::backend::{Application, Script};
 use crate::harness::{TIMEOUT, World, eventually, route, with_timeout};
 
-/// Connections that the kernel takes for a listener that takes none: more than its backlog.
+/// Enough connections to overflow the backlog of a listener that accepts none.
 const BACKLOG_FILL: usize = 4;
-/// A connection that is not there within this has found nobody.
+/// A connection that is not established within this time counts as unanswered.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// A machine that can be made to vanish: what is connected stays open, and new packets get nowhere.
@@ -53,7 +53,7 @@ impl Machine {
     }
 }
 
-/// Keeps open what was.
+/// Keeps the listener and the connections of a vanished machine open.
 struct Vanished {
     _listener: TcpListener,
     _streams: Vec<TcpStream>,
@@ -100,18 +100,19 @@ async fn unreachable_backend_is_skipped_and_reported_and_others_are_probed_on_re
     let both = route(&[(1, address), (2, other.address)]);
     world.publish(&[("one.test", both)]).await;
 
-    // Nobody took it out of the table.
+    // The vanished backend is still in the table.
     let answer = with_timeout("another answers", waiting).await.unwrap();
     assert_eq!(answer.text().await.unwrap(), "other");
     for _ in 0..20 {
         assert_eq!(world.text("one.test").await, "other");
     }
-    let output = |instance| {
+
+    let reached = |instance| {
         let report = world.pacemaker.last_report()?;
         report.reached.get(&InstanceId(instance)).copied()
     };
-    eventually("it is reported", || output(1) == Some(false)).await;
-    assert_eq!(output(2), None);
+    eventually("it is reported", || reached(1) == Some(false)).await;
+    assert_eq!(reached(2), None);
 
     let request = Request::post(instances::ROUTER_PROBES.path)
         .header("authorization", "Bearer known")
@@ -120,8 +121,8 @@ async fn unreachable_backend_is_skipped_and_reported_and_others_are_probed_on_re
         .unwrap();
     let answer = world.router.routes.clone().oneshot(request).await.unwrap();
     assert_eq!(answer.status(), 204);
-    eventually("the answer is reported", || output(2) == Some(true)).await;
-    assert_eq!(output(7), None);
+    eventually("the answer is reported", || reached(2) == Some(true)).await;
+    assert_eq!(reached(7), None);
 }
 
 #[tokio::test]
@@ -167,7 +168,7 @@ async fn slow_backend_removed_from_the_table_finishes_its_requests() {
     eventually("it is asked", || slow.connections() == 1).await;
 
     world.publish(&[("one.test", route(&[(2, other.address)]))]).await;
-    // It is looked after once at least, which shows as a connection that nothing is asked over.
+    // The router probes the removed backend at least once, which shows as a connection without a request.
     eventually("it is looked after", || slow.connections() > 1).await;
     release.notify_one();
 

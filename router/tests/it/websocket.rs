@@ -132,10 +132,10 @@ async fn h2c_upgrade_is_not_tunneled() {
     .await;
     let answer = wire.read_answer().await.unwrap();
 
-    let seen = String::from_utf8(answer.body).unwrap();
+    let headers = String::from_utf8(answer.body).unwrap();
     assert_eq!(answer.status, 200);
     for stripped in ["upgrade", "http2-settings", "connection"] {
-        assert!(!seen.contains(stripped), "{stripped} in\n{seen}");
+        assert!(!headers.contains(stripped), "{stripped} in\n{headers}");
     }
 }
 

@@ -19,7 +19,7 @@ use crate::directory::LockedDirectory;
 use crate::error::{Error, Reason};
 use crate::secret::random_text;
 
-/// The directory, locked until this is dropped.
+/// The directory, locked until this value is dropped.
 #[derive(Debug, derive_more::Deref)]
 pub struct DataDirectory(LockedDirectory);
 
@@ -56,18 +56,18 @@ pub struct Addresses {
 }
 
 impl DataDirectory {
-    /// Creates the directory if needed, and locks it; refuses one that contains something else.
+    /// Creates the directory if needed, and locks it; refuses a directory that contains something else.
     ///
     /// # Errors
-    /// When it cannot be used, or another process has it.
+    /// When the directory cannot be used, or another process has locked it.
     pub fn lock(path: &Path) -> Result<Self, Error> {
         LockedDirectory::lock(path).and_then(Self::from_locked)
     }
 
-    /// Locks an existing directory; never creates one.
+    /// Locks an existing directory; never creates it.
     ///
     /// # Errors
-    /// When it cannot be used, or another process has it.
+    /// When the directory cannot be used, or another process has locked it.
     pub fn lock_existing(path: &Path) -> Result<Self, Error> {
         LockedDirectory::lock_existing(path).and_then(Self::from_locked)
     }
@@ -77,6 +77,7 @@ impl DataDirectory {
             let action = format!("use the data directory {}", locked.path().display());
             return Err(Error::new(action, Reason::DirectoryOfNode));
         }
+
         // The previous process no longer listens at these addresses.
         locked.remove("addresses.json")?;
         Ok(Self(locked))
@@ -87,6 +88,7 @@ impl DataDirectory {
         if let Some(secrets) = self.read("secrets.json")? {
             return Ok(secrets);
         }
+
         let secrets =
             Secrets { node_key: random_text()?, administrator_token: random_text()?, node_token: random_text()? };
         self.write("secrets.json", &secrets)?;
@@ -142,7 +144,7 @@ mod tests {
 
         assert_eq!(first.administrator_token, second.administrator_token);
         assert_ne!(first.administrator_token, first.node_token);
-        let mode = fs::metadata(directory.path().join("secrets.json")).unwrap();
-        assert_eq!(mode.permissions().mode() & 0o777, 0o600);
+        let metadata = fs::metadata(directory.path().join("secrets.json")).unwrap();
+        assert_eq!(metadata.permissions().mode() & 0o777, 0o600);
     }
 }

@@ -35,7 +35,7 @@ const ROUTER_DRAIN_LIMIT: Duration = Duration::from_secs(5);
 const REGISTER_LIMIT: Duration = Duration::from_secs(30);
 /// The time between two attempts to register.
 const REGISTER_INTERVAL: Duration = Duration::from_millis(100);
-/// The same while the disk is full.
+/// The time between two later attempts to register, such as while the disk is full.
 const REGISTER_LATER_INTERVAL: Duration = Duration::from_secs(1);
 /// The error code of a pacemaker with a full disk.
 const STORAGE_FULL: &str = "storage_full";
@@ -69,7 +69,7 @@ impl RunningNode {
     /// Starts all three roles, adds them to `roles`, and returns when they are running.
     ///
     /// # Errors
-    /// When one of them cannot start, or the data directory is damaged.
+    /// When a role cannot start, or the data directory is damaged.
     pub async fn start(settings: &Settings, data: &DataDirectory, roles: &mut Roles) -> Result<Self, Error> {
         let listener = ports::bind(settings.api_port, "API", &["api_port"])?;
         let router_port = ports::reserve(settings.router_port, &["router_port"])?;
@@ -77,6 +77,7 @@ impl RunningNode {
         let router = router_port.address();
         let https = https_port.as_ref().map(host::port::Reservation::address);
         let api = listener.local_addr().map_err(|error| Error::new("read the address of the API", error))?;
+
         let shutdown = roles.shutdown();
         let secrets = data.secrets()?;
         let mut start = Start {
@@ -95,9 +96,11 @@ impl RunningNode {
                 shutdown,
             },
         };
+
         start.serve(listener)?;
-        start.all().await?;
-        telemetry::has_started();
+        start.start_roles().await?;
+        telemetry::mark_started();
+
         Ok(Self {
             addresses: Addresses {
                 api: format!("http://{api}"),
@@ -114,6 +117,7 @@ impl RunningNode {
 impl Start<'_> {
     fn serve(&mut self, listener: std::net::TcpListener) -> Result<(), Error> {
         let listener = TcpListener::from_std(listener).map_err(|error| Error::new("listen for the API", error))?;
+
         let hashes = self.token_hashes();
         let starter = &mut self.starter;
         let machine = Machine {
@@ -123,6 +127,7 @@ impl Start<'_> {
             statistics: starter.statistics.clone(),
             gate: Gate::new(hashes),
         };
+
         let collector = starter.statistics.clone().run(starter.shutdown.clone());
         starter.roles.watch("statistics", host::spawn(collector));
         let server = starter.port.clone().serve(listener, machine, starter.shutdown.clone());
@@ -130,21 +135,23 @@ impl Start<'_> {
         Ok(())
     }
 
-    async fn all(&mut self) -> Result<(), Error> {
-        let known = self.data.node()?;
-        if let Some(node) = known {
+    async fn start_roles(&mut self) -> Result<(), Error> {
+        let saved_node = self.data.node()?;
+        if let Some(node) = saved_node {
             self.start_heart_and_router(node).await?;
         }
         self.pacemaker().await?;
+
         let registered = self.register().await;
         self.keep_registered(registered.as_ref().ok().copied());
-        let node = match (registered, known) {
-            (Err(error), Some(known)) if is_storage_full(&error) => known,
+        let node = match (registered, saved_node) {
+            (Err(error), Some(saved_node)) if is_storage_full(&error) => saved_node,
             (registered, _) => registered.map_err(|error| api_error(self.api, "register this node", error))?,
         };
-        match known {
-            Some(known) if known == node => Ok(()),
-            Some(known) => Err(Error::new("start the node", Reason::OtherNode { known, node })),
+
+        match saved_node {
+            Some(saved_node) if saved_node == node => Ok(()),
+            Some(saved_node) => Err(Error::new("start the node", Reason::OtherNode { saved: saved_node, node })),
             None => {
                 self.data.save_node(node)?;
                 self.start_heart_and_router(node).await
@@ -162,6 +169,7 @@ impl Start<'_> {
         if let Some(seconds) = self.settings.watch_window {
             settings.watch_window = Span::seconds(seconds);
         }
+
         let config = pacemaker::Config {
             node_key: self.secrets.node_key.clone(),
             cluster_hostname: self.settings.cluster_hostname.to_ascii_lowercase(),
@@ -223,10 +231,13 @@ impl Start<'_> {
 
     /// Registers the node again when it has new programs, or as soon as a full disk has space.
     fn keep_registered(&mut self, registered: Option<NodeId>) {
-        let (client, mut description) = (self.client.clone(), self.description());
+        let client = self.client.clone();
+        let mut description = self.description();
         let settings = self.settings.sandboxes.clone();
+
         let registering = async move {
-            let (mut interval, mut is_current) = (host::ticker(REGISTER_LATER_INTERVAL), registered.is_some());
+            let mut interval = host::ticker(REGISTER_LATER_INTERVAL);
+            let mut is_current = registered.is_some();
             loop {
                 if is_current {
                     description.runtimes =
@@ -236,6 +247,7 @@ impl Start<'_> {
                 is_current = client.register_node(&description).await.is_ok();
             }
         };
+
         let task = self.starter.shutdown.clone().run_until_cancelled_owned(registering);
         self.starter
             .roles
@@ -246,6 +258,7 @@ impl Start<'_> {
         let description = self.description();
         let deadline = Instant::now() + REGISTER_LIMIT;
         let mut interval = tokio::time::interval(REGISTER_INTERVAL);
+
         loop {
             interval.tick().await;
             match self.client.register_node(&description).await {
@@ -274,7 +287,10 @@ fn is_storage_full(error: &pacemaker_client::Error) -> bool {
 /// The runtimes of this machine. On a developer's own machine, its tools are preferred while they are supported.
 fn offered(settings: &heart::config::SandboxSettings) -> BTreeMap<PluginName, Vec<String>> {
     let mut runtimes = heart::runtimes::offered(settings);
-    let abilities = runtimes.iter_mut().filter(|(plugin, _)| plugin.as_str() == IMAGE);
-    abilities.for_each(|(_, versions)| versions.push(Capability::OwnTools.version().to_owned()));
+    for (plugin, versions) in &mut runtimes {
+        if plugin.as_str() == IMAGE {
+            versions.push(Capability::OwnTools.version().to_owned());
+        }
+    }
     runtimes
 }

@@ -7,17 +7,18 @@ use host::port::Reservation;
 
 use crate::error::{Error, Reason};
 
-/// Binds a port on the loopback interface; 0 picks a free one.
+/// Binds a port on the loopback interface; 0 picks a free port.
 pub(crate) fn bind(port: u16, what: &str, settings: &'static [&'static str]) -> Result<TcpListener, Error> {
     let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
-    let bound = TcpListener::bind(address).and_then(|listener| {
+    let listen = || -> io::Result<TcpListener> {
+        let listener = TcpListener::bind(address)?;
         listener.set_nonblocking(true)?;
         Ok(listener)
-    });
-    bound.map_err(|error| failure(error, address, what, settings))
+    };
+    listen().map_err(|error| failure(error, address, what, settings))
 }
 
-/// Holds a port, or a free one, until the router binds it once per core.
+/// Holds a port until the router binds it once per core; 0 picks a free port.
 pub(crate) fn reserve(port: u16, settings: &'static [&'static str]) -> Result<Reservation, Error> {
     let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
     Reservation::new(address).map_err(|error| failure(error, address, "router", settings))
@@ -52,7 +53,10 @@ mod tests {
         let refused = reserve(busy_port, &["router_port"]).unwrap_err();
 
         assert!(
-            matches!(refused.reason, Reason::PortInUse { port, settings } if port == busy_port && settings == ["router_port"]),
+            matches!(
+                refused.reason,
+                Reason::PortInUse { port, settings } if port == busy_port && settings == ["router_port"]
+            ),
             "{refused:?}"
         );
     }

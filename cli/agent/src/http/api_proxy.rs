@@ -41,16 +41,15 @@ pub(crate) async fn open(
     let action = "start the API proxy";
     let relay =
         Relay::new(pacemakers.clone(), tls).map_err(|error| Error::new(action, Reason::Start(Box::new(error))))?;
-    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await;
-    let listener = listener.map_err(|error| Error::new(action, error))?;
-    let address = listener.local_addr();
-    let address = address.map_err(|error| Error::new(action, error))?;
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.map_err(|error| Error::new(action, error))?;
+    let address = listener.local_addr().map_err(|error| Error::new(action, error))?;
+
     let secret = random_text()?;
     let shutdown = roles.shutdown();
     let forwarder = Forwarder { relay, secret: secret.clone(), trusted: trusted.to_vec() };
     roles.watch("API proxy", host::spawn(serve(forwarder, listener, shutdown)));
-    let secret = Secret::new(secret);
-    Ok(ApiProxy { address, secret })
+
+    Ok(ApiProxy { address, secret: Secret::new(secret) })
 }
 
 /// How to forward requests.
@@ -65,12 +64,13 @@ struct Forwarder {
 impl Forwarder {
     /// The client's address according to the router; `None` for anything but the router.
     fn visitor(&self, headers: &HeaderMap) -> Option<IpAddr> {
-        let shown = headers.get(ROUTER_SECRET_HEADER)?.as_bytes();
-        if Digest::of(shown) != Digest::of(self.secret.as_bytes()) {
+        let presented_secret = headers.get(ROUTER_SECRET_HEADER)?.as_bytes();
+        if Digest::of(presented_secret) != Digest::of(self.secret.as_bytes()) {
             return None;
         }
-        let lines = headers.get_all("x-forwarded-for").iter();
-        let lines: Vec<&str> = lines.filter_map(|line| line.to_str().ok()).collect();
+
+        let lines: Vec<&str> =
+            headers.get_all("x-forwarded-for").iter().filter_map(|line| line.to_str().ok()).collect();
         first_untrusted(&lines.join(","), &self.trusted)
     }
 }
@@ -92,9 +92,9 @@ fn first_untrusted(list: &str, trusted: &[Network]) -> Option<IpAddr> {
 
 async fn serve(forwarder: Forwarder, listener: TcpListener, shutdown: CancellationToken) -> std::io::Result<()> {
     let routes = Router::new().fallback(forward).with_state(Arc::new(forwarder));
-    // Does not wait for open requests: following a log would keep it open forever.
+    // Does not wait for open requests: a request that follows a log never ends.
     tokio::select! {
-        served = axum::serve(listener, routes) => served,
+        result = axum::serve(listener, routes) => result,
         () = shutdown.cancelled() => Ok(()),
     }
 }
@@ -115,12 +115,13 @@ async fn forward(State(forwarder): State<Arc<Forwarder>>, mut request: Request) 
     request.headers_mut().remove(ROUTER_SECRET_HEADER);
     let client_side = hyper::upgrade::on(&mut request);
     let request = request.map(|body| reqwest::Body::wrap_stream(body.into_data_stream()));
+
     match forwarder.relay.forward(request, visitor).await {
-        Ok(mut answer) => {
-            if answer.status() == StatusCode::SWITCHING_PROTOCOLS {
-                host::spawn(join(client_side, hyper::upgrade::on(&mut answer)));
+        Ok(mut response) => {
+            if response.status() == StatusCode::SWITCHING_PROTOCOLS {
+                host::spawn(join(client_side, hyper::upgrade::on(&mut response)));
             }
-            answer.map(Body::new)
+            response.map(Body::new)
         }
         Err(error) => {
             tracing::debug!(error = error_chain(&error), "could not forward an API request: no pacemaker responds");
@@ -152,7 +153,7 @@ mod tests {
             ("192.0.2.7, nobody, 10.0.0.1", Some("10.0.0.1")),
             ("", None),
         ] {
-            let expected = visitor.map(|one| one.parse().unwrap());
+            let expected = visitor.map(|address| address.parse().unwrap());
             assert_eq!(first_untrusted(list, &trusted), expected, "{list}");
         }
     }

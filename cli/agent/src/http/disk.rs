@@ -28,19 +28,24 @@ struct DiskRoutes {
     data: PathBuf,
     /// Held during a write, so that a disk that hangs blocks only one thread.
     write_lock: Arc<Mutex<()>>,
-    /// The last measurement, and until when it is reused.
-    measured: Arc<Mutex<Option<(Instant, DiskMeasurement)>>>,
+    last_measurement: Arc<Mutex<Option<CachedMeasurement>>>,
+}
+
+/// A measurement, and until when it is reused.
+struct CachedMeasurement {
+    until: Instant,
+    measurement: DiskMeasurement,
 }
 
 /// The routes for this data directory.
 pub(super) fn routes(data: PathBuf) -> Router {
-    let state = DiskRoutes { data, write_lock: Arc::default(), measured: Arc::default() };
+    let state = DiskRoutes { data, write_lock: Arc::default(), last_measurement: Arc::default() };
     Router::new().route(CHECK.path, get(check)).route(MEASURE_NODE.path, get(usage)).with_state(Arc::new(state))
 }
 
 async fn check(State(disk): State<Arc<DiskRoutes>>) -> Json<DiskCheck> {
     let file = disk.data.join(CHECK_FILE);
-    let written = async {
+    let write = async {
         let guard = Arc::clone(&disk.write_lock).lock_owned().await;
         spawn_blocking(move || {
             // A full disk is reported by its fill.
@@ -51,8 +56,9 @@ async fn check(State(disk): State<Arc<DiskRoutes>>) -> Json<DiskCheck> {
         })
         .await
     };
+
     Json(DiskCheck {
-        is_slow: tokio::time::timeout(SLOW_WRITE.duration(), written).await.is_err(),
+        is_slow: tokio::time::timeout(SLOW_WRITE.duration(), write).await.is_err(),
         fill: heart::disk_fill(&disk.data),
     })
 }
@@ -64,16 +70,21 @@ fn write_and_flush(path: &Path) -> io::Result<()> {
 }
 
 async fn usage(State(disk): State<Arc<DiskRoutes>>) -> Result<Json<DiskMeasurement>, StatusCode> {
-    let mut last = Arc::clone(&disk.measured).lock_owned().await;
+    let mut last = Arc::clone(&disk.last_measurement).lock_owned().await;
     let task = spawn_blocking(move || {
         let started = Instant::now();
-        let (until, measured) = last.take().filter(|(until, _)| started < *until).unwrap_or_else(|| {
-            let measured = measure(&disk.data);
-            (started + started.elapsed() * REUSE_FACTOR, measured)
-        });
-        *last = Some((until, measured.clone()));
-        measured
+        if let Some(cached) = last.as_ref()
+            && started < cached.until
+        {
+            return cached.measurement.clone();
+        }
+
+        let measurement = measure(&disk.data);
+        let until = started + started.elapsed() * REUSE_FACTOR;
+        *last = Some(CachedMeasurement { until, measurement: measurement.clone() });
+        measurement
     });
+
     task.await.map(Json).map_err(|error| {
         tracing::error!(%error, "could not measure the data directory");
         StatusCode::INTERNAL_SERVER_ERROR
@@ -82,6 +93,7 @@ async fn usage(State(disk): State<Arc<DiskRoutes>>) -> Result<Json<DiskMeasureme
 
 fn measure(data: &Path) -> DiskMeasurement {
     let mut parts = heart::disk_parts(&data.join("heart"));
+
     // A node without a pacemaker has no such directory.
     let entries = |directory: PathBuf| fs::read_dir(directory).into_iter().flatten().flatten();
     let shards = entries(data.join("pacemaker/packages"));
@@ -90,11 +102,13 @@ fn measure(data: &Path) -> DiskMeasurement {
         let bytes = file.metadata().ok()?.blocks().saturating_mul(BLOCK);
         Some((DiskPart::Package(digest), bytes))
     }));
+
     parts.extend(entries(data.join("pacemaker/log-copies")).filter_map(|copies| {
         let application = copies.file_name().to_str()?.parse().ok()?;
         let bytes = host::directory_size(&copies.path());
         Some((DiskPart::OldLogs(common::id::ApplicationId(application)), bytes))
     }));
+
     let (newer_parts, parts) = parts
         .into_iter()
         .partition(|(part, _)| matches!(part, DiskPart::Temporary(_) | DiskPart::Written(_) | DiskPart::Retained(_)));

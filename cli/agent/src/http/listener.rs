@@ -35,7 +35,7 @@ const CONNECTIONS_MAX: usize = 16_384;
 /// How long a client with a certificate may take for a request's head, or keep a connection idle. Longer than clients
 /// keep idle connections, so that they close first.
 const NODE_HEAD_LIMIT: Duration = Duration::from_secs(120);
-/// The same for clients without a certificate.
+/// Like [`NODE_HEAD_LIMIT`], for clients without a certificate.
 const ANONYMOUS_HEAD_LIMIT: Duration = Duration::from_secs(30);
 /// Concurrent requests on an HTTP/2 connection.
 const STREAMS_MAX: u32 = 256;
@@ -65,9 +65,9 @@ enum Stream {
 #[derive(Clone)]
 struct Service {
     routes: Router,
-    /// Requests in progress may finish.
+    /// Canceled at the shutdown: requests in progress may finish.
     shutdown: CancellationToken,
-    /// Everything must stop immediately.
+    /// Canceled when everything must stop immediately.
     abort: CancellationToken,
 }
 
@@ -90,18 +90,20 @@ pub(crate) async fn serve(listener: TcpListener, tls: Option<Tls>, routes: Route
         Some(tls) => Source::Tls(TlsListener::new(listener, &tls)),
         None => Source::Plain(listener),
     };
+
     loop {
-        let next = async {
+        let next_connection = async {
             let permit = Arc::clone(&permits).acquire_owned().await.expect("the semaphore is never closed");
             (permit, source.accept().await)
         };
         tokio::select! {
-            (permit, (stream, peer)) = next => {
+            (permit, (stream, peer)) = next_connection => {
                 tasks.spawn(contain(service.clone().connection(stream, peer, permit)));
             }
             () = shutdown.cancelled() => break,
         }
     }
+
     // Stop accepting, and release the port for the next process.
     drop(source);
     tasks.close();
@@ -122,8 +124,7 @@ impl Source {
             Self::Plain(listener) => loop {
                 match listener.accept().await {
                     Ok((stream, address)) => {
-                        let identity = None;
-                        return (Stream::Plain(stream), Peer { address, identity });
+                        return (Stream::Plain(stream), Peer { address, identity: None });
                     }
                     Err(error) => {
                         tracing::warn!(%error, "could not accept a connection: retrying");
@@ -145,6 +146,7 @@ impl Service {
         if let Err(error) = prepare(socket) {
             tracing::debug!(%error, %address, "could not set the options of a connection");
         }
+
         match stream {
             Stream::Plain(stream) => self.requests(stream, address, identity).await,
             Stream::Tls(stream) => self.requests(*stream, address, identity).await,
@@ -169,6 +171,7 @@ impl Service {
             }
             routes.clone().oneshot(request)
         });
+
         let mut builder = auto::Builder::new(RequestExecutor);
         builder.http1().timer(TokioTimer::new()).header_read_timeout(head_limit);
         builder
@@ -177,19 +180,20 @@ impl Service {
             .max_concurrent_streams(STREAMS_MAX)
             .keep_alive_interval(KEEPALIVE_INTERVAL)
             .keep_alive_timeout(SILENCE_LIMIT - KEEPALIVE_INTERVAL);
+
         let connection = builder.serve_connection_with_upgrades(TokioIo::new(stream), service);
         let mut connection = std::pin::pin!(connection);
-        let ended = tokio::select! {
-            ended = connection.as_mut() => ended,
+        let result = tokio::select! {
+            result = connection.as_mut() => result,
             () = self.shutdown.cancelled() => {
                 connection.as_mut().graceful_shutdown();
                 tokio::select! {
-                    ended = connection => ended,
+                    result = connection => result,
                     () = self.abort.cancelled() => return,
                 }
             }
         };
-        if let Err(error) = ended {
+        if let Err(error) = result {
             tracing::debug!(error = format!("{error:#}"), %address, "a connection failed");
         }
     }
@@ -198,6 +202,7 @@ impl Service {
 /// Disables delays for small writes, and detects machines that have vanished.
 fn prepare(stream: &TcpStream) -> io::Result<()> {
     use rustix::net::sockopt;
+
     stream.set_nodelay(true)?;
     sockopt::set_socket_keepalive(stream, true)?;
     sockopt::set_tcp_keepidle(stream, KEEPALIVE_INTERVAL)?;

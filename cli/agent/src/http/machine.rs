@@ -14,6 +14,7 @@ pub(super) fn metrics(data: &Path, tls: Option<&Tls>) -> String {
         text += &gauge("pm_disk_free_bytes", "Free space on the disk of the data directory", bytes(disk.f_bavail));
         text += &gauge("pm_disk_size_bytes", "Size of the disk of the data directory", bytes(disk.f_blocks));
     }
+
     if let Some(tls) = tls {
         text += &gauge(
             "pm_certificate_end_timestamp_seconds",
@@ -54,11 +55,10 @@ mod tests {
     fn node_without_certificates_still_reports_disk_metrics() {
         let text = metrics(Path::new("/"), None);
 
-        let of = |name: &str| -> u64 {
-            let line = text.lines().find_map(|line| line.strip_prefix(name));
-            line.unwrap().trim().parse().unwrap()
+        let value_of = |name: &str| -> u64 {
+            text.lines().find_map(|line| line.strip_prefix(name)).unwrap().trim().parse().unwrap()
         };
-        assert!(of("pm_disk_free_bytes ") <= of("pm_disk_size_bytes "), "{text}");
+        assert!(value_of("pm_disk_free_bytes ") <= value_of("pm_disk_size_bytes "), "{text}");
         assert!(!text.contains("certificate"), "{text}");
         assert_eq!(metrics(Path::new("/nowhere/at/all"), None), "");
     }

@@ -26,7 +26,7 @@ pub(super) enum MetricsAccess {
     Named,
     /// Only totals.
     Totals,
-    /// Only totals, because its token was refused. To Prometheus, an error would look like a dead machine.
+    /// Only totals, because the scrape's token was refused. To Prometheus, an error would look like a dead machine.
     TokenRefused,
 }
 
@@ -58,10 +58,11 @@ impl Readers {
         let Some(token) = bearer(headers) else {
             return MetricsAccess::Totals;
         };
+
         let digest = Digest::of(token.as_bytes());
-        let answer = timeout(TIMEOUT, self.verify_token(token)).await;
+        let verdict = timeout(TIMEOUT, self.verify_token(token)).await;
         let mut last_accepted = self.last_accepted.lock();
-        match answer {
+        match verdict {
             Ok(Ok(())) => {
                 *last_accepted = Some(digest);
                 return MetricsAccess::Named;
@@ -75,6 +76,7 @@ impl Readers {
             }
             Err(_) => tracing::debug!("could not check a token: no pacemaker responded in time"),
         }
+
         if last_accepted.as_ref() == Some(&digest) { MetricsAccess::Named } else { MetricsAccess::Totals }
     }
 
@@ -136,6 +138,7 @@ mod tests {
         assert_eq!(access_for("Bearer wrong").await, MetricsAccess::TokenRefused);
         // Scrapers may send credentials that are not a token.
         assert_eq!(access_for("Basic cmlnaHQ6").await, MetricsAccess::Totals);
+
         pacemaker.shutdown().await;
 
         assert_eq!(access_for("Bearer right").await, MetricsAccess::Named);

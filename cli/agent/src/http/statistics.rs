@@ -31,8 +31,7 @@ pub(super) fn routes(statistics: Statistics) -> Router {
 async fn handle_query(State(route): State<Arc<StatisticsRoute>>, Query(query): Query<Question>) -> Response {
     let _permit = route.permits.acquire().await;
     let statistics = route.statistics.clone();
-    let reading = move || statistics.answer(&query, now()).to_bytes();
-    match host::spawn_blocking(reading).await {
+    match host::spawn_blocking(move || statistics.answer(&query, now()).to_bytes()).await {
         Ok(bytes) => {
             let headers = [(header::CONTENT_TYPE, "application/octet-stream")];
             (headers, bytes).into_response()

@@ -19,13 +19,13 @@ async fn scrape(port: &Port) -> String {
 async fn a_request_waits_for_the_role_that_answers_it() {
     let port = Port::expecting(&["heart", "router"]);
     let metrics: Metrics = Arc::new(|_| "a 1\n".to_owned());
-    let one = Router::new().route("/one", get(|| async { "one" }));
+    let heart_routes = Router::new().route("/one", get(|| async { "one" }));
     assert_eq!(port.health().status(), 503);
 
     let early = port.clone();
     let waiting = tokio::spawn(async move { send(&early, "/one").await.status() });
     port.add("router", Router::new(), metrics.clone());
-    port.add("heart", one, metrics);
+    port.add("heart", heart_routes, metrics);
 
     assert_eq!(waiting.await.unwrap(), 200);
     assert_eq!(send(&port, "/two").await.status(), 404);
@@ -71,6 +71,7 @@ async fn endless_request_does_not_block_shutdown() {
     };
     let routes = Router::new().route("/log", get(endless));
     port.add("heart", routes, Arc::new(|_| String::new()));
+
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let shutdown = CancellationToken::new();
@@ -82,14 +83,14 @@ async fn endless_request_does_not_block_shutdown() {
         gate: Gate::new(Vec::new()),
     };
     let serving = tokio::spawn(port.serve(listener, machine, shutdown.clone()));
+
     let mut stream = tokio::net::TcpStream::connect(address).await.unwrap();
     tokio::io::AsyncWriteExt::write_all(&mut stream, b"GET /log HTTP/1.1\r\nHost: a\r\n\r\n").await.unwrap();
     arrivals.recv().await.unwrap();
 
     shutdown.cancel();
 
-    let ended = timeout(listener::SHUTDOWN_TIMEOUT * 5, serving).await;
-    ended.unwrap().unwrap().unwrap();
+    timeout(listener::SHUTDOWN_TIMEOUT * 5, serving).await.unwrap().unwrap().unwrap();
 }
 
 #[tokio::test(start_paused = true)]

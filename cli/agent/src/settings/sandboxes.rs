@@ -22,7 +22,8 @@ impl FromStr for UserRange {
         /// Lower IDs belong to the machine's users and services.
         const MIN: u32 = 1000;
         let users = text.split_once('-').and_then(|(first, last)| {
-            let (first, last) = (first.trim().parse().ok()?, last.trim().parse().ok()?);
+            let first = first.trim().parse().ok()?;
+            let last = last.trim().parse().ok()?;
             (first >= MIN && first < last && last < u32::MAX).then_some(first..=last)
         });
         users.map(Self).ok_or_else(|| {
@@ -48,24 +49,26 @@ impl FromStr for DefaultLimit {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let none = Limits::default();
-        let limits = text.split_once('=').and_then(|(name, value)| {
-            let value = value.trim();
-            let memory = || quantity::memory_bytes(value).filter(|_| quantity::is_memory(value));
-            Some(match name.trim() {
-                "memory" => Limits { memory: Some(memory()?), ..none },
-                "disk" => Limits { disk: Some(memory()?), ..none },
-                "cpu" if quantity::is_cpu(value) => Limits { cpu_milli: quantity::cpu_milli(value), ..none },
-                "pids" => {
-                    Limits { pids: Some(value.parse().ok().filter(|count| (1..=PIDS_MAX).contains(count))?), ..none }
-                }
-                _ => return None,
-            })
-        });
-        limits.map(|limits| Self(limits, text.to_owned())).ok_or_else(|| {
+        parse_limit(text).map(|limits| Self(limits, text.to_owned())).ok_or_else(|| {
             format!("`{text}` is not a limit, such as memory=512M (from 1M to 16T), cpu=1.5, pids=256 or disk=2G")
         })
     }
+}
+
+/// The limits that have only the limit in `text`; none if the text is invalid.
+fn parse_limit(text: &str) -> Option<Limits> {
+    let (name, value) = text.split_once('=')?;
+    let value = value.trim();
+
+    let mut limits = Limits::default();
+    match name.trim() {
+        "memory" if quantity::is_memory(value) => limits.memory = Some(quantity::memory_bytes(value)?),
+        "disk" if quantity::is_memory(value) => limits.disk = Some(quantity::memory_bytes(value)?),
+        "cpu" if quantity::is_cpu(value) => limits.cpu_milli = quantity::cpu_milli(value),
+        "pids" => limits.pids = Some(value.parse().ok().filter(|count| (1..=PIDS_MAX).contains(count))?),
+        _ => return None,
+    }
+    Some(limits)
 }
 
 common::try_from_string!(DefaultLimit);

@@ -18,32 +18,34 @@ impl Statistics {
         // Rounded, because the request took some milliseconds to arrive.
         let clock_skew = i64::try_from((clock_skew + 500).div_euclid(1000)).unwrap_or(0);
         let window = query.window().shifted(clock_skew);
-        let (first, seconds, minute) = self.with_recent(|kept| {
-            let since = kept.seconds.since().unwrap_or(u64::MAX);
-            let first = (0..window.count).find(|step| window.step_start(*step) >= since);
-            let first = first.map_or_else(|| window.until(), |step| window.step_start(step));
-            let first = match window.step < MINUTE {
-                true => window.from,
-                false => first,
+
+        let (seconds_from, seconds, current_minute) = self.with_recent(|recent| {
+            let seconds_from = if window.step < MINUTE {
+                window.from
+            } else {
+                let since = recent.seconds.since().unwrap_or(u64::MAX);
+                (0..window.count)
+                    .map(|step| window.step_start(step))
+                    .find(|start| *start >= since)
+                    .unwrap_or_else(|| window.until())
             };
-            let seconds = kept.seconds.between(first, window.until());
-            (first, seconds, kept.minute.clone())
+            (seconds_from, recent.seconds.between(seconds_from, window.until()), recent.minute.clone())
         });
 
         let mut steps = Steps { query, window, steps: BTreeMap::new() };
-        if window.from < first {
+        if window.from < seconds_from {
             let minutes = Minutes::new(&self.data.join(DIRECTORY));
-            minutes.read(window.from, first, |start, minute| steps.add(start, minute));
-            let (start, minute) = minute;
-            if (window.from..first).contains(&start) {
+            minutes.read(window.from, seconds_from, |start, minute| steps.add(start, minute));
+            if (window.from..seconds_from).contains(&current_minute.start) {
                 let mut bytes = Vec::new();
-                minute.write(&mut bytes);
-                steps.add(start, &bytes);
+                current_minute.counts.write(&mut bytes);
+                steps.add(current_minute.start, &bytes);
             }
         }
         for (second, bytes) in seconds {
             steps.add(second, &bytes);
         }
+
         Record { steps: steps.steps, ..machine::sizes(&self.data) }
     }
 }

@@ -14,7 +14,7 @@ const TICK_MS: u64 = 10;
 pub(super) struct Machine {
     data: PathBuf,
     /// The used processor time at the last measurement.
-    before: Option<u64>,
+    previous_busy_ms: Option<u64>,
 }
 
 /// The processors according to `/proc/stat`.
@@ -27,17 +27,17 @@ struct Processors {
 
 impl Machine {
     pub(super) fn new(data: &Path) -> Self {
-        Self { data: data.to_owned(), before: None }
+        Self { data: data.to_owned(), previous_busy_ms: None }
     }
 
     /// The use in the time that has `elapsed`; `None` for the first call.
     pub(super) fn sample(&mut self, elapsed: Span) -> Option<Used> {
         let busy_ms = processors().busy_ms;
-        let before = self.before.replace(busy_ms)?;
+        let previous_busy_ms = self.previous_busy_ms.replace(busy_ms)?;
         let load = heart::machine_load(&self.data);
         Some(Used {
-            known: elapsed,
-            cpu_ms: busy_ms.saturating_sub(before),
+            measured_time: elapsed,
+            cpu_ms: busy_ms.saturating_sub(previous_busy_ms),
             memory: load.memory_total.saturating_sub(load.memory_available),
             disk_free: load.disk_available,
         })
@@ -56,6 +56,7 @@ pub(super) fn sizes(data: &Path) -> Record {
 }
 
 fn processors() -> Processors {
+    // Without the file, there are no processors to report.
     Processors::read(&fs::read_to_string("/proc/stat").unwrap_or_default())
 }
 
@@ -63,11 +64,19 @@ impl Processors {
     /// The first line contains totals: `cpu user nice system idle iowait irq softirq steal guest guest_nice`. The time
     /// of guests is already part of the user time.
     fn read(stat: &str) -> Self {
+        // The positions of `idle` and `iowait`.
+        let is_idle = |index: usize| index == 3 || index == 4;
         let mut lines = stat.lines().take_while(|line| line.starts_with("cpu"));
-        let sums = lines.next().unwrap_or_default().split_ascii_whitespace();
-        let times = sums.skip(1).take(7).map(|time| time.parse::<u64>());
-        let busy = times.enumerate().filter(|(index, _)| ![3, 4].contains(index));
-        let ticks: u64 = busy.filter_map(|(_, time)| time.ok()).sum();
+        let totals = lines.next().unwrap_or_default();
+        let ticks: u64 = totals
+            .split_ascii_whitespace()
+            .skip(1)
+            .take(7)
+            .enumerate()
+            .filter(|(index, _)| !is_idle(*index))
+            .filter_map(|(_, time)| time.parse::<u64>().ok())
+            .sum();
+
         Self { busy_ms: ticks.saturating_mul(TICK_MS), count: u64::try_from(lines.count()).unwrap_or(0) }
     }
 }

@@ -4,8 +4,8 @@
 //! file     mark, format, record…
 //! record   length, checksum, when the minute began, moment
 //! ```
-//! Nothing is synced, so a power cut may lose about the last half minute. Readers skip a record that it has damaged,
-//! and the next write replaces it.
+//! Nothing is synced, so a power cut may lose about the last half minute. Readers skip a record that a power cut has
+//! damaged, and the next write replaces that record.
 
 use std::fs;
 use std::io::{self, Seek as _, SeekFrom, Write as _};
@@ -31,11 +31,18 @@ pub(super) const MAX_BYTES: u64 = 512 << 20;
 pub(super) struct Minutes {
     directory: PathBuf,
     max_bytes: u64,
-    /// The day of the last write, and the end of its last complete record.
-    end: Option<(u64, u64)>,
-    /// Consecutive minutes that were written to this day.
-    count: u64,
-    settled: u64,
+    last_write: Option<LastWrite>,
+    /// Consecutive minutes that were written to the day of the last write.
+    consecutive_minutes: u64,
+    /// The number of consecutive minutes after which old days are deleted.
+    cleanup_after_minutes: u64,
+}
+
+/// The day of the last write, and the end of its last complete record.
+#[derive(Clone, Copy, Debug)]
+struct LastWrite {
+    day: u64,
+    end: u64,
 }
 
 impl Minutes {
@@ -44,9 +51,9 @@ impl Minutes {
         Self {
             directory: directory.to_owned(),
             max_bytes: MAX_BYTES,
-            end: None,
-            count: 0,
-            settled: CLEANUP_AFTER_MINUTES,
+            last_write: None,
+            consecutive_minutes: 0,
+            cleanup_after_minutes: CLEANUP_AFTER_MINUTES,
         }
     }
 
@@ -68,16 +75,17 @@ impl Minutes {
         fs::create_dir_all(&self.directory)?;
         // The file may have been deleted.
         let length = fs::metadata(&path).map_or(0, |file| file.len());
-        let end = match self.end {
-            Some((written, end)) if written == day && end <= length => {
-                self.count += 1;
-                end
+        let end = match self.last_write {
+            Some(last) if last.day == day && last.end <= length => {
+                self.consecutive_minutes += 1;
+                last.end
             }
             Some(_) | None => {
-                self.count = 1;
+                self.consecutive_minutes = 1;
                 valid_length(&fs::read(&path).or_else(empty_if_missing)?)
             }
         };
+
         let mut file = host::write_in_place().open(&path)?;
         // Remove a damaged record first.
         file.set_len(end)?;
@@ -85,13 +93,14 @@ impl Minutes {
         if end == 0 {
             record.splice(0..0, MAGIC);
         }
-        self.end = None;
+        self.last_write = None;
         file.write_all(&record)?;
-        self.end = Some((day, file.stream_position()?));
+        self.last_write = Some(LastWrite { day, end: file.stream_position()? });
+
         self.clean_up(day)
     }
 
-    /// Deletes days that are too old, and the oldest ones while the total size is above the limit.
+    /// Deletes days that are too old, and the oldest days while the total size is above the limit.
     fn clean_up(&self, today: u64) -> io::Result<()> {
         let mut days = Vec::new();
         for entry in fs::read_dir(&self.directory)? {
@@ -102,9 +111,10 @@ impl Minutes {
             }
         }
         days.sort_unstable();
+
         let mut bytes: u64 = days.iter().map(|(_, length)| length).sum();
         for (day, length) in days {
-            let is_old = day + RETENTION_DAYS < today && self.count >= self.settled;
+            let is_old = day + RETENTION_DAYS < today && self.consecutive_minutes >= self.cleanup_after_minutes;
             if !is_old && bytes <= self.max_bytes {
                 break;
             }
@@ -114,7 +124,7 @@ impl Minutes {
         Ok(())
     }
 
-    /// Passes each minute that started between these times to `visit`, in its encoded form; skips damaged ones.
+    /// Passes each minute that started between these times to `visit`, in its encoded form; skips damaged records.
     pub(super) fn read(&self, from: u64, until: u64, mut visit: impl FnMut(u64, &[u8])) {
         let days = from / DAY..until.div_ceil(DAY);
         for path in days.map(|day| self.path(day)) {
@@ -159,7 +169,7 @@ fn valid_length(file: &[u8]) -> u64 {
 
 /// The complete records of a file, each with its end.
 fn records(file: &[u8]) -> impl Iterator<Item = (usize, &[u8])> {
-    let mut at = MAGIC.len();
+    let mut end = MAGIC.len();
     let mut rest = file.strip_prefix(&MAGIC).unwrap_or_default();
     std::iter::from_fn(move || {
         loop {
@@ -167,11 +177,15 @@ fn records(file: &[u8]) -> impl Iterator<Item = (usize, &[u8])> {
             let [a, b, c, d, checksum @ ..] = *head;
             let length = usize::try_from(u32::from_le_bytes([a, b, c, d])).ok()?;
             // After a power cut, the file may end in zeros, which would look like empty records.
-            let (content, next) = tail.split_at_checked(length).filter(|_| length > 0)?;
-            at += HEADER_BYTES + length;
+            if length == 0 {
+                return None;
+            }
+
+            let (content, next) = tail.split_at_checked(length)?;
+            end += HEADER_BYTES + length;
             rest = next;
             if crc32c::crc32c(content) == u32::from_le_bytes(checksum) {
-                return Some((at, content));
+                return Some((end, content));
             }
         }
     })
@@ -200,9 +214,9 @@ mod tests {
     }
 
     fn start_times(minutes: &Minutes) -> Vec<u64> {
-        let mut found = Vec::new();
-        minutes.read(0, TODAY + DAY, |start, _| found.push(start));
-        found
+        let mut starts = Vec::new();
+        minutes.read(0, TODAY + DAY, |start, _| starts.push(start));
+        starts
     }
 
     #[test]
@@ -287,7 +301,7 @@ mod tests {
     fn oldest_days_are_deleted_at_the_age_or_size_limit() {
         let temp_dir = tempfile::tempdir().unwrap();
         let mut minutes = Minutes::new(temp_dir.path());
-        minutes.settled = 1;
+        minutes.cleanup_after_minutes = 1;
         for day in [33, 32, 31, 2, 1] {
             minutes.add(TODAY - day * DAY, &minute(1)).unwrap();
         }
@@ -295,8 +309,8 @@ mod tests {
         let expected = [31, 2, 1, 0].map(|day| TODAY - day * DAY);
         assert_eq!(start_times(&minutes), expected);
 
-        let one = fs::metadata(minutes.path(20_000)).unwrap().len();
-        minutes.max_bytes = one * 5 / 2;
+        let file_bytes = fs::metadata(minutes.path(20_000)).unwrap().len();
+        minutes.max_bytes = file_bytes * 5 / 2;
         minutes.add(TODAY + 60, &minute(1)).unwrap();
 
         assert_eq!(start_times(&minutes), [TODAY, TODAY + 60]);

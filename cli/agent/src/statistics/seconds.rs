@@ -10,10 +10,10 @@ const RETAINED_SECONDS: u64 = 3600;
 /// The limit on their total size in bytes: with 1,000 busy instances behind a router, it is enough for half an hour.
 const MAX_BYTES: usize = 64 << 20;
 
-/// Ordered by time. Encoded seconds need a tenth of the memory.
+/// The recent seconds, ordered by time. Encoded seconds need a tenth of the memory.
 #[derive(Debug, Default)]
 pub(super) struct Seconds {
-    all: VecDeque<Second>,
+    entries: VecDeque<Second>,
     bytes: usize,
     /// The first second since which none is missing.
     since: Option<u64>,
@@ -23,24 +23,26 @@ pub(super) struct Seconds {
 pub(super) type Second = (u64, Arc<[u8]>);
 
 impl Seconds {
-    /// Adds a second, and drops the oldest ones if there is no room.
+    /// Adds a second, and drops the oldest seconds if there is no room.
     pub(super) fn add(&mut self, second: u64, moment: &Moment) {
         // If the clock was set back, drop the seconds that are now in the future.
-        while let Some((_, bytes)) = self.all.pop_back_if(|(newest, _)| *newest > second) {
+        while let Some((_, bytes)) = self.entries.pop_back_if(|(newest, _)| *newest > second) {
             self.bytes -= bytes.len();
         }
+
         let mut bytes = Vec::new();
         moment.write(&mut bytes);
         self.bytes += bytes.len();
-        self.all.push_back((second, bytes.into()));
+        self.entries.push_back((second, bytes.into()));
+
         let since = self.since.get_or_insert(second);
         *since = (*since).min(second);
-        while let Some((oldest, bytes)) = self.all.front()
+        while let Some((oldest, bytes)) = self.entries.front()
             && (oldest.saturating_add(RETAINED_SECONDS) <= second || self.bytes > MAX_BYTES)
         {
             self.bytes -= bytes.len();
             *since = (*since).max(oldest.saturating_add(1));
-            self.all.pop_front();
+            self.entries.pop_front();
         }
     }
 
@@ -51,9 +53,7 @@ impl Seconds {
 
     /// The seconds between two times. They are filtered one by one, because the clock may have been set.
     pub(super) fn between(&self, from: u64, until: u64) -> Vec<Second> {
-        let all = self.all.iter();
-        let in_range = all.filter(|(second, _)| (from..until).contains(second));
-        in_range.cloned().collect()
+        self.entries.iter().filter(|(second, _)| (from..until).contains(second)).cloned().collect()
     }
 }
 

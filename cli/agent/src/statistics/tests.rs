@@ -47,19 +47,22 @@ fn run_query(collector: &StatisticsCollector, last: u64, step: u64, now: u64) ->
 
 /// The requests and memory of each step.
 fn amounts(record: &Record) -> Vec<(u64, u64)> {
-    let samples = record.steps.values();
-    let amounts = samples.flat_map(|sample| sample.amounts.values());
-    amounts.map(|amount| (amount.latency.requests(), amount.memory)).collect()
+    record
+        .steps
+        .values()
+        .flat_map(|sample| sample.amounts.values())
+        .map(|amount| (amount.latency.requests(), amount.memory))
+        .collect()
 }
 
 #[test]
 fn recent_steps_are_computed_from_per_second_samples() {
     let dir = tempfile::tempdir().unwrap();
-    let mut keeper = collector(dir.path());
-    run(&mut keeper, START, 200);
+    let mut collector = collector(dir.path());
+    run(&mut collector, START, 200);
 
-    let seconds = run_query(&keeper, 4, 1, START + 201);
-    let minutes = run_query(&keeper, 180, 60, START + 201);
+    let seconds = run_query(&collector, 4, 1, START + 201);
+    let minutes = run_query(&collector, 180, 60, START + 201);
 
     assert_eq!(amounts(&seconds), [(2, 2 << 20); 4]);
     assert_eq!(amounts(&minutes), [(120, 2 << 20); 3]);
@@ -77,9 +80,9 @@ fn per_minute_totals_survive_a_restart() {
     let mut after = collector(dir.path());
     run(&mut after, START + 155, 5);
 
-    // 30 seconds, a complete minute, and one in two parts.
-    let all = run_query(&after, 300, 300, START + 161);
-    assert_eq!(amounts(&all), [(2 * 155, 2 << 20)]);
+    // 30 seconds, a complete minute, and a minute in two parts.
+    let total = run_query(&after, 300, 300, START + 161);
+    assert_eq!(amounts(&total), [(2 * 155, 2 << 20)]);
     // The seconds before the restart are lost.
     assert_eq!(amounts(&run_query(&after, 30, 10, START + 161)), [(10, 2 << 20)]);
 }
@@ -87,8 +90,8 @@ fn per_minute_totals_survive_a_restart() {
 #[test]
 fn queries_are_corrected_for_clock_skew() {
     let dir = tempfile::tempdir().unwrap();
-    let mut keeper = collector(dir.path());
-    run(&mut keeper, START, 10);
+    let mut collector = collector(dir.path());
+    run(&mut collector, START, 10);
     let now = Timestamp((START + 11) * 1000);
     let request = Question {
         from: START - 3600,
@@ -99,7 +102,7 @@ fn queries_are_corrected_for_clock_skew() {
         now: Timestamp(now.0 - 3_600_000),
     };
 
-    let record = keeper.statistics.answer(&request, now);
+    let record = collector.statistics.answer(&request, now);
 
     assert_eq!(record.steps.len(), 1);
     assert!(record.steps[&0].amounts.is_empty());
@@ -109,11 +112,11 @@ fn queries_are_corrected_for_clock_skew() {
 #[test]
 fn statistics_keep_working_when_disk_writes_fail() {
     let dir = tempfile::tempdir().unwrap();
-    let mut keeper = collector(dir.path());
+    let mut collector = collector(dir.path());
     std::fs::write(dir.path().join(DIRECTORY), "in the way").unwrap();
 
-    run(&mut keeper, START, 100);
+    run(&mut collector, START, 100);
 
-    assert!(keeper.is_failing);
-    assert_eq!(amounts(&run_query(&keeper, 4, 1, START + 101)).len(), 4);
+    assert!(collector.is_failing);
+    assert_eq!(amounts(&run_query(&collector, 4, 1, START + 101)).len(), 4);
 }

@@ -60,7 +60,7 @@ const SECTIONS: [(&str, &str); 5] = [
     ("Machines", "dev up cluster node agent"),
 ];
 
-/// Verbs that the help shows below another one. They also work without it, as they were released.
+/// Verbs that the help shows below a group. They also work without the group's name, as they were released.
 pub const GROUPS: [(&str, &str); 7] = [
     ("app", "new validate exec publish export apply log-drain delete undelete"),
     ("service", "offer"),
@@ -79,18 +79,19 @@ pub(super) fn arrange(flat: Command) -> Command {
     let mut root = explain_application(flat).subcommand(app.subcommand_required(true).arg_required_else_help(true));
     for (group, members) in GROUPS {
         for name in members.split(' ') {
-            let member = root.find_subcommand(name).cloned();
-            let member = member.map(|verb| verb.display_order(100));
+            let member = root.find_subcommand(name).cloned().map(|verb| verb.display_order(100));
             root = root.mut_subcommand(name, |verb| verb.hide(true));
             root = root.mut_subcommand(group, |group| group.subcommands(member));
         }
     }
+
     for (name, examples) in EVERYDAY {
         root = root.mut_subcommand(name, |verb| {
             let details = verb.get_after_long_help().cloned().unwrap_or_default();
             verb.after_help(format!("Examples:{examples}")).after_long_help(format!("Examples:{examples}\n\n{details}"))
         });
     }
+
     let verbs = list(&root);
     root.help_template(format!(
         "{{about}}\n\n{{usage-heading}} {{usage}}\n{verbs}\nGlobal options:\n{{options}}{{after-help}}"
@@ -109,8 +110,7 @@ fn list(root: &Command) -> String {
     for (heading, names) in sections() {
         text.extend(["\n", heading, ":\n"]);
         for name in names {
-            let about = root.find_subcommand(name).and_then(Command::get_about);
-            let about = about.cloned().unwrap_or_default();
+            let about = root.find_subcommand(name).and_then(Command::get_about).cloned().unwrap_or_default();
             writeln!(text, "  {name:<11} {about}").expect("writing to a String cannot fail");
         }
     }
@@ -135,5 +135,5 @@ fn explain_application(command: Command) -> Command {
 
 /// True if the help shows this verb below that group.
 pub(super) fn is_grouped(group: &str, verb: &str) -> bool {
-    GROUPS.iter().any(|(name, members)| *name == group && members.split(' ').any(|one| one == verb))
+    GROUPS.iter().any(|(name, members)| *name == group && members.split(' ').any(|member| member == verb))
 }

@@ -1,12 +1,12 @@
 //! Completes a command line with the application of the project in the current directory.
 //!
-//! Only a line that cannot be parsed is completed, so this never changes the meaning of a valid one.
+//! Only a line that cannot be parsed is completed, so this never changes the meaning of a valid line.
 
 use std::ffi::OsString;
 
 use clap::Command;
 use clap::error::ErrorKind;
-use common::text::typed;
+use common::text::shell_word;
 
 use super::{Arguments, help, other_platforms, wait};
 use crate::connection::Connection;
@@ -22,7 +22,7 @@ pub(crate) struct IncompleteLine {
     gap: usize,
     /// The index of the first positional argument.
     first: Option<usize>,
-    /// The index of the last one.
+    /// The index of the last positional argument.
     last: Option<usize>,
 }
 
@@ -33,26 +33,32 @@ impl IncompleteLine {
         let literal = words.iter().map(ToString::to_string).collect();
         let mut root = Arguments::definition();
         root.build();
-        let lines = std::iter::once(literal).chain(other_platforms::interpretations(&words));
-        lines
+
+        std::iter::once(literal)
+            .chain(other_platforms::interpretations(&words))
             .filter_map(|words| Self::find_gap(&root, words))
             .filter(|line| line.with("any").is_some())
             .min_by_key(|line| !line.is_safe())
     }
 
     fn find_gap(mut verb: &Command, words: Vec<String>) -> Option<Self> {
-        let (mut gap, mut first, mut last) = (0, None, None);
+        let mut gap = 0;
+        let mut first = None;
+        let mut last = None;
+
         let mut rest = words.iter().enumerate().skip(1);
         while let Some((index, word)) = rest.next().filter(|(_, word)| *word != "--") {
             if takes_value(verb, word) {
                 rest.next();
-            } else if let Some(inner) = verb.find_subcommand(word) {
-                (verb, gap) = (inner, index + 1);
+            } else if let Some(subcommand) = verb.find_subcommand(word) {
+                verb = subcommand;
+                gap = index + 1;
             } else if !word.starts_with('-') {
                 first.get_or_insert(index);
                 last = Some(index);
             }
         }
+
         help::is_application(verb.get_positionals().next()?).then_some(Self { words, gap, first, last })
     }
 
@@ -62,6 +68,7 @@ impl IncompleteLine {
         words
     }
 
+    /// Parses the line with this application inserted; none if it is not valid.
     pub(super) fn with(&self, application: &str) -> Option<Arguments> {
         Arguments::read(self.words_with(application).into_iter().map(OsString::from)).ok()
     }
@@ -71,20 +78,23 @@ impl IncompleteLine {
         if !self.is_safe() {
             return Ok(None);
         }
-        Ok(self.application()?.and_then(|name| {
-            let arguments = self.with(&name)?;
-            let progress = Progress::new(Output::new(arguments.global.format));
-            progress.line(&format!("using `{name}`, the application of this project"));
-            Some(arguments)
-        }))
+        let Some(name) = self.application()? else { return Ok(None) };
+        let Some(arguments) = self.with(&name) else { return Ok(None) };
+
+        let progress = Progress::new(Output::new(arguments.global.format));
+        progress.line(&format!("using `{name}`, the application of this project"));
+        Ok(Some(arguments))
     }
 
     /// False if the line may be meant for another application, or would destroy data without naming it.
     pub(super) fn is_safe(&self) -> bool {
-        let own = self.words.split(|word| word == "--").next();
-        let has = |flag: &str| own.is_some_and(|own| own.iter().any(|word| word == flag));
+        let own_words = self.words.split(|word| word == "--").next().unwrap_or_default();
+        let has = |flag: &str| own_words.iter().any(|word| word == flag);
         let is_silent = self.with("any").is_some_and(|line| line.global.format == Format::Json);
-        !(has("-a") || has("-w") || is_silent && has("--yes"))
+
+        let may_mean_other_application = has("-a") || has("-w");
+        let is_confirmed_silently = is_silent && has("--yes");
+        !may_mean_other_application && !is_confirmed_silently
     }
 
     /// The error if the line could not be completed. The parser takes `A=1` for a misspelled name.
@@ -92,6 +102,7 @@ impl IncompleteLine {
         if self.first.is_some_and(|first| !self.words[first].contains('=')) {
             return error;
         }
+
         let verb = self.words[1..self.gap].join(" ");
         let message = format!(
             "the application is missing: write `pm {verb} <APPLICATION>`, or run this in the directory of its project\n"
@@ -104,37 +115,41 @@ impl IncompleteLine {
         let name = self.application().ok()??;
         let words = self.words_with(&name);
         // The remaining arguments may contain secrets.
-        let (shown, rest) = words[1..].split_at(self.first? + 1);
-        let shown: Vec<String> = shown.iter().map(|word| typed(word)).collect();
-        let (shown, rest) = (shown.join(" "), if rest.is_empty() { "" } else { " …" });
-        Some(format!("to use this project's application, name it first: `pm {shown}{rest}`"))
+        let (first_words, rest) = words[1..].split_at(self.first? + 1);
+        let command = first_words.iter().map(|word| shell_word(word)).collect::<Vec<String>>().join(" ");
+        let ellipsis = if rest.is_empty() { "" } else { " …" };
+        Some(format!("to use this project's application, name it first: `pm {command}{ellipsis}`"))
     }
 
     fn application(&self) -> CommandResult<Option<String>> {
-        let (Some(arguments), Ok(directory)) = (self.with("any"), std::env::current_dir()) else {
-            return Ok(None);
-        };
-        let listed = wait(async {
+        let Some(arguments) = self.with("any") else { return Ok(None) };
+        let Ok(directory) = std::env::current_dir() else { return Ok(None) };
+
+        let applications = wait(async {
             let connection = Connection::to_workspace(&arguments.global).await?;
-            let all = connection.client.applications(Some(&connection.workspace), None);
-            all.await.map_err(connection.failed("list the applications"))
+            connection
+                .client
+                .applications(Some(&connection.workspace), None)
+                .await
+                .map_err(connection.failed("list the applications"))
         });
-        let Some(name) = current::application(&directory, listed.as_deref().unwrap_or_default())? else {
+        // An error in listing the applications is returned below, and only matters inside a project.
+        let Some(name) = current::application(&directory, applications.as_deref().unwrap_or_default())? else {
             return Ok(None);
         };
+
         // In `pm env unset blog`, the variable is missing, not the application.
-        // In `pm env set A=1 blog`, it comes last.
+        // In `pm env set A=1 blog`, the application comes last.
         let candidate = self.first.filter(|first| !self.words[*first].contains('=')).or(self.last);
         let is_named = |name: &str| candidate.is_some_and(|index| self.words[index].eq_ignore_ascii_case(name));
-        let has_application = listed?.iter().any(|view| is_named(&view.name)) || is_named(&name);
+        let has_application = applications?.iter().any(|view| is_named(&view.name)) || is_named(&name);
         Ok((!has_application).then_some(name))
     }
 }
 
 /// True if `word` is a flag of this verb whose value is the next word.
 fn takes_value(verb: &Command, word: &str) -> bool {
-    let flags = verb.get_arguments();
-    flags.filter(|flag| flag.get_action().takes_values()).any(|flag| {
+    verb.get_arguments().filter(|flag| flag.get_action().takes_values()).any(|flag| {
         flag.get_long().is_some_and(|long| word == format!("--{long}"))
             || flag.get_short().is_some_and(|short| word == format!("-{short}"))
     })

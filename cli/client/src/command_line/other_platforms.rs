@@ -1,6 +1,6 @@
 //! Understands commands as users of other platforms type them.
 //!
-//! Only a command line that `pm` cannot parse gets here, so none of this can change the meaning of a valid one.
+//! Only a command line that `pm` cannot parse gets here, so none of this can change the meaning of a valid line.
 
 use clap::error::{ContextKind, ContextValue};
 
@@ -41,27 +41,31 @@ const ADVICE: [(&str, &str); 4] = [
 /// The verbs of `pm env`, which some platforms put after the application.
 const ENV_VERBS: [&str; 7] = ["list", "get", "set", "unset", "import", "export", "pull"];
 
-/// Flags that may be meant for `pm` even after a remote command. Passing them on would run it somewhere else.
+/// Flags that may be meant for `pm` even after a remote command. Passing them on would run the command somewhere else.
 const TARGETS: [&str; 5] = ["--workspace", "--url", "--app", "--type", "--detach"];
 
 /// The command lines that `words` may stand for, the most likely first. The first word is the program.
 pub(crate) fn interpretations(words: &[&str]) -> Vec<Vec<String>> {
     let owned = |words: Vec<&str>| words.into_iter().map(str::to_owned).collect();
-    let [program, typed @ ..] = words else {
+    let [program, arguments @ ..] = words else {
         return Vec::new();
     };
+
     // The words of a remote command stay as they are.
-    if matches!(typed, ["run" | "exec", ..]) && !typed.contains(&"--") {
+    if matches!(arguments, ["run" | "exec", ..]) && !arguments.contains(&"--") {
         let starts = (3..words.len()).filter(|start| {
             !words[*start].starts_with('-')
                 && !words[*start..].iter().any(|word| TARGETS.iter().any(|flag| word.starts_with(flag)))
         });
         return starts.map(|start| owned([&words[..start], &["--"], &words[start..]].concat())).collect();
     }
-    let (typed, remote) = typed.split_at(typed.iter().position(|word| *word == "--").unwrap_or(typed.len()));
-    let renamed = VERBS.iter().find_map(|(theirs, ours)| Some((*ours, after(typed, theirs)?)));
-    let verb: Vec<&str> = renamed.map(|(ours, _)| ours.split(' ').collect()).unwrap_or_default();
-    let mut line = [verb, translate_flags(renamed.map_or(typed, |(_, rest)| rest))].concat();
+
+    let (arguments, remote_command) =
+        arguments.split_at(arguments.iter().position(|word| *word == "--").unwrap_or(arguments.len()));
+    let mut line = match VERBS.iter().find_map(|(theirs, ours)| Some((*ours, after(arguments, theirs)?))) {
+        Some((ours, rest)) => ours.split(' ').chain(translate_flags(rest)).collect(),
+        None => translate_flags(arguments),
+    };
 
     // `env shop set A=1`
     if let ["env", application, verb, ..] = &mut line[..]
@@ -69,9 +73,12 @@ pub(crate) fn interpretations(words: &[&str]) -> Vec<Vec<String>> {
     {
         std::mem::swap(application, verb);
     }
-    let first = if ["env", "release", "domain", "maintenance"].contains(line.first().unwrap_or(&"")) { 2 } else { 1 };
-    let flag = line.iter().position(|word| ["-a", "--app"].contains(word));
-    let application = match flag.filter(|flag| flag + 1 < line.len()) {
+
+    // Moves the application directly behind the verb.
+    let has_subverb = ["env", "release", "domain", "maintenance"].contains(line.first().unwrap_or(&""));
+    let verb_length = if has_subverb { 2 } else { 1 };
+    let flag = line.iter().position(|word| ["-a", "--app"].contains(word)).filter(|flag| flag + 1 < line.len());
+    let application = match flag {
         Some(flag) => {
             line.remove(flag);
             Some(flag)
@@ -82,16 +89,20 @@ pub(crate) fn interpretations(words: &[&str]) -> Vec<Vec<String>> {
         }
         None => None,
     };
-    if let Some(words) = application.and_then(|index| line.get_mut(first..=index)).filter(|words| !words.is_empty()) {
+    if let Some(index) = application
+        && let Some(words) = line.get_mut(verb_length..=index)
+        && !words.is_empty()
+    {
         words.rotate_right(1);
     }
-    vec![owned([vec![*program], line, remote.to_vec()].concat())]
+
+    vec![owned([vec![*program], line, remote_command.to_vec()].concat())]
 }
 
 /// The replacement for a command that `pm` does not have.
 pub(crate) fn advice(words: &[&str]) -> Option<&'static str> {
-    let mut known = ADVICE.iter().filter(|(theirs, _)| after(words.get(1..).unwrap_or_default(), theirs).is_some());
-    known.next().map(|(_, advice)| *advice)
+    let arguments = words.get(1..).unwrap_or_default();
+    ADVICE.iter().find(|(theirs, _)| after(arguments, theirs).is_some()).map(|(_, advice)| *advice)
 }
 
 /// Replaces the tip to pass `--tail` as a value, which is never what the user wants.
@@ -110,16 +121,19 @@ fn after<'a>(words: &'a [&'a str], prefix: &str) -> Option<&'a [&'a str]> {
 }
 
 fn translate_flags<'a>(words: &[&'a str]) -> Vec<&'a str> {
-    let next = words.iter().skip(1).map(Some).chain([None]);
-    let ours = words.iter().zip(next).flat_map(|(word, next)| match *word {
-        "--json" => vec!["--format=json"],
-        "-o" | "--output" => vec!["--format"],
-        "-w" => vec!["--workspace"],
-        "--tail" if next.is_some_and(|next| next.parse::<u32>().is_ok()) => vec!["--lines"],
-        "--tail" => vec!["--follow"],
-        word => word.strip_prefix("--tail=").map_or_else(|| vec![word], |count| vec!["--lines", count]),
-    });
-    ours.collect()
+    let next_words = words.iter().skip(1).map(Some).chain([None]);
+    words
+        .iter()
+        .zip(next_words)
+        .flat_map(|(word, next)| match *word {
+            "--json" => vec!["--format=json"],
+            "-o" | "--output" => vec!["--format"],
+            "-w" => vec!["--workspace"],
+            "--tail" if next.is_some_and(|next| next.parse::<u32>().is_ok()) => vec!["--lines"],
+            "--tail" => vec!["--follow"],
+            word => word.strip_prefix("--tail=").map_or_else(|| vec![word], |count| vec!["--lines", count]),
+        })
+        .collect()
 }
 
 #[cfg(test)]
@@ -127,13 +141,14 @@ mod tests {
     use crate::command_line::Arguments;
 
     fn parsed(line: &str) -> Result<String, String> {
-        let arguments = Arguments::read(format!("pm {line}").split(' ').map(Into::into));
-        arguments.map(|arguments| format!("{arguments:?}")).map_err(|error| error.to_string())
+        Arguments::read(format!("pm {line}").split(' ').map(Into::into))
+            .map(|arguments| format!("{arguments:?}"))
+            .map_err(|error| error.to_string())
     }
 
     #[test]
     fn commands_from_other_platforms_are_translated() {
-        for (typed, expected) in [
+        for (line, expected) in [
             ("ps", "status"),
             ("ps -a shop --json", "status shop --format json"),
             ("config:set A=1 B=2 --app shop", "env set shop A=1 B=2"),
@@ -148,13 +163,13 @@ mod tests {
             ("run -a shop -- curl -o f", "run shop -- curl -o f"),
             ("run shop --type jobs ls", "run shop --type jobs -- ls"),
         ] {
-            assert_eq!(parsed(typed).unwrap(), parsed(expected).unwrap(), "{typed}");
+            assert_eq!(parsed(line).unwrap(), parsed(expected).unwrap(), "{line}");
         }
     }
 
     #[test]
     fn untranslated_commands_suggest_an_equivalent_or_keep_their_error() {
-        for (typed, expected) in [
+        for (line, expected) in [
             ("config", "pm env list"),
             ("backup", "pm service backup"),
             ("restore shop", "pm service restore"),
@@ -166,8 +181,8 @@ mod tests {
             ("status -a", "-a"),
             ("run shop rake --workspace test", "rake"),
         ] {
-            let error = parsed(typed).unwrap_err();
-            assert!(error.contains(expected), "{typed}: {error}");
+            let error = parsed(line).unwrap_err();
+            assert!(error.contains(expected), "{line}: {error}");
         }
     }
 }

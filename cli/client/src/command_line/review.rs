@@ -7,7 +7,7 @@ use crate::connection::review::Review;
 /// The verbs whose only effect is a change with a comparison.
 const VERBS: &str = "deploy install rollback restart scale keep set stop start promote publish undelete apply";
 
-/// The same below other verbs.
+/// Like [`VERBS`], for the verbs below other verbs.
 const SUBVERBS: [(&str, &str); 10] = [
     ("env", "set unset import"),
     ("release", "promote rollback start stop deregister"),

@@ -20,9 +20,9 @@ fn definition_is_valid_without_the_parts_of_a_server() {
 fn help_of_everyday_verbs_has_valid_examples_and_global_options_last() {
     for (verb, examples) in help::EVERYDAY {
         let help = Arguments::read(["pm", verb, "--help"].map(Into::into)).unwrap_err().to_string();
-        let (own, global) = help.split_once("Global options:").unwrap();
+        let (verb_help, global_help) = help.split_once("Global options:").unwrap();
 
-        assert!(!own.contains("--url") && global.contains(examples), "{help}");
+        assert!(!verb_help.contains("--url") && global_help.contains(examples), "{help}");
         for line in examples.lines().skip(1) {
             assert!(parse(line.split('#').next().unwrap()).is_some(), "{line}");
         }

@@ -1,4 +1,4 @@
-//! The `PM_` variables behind the flags: empty ones are ignored, and errors name those with wrong values.
+//! The `PM_` variables behind the flags: empty variables are ignored, and errors name a variable with a wrong value.
 
 use std::ffi::{OsStr, OsString};
 
@@ -21,9 +21,10 @@ pub(super) fn name_source(mut error: Error, command: &Command, words: &[OsString
         Some(_) | None => None,
     };
     let source = text(ContextKind::InvalidArg)
-        .and_then(|named| find(command, &named))
+        .and_then(|mention| find(command, &mention))
         .filter(|flag| !is_typed(flag, words))
         .and_then(|flag| flag.get_env()?.to_str().map(str::to_owned));
+
     if let Some(variable) = source {
         let tip = format!("the value comes from the variable {variable}");
         error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
@@ -32,14 +33,12 @@ pub(super) fn name_source(mut error: Error, command: &Command, words: &[OsString
 }
 
 /// The flag that an error names, as `--workspace <STUB>`.
-fn find<'a>(command: &'a Command, named: &str) -> Option<&'a Arg> {
-    let name = named.strip_prefix("--")?.split([' ', '=', '[']).next()?;
-    let mut arguments = command.get_arguments();
-    let arguments = arguments.find(|flag| flag.get_long() == Some(name));
-    arguments.or_else(|| {
-        let mut verbs = command.get_subcommands();
-        verbs.find_map(|verb| find(verb, named))
-    })
+fn find<'a>(command: &'a Command, mention: &str) -> Option<&'a Arg> {
+    let name = mention.strip_prefix("--")?.split([' ', '=', '[']).next()?;
+    command
+        .get_arguments()
+        .find(|flag| flag.get_long() == Some(name))
+        .or_else(|| command.get_subcommands().find_map(|verb| find(verb, mention)))
 }
 
 fn is_typed(flag: &Arg, words: &[OsString]) -> bool {

@@ -38,7 +38,7 @@ pub(crate) async fn run(connection: &Connection, arguments: &AuditArguments) -> 
         loop {
             let page = fetch_changes(connection, &filter).await?;
             filter.before = page.last().map(|change| change.id);
-            let is_last = page.len() < 500 || !page.last().is_some_and(is_wanted);
+            let is_last = (page.len() as u64) < PAGE || !page.last().is_some_and(is_wanted);
             changes.extend(page.into_iter().filter(is_wanted));
             if is_last {
                 break;
@@ -47,6 +47,7 @@ pub(crate) async fn run(connection: &Connection, arguments: &AuditArguments) -> 
     } else {
         changes = fetch_changes(connection, &filter).await?;
     }
+
     connection.print(&changes, |changes| {
         let header = ["WHEN", "WHO", "FROM", "APPLICATION", "CHANGE"];
         table(&header, changes.iter().map(row))
@@ -54,16 +55,15 @@ pub(crate) async fn run(connection: &Connection, arguments: &AuditArguments) -> 
 }
 
 async fn fetch_changes(connection: &Connection, filter: &ChangeFilter) -> CommandResult<Vec<ChangeView>> {
-    let response = connection.client.get(&LIST, (), filter).await;
-    response.map_err(connection.failed(LIST.action))
+    connection.client.get(&LIST, (), filter).await.map_err(connection.failed(LIST.action))
 }
 
 fn row(change: &ChangeView) -> Vec<String> {
-    let address = change.address.map(|address| address.to_string());
+    let address = change.address.map_or_else(|| "-".to_owned(), |address| address.to_string());
     let scope = match (&change.workspace, &change.application) {
         (Some(workspace), Some(application)) => format!("{workspace}/{application}"),
         (Some(workspace), None) => workspace.to_string(),
         (None, _) => "-".to_owned(),
     };
-    vec![ago(change.at), change.by.clone(), address.unwrap_or_else(|| "-".to_owned()), scope, change.text.clone()]
+    vec![ago(change.at), change.by.clone(), address, scope, change.text.clone()]
 }

@@ -88,12 +88,13 @@ pub(crate) async fn run(connection: &Connection, verb: &CertVerb) -> CommandResu
         CertVerb::Dns(arguments) => dns::run(connection, arguments).await,
         CertVerb::Add { chain, key } => {
             let text = read(chain)?;
-            let new = NewCertificate {
+            let certificate = NewCertificate {
                 key: Secret::new(key.as_deref().map_or_else(|| Ok(text.clone()), read)?),
                 chain: text,
             };
             let action = format!("use the certificate in {}", chain.display());
-            let added = connection.change(&ADD, (), &new, &action).await?;
+            let added = connection.change(&ADD, (), &certificate, &action).await?;
+
             connection.print(&added, |added| {
                 format!(
                     "Routers use it for {}. It {}: add the next one before then.",
@@ -117,8 +118,7 @@ async fn view(connection: &Connection) -> CommandResult<CertificatesView> {
 }
 
 fn root(connection: &Connection, view: &CertificatesView) -> CommandResult {
-    let authority = view.authority.as_ref();
-    let Some(certificate) = authority.and_then(|one| one.certificate.clone()) else {
+    let Some(certificate) = view.authority.as_ref().and_then(|authority| authority.certificate.clone()) else {
         let reason = "the cluster does not sign certificates itself";
         let error = CommandError::new(code::NOT_FOUND, "print the root certificate", reason);
         return Err(error.next("`pm domain cert authority cluster` changes that"));
@@ -140,26 +140,31 @@ async fn set_authority(connection: &Connection, arguments: &AuthorityArguments) 
             customer: arguments.key_id.as_ref().map(account).transpose()?,
         })
     };
+
     let authority = match arguments.authority.trim() {
         "none" => None,
         "cluster" => Some(NewAuthority::Cluster {}),
         "letsencrypt" => Some(acme(LETS_ENCRYPT)?),
         url if url.starts_with("https://") => Some(acme(url)?),
-        other => {
-            let reason = format!("`{other}` is not an authority");
+        unknown => {
+            let reason = format!("`{unknown}` is not an authority");
             let next = "choose letsencrypt, cluster, none, or a URL that begins with https://";
             return Err(CommandError::usage(action, reason).next(next));
         }
     };
+
     let message = match &authority {
         None => "Certificates are no longer issued automatically. Existing ones work until they expire.",
         Some(NewAuthority::Cluster {}) => {
-            "The cluster signs certificates for all hostnames. Browsers must trust the root certificate that `pm domain cert root` prints."
+            "The cluster signs certificates for all hostnames. Browsers must trust the root certificate that \
+             `pm domain cert root` prints."
         }
         Some(NewAuthority::Acme { .. }) => {
-            "Hostnames that lead to the routers get certificates now, which are renewed in time. `pm domain cert list` shows them."
+            "Hostnames that lead to the routers get certificates now, which are renewed in time. \
+             `pm domain cert list` shows them."
         }
     };
+
     let request = AuthorityRequest { authority };
     connection.change(&SET_AUTHORITY, (), &request, action).await?;
     let empty = serde_json::json!({});
@@ -172,38 +177,31 @@ fn names<'view>(names: impl Iterator<Item = &'view String>) -> String {
 
 fn describe(view: &CertificatesView) -> String {
     let mut text = match &view.authority {
-        None => {
-            "Certificates are not issued automatically: choose an authority with `pm domain cert authority`.\n".to_owned()
-        }
-        Some(AuthorityView {
-            directory: Some(directory),
-            ..
-        }) => format!("Signed by {directory}\n"),
-        Some(_) => {
-            "Signed by the cluster itself: browsers must trust the root certificate that `pm domain cert root` prints.\n"
-                .to_owned()
-        }
+        None => "Certificates are not issued automatically: choose an authority with `pm domain cert authority`.\n"
+            .to_owned(),
+        Some(AuthorityView { directory: Some(directory), .. }) => format!("Signed by {directory}\n"),
+        Some(_) => "Signed by the cluster itself: browsers must trust the root certificate that \
+             `pm domain cert root` prints.\n"
+            .to_owned(),
     };
+
     if !view.certificates.is_empty() {
-        let rows = view.certificates.iter().map(|one| {
-            let next = match one.is_renewed {
-                true => "automatic",
-                false => "`pm domain cert add`",
-            };
-            vec![names(one.names.iter()), in_future(one.until), next.to_owned()]
+        let rows = view.certificates.iter().map(|certificate| {
+            let next = if certificate.is_renewed { "automatic" } else { "`pm domain cert add`" };
+            vec![names(certificate.names.iter()), in_future(certificate.until), next.to_owned()]
         });
         text.push('\n');
         text.push_str(&table(&["HOSTNAMES", "CERTIFICATE", "NEXT"], rows));
     }
+
     if !view.missing.is_empty() {
-        let rows = view.missing.iter();
-        let rows = rows.map(|one| {
-            let next = match one.again {
+        let rows = view.missing.iter().map(|missing| {
+            let next = match missing.again {
                 Some(again) if now() < again => until(again),
                 Some(_) => "soon".to_owned(),
                 None => "-".to_owned(),
             };
-            vec![one.name.clone(), next, one.why.clone()]
+            vec![missing.name.clone(), next, missing.why.clone()]
         });
         text.push('\n');
         text.push_str(&table(&["WITHOUT", "NEXT ATTEMPT", "WHY"], rows));

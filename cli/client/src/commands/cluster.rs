@@ -97,7 +97,13 @@ pub(crate) struct UninstallArguments {
     #[arg(long)]
     pub(crate) force: bool,
     /// A configuration file for `ssh`, instead of ~/.ssh/config.
-    #[arg(long, env = "PM_SSH_CONFIG", value_name = "FILE", value_parser = value::path(), value_hint = ValueHint::FilePath)]
+    #[arg(
+        long,
+        env = "PM_SSH_CONFIG",
+        value_name = "FILE",
+        value_parser = value::path(),
+        value_hint = ValueHint::FilePath
+    )]
     pub(crate) ssh_config: Option<PathBuf>,
 }
 
@@ -111,7 +117,13 @@ pub(crate) struct UpgradeArguments {
     #[arg(value_name = "USER@HOST")]
     pub(crate) machines: Vec<String>,
     /// A configuration file for `ssh`, instead of ~/.ssh/config.
-    #[arg(long, env = "PM_SSH_CONFIG", value_name = "FILE", value_parser = value::path(), value_hint = ValueHint::FilePath)]
+    #[arg(
+        long,
+        env = "PM_SSH_CONFIG",
+        value_name = "FILE",
+        value_parser = value::path(),
+        value_hint = ValueHint::FilePath
+    )]
     pub(crate) ssh_config: Option<PathBuf>,
     /// The longest wait for a healthy cluster after each machine.
     #[arg(long, value_name = "TIME", default_value = "2m")]
@@ -134,7 +146,13 @@ pub(crate) struct RebootArguments {
     #[arg(long, value_name = "USER@HOST")]
     pub(crate) ssh: Vec<String>,
     /// A configuration file for `ssh`, instead of ~/.ssh/config.
-    #[arg(long, env = "PM_SSH_CONFIG", value_name = "FILE", value_parser = value::path(), value_hint = ValueHint::FilePath)]
+    #[arg(
+        long,
+        env = "PM_SSH_CONFIG",
+        value_name = "FILE",
+        value_parser = value::path(),
+        value_hint = ValueHint::FilePath
+    )]
     pub(crate) ssh_config: Option<PathBuf>,
     /// The longest wait for each machine to boot, and for the cluster to be healthy again.
     #[arg(long, value_name = "TIME", default_value = "15m")]
@@ -145,7 +163,13 @@ pub(crate) struct RebootArguments {
 #[derive(Debug, Args)]
 pub(crate) struct TokenArguments {
     /// The roles that the token grants.
-    #[arg(long, value_name = "ROLES", value_delimiter = ',', value_parser = value::role, default_value = "heart,router")]
+    #[arg(
+        long,
+        value_name = "ROLES",
+        value_delimiter = ',',
+        value_parser = value::role,
+        default_value = "heart,router"
+    )]
     roles: Vec<Role>,
     /// How long the token is valid, at most 7d.
     #[arg(long, value_name = "TIME", default_value = "1h")]
@@ -157,7 +181,7 @@ pub(crate) struct TokenArguments {
 pub struct JoinCommand {
     /// For `pm agent --join`.
     pub(crate) token: String,
-    /// When it expires.
+    /// When the token expires.
     pub expires: Timestamp,
     /// The command for the new machine.
     pub join_command: String,
@@ -221,9 +245,11 @@ async fn remove(connection: &Connection, node: NodeId) -> CommandResult {
             error
         }
     })?;
+
     connection.print(&serde_json::json!({ "removed": node }), |_| {
-            format!(
-                "Node {node} has left the group of pacemakers. Once the machine is drained or down, `pm node remove {node}` removes it from the cluster."
-            )
-        })
+        format!(
+            "Node {node} has left the group of pacemakers. Once the machine is drained or down, \
+             `pm node remove {node}` removes it from the cluster."
+        )
+    })
 }

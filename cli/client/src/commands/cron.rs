@@ -12,7 +12,7 @@ use common::id::{ApplicationName, RunId};
 
 use crate::connection::Connection;
 use crate::error::{CommandError, CommandResult};
-use crate::terminal::suggestion::typed_application;
+use crate::terminal::suggestion::application_argument;
 use crate::terminal::value;
 
 #[derive(Debug, Subcommand)]
@@ -72,6 +72,7 @@ async fn suspend(connection: &Connection, target: &CronTarget) -> CommandResult 
     let request = CronRequest { cron: name.clone() };
     let action = format!("suspend cron `{name}` of `{application}`");
     connection.change(&SUSPEND, view.id, &request, &action).await.map_err(|error| suggest_list(error, &view))?;
+
     let result = serde_json::json!({ "cron": name, "suspended": true });
     connection.print(&result, |_| {
         format!(
@@ -86,11 +87,12 @@ async fn resume(connection: &Connection, target: &CronTarget) -> CommandResult {
     let request = CronRequest { cron: name.clone() };
     let action = format!("resume cron `{name}` of `{application}`");
     connection.change(&RESUME, view.id, &request, &action).await.map_err(|error| suggest_list(error, &view))?;
+
     let result = serde_json::json!({ "cron": name, "suspended": false });
     connection.print(&result, |_| {
         format!(
             "Resumed cron `{name}` of `{application}`. `pm cron list {}` shows when it runs next.",
-            typed_application(&view)
+            application_argument(&view)
         )
     })
 }
@@ -107,11 +109,13 @@ async fn log(connection: &Connection, run: RunId) -> CommandResult {
                 error
             }
         })?;
+
     if connection.output.is_json() {
         let text = String::from_utf8_lossy(&log.bytes);
         let result = serde_json::json!({ "run": run, "log": text, "complete": log.is_complete });
         return connection.print(&result, |_| String::new());
     }
+
     connection.output.bytes(&log.bytes)?;
     if !log.is_complete {
         connection.inform(&format!("run {run} is still in progress, so its log is incomplete"));
@@ -144,7 +148,7 @@ async fn read_log(connection: &Connection, run: RunId) -> Result<Log, pacemaker_
 /// If there is no such cron, points to the list of crons.
 fn suggest_list(error: CommandError, view: &ApplicationView) -> CommandError {
     if error.next.is_none() && error.code == ProblemCode::CronNotFound {
-        return error.next(format!("`pm cron list {}` lists its crons", typed_application(view)));
+        return error.next(format!("`pm cron list {}` lists its crons", application_argument(view)));
     }
     error
 }

@@ -33,7 +33,7 @@ pub(crate) struct ApplyArguments {
     detach: bool,
 }
 
-/// The definition of an application, or of all in the workspace.
+/// The definition of an application, or of all applications in the workspace.
 pub(super) async fn fetch(connection: &Connection, name: Option<&ApplicationName>) -> CommandResult<Document> {
     if connection.application_id(name).await?.is_none() {
         connection.check_workspace().await?;
@@ -55,18 +55,21 @@ pub(crate) async fn apply(connection: &Connection, arguments: &ApplyArguments) -
     let text = text_file::read_page(&arguments.file)?;
     let document = common::manifest::read_document(&text)
         .map_err(|faults| CommandError::faults(code::FILE, &action, &arguments.file, &text, faults))?;
+
     let request = ApplyRequest { workspace: connection.workspace.clone(), document, prune: arguments.prune };
     let defined = connection.change(&APPLY, (), &request, &action).await?;
-    for started in defined.jobs.iter().filter(|_| !arguments.detach) {
-        follow(connection, started.job, &action).await?;
+    if !arguments.detach {
+        for started in &defined.jobs {
+            follow(connection, started.job, &action).await?;
+        }
     }
+
     connection.print(&defined, |defined| {
         if arguments.detach && !defined.jobs.is_empty() {
-            "Applied; `pm job list` shows the new releases."
+            "Applied; `pm job list` shows the new releases.".to_owned()
         } else {
-            "The applications match the file."
+            "The applications match the file.".to_owned()
         }
-        .to_owned()
     })
 }
 
@@ -89,8 +92,7 @@ mod tests {
             let fault = read_document::<Document>(&text).unwrap_err().remove(0);
 
             let path = format!("applications.shop.{path}");
-            let found = (fault.line, fault.path, fault.message);
-            assert_eq!(found, (3, path, message.to_owned()));
+            assert_eq!((fault.line, fault.path, fault.message), (3, path, message.to_owned()));
         }
     }
 

@@ -14,7 +14,7 @@ use super::service::has_final_backup;
 use crate::connection::Connection;
 use crate::error::CommandResult;
 use crate::terminal::confirm;
-use crate::terminal::suggestion::{command_with_yes, typed_application};
+use crate::terminal::suggestion::{application_argument, command_with_yes};
 
 /// Arguments of `pm app delete`.
 #[derive(Debug, Args)]
@@ -40,17 +40,19 @@ pub(crate) async fn run(connection: &Connection, arguments: &DeleteArguments) ->
     if !yes {
         confirm(&application, arguments, &action)?;
     }
+
     if application.versions.is_empty() && unset_all(connection, name, &application, &action).await? {
-        let output = connection.output;
-        return output.result(&json!({}), |_| format!("Deleted `{name}` and its settings."));
+        return connection.output.result(&json!({}), |_| format!("Deleted `{name}` and its settings."));
     }
+
     let endpoint = if *no_backup { &DELETE_WITHOUT_BACKUP } else { &DELETE };
     let started = connection.change(endpoint, application.id, &(), &action).await?;
     finish(connection, &started, &action, *detach).await?;
+
     if application.current.is_some() {
         connection.inform(&format!(
             "`pm app undelete {}` brings it back within a week, with its settings and the data of its last backups.",
-            typed_application(&application)
+            application_argument(&application)
         ));
     }
     Ok(())
@@ -65,9 +67,8 @@ async fn unset_all(
     action: &str,
 ) -> CommandResult<bool> {
     let client = &connection.client;
-    let current = SettingFilter::default();
-    let settings = client.get(&LIST, application.id, &current).await;
-    let settings = settings.map_err(connection.failed(action))?;
+    let settings =
+        client.get(&LIST, application.id, &SettingFilter::default()).await.map_err(connection.failed(action))?;
     let changes = settings.into_iter().map(|setting| SettingChange {
         name: setting.name,
         instance_type: setting.instance_type,
@@ -80,30 +81,38 @@ async fn unset_all(
         changes: changes.collect(),
     };
     connection.change(&CHANGE, (), &request, action).await?;
-    let remaining = client.applications(Some(&application.workspace), Some(name.as_str()));
-    Ok(remaining.await.map_err(connection.failed(action))?.is_empty())
+
+    let remaining = client.applications(Some(&application.workspace), Some(name.as_str())).await;
+    Ok(remaining.map_err(connection.failed(action))?.is_empty())
 }
 
 /// The user has to type the name again, because the data is gone after a week.
 fn confirm(application: &ApplicationView, arguments: &DeleteArguments, action: &str) -> CommandResult {
     let ApplicationView { name, workspace, services, versions, .. } = application;
+
     // Parameters are in the manifest, so they are not data.
-    let data = services.iter().filter(|service| service.plugin.as_str() != PARAMETERS);
-    let data: Vec<String> = data.map(|service| format!("`{}`", service.name)).collect();
-    let data = match data.is_empty() {
-        true => String::new(),
-        false => format!(", and all data in {} is deleted", data.join(", ")),
+    let data_services: Vec<String> = services
+        .iter()
+        .filter(|service| service.plugin.as_str() != PARAMETERS)
+        .map(|service| format!("`{}`", service.name))
+        .collect();
+    let data_loss = if data_services.is_empty() {
+        String::new()
+    } else {
+        format!(", and all data in {} is deleted", data_services.join(", "))
     };
     let has_backups = !arguments.no_backup && services.iter().any(has_final_backup);
-    let end = if has_backups {
+    let retention = if has_backups {
         "A final backup of each database and directory is kept for a week, with its settings"
     } else {
         "Only its settings and its last backups are kept, for a week"
     };
-    let warning = match versions.is_empty() {
-        true => format!("`{name}` in workspace `{workspace}` was never deployed. Its settings will be deleted."),
-        false => format!("All releases of `{name}` in workspace `{workspace}` are stopped and removed{data}. {end}."),
+    let warning = if versions.is_empty() {
+        format!("`{name}` in workspace `{workspace}` was never deployed. Its settings will be deleted.")
+    } else {
+        format!("All releases of `{name}` in workspace `{workspace}` are stopped and removed{data_loss}. {retention}.")
     };
+
     let flag = if arguments.no_backup { " --no-backup" } else { "" };
     let yes_command = command_with_yes(&format!("app delete {name}{flag}"), workspace);
     confirm::ask(&warning, name.as_str(), action, &yes_command)

@@ -1,6 +1,7 @@
 //! `pm deploy`: opens the source, makes a plan, asks for confirmation, uploads the package, and follows the job.
 //!
-//! To read how it works, read `Deployment::deploy_planned`. Pushes, recipes and `pm dev` make a [`Deployment`] too.
+//! To read how a deployment works, start at `Deployment::deploy_planned`, which lists its steps. Git pushes, recipes
+//! and `pm dev` use a [`Deployment`] too.
 
 pub(crate) mod advice;
 mod arguments;
@@ -35,7 +36,7 @@ use self::output::human;
 use self::package::Package;
 use self::plan::Plan;
 use self::recognition::read_manifest;
-use self::start::Start;
+use self::start::DeploymentStarter;
 pub(crate) use self::start::superseded_error;
 use crate::connection::Connection;
 use crate::connection::access::{self, GlobalArguments};
@@ -43,49 +44,54 @@ use crate::error::{CommandResult, code};
 use crate::projects::manifest::Manifest;
 use crate::terminal::output::Output;
 
-/// The arguments of a deployment, and the details that have no flag.
+/// What to deploy, and how: the arguments of `pm deploy`, and the details that have no flag.
 #[derive(Debug, Default)]
 pub struct Deployment {
-    /// The flags. Their `directory` is on this machine.
+    /// The arguments. Their `directory` is always on this machine: a repository or archive has been unpacked there.
     pub(crate) arguments: DeployArguments,
-    /// The source as the user has named it, if that is not the directory.
-    pub(crate) named: Option<PathBuf>,
-    /// The top of the repository, if one of its folders is deployed. The release's commit is read from here.
-    pub(crate) top: Option<PathBuf>,
-    /// The image or recipe that the user named, for which the directory has a manifest.
+    /// The source as the user named it, such as the address of a repository. If none, `arguments.directory` is used.
+    pub(crate) source_as_named: Option<PathBuf>,
+    /// The root of the repository, if one of its folders is deployed. The release's commit is read from here.
+    pub(crate) repository_root: Option<PathBuf>,
+    /// The image or recipe that the user named. Messages show it instead of the directory that has its manifest.
     pub(crate) label: Option<String>,
     /// The catalog that a recipe comes from.
     pub(crate) origin: Option<Origin>,
     /// The answers to a recipe's questions.
     pub(crate) settings: Vec<SettingChange>,
-    /// The commit that must still be current when the deployment begins, because the new one follows it.
-    pub(crate) follows: Option<String>,
-    /// The condition under which nothing is deployed.
-    pub(crate) skips: Skip,
+    /// The commit that a push builds on. The deployment is refused if another commit has become current since.
+    pub(crate) base_commit: Option<String>,
+    /// The condition under which the deployment is skipped.
+    pub(crate) skip_condition: Skip,
 }
 
-/// A condition under which nothing is deployed.
+/// A condition under which a deployment is skipped, because it would change nothing.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Skip {
+    /// The deployment is never skipped.
     #[default]
-    Nothing,
+    Never,
     /// The current release has the same commit.
     SameCommit,
-    /// The current release has the same files and manifest. Most commits do not change a folder of a repository.
+    /// The current release has the same files and manifest. This suits one folder of a repository, which most commits
+    /// do not change.
     SameFiles,
 }
 
-/// Deploys a project and prints the result.
+/// Runs `pm deploy`: deploys an image, builds the current release again, or deploys a project.
 pub(crate) async fn run(arguments: &DeployArguments, global: &GlobalArguments) -> CommandResult {
     let mut arguments = arguments.clone();
+    // `--as` also sets the application's name.
     arguments.name = arguments.name.or_else(|| arguments.alias.clone());
+
     if let Some(reference) = image::from_arguments(&arguments)? {
         return Box::pin(image::run(reference, &arguments, global)).await;
     }
     if arguments.rebuild || arguments.pull || arguments.update_tools {
         return rebuild::run(&arguments, global).await;
     }
-    // A fetched source is deleted when it is dropped.
+
+    // Dropping a fetched source deletes its files, so `_source` must live until the deployment has ended.
     let (_source, deployment) = source::open(arguments)?;
     deployment.run(global).await
 }
@@ -97,7 +103,7 @@ impl Deployment {
         Output::new(global.format).result(&deployed, human)
     }
 
-    /// Connects and deploys. The manifest is checked first, because that needs no cluster.
+    /// Connects and deploys. The manifest is checked before connecting, because the check needs no cluster.
     pub(crate) async fn connect_and_deploy(&self, global: &GlobalArguments) -> CommandResult<DeployOutput> {
         let manifest = read_manifest(&self.arguments)?;
         let connection = Connection::to_workspace(global).await?;
@@ -108,62 +114,86 @@ impl Deployment {
 
     /// Deploys over an existing connection.
     pub async fn deploy(&self, connection: &Connection) -> CommandResult<DeployOutput> {
-        self.deploy_unless_skipped(connection, read_manifest(&self.arguments)?).await
+        let manifest = read_manifest(&self.arguments)?;
+        self.deploy_unless_skipped(connection, manifest).await
     }
 
+    /// Deploys, or reports the current release if `skip_condition` holds.
     async fn deploy_unless_skipped(&self, connection: &Connection, manifest: Manifest) -> CommandResult<DeployOutput> {
         let application = manifest.checked.spec.application.clone();
-        if self.skips == Skip::SameCommit
+        if self.skip_condition == Skip::SameCommit
             && let Some(unchanged) = self.find_unchanged(connection, &application).await?
         {
             return Ok(unchanged);
         }
+
         match Box::pin(self.deploy_planned(connection, manifest)).await {
-            // The folder has not changed, or the same commit was deployed while this one waited for its turn.
+            // Either the cluster found that the files have not changed, or the same commit was deployed while this
+            // deployment waited for its turn.
             Err(error) if error.code == code::UNCHANGED => {
                 self.find_unchanged(connection, &application).await?.ok_or(error)
             }
-            deployed => deployed,
+            result => result,
         }
     }
 
+    /// Takes a deployment through its steps: plan, pack, confirm and send, and follow the job.
     async fn deploy_planned(&self, connection: &Connection, manifest: Manifest) -> CommandResult<DeployOutput> {
         let plan = Plan::make(connection, self, manifest).await?;
         let package = Package::pack(connection, &self.arguments.directory, &plan.manifest, &plan.action).await?;
-        let start = Start { connection, deployment: self, plan: &plan, package: &package };
-        let started = start.confirm_and_send(plan.request(connection, self, &package)).await?;
-        let started =
-            StartedDeployment { application: plan.application(), started: &started, before: plan.before.as_ref() };
+
+        // Sending also uploads the package, unless the cluster already has it.
+        let request = plan.request(connection, self, &package);
+        let start = DeploymentStarter { connection, deployment: self, plan: &plan, package: &package };
+        let started_job = start.confirm_and_send(request).await?;
+
+        let started_deployment =
+            StartedDeployment { application: plan.application(), started: &started_job, before: plan.before.as_ref() };
+        let deployed = started_deployment.follow(connection, &self.arguments, &plan.action).await?;
+
         Ok(DeployOutput {
             notices: plan.manifest.checked.notices.clone(),
             package_notices: package.notices.clone(),
-            ..started.follow(connection, &self.arguments, &plan.action).await?
+            ..deployed
         })
     }
 
-    /// The result if the current version already is the commit to deploy.
+    /// The result of a skipped deployment, which names the current release. None if there is no current release, or
+    /// if it is not what would be deployed.
     async fn find_unchanged(
         &self,
         connection: &Connection,
         name: &ApplicationName,
     ) -> CommandResult<Option<DeployOutput>> {
-        let (revision, has_same_files) = (self.revision(), self.skips == Skip::SameFiles);
+        let revision = self.revision();
         let Some(application) = find(connection, name).await? else {
             return Ok(None);
         };
-        let current = application.versions.into_iter().find(|version| {
-            version.is_current && (has_same_files || revision.is_some() && version.revision == revision)
-        });
-        Ok(current.map(|version| DeployOutput {
+        let Some(current) = application.versions.into_iter().find(|version| version.is_current) else {
+            return Ok(None);
+        };
+
+        // With `SameFiles`, this function is only called after the cluster has compared the files and found no change.
+        let has_same_files = self.skip_condition == Skip::SameFiles;
+        let has_same_commit = revision.is_some() && current.revision == revision;
+        if !has_same_files && !has_same_commit {
+            return Ok(None);
+        }
+
+        Ok(Some(DeployOutput {
             urls: application.urls,
-            unchanged: (self.skips == Skip::SameCommit).then_some(version.revision).flatten(),
-            ..DeployOutput::new(name, version.number)
+            unchanged: if self.skip_condition == Skip::SameCommit { current.revision } else { None },
+            ..DeployOutput::new(name, current.number)
         }))
     }
 }
 
-/// An application of the workspace; none if it does not exist yet.
+/// Looks up an application in the connection's workspace; none if it does not exist yet.
 pub(crate) async fn find(connection: &Connection, name: &ApplicationName) -> CommandResult<Option<ApplicationView>> {
-    let known = connection.client.applications(Some(&connection.workspace), Some(name.as_str())).await;
-    Ok(known.map_err(connection.failed(format!("find `{name}`")))?.into_iter().next())
+    let applications = connection
+        .client
+        .applications(Some(&connection.workspace), Some(name.as_str()))
+        .await
+        .map_err(connection.failed(format!("find `{name}`")))?;
+    Ok(applications.into_iter().next())
 }

@@ -7,7 +7,7 @@ use common::id::{ApplicationName, HostPattern, InstanceTypeName};
 use crate::connection::Connection;
 use crate::error::CommandResult;
 use crate::terminal::output::{in_future, table};
-use crate::terminal::suggestion::typed_application;
+use crate::terminal::suggestion::application_argument;
 use crate::terminal::value;
 
 #[derive(Debug, Subcommand)]
@@ -77,8 +77,8 @@ pub(crate) async fn run(connection: &Connection, verb: &DomainVerb) -> CommandRe
     match verb {
         DomainVerb::List { application } => list(connection, application).await,
         DomainVerb::Add { application, domain, instance_type, redirect_to } => {
-            let wanted = AddDomain { instance_type: instance_type.clone(), redirect_to: redirect_to.clone() };
-            add(connection, application, domain, wanted).await
+            let request = AddDomain { instance_type: instance_type.clone(), redirect_to: redirect_to.clone() };
+            add(connection, application, domain, request).await
         }
         DomainVerb::Check { application, domain } => {
             let checked = check(connection, application, domain).await?;
@@ -105,28 +105,30 @@ async fn add(
     connection: &Connection,
     application: &ApplicationName,
     domain: &HostPattern,
-    wanted: AddDomain,
+    request: AddDomain,
 ) -> CommandResult {
     let view = connection.application(application).await?;
     let target = (view.id, domain.clone());
-    connection.change(&ADD, target, &wanted, &format!("add `{domain}`")).await?;
-    if let Some(target) = &wanted.redirect_to
+    connection.change(&ADD, target, &request, &format!("add `{domain}`")).await?;
+
+    if let Some(target) = &request.redirect_to
         && let Ok(domains) = connection.get(&LIST, view.id, "list the domains").await
-        && domains.iter().all(|one| one.name != target.as_str())
+        && domains.iter().all(|listed| listed.name != target.as_str())
     {
         connection.inform(&format!(
-            "warning: `{target}` is not a domain of `{application}`; unless it is served elsewhere, visitors get an error until you run `pm domain add {} {target}`",
-            typed_application(&view)
+            "warning: `{target}` is not a domain of `{application}`; \
+             unless it is served elsewhere, visitors get an error until you run `pm domain add {} {target}`",
+            application_argument(&view)
         ));
     }
-    // The domain is kept, wherever it leads now.
-    let checked = check(connection, application, domain).await;
-    let checked = checked.unwrap_or_else(|_| DomainChecked {
+
+    // The domain stays added wherever it leads now, so a check that fails is not an error.
+    let checked = check(connection, application, domain).await.unwrap_or_else(|_| DomainChecked {
         routers: Vec::new(),
         addresses: Vec::new(),
         missing: Some(format!(
             "a successful check; repeat it with `pm domain check {} {domain}`",
-            typed_application(&view)
+            application_argument(&view)
         )),
     });
     connection.print(&checked, |checked| {
@@ -141,15 +143,14 @@ async fn check(
 ) -> CommandResult<DomainChecked> {
     let view = connection.application(application).await?;
     let target = (view.id, domain.clone());
-    let checked = connection.client.change(&CHECK, target, &(), None).await;
-    checked.map_err(connection.failed(format!("check `{domain}`")))
+    connection.client.change(&CHECK, target, &(), None).await.map_err(connection.failed(format!("check `{domain}`")))
 }
 
 fn describe_check(domain: &HostPattern, checked: &DomainChecked) -> String {
-    checked.missing.as_ref().map_or_else(
-        || format!("It leads to a router: http://{domain} answers."),
-        |missing| format!("Still missing: {missing}."),
-    )
+    match &checked.missing {
+        Some(missing) => format!("Still missing: {missing}."),
+        None => format!("It leads to a router: http://{domain} answers."),
+    }
 }
 
 fn describe(domains: &[DomainView]) -> String {

@@ -101,7 +101,7 @@ pub(crate) async fn run(connection: &Connection, verb: &EnvVerb) -> CommandResul
             // Programs expect only settings, which they can unset.
             let filter = SettingFilter { release: None, inherited: (!connection.output.is_json()).then_some(true) };
             let settings = list(connection, application, &filter).await?;
-            connection.print(&settings, |all| describe_with_platform(all))
+            connection.print(&settings, |settings| describe_with_platform(settings))
         }
         EnvVerb::Get { application, name, instance_type } => {
             let request = RevealRequest { name: name.clone(), instance_type: instance_type.clone() };
@@ -141,6 +141,7 @@ async fn get(connection: &Connection, name: &ApplicationName, request: &RevealRe
     if let (None, Some(owner)) = (&request.instance_type, &variable.instance_type) {
         connection.inform(&format!("this is the value of `{owner}`; --type chooses another type"));
     }
+
     let value = variable.value.reveal();
     if connection.output.is_json() || io::stdout().is_terminal() {
         return connection.print(&variable, |_| printable(value));
@@ -156,14 +157,16 @@ pub(crate) async fn list(
     filter: &SettingFilter,
 ) -> CommandResult<Vec<SettingView>> {
     let application = connection.application(name).await?.id;
-
-    let response = connection.client.get(&LIST, application, filter).await;
-    response.map_err(connection.failed(format!("list the settings of `{name}`")))
+    connection
+        .client
+        .get(&LIST, application, filter)
+        .await
+        .map_err(connection.failed(format!("list the settings of `{name}`")))
 }
 
 /// A table of settings, without the values of secrets.
 pub(crate) fn describe(settings: &[SettingView]) -> String {
-    let rows = settings.iter().map(|one| row(one, settings));
+    let rows = settings.iter().map(|setting| row(setting, settings));
     table(&COLUMNS, rows)
 }
 
@@ -171,14 +174,14 @@ fn describe_with_platform(settings: &[SettingView]) -> String {
     let platform = platform_variables(settings).map(|(name, description)| {
         vec![name.to_owned(), "all types".to_owned(), format!("({description})"), "platform".to_owned()]
     });
-    let rows = settings.iter().map(|one| row(one, settings));
+    let rows = settings.iter().map(|setting| row(setting, settings));
     table(&COLUMNS, rows.chain(platform))
 }
 
 /// Formats a `.env` file, and names the values that a library may misread.
 fn format_dotenv<'a>(connection: &Connection, variables: impl Iterator<Item = (&'a str, &'a str)> + Clone) -> String {
-    let ambiguous = variables.clone().filter(|(_, value)| !dotenv::is_portable(value));
-    let names: Vec<&str> = ambiguous.map(|(name, _)| name).collect();
+    let names: Vec<&str> =
+        variables.clone().filter(|(_, value)| !dotenv::is_portable(value)).map(|(name, _)| name).collect();
     if !names.is_empty() {
         connection.inform(&format!(
             "notice: libraries disagree about the quotes, backslashes or `$` in {}: check what yours reads",
@@ -188,30 +191,35 @@ fn format_dotenv<'a>(connection: &Connection, variables: impl Iterator<Item = (&
     dotenv::write(variables)
 }
 
-fn row(setting: &SettingView, all: &[SettingView]) -> Vec<String> {
-    let kind = setting.instance_type.as_ref();
+fn row(setting: &SettingView, settings: &[SettingView]) -> Vec<String> {
+    let instance_type = setting.instance_type.as_ref();
     vec![
         setting.name.to_string(),
-        kind.map_or_else(|| "all types".to_owned(), ToString::to_string),
+        instance_type.map_or_else(|| "all types".to_owned(), ToString::to_string),
         setting.value.clone().unwrap_or_else(|| "•••".to_owned()),
-        setting.describe_source(all),
+        setting.describe_source(settings),
     ]
 }
 
 async fn export(connection: &Connection, name: &ApplicationName) -> CommandResult {
     let settings = list(connection, name, &SettingFilter::default()).await?;
     connection.print(&settings, |settings| {
-        let for_all = settings.iter().filter(|setting| setting.instance_type.is_none());
-        let for_all: Vec<&SettingView> = for_all.collect();
-        let shown = for_all.iter().filter_map(|setting| Some((setting.name.as_str(), setting.value.as_deref()?)));
-        let secrets = for_all.iter().filter(|setting| setting.value.is_none());
-        let secrets = secrets.map(|setting| format!("# {} is a secret\n", setting.name));
-        let others = settings.len().saturating_sub(for_all.len());
-        let others = match others {
+        let for_all_types: Vec<&SettingView> =
+            settings.iter().filter(|setting| setting.instance_type.is_none()).collect();
+        let values =
+            for_all_types.iter().filter_map(|setting| Some((setting.name.as_str(), setting.value.as_deref()?)));
+
+        let secret_comments: String = for_all_types
+            .iter()
+            .filter(|setting| setting.value.is_none())
+            .map(|setting| format!("# {} is a secret\n", setting.name))
+            .collect();
+        let type_comment = match settings.len().saturating_sub(for_all_types.len()) {
             0 => String::new(),
             count => format!("# {count} more apply to a single instance type: see `pm env list`\n"),
         };
-        format_dotenv(connection, shown) + &secrets.collect::<String>() + &others
+
+        format_dotenv(connection, values) + &secret_comments + &type_comment
     })
 }
 
@@ -222,39 +230,44 @@ async fn change(
     target: &SettingTarget,
 ) -> CommandResult {
     let action = format!("change the settings of `{application}`");
-    let is_set = changes.iter().any(|change| change.value.is_some());
+    let sets_a_value = changes.iter().any(|change| change.value.is_some());
     let request = ChangeSettings { workspace: connection.workspace.clone(), application: application.clone(), changes };
     let send = async || connection.change(&CHANGE, (), &request, &action).await;
     let changed = when_idle(connection, application, send).await?;
-    let mut app_args = with_workspace(application.as_str(), &connection.workspace);
+
+    let mut target_arguments = with_workspace(application.as_str(), &connection.workspace);
     if let Some(instance_type) = &target.instance_type {
-        app_args = format!("{app_args} --type {instance_type}");
+        target_arguments = format!("{target_arguments} --type {instance_type}");
     }
-    for warning in describe_overrides(&changed.overrides, &app_args) {
+    for warning in describe_overrides(&changed.overrides, &target_arguments) {
         connection.inform(&warning);
     }
     if !changed.read_by_build.is_empty() {
         let names: Vec<&str> = changed.read_by_build.iter().map(VariableName::as_str).collect();
         connection.inform(&format!(
-            "notice: the build probably read {}, and its result has not changed: run `pm deploy --rebuild {app_args}`",
+            "notice: the build probably read {}, and its result has not changed: \
+             run `pm deploy --rebuild {target_arguments}`",
             names.join(", ")
         ));
     }
     for name in &changed.unused {
         connection.inform(&format!(
-            "notice: no type uses {name}, because each has only its own variables: add --type TYPE, or refer to `${{{name}}}` under `environment`"
+            "notice: no type uses {name}, because each has only its own variables: \
+             add --type TYPE, or refer to `${{{name}}}` under `environment`"
         ));
     }
+
     if let Some(started) = &changed.job {
         finish(connection, started, &action, target.detach).await?;
     } else {
-        let text = match (changed.is_changed, is_set) {
+        let text = match (changed.is_changed, sets_a_value) {
             (false, _) => "Nothing changed.",
             (true, true) => "Saved. The settings take effect with the next deployment or start.",
             (true, false) => "Unset.",
         };
         connection.output.result(&changed, |_| text.to_owned())?;
     }
+
     if changed.is_changed && changed.read_by_build.is_empty() {
         super::set::suggest_retry(connection, application).await;
     }

@@ -94,8 +94,10 @@ fn git(arguments: &[&str]) -> Command {
 
 /// Runs git and returns its output, without the final line break.
 fn capture_stdout(mut command: Command, action: &str) -> CommandResult<String> {
-    let output = command.stdin(Stdio::null()).output();
-    let output = output.map_err(|error| failed(action, &format!("could not start git: {error}")))?;
+    let output = command
+        .stdin(Stdio::null())
+        .output()
+        .map_err(|error| failed(action, &format!("could not start git: {error}")))?;
     if !output.status.success() {
         return Err(failed(action, &String::from_utf8_lossy(&output.stderr).trim()));
     }

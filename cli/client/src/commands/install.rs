@@ -49,23 +49,27 @@ pub(crate) struct InstallArguments {
 /// Lists the recipes, or installs or updates one.
 pub(crate) async fn run(arguments: &InstallArguments, global: &GlobalArguments) -> CommandResult {
     let catalog = Catalog::open(&arguments.catalog)?;
-    let Some(wanted) = &arguments.recipe else {
+    let Some(recipe_name) = &arguments.recipe else {
         let output = Output::new(global.format);
         return if arguments.check { check(&catalog, output) } else { list(&catalog, output) };
     };
-    let entry = catalog.find(wanted)?;
+
+    let entry = catalog.find(recipe_name)?;
     let name = arguments.name.as_ref().unwrap_or(&entry.recipe.id.name);
     let verb = if arguments.update { "update" } else { "install" };
     let action = format!("{verb} `{name}`");
     let connection = Connection::to_workspace(global).await?;
     let before = deploy::find(&connection, name).await?;
+
     let installation = Installation { connection: &connection, entry, name, action: &action };
     installation.check(before.as_ref(), arguments.update)?;
     for warning in warnings(&entry.recipe) {
         connection.inform(&format!("warning: {}", printable(&warning)));
     }
+
     let answers = Answers::collect(&installation, before.as_ref(), &arguments.answers).await?;
     let deployed = installation.deploy(&answers, arguments.update).await?;
+
     let report = json!({
         "application": name,
         "version": deployed.version,
@@ -83,9 +87,10 @@ pub(crate) async fn run(arguments: &InstallArguments, global: &GlobalArguments) 
 fn list(catalog: &Catalog, output: Output) -> CommandResult {
     let recipes = || catalog.entries().map(|entry| &entry.recipe);
     let rows = recipes().map(|recipe| {
-        let until = recipe.id.supported_until.map(day).unwrap_or_default();
-        vec![recipe.id.name.to_string(), recipe.id.version.clone(), until, printable(&recipe.description)]
+        let supported_until = recipe.id.supported_until.map(day).unwrap_or_default();
+        vec![recipe.id.name.to_string(), recipe.id.version.clone(), supported_until, printable(&recipe.description)]
     });
+
     let report = recipes().map(|recipe| {
         let questions = recipe.questions.iter().map(|question| {
             let RecipeQuestion { name, prompt, default, is_password } = question;
@@ -102,13 +107,14 @@ fn list(catalog: &Catalog, output: Output) -> CommandResult {
             "questions": questions.collect::<Vec<_>>(),
         })
     });
+
     output.result(&report.collect::<Vec<_>>(), |_| {
         let warnings = recipes().flat_map(warnings).map(|warning| format!("warning: {}\n", printable(&warning)));
         table(&["RECIPE", "VERSION", "FIXES UNTIL", "DESCRIPTION"], rows) + &warnings.collect::<String>()
     })
 }
 
-/// The things to know before a recipe is installed.
+/// The warnings to show before a recipe is installed.
 fn warnings(recipe: &Recipe) -> Vec<String> {
     let RecipeVersion { name, version, .. } = &recipe.id;
     let untried = recipe
@@ -124,7 +130,7 @@ fn check(catalog: &Catalog, output: Output) -> CommandResult {
         [] => "All recipes are current.".to_owned(),
         _ => reasons.join("\n"),
     })?;
-    reasons.is_empty().then_some(()).ok_or_else(CommandError::problems_found)
+    if reasons.is_empty() { Ok(()) } else { Err(CommandError::problems_found()) }
 }
 
 /// The recipe of an application's current release.
@@ -133,7 +139,7 @@ fn installed(view: &ApplicationView) -> Option<&RecipeVersion> {
     current.recipe.as_ref()
 }
 
-/// A line for each application whose recipe has a newer version, and the warnings about those that are installed.
+/// A line for each application whose recipe has a newer version, and the warnings about the installed recipes.
 pub(super) fn describe_updates(
     views: &[ApplicationView],
     arguments: &CatalogArguments,
@@ -142,16 +148,18 @@ pub(super) fn describe_updates(
     if views.iter().all(|view| installed(view).is_none()) {
         return String::new();
     }
+
     let catalog = match Catalog::open(arguments) {
         Ok(catalog) => catalog,
         Err(error) => {
             return format!("could not look for newer recipes: {}\n", printable(&error.reason));
         }
     };
+
     let lines = views.iter().filter_map(|view| {
         let current = installed(view)?;
-        let entry = catalog.find(current.name.as_str()).ok();
-        let newest = &entry.filter(|entry| entry.is_origin_of(view))?.recipe.id;
+        let entry = catalog.find(current.name.as_str()).ok().filter(|entry| entry.is_origin_of(view))?;
+        let newest = &entry.recipe.id;
         let command = with_workspace(&format!("{} --name {} --update", newest.name, view.name), workspace);
         newest.is_newer_than(current).then(|| {
             format!(
@@ -160,6 +168,7 @@ pub(super) fn describe_updates(
             )
         })
     });
+
     let warnings = views.iter().flat_map(|view| {
         let warnings = installed(view).into_iter().flat_map(|recipe| recipe.warnings(crate::system::now()));
         warnings.map(|warning| format!("{}: warning: {}\n", view.name, printable(&warning)))
@@ -178,16 +187,19 @@ struct Installation<'a> {
 impl Installation<'_> {
     /// Refuses to replace another application, or to go back to an older version, whose data may be newer.
     fn check(&self, before: Option<&ApplicationView>, is_update: bool) -> CommandResult {
-        let (name, wanted) = (self.name, &self.entry.recipe.id);
+        let name = self.name;
+        let wanted = &self.entry.recipe.id;
         let refused = |reason: String| CommandError::new(code::FILE, self.action, reason);
         let Some(before) = before.filter(|view| view.current.or(view.previous).is_some()) else {
-            return match is_update {
-                true => Err(refused(format!("`{name}` is not installed"))
-                    .next("name the application with --name, or leave out --update")),
-                false => Ok(()),
+            return if is_update {
+                Err(refused(format!("`{name}` is not installed"))
+                    .next("name the application with --name, or leave out --update"))
+            } else {
+                Ok(())
             };
         };
-        match installed(before).filter(|one| one.name == wanted.name) {
+
+        match installed(before).filter(|recipe| recipe.name == wanted.name) {
             None => {
                 Err(refused(format!("`{name}` exists, and runs something else"))
                     .next("choose another name with --name"))
@@ -211,6 +223,7 @@ impl Installation<'_> {
         let failed = |error: std::io::Error| CommandError::file(self.action, &error);
         let directory = TemporaryDirectory::new().map_err(failed)?;
         std::fs::write(directory.path().join(MANIFEST_FILE), &self.entry.text).map_err(failed)?;
+
         let deployment = Deployment {
             arguments: DeployArguments {
                 directory: directory.path().to_owned(),
@@ -222,14 +235,15 @@ impl Installation<'_> {
             origin: self.entry.origin(),
             settings: answers.changes.clone(),
             // An update stops the application, so a script that runs every night must not repeat it.
-            skips: if is_update { Skip::SameFiles } else { Skip::Nothing },
+            skip_condition: if is_update { Skip::SameFiles } else { Skip::Never },
             ..Deployment::default()
         };
         deployment.deploy(self.connection).await
     }
 
     fn describe(&self, deployed: &DeployOutput, answers: &Answers, is_update: bool) -> String {
-        let (name, recipe) = (self.name, &self.entry.recipe);
+        let name = self.name;
+        let recipe = &self.entry.recipe;
         let state = match (is_update, deployed.job) {
             (false, _) => format!("Installed `{name}`"),
             (true, Some(_)) => format!("Updated `{name}`"),
@@ -238,20 +252,26 @@ impl Installation<'_> {
         let url = deployed.urls.first().map_or("", |url| url.trim_end_matches('/'));
         let mut lines = vec![format!("{state}: {} {}.", recipe.id.name, recipe.id.version)];
         lines.extend(deployed.urls.iter().cloned());
-        let typed = with_workspace(name.as_str(), &self.connection.workspace);
+
+        let application_argument = with_workspace(name.as_str(), &self.connection.workspace);
         if !is_update {
-            let own = BTreeMap::from([("URL", url), ("APP", &typed)]);
+            let built_in = BTreeMap::from([("URL", url), ("APP", &application_argument)]);
             let steps = interpolate(&recipe.first_steps, &|key| {
                 let answer = answers.visible.get(key).map(String::as_str);
-                own.get(key).copied().or(answer).map(str::to_owned)
+                built_in.get(key).copied().or(answer).map(str::to_owned)
             });
             lines.extend(steps.text.lines().map(printable));
         }
         for (key, password) in &answers.generated {
-            lines.push(format!("{key} is {}. `pm env get {typed} {key}` shows it again.", password.reveal()));
+            lines.push(format!(
+                "{key} is {}. `pm env get {application_argument} {key}` shows it again.",
+                password.reveal()
+            ));
         }
-        for key in &answers.earlier_passwords {
-            lines.extend((!is_update).then(|| format!("{key} was set before: `pm env get {typed} {key}` shows it.")));
+        if !is_update {
+            for key in &answers.earlier_passwords {
+                lines.push(format!("{key} was set before: `pm env get {application_argument} {key}` shows it."));
+            }
         }
         lines.join("\n")
     }

@@ -53,15 +53,15 @@ pub(crate) async fn run(connection: &Connection, verb: &JobVerb) -> CommandResul
         JobVerb::Show { job } => {
             let view = connection.client.job(*job).await.map_err(connection.failed(format!("show job {job}")))?;
             let names = names(connection).await?;
-            let named = NamedJob::new(&view, &view.job, &names);
-            connection.print(&named, detail)
+            let named_job = NamedJob::new(&view, &view.job, &names);
+            connection.print(&named_job, detail)
         }
         JobVerb::Follow { job } => {
             let view = follow(connection, *job, &format!("finish job {job}")).await?;
             // The exit code is that of the job, even if the names cannot be read.
             let names = names(connection).await.unwrap_or_default();
-            let named = NamedJob::new(&view, &view.job, &names);
-            connection.print(&named, |_| ended(&view.job, &view.urls) + &first_steps(&view))
+            let named_job = NamedJob::new(&view, &view.job, &names);
+            connection.print(&named_job, |_| describe_end(&view.job, &view.urls) + &first_steps(&view))
         }
         JobVerb::Abort { job } => abort(connection, *job).await,
     }
@@ -76,10 +76,10 @@ pub(crate) async fn finish(connection: &Connection, started: &JobStarted, action
         });
     }
     let view = follow(connection, started.job, action).await?;
-    connection.print(&view, |view| ended(&view.job, &view.urls))
+    connection.print(&view, |view| describe_end(&view.job, &view.urls))
 }
 
-fn ended(job: &Job, urls: &[String]) -> String {
+fn describe_end(job: &Job, urls: &[String]) -> String {
     let Job { id, version_number, .. } = job;
     let mut text = match job.kind {
         JobKind::Deploy => format!("Job {id} is done: release {version_number} is deployed.\n"),
@@ -102,10 +102,13 @@ fn ended(job: &Job, urls: &[String]) -> String {
             format!("Job {id} is done: the application is deleted, and its hostnames are free.\n")
         }
     };
+
     let has_stopped = matches!(job.kind, JobKind::Stop | JobKind::Deregister);
-    for url in urls.iter().filter(|_| !has_stopped) {
-        text.push_str(url);
-        text.push('\n');
+    if !has_stopped {
+        for url in urls {
+            text.push_str(url);
+            text.push('\n');
+        }
     }
     text
 }
@@ -115,6 +118,7 @@ async fn list(connection: &Connection, application: Option<&ApplicationName>, li
     let application = connection.application_id(application).await?;
     let filter = JobFilter { application, limit: Some(limit.into()), before: None, runs: Some(true), data: Some(true) };
     let jobs = connection.client.get(&LIST, (), &filter).await.map_err(connection.failed(ACTION))?;
+
     let names = names(connection).await?;
     let jobs: Vec<_> = jobs.iter().map(|job| NamedJob::new(job, job, &names)).collect();
     connection.print(&jobs, |jobs| {
@@ -148,8 +152,7 @@ impl<'a, T> NamedJob<'a, T> {
 }
 
 async fn names(connection: &Connection) -> CommandResult<Names> {
-    let views = connection.client.applications(None, None).await;
-    let views = views.map_err(connection.failed("list the applications"))?;
+    let views = connection.client.applications(None, None).await.map_err(connection.failed("list the applications"))?;
     Ok(views.into_iter().map(|view| (view.id, view)).collect())
 }
 
@@ -173,7 +176,8 @@ fn duration(job: &Job) -> String {
 }
 
 fn detail(named: &NamedJob<'_, JobView>) -> String {
-    let (view, job) = (named.inner, &named.inner.job);
+    let view = named.inner;
+    let job = &named.inner.job;
     let mut text = format!(
         "job      {} ({})\nrelease  r{} of {}\nstate    {}\ncreated  {}\ntook     {}\nby       {}\n\n",
         job.id,
@@ -189,6 +193,7 @@ fn detail(named: &NamedJob<'_, JobView>) -> String {
         duration(job),
         job.by.as_deref().unwrap_or("-")
     );
+
     let plan = view.story.plan.iter().map(|item| printable(&item.labeled()));
     let findings = view.story.findings.iter().map(|item| printable(&item.labeled()));
     let parts = job.parts.iter().map(|part| format!("part: job {part}"));
@@ -196,6 +201,7 @@ fn detail(named: &NamedJob<'_, JobView>) -> String {
     if !lines.is_empty() {
         text = text + &lines.join("\n") + "\n\n";
     }
+
     for step in &job.steps {
         text.push_str(&step_line(step));
         text.push('\n');
@@ -211,6 +217,7 @@ fn detail(named: &NamedJob<'_, JobView>) -> String {
             text.push_str(&format!("    | {line}\n"));
         }
     }
+
     for url in &view.urls {
         text.push_str(url);
         text.push('\n');

@@ -1,4 +1,4 @@
-//! `pm keep`: makes directories and files of an application persist, and the warnings about those that do not.
+//! `pm keep`: makes directories and files of an application persist, and warns about files that do not persist.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use common::application::keep::{self, COST_NOTICE};
 use common::id::{ApplicationName, InstanceId, NodeId};
 use common::manifest::Notice;
 use common::size::ByteSize;
-use common::text::typed;
+use common::text::shell_word;
 use host::printable;
 use serde_json::json;
 
@@ -17,14 +17,15 @@ use crate::connection::Connection;
 use crate::connection::follow::follow;
 use crate::connection::queue::when_idle;
 use crate::error::CommandResult;
-use crate::terminal::suggestion::typed_application;
+use crate::terminal::suggestion::application_argument;
 
 /// Arguments of `pm keep`.
 #[derive(Debug, Args)]
 pub(crate) struct KeepArguments {
     /// The application.
     application: ApplicationName,
-    /// Directories and files below the application's directory, or absolute paths in its image [default: list the kept ones].
+    /// Directories and files below the application's directory, or absolute paths in its image
+    /// [default: list the kept ones].
     #[arg(value_name = "PATH")]
     paths: Vec<String>,
     /// Stop keeping the paths from the next deployment on. Their data stays in the service `kept` or `image-volumes`.
@@ -50,13 +51,18 @@ pub(crate) async fn run(connection: &Connection, arguments: &KeepArguments) -> C
         change(connection, name, &view, request).await?;
         view = connection.application(name).await?;
     }
+
     let result = json!({ "keep": view.keep });
     connection.print(&result, |_| {
-        let (paths, typed) = (keep::describe(&view.keep), typed_application(&view));
+        let paths = keep::describe(&view.keep);
+        let application_argument = application_argument(&view);
         if arguments.remove {
-            format!("The next deployment of `{name}` no longer keeps these paths, unless its manifest does. Their data stays in the service `kept` (`image-volumes` for an image).")
+            format!(
+                "The next deployment of `{name}` no longer keeps these paths, unless its manifest does. \
+                 Their data stays in the service `kept` (`image-volumes` for an image)."
+            )
         } else if view.keep.is_empty() {
-            format!("`{name}` keeps no paths; `pm keep {typed} PATH` adds one.")
+            format!("`{name}` keeps no paths; `pm keep {application_argument} PATH` adds one.")
         } else if view.current.is_none() {
             format!("`{name}` keeps {paths} from its next deployment on.")
         } else {
@@ -75,16 +81,20 @@ async fn change(
     let action = format!("change the kept paths of `{}`", view.name);
     let send = async || connection.change(&CHANGE, view.id, &request, &action).await;
     let changed = when_idle(connection, name, send).await?;
-    if let Some(started) = changed.job.as_ref().filter(|one| !one.notices.is_empty()) {
+
+    if let Some(started) = changed.job.as_ref().filter(|started| !started.notices.is_empty()) {
         print_suggestions(connection, &started.notices);
     } else if view.keep.is_empty() && !request.remove {
-        let line = format!("notice: from now on, {COST_NOTICE}");
-        connection.inform(&line);
+        connection.inform(&format!("notice: from now on, {COST_NOTICE}"));
     }
+
     if let Some(started) = changed.job {
         follow(connection, started.job, &action).await?;
         if request.from.is_some() || view.versions.len() > 1 || !view.gone.is_empty() {
-            connection.inform("notice: if several instances wrote the same file, the other versions are in `.pm-not-carried-*`, below `/data/kept` or an image's kept directory");
+            connection.inform(
+                "notice: if several instances wrote the same file, the other versions are in `.pm-not-carried-*`, \
+                 below `/data/kept` or an image's kept directory",
+            );
         }
     }
     Ok(())
@@ -92,22 +102,33 @@ async fn change(
 
 /// The instances of the current version.
 pub(crate) fn current_instances(view: &ApplicationView) -> impl Iterator<Item = &InstanceView> {
-    let current = view.versions.iter().filter(|version| version.is_current);
-    let types = current.flat_map(|version| &version.instance_types);
-    types.flat_map(|instance_type| &instance_type.instances)
+    view.versions
+        .iter()
+        .filter(|version| version.is_current)
+        .flat_map(|version| &version.instance_types)
+        .flat_map(|instance_type| &instance_type.instances)
 }
 
 /// Prints the cluster's notices about kept paths.
 pub(crate) fn print_suggestions(connection: &Connection, notices: &[Notice]) {
-    for notice in notices.iter().filter(|one| one.path == keep::KEY) {
-        let line = format!("notice: {}", notice.message);
-        connection.inform(&line);
+    for notice in notices.iter().filter(|notice| notice.path == keep::KEY) {
+        connection.inform(&format!("notice: {}", notice.message));
     }
+}
+
+/// The files that an application has written outside of its kept paths, described for its user.
+pub(crate) struct UnkeptFiles {
+    /// The name of the application.
+    pub(crate) application: String,
+    /// A list such as "2 MB to `data`, 12 KB to `db.json`".
+    pub(crate) list: String,
+    /// The command that keeps the files.
+    pub(crate) command: String,
 }
 
 /// A line for `pm status` if the current version has written to paths that are not kept.
 pub(crate) fn unkept_files(view: &ApplicationView) -> String {
-    let Some((list, command)) = written(view, None) else {
+    let Some(UnkeptFiles { list, command, .. }) = describe_unkept_files(view, None) else {
         return String::new();
     };
     let cost = if view.keep.is_empty() { format!(" (then {COST_NOTICE})") } else { String::new() };
@@ -117,28 +138,26 @@ pub(crate) fn unkept_files(view: &ApplicationView) -> String {
     )
 }
 
-/// The name of each application with unkept files on a node, with the list and the command of [`written`].
-pub(crate) async fn written_on_node(
+/// The unkept files of each application on a node.
+pub(crate) async fn unkept_files_on_node(
     connection: &Connection,
     node: NodeId,
     action: &str,
-) -> CommandResult<Vec<(String, String, String)>> {
-    let applications = connection.client.applications(None, None).await;
-    let mut applications = applications.map_err(connection.failed(action))?;
-    applications.retain(|listed| current_instances(listed).any(|instance| instance.node == node));
-    let mut found = Vec::new();
-    for listed in applications {
-        // The list does not say what instances have written.
-        let detailed = connection.client.application(listed.id).await;
-        let files = written(&detailed.map_err(connection.failed(action))?, Some(node));
-        found.extend(files.map(|(list, command)| (listed.name, list, command)));
+) -> CommandResult<Vec<UnkeptFiles>> {
+    let mut applications = connection.client.applications(None, None).await.map_err(connection.failed(action))?;
+    applications.retain(|application| current_instances(application).any(|instance| instance.node == node));
+
+    let mut unkept = Vec::new();
+    for application in applications {
+        // The list of applications does not say what instances have written.
+        let detailed = connection.client.application(application.id).await.map_err(connection.failed(action))?;
+        unkept.extend(describe_unkept_files(&detailed, Some(node)));
     }
-    Ok(found)
+    Ok(unkept)
 }
 
 /// Describes the files that the current instances, on one node or on all, have written outside of the kept paths.
-/// Returns a list such as "2 MB to `data`, 12 KB to `db.json`", and the command that keeps them.
-pub(crate) fn written(view: &ApplicationView, node: Option<NodeId>) -> Option<(String, String)> {
+fn describe_unkept_files(view: &ApplicationView, node: Option<NodeId>) -> Option<UnkeptFiles> {
     let usages = current_instances(view)
         .filter(|instance| node.is_none_or(|node| node == instance.node))
         .filter_map(|instance| instance.usage.as_ref());
@@ -150,15 +169,26 @@ pub(crate) fn written(view: &ApplicationView, node: Option<NodeId>) -> Option<(S
             *size = size.saturating_add(files.bytes);
         }
     }
-    let items = sizes.iter().map(|(path, bytes)| {
-        let size = ByteSize(*bytes);
-        format!("{size} to `{path}`")
-    });
-    let paths = sizes.keys().map(|path| match path.strip_prefix('-') {
-        Some(_) => typed(&format!("./{path}")),
-        None => typed(path),
-    });
-    let (items, paths): (Vec<String>, Vec<String>) = (items.collect(), paths.collect());
-    let command = format!("pm keep {} {}", typed_application(view), paths.join(" "));
-    (!sizes.is_empty()).then(|| (printable(&items.join(", ")), printable(&command)))
+
+    if sizes.is_empty() {
+        return None;
+    }
+
+    let items: Vec<String> = sizes
+        .iter()
+        .map(|(path, bytes)| {
+            let size = ByteSize(*bytes);
+            format!("{size} to `{path}`")
+        })
+        .collect();
+    let paths: Vec<String> = sizes
+        .keys()
+        .map(|path| if path.starts_with('-') { shell_word(&format!("./{path}")) } else { shell_word(path) })
+        .collect();
+    let command = format!("pm keep {} {}", application_argument(view), paths.join(" "));
+    Some(UnkeptFiles {
+        application: view.name.clone(),
+        list: printable(&items.join(", ")),
+        command: printable(&command),
+    })
 }

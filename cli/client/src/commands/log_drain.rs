@@ -12,7 +12,7 @@ use super::login::Secrets;
 use crate::connection::Connection;
 use crate::error::{CommandError, CommandResult};
 use crate::terminal::output::{ago, table};
-use crate::terminal::suggestion::typed_application;
+use crate::terminal::suggestion::application_argument;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum LogDrainVerb {
@@ -49,19 +49,20 @@ pub(crate) async fn run(connection: &Connection, verb: &LogDrainVerb) -> Command
     | LogDrainVerb::List { application }
     | LogDrainVerb::Remove { application, .. }) = verb;
     let view = connection.application(application).await?;
-    let typed = typed_application(&view);
+    let application_argument = application_argument(&view);
+
     match verb {
         LogDrainVerb::Add { receiver, .. } => {
             let url = read_url(receiver.as_deref())?;
             let request = NewLogDrain { url };
             let id = connection.change(&ADD, view.id, &request, ADD.action).await?;
             output.result(&json!({ "id": id }), |_| {
-                format!("Added drain {id}. `pm app log-drain list {typed}` shows whether lines arrive.")
+                format!("Added drain {id}. `pm app log-drain list {application_argument}` shows whether lines arrive.")
             })
         }
         LogDrainVerb::List { .. } => {
             let drains = connection.get(&LIST, view.id, LIST.action).await?;
-            output.result(&drains, |drains| human(drains, &typed))
+            output.result(&drains, |drains| human(drains, &application_argument))
         }
         LogDrainVerb::Remove { drain, .. } => {
             let target = (view.id, LogDrainId(*drain));
@@ -71,23 +72,26 @@ pub(crate) async fn run(connection: &Connection, verb: &LogDrainVerb) -> Command
     }
 }
 
-/// Accepts an argument only if it has no place for a credential.
+/// Takes the URL from the argument, or asks for it. An argument that could contain a credential is refused.
 fn read_url(argument: Option<&str>) -> CommandResult<Secret> {
     let Some(url) = argument else {
         return Secrets::new(ADD.action).ask("URL");
     };
+
     let rest = url.split_once("://").map_or(url, |(_, rest)| rest);
     if rest.trim_end_matches('/').contains(['@', '/', '?', '#']) {
-        let reason = "a URL with a password, path or query may be a secret, and other users can see arguments: leave it out, and paste it when asked";
+        let reason = "a URL with a password, path or query may be a secret, and other users can see arguments: \
+             leave it out, and paste it when asked";
         return Err(CommandError::usage(ADD.action, reason));
     }
     Ok(Secret::new(url.to_owned()))
 }
 
-fn human(drains: &[LogDrainView], typed: &str) -> String {
+fn human(drains: &[LogDrainView], application: &str) -> String {
     if drains.is_empty() {
-        return format!("There are no log drains: `pm app log-drain add {typed}` adds one.");
+        return format!("There are no log drains: `pm app log-drain add {application}` adds one.");
     }
+
     let rows = drains.iter().map(|drain| {
         vec![
             drain.id.to_string(),
@@ -103,13 +107,15 @@ fn human(drains: &[LogDrainView], typed: &str) -> String {
 }
 
 fn warnings(drain: &LogDrainView) -> impl Iterator<Item = String> {
-    let (id, status) = (drain.id, &drain.status);
-    let error = status.last_error.as_ref().zip(drain.error_node);
-    let error = error.map(|(error, node)| {
+    let id = drain.id;
+    let status = &drain.status;
+    let error = status.last_error.as_ref().zip(drain.error_node).map(|(error, node)| {
         let state = if status.failures > 0 { "is failing" } else { "works again" };
-        let (when, reason) = (ago(error.at), printable(&error.message));
+        let when = ago(error.at);
+        let reason = printable(&error.message);
         format!("drain {id} {state}; last error, on node {node}, {when}: {reason}\n")
     });
+
     let silent = drain
         .silent_nodes
         .iter()

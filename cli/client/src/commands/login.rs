@@ -75,7 +75,8 @@ impl LoginTarget<'_> {
     }
 
     fn failed(&self) -> impl FnOnce(pacemaker_client::Error) -> CommandError {
-        let (url, action) = (self.url.to_owned(), self.action.clone());
+        let url = self.url.to_owned();
+        let action = self.action.clone();
         move |error| CommandError::api(action, &url, &error)
     }
 }
@@ -94,13 +95,14 @@ pub(crate) async fn run(arguments: &LoginArguments, global: &GlobalArguments) ->
 
     let mut login = Login::new(token, target.authority.clone());
     if login.authority.is_some() {
-        // With these, the first command already knows all pacemakers.
+        // With the endpoints, the first command already knows all pacemakers.
         let client = target.connect(&login.token)?.client;
         if let Ok(endpoints) = client.pacemakers().await {
             login.endpoints = endpoints;
             login.refreshed = now();
         }
     }
+
     logins.choose(url, Some(login));
     let path = logins.save()?;
     Output::new(global.format).result(&serde_json::json!({ "url": url, "cluster": cluster.id, "file": path }), |_| {
@@ -108,7 +110,7 @@ pub(crate) async fn run(arguments: &LoginArguments, global: &GlobalArguments) ->
     })
 }
 
-/// Returns a valid token: a known one, or a new one for a person who logs in.
+/// Returns a valid token: a saved or given token, or a new token for a person who logs in.
 async fn authenticate(
     target: &LoginTarget<'_>,
     arguments: &LoginArguments,
@@ -116,7 +118,9 @@ async fn authenticate(
 ) -> CommandResult<(String, ClusterView)> {
     let mut secrets = Secrets::new(&target.action);
     let method = match arguments {
-        LoginArguments { user: Some(name), .. } => Some(LoginMethod::Password(name.clone(), arguments.new_password)),
+        LoginArguments { user: Some(name), .. } => {
+            Some(LoginMethod::Password { name: name.clone(), sets_new_password: arguments.new_password })
+        }
         LoginArguments { invitation: true, .. } => Some(LoginMethod::Invitation),
         LoginArguments { device: true, .. } => Some(LoginMethod::Device),
         _ => None,
@@ -124,18 +128,17 @@ async fn authenticate(
     if let Some(method) = method {
         return user::log_in(target, method, &mut secrets).await;
     }
+
     let token = if arguments.token_stdin {
         Some(secrets.token()?)
     } else {
-        let known = logins.get(target.url).map(|login| login.token.clone());
-        token_variable().or(known)
+        let saved_token = logins.get(target.url).map(|login| login.token.clone());
+        token_variable().or(saved_token)
     };
+
     if let Some(token) = token {
         let response = target.connect(&token)?.client.cluster().await;
-        let is_refused = |error: &pacemaker_client::Error| {
-            let problem = error.problem();
-            problem.is_some_and(|problem| problem.status == 401)
-        };
+        let is_refused = |error: &pacemaker_client::Error| error.problem().is_some_and(|problem| problem.status == 401);
         let may_prompt = !arguments.token_stdin && std::io::stdin().is_terminal();
         match response {
             // The login has expired, so the person has to log in again.
@@ -143,31 +146,31 @@ async fn authenticate(
             response => return Ok((token, response.map_err(target.failed())?)),
         }
     }
+
     let method = user::default_method(target, logins).await?;
     user::log_in(target, method, &mut secrets).await
 }
 
 /// Logs out, in the cluster and on this machine.
-pub(crate) async fn end(connection: &Connection) -> CommandResult {
+pub(crate) async fn log_out(connection: &Connection) -> CommandResult {
     let url = &connection.url;
-    let ended = connection.client.change(&LOG_OUT, (), &(), None).await;
+    let response = connection.client.change(&LOG_OUT, (), &(), None).await;
     let is_logged_out = |error: &pacemaker_client::Error| {
         // Tokens for programs remain valid; only this machine forgets them.
-        let problem = error.problem();
-        problem.is_some_and(|problem| problem.status == 401 || problem.code == ProblemCode::NoSession)
+        error.problem().is_some_and(|problem| problem.status == 401 || problem.code == ProblemCode::NoSession)
     };
-    match ended {
-        Err(error) if !is_logged_out(&error) => {
-            return Err(connection.failed(format!("log out of {url}"))(error));
-        }
-        Ok(()) | Err(_) => {}
+
+    if let Err(error) = response
+        && !is_logged_out(&error)
+    {
+        return Err(connection.failed(format!("log out of {url}"))(error));
     }
+
     let mut logins = Logins::load()?;
     logins.forget(url);
     logins.save()?;
     let result = serde_json::json!({ "url": url });
-    let output = connection.output;
-    output.result(&result, |_| format!("Logged out of {url}."))
+    connection.output.result(&result, |_| format!("Logged out of {url}."))
 }
 
 /// The authority's certificate (PEM): from a file, fetched and checked, or from an earlier login.
@@ -186,6 +189,7 @@ async fn authority(
     let Some(fingerprint) = &arguments.fingerprint else {
         return Ok(logins.get(url).and_then(|login| login.authority.clone()));
     };
+
     fetch_authority(url, fingerprint).await.map(Some).map_err(|error| {
         let action = format!("fetch the authority's certificate from {url}");
         match error {

@@ -18,7 +18,7 @@ use common::instance::GoneInstance;
 use self::screen::Screen;
 use crate::connection::Connection;
 use crate::error::{CommandError, CommandResult, code};
-use crate::terminal::suggestion::typed_application;
+use crate::terminal::suggestion::application_argument;
 use crate::terminal::value;
 
 /// Arguments of `pm logs`.
@@ -97,6 +97,7 @@ impl From<&GoneInstance> for Source {
 pub(crate) async fn run(connection: &Connection, arguments: &LogsArguments) -> CommandResult {
     let view = connection.application(&arguments.application).await?;
     let mut screen = Screen::new(connection, arguments);
+
     if arguments.follow {
         return tokio::select! {
             result = follow::run(&mut screen, arguments, view) => result,
@@ -105,7 +106,8 @@ pub(crate) async fn run(connection: &Connection, arguments: &LogsArguments) -> C
             }
         };
     }
-    let printed = if arguments.is_search() {
+
+    let result = if arguments.is_search() {
         search::print_all(&mut screen, arguments, &view).await
     } else {
         let sources = sources(&view, arguments);
@@ -114,7 +116,7 @@ pub(crate) async fn run(connection: &Connection, arguments: &LogsArguments) -> C
         }
         recent::print_all(&mut screen, sources, arguments.lines.unwrap_or(LINES_SHOWN)).await
     };
-    screen.flush().and(printed)
+    screen.flush().and(result)
 }
 
 fn no_logs_error(view: &ApplicationView, arguments: &LogsArguments) -> CommandError {
@@ -127,19 +129,24 @@ fn no_logs_error(view: &ApplicationView, arguments: &LogsArguments) -> CommandEr
         }
         (None, None) => "there are neither instances nor old logs".to_owned(),
     };
+
     let next = if view.current.is_none() {
-        format!("`pm why {}` explains the last deployment, with its output", typed_application(view))
+        format!("`pm why {}` explains the last deployment, with its output", application_argument(view))
     } else {
-        let name = typed_application(view);
-        format!("`pm status {name}` lists the instances, and `pm logs {name} --since 7d` searches older logs")
+        let application = application_argument(view);
+        format!(
+            "`pm status {application}` lists the instances, and `pm logs {application} --since 7d` searches older logs"
+        )
     };
     CommandError::new(code::NOT_FOUND, format!("show the logs of `{}`", view.name), reason).next(next)
 }
 
-/// The instances to print: the one that was asked for, or those of the versions that are
-/// [shown](ApplicationView::is_shown) and those that are [gone](ApplicationView::last_gone) without a successor.
+/// The instances to print: the instance that was asked for, or else the instances of the versions that are
+/// [shown](ApplicationView::is_shown), and the instances that are [gone](ApplicationView::last_gone) without a
+/// successor.
 fn sources(view: &ApplicationView, arguments: &LogsArguments) -> Vec<Source> {
-    let (instance, instance_type) = (arguments.instance, &arguments.instance_type);
+    let instance = arguments.instance;
+    let instance_type = &arguments.instance_type;
     let gone = match instance {
         Some(_) => view.gone.iter().collect(),
         None => view.last_gone(GONE_SHOWN),
@@ -148,22 +155,21 @@ fn sources(view: &ApplicationView, arguments: &LogsArguments) -> Vec<Source> {
         .versions
         .iter()
         .filter(|version| instance.is_some() || view.is_shown(version))
-        .flat_map(|version| version.instance_types.iter().map(|one| (version.number, one)))
+        .flat_map(|version| version.instance_types.iter().map(|instance_type| (version.number, instance_type)))
         .flat_map(|(version, instance_type)| {
-            let instances = instance_type.instances.iter();
-            instances.map(move |instance| Source {
+            instance_type.instances.iter().map(move |instance| Source {
                 version,
                 instance: instance.id,
                 instance_type: instance_type.name.clone(),
                 is_gone: false,
             })
         });
-    let all = gone.into_iter().map(Source::from).chain(live);
-    all.filter(|source| instance.is_none_or(|wanted| wanted == source.instance))
-        .filter(|source| {
-            let wanted = instance_type.as_ref();
-            wanted.is_none_or(|wanted| *wanted == source.instance_type)
-        })
+
+    gone.into_iter()
+        .map(Source::from)
+        .chain(live)
+        .filter(|source| instance.is_none_or(|wanted| wanted == source.instance))
+        .filter(|source| instance_type.as_ref().is_none_or(|wanted| *wanted == source.instance_type))
         .collect()
 }
 

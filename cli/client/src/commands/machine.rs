@@ -23,7 +23,7 @@ use tokio::time::timeout;
 
 use self::firewall::Firewall;
 
-/// The path of `pm` as `install.sh` installs it, and as the Debian package does.
+/// The path of `pm` as `install.sh` installs it, and as the Debian package installs it.
 pub const PROGRAMS: [&str; 2] = ["/usr/local/bin/pm", "/usr/bin/pm"];
 /// The caller's `pm`, until it is installed.
 pub const UPLOADED: &str = "/usr/local/lib/paasmaker/pm.uploaded";
@@ -41,7 +41,7 @@ pub enum Step {
     Install,
     /// Returns the packages that are missing for this software.
     FindMissing { names: Vec<String> },
-    /// Installs them, and returns the reason if that fails.
+    /// Installs the missing packages, and returns the reason if that fails.
     AddSoftware { names: Vec<String> },
     /// Creates a cluster.
     Create { hostname: String },
@@ -117,8 +117,10 @@ pub struct NodeFacts {
 impl NodeFacts {
     /// The ports of its router, if it has one.
     pub fn router_ports(&self) -> Vec<u16> {
-        let ports = [self.http_port].into_iter().chain(self.https_port);
-        ports.filter(|_| self.roles.contains(&Role::Router)).collect()
+        if !self.roles.contains(&Role::Router) {
+            return Vec::new();
+        }
+        [self.http_port].into_iter().chain(self.https_port).collect()
     }
 
     pub fn is_pacemaker(&self) -> bool {

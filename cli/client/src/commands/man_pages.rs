@@ -28,7 +28,7 @@ pub(crate) fn run(arguments: &ManPagesArguments, command: Command) -> CommandRes
     })
 }
 
-/// Writes the page of a command and those of its verbs.
+/// Writes the page of a command and the pages of its verbs.
 fn write(command: &Command, directory: &Path) -> io::Result<()> {
     Man::new(command.clone())
         .source(concat!("Paasmaker ", env!("CARGO_PKG_VERSION")))

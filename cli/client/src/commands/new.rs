@@ -20,7 +20,7 @@ use crate::projects::temporary::TemporaryDirectory;
 use crate::terminal::output::Output;
 use crate::terminal::{text_file, value};
 
-/// Larger files are not pages or code, and are copied without a look for placeholders.
+/// Larger files are not pages or code, and are copied without replacing placeholders.
 const TEMPLATE_MAX_BYTES: u64 = 1 << 20;
 
 /// Arguments of `pm app new`.
@@ -47,8 +47,10 @@ pub(crate) fn run(arguments: &NewArguments, output: Output) -> CommandResult {
 
 /// Writes the project to standard output as a tar archive, for SSH sessions.
 pub(crate) fn print_archive(arguments: &NewArguments) -> CommandResult {
-    let (name, from) = (&arguments.name, arguments.from.to_string_lossy());
+    let name = &arguments.name;
+    let from = arguments.from.to_string_lossy();
     let action = format!("create the project `{name}`");
+
     let names: Vec<&str> = BUILT_IN.iter().map(|(name, _)| *name).collect();
     if !names.contains(&&*from) && !from.starts_with("https://") {
         let next = format!("choose {}, or the https:// URL of a repository", names.join(", "));
@@ -58,6 +60,7 @@ pub(crate) fn print_archive(arguments: &NewArguments) -> CommandResult {
         let next = format!("leave out `-t`: ssh … new {name} --from TEMPLATE | tar xf -");
         return Err(CommandError::usage(action, "a terminal would damage the archive").next(next));
     }
+
     let parent = TemporaryDirectory::new().map_err(|error| CommandError::file(&action, &error))?;
     create(arguments, parent.path())?;
     let mut tar = Command::new("tar");
@@ -75,8 +78,9 @@ fn create(arguments: &NewArguments, parent: &Path) -> CommandResult {
             CommandError::new(code::FILE, action, format!("{name} already exists here")).next("choose another name")
         );
     }
+
     let scratch = TemporaryDirectory::new().map_err(failed)?;
-    let source = if let Some((_, files)) = BUILT_IN.iter().find(|(own, _)| Path::new(own) == from) {
+    let source = if let Some((_, files)) = BUILT_IN.iter().find(|(template, _)| Path::new(template) == from) {
         write_all(scratch.path(), files).map_err(failed)?;
         Source::open(scratch.path(), None, None)?
     } else if from.exists() || is_repository(&from.to_string_lossy()) {
@@ -88,9 +92,11 @@ fn create(arguments: &NewArguments, parent: &Path) -> CommandResult {
             CommandError::usage(action, reason).next(format!("choose {}, or name a repository", names.join(", ")))
         );
     };
+
     source.check_links(&action)?;
     let answers = ask_all(&source.directory.join(QUESTIONS_FILE), arguments, &action)?;
-    // The template may contain the new directory, so that appears only when it is complete.
+
+    // The template may contain the new directory, so the directory gets its name only when it is complete.
     let partial = parent.join(format!(".{name}.{}.partial", std::process::id()));
     let copied = copy(&source.directory, &partial, &answers)
         .and_then(|()| finish(&partial, name))
@@ -99,33 +105,36 @@ fn create(arguments: &NewArguments, parent: &Path) -> CommandResult {
 }
 
 fn write_all(directory: &Path, files: &[(&str, &str)]) -> io::Result<()> {
-    files.iter().try_for_each(|(path, text)| {
+    for (path, text) in files {
         let path = directory.join(path);
         fs::create_dir_all(path.parent().unwrap_or(directory))?;
-        fs::write(path, text)
-    })
+        fs::write(path, text)?;
+    }
+    Ok(())
 }
 
 /// The answers to the questions in a file, if it exists: from the arguments, the user, or the defaults.
 fn ask_all(file: &Path, arguments: &NewArguments, action: &str) -> CommandResult<BTreeMap<String, String>> {
     let refused = |reason: String| CommandError::usage(action, reason);
-    let all = if file.exists() { questions(&text_file::read(file)?).map_err(refused)? } else { Vec::new() };
+    let template_questions =
+        if file.exists() { questions(&text_file::read(file)?).map_err(refused)? } else { Vec::new() };
     let mut provided: BTreeMap<_, _> = arguments.answers.iter().cloned().collect();
-    if let Some(name) = provided.keys().find(|name| all.iter().all(|one| one.name != **name)) {
+    if let Some(name) = provided.keys().find(|name| template_questions.iter().all(|question| question.name != **name)) {
         return Err(refused(format!("the template has no question `{name}`")));
     }
+
     let mut answers = BTreeMap::from([(NAME.to_owned(), arguments.name.to_string())]);
-    for Question { name, prompt, default } in all.into_iter().filter(|one| one.name != NAME) {
+    for Question { name, prompt, default } in template_questions.into_iter().filter(|question| question.name != NAME) {
         let default = default.map(|text| fill(&text, &answers, ""));
-        let typed = match provided.remove(&name) {
+        let answer = match provided.remove(&name) {
             None if io::stdin().is_terminal() => {
                 ask(&prompt, default.as_deref()).map_err(|error| CommandError::file(action, &error))?
             }
             provided => provided,
         };
-        let missing =
+        let missing_error =
             || refused(format!("the question `{name}` has no answer")).next(format!("add --set {name}=ANSWER"));
-        let answer = typed.or(default).ok_or_else(missing)?;
+        let answer = answer.or(default).ok_or_else(missing_error)?;
         answers.insert(name, answer);
     }
     Ok(answers)
@@ -143,20 +152,25 @@ fn ask(prompt: &str, default: Option<&str>) -> io::Result<Option<String>> {
 fn copy(from: &Path, to: &Path, answers: &BTreeMap<String, String>) -> io::Result<()> {
     let entries = fs::read_dir(from)?.collect::<io::Result<Vec<_>>>()?;
     fs::create_dir(to)?;
+
     for entry in entries {
-        let (name, metadata) = (entry.file_name().to_string_lossy().into_owned(), entry.metadata()?);
+        let name = entry.file_name().to_string_lossy().into_owned();
+        let metadata = entry.metadata()?;
         let target = to.join(entry.file_name());
-        if [".git", ".hg"].contains(&name.as_str())
-            || name.starts_with('.') && name.ends_with(&format!(".{}.partial", std::process::id()))
-        {
+        let is_history = [".git", ".hg"].contains(&name.as_str());
+        let is_partial_project = name.starts_with('.') && name.ends_with(&format!(".{}.partial", std::process::id()));
+        if is_history || is_partial_project {
             continue;
-        } else if metadata.is_dir() {
+        }
+
+        if metadata.is_dir() {
             copy(&entry.path(), &target, answers)?;
         } else if metadata.is_symlink() {
             std::os::unix::fs::symlink(fs::read_link(entry.path())?, target)?;
         } else if metadata.is_file() {
             fs::copy(entry.path(), &target)?;
             let bytes = if metadata.len() <= TEMPLATE_MAX_BYTES { fs::read(&target)? } else { Vec::new() };
+            // A file that is not UTF-8 is left as it is.
             let text = String::from_utf8(bytes).unwrap_or_default();
             let filled = fill(&text, answers, &name);
             if filled != text {
@@ -174,12 +188,13 @@ fn finish(project: &Path, name: &ApplicationName) -> io::Result<()> {
     if !path.is_file() {
         return Ok(());
     }
+
     let text = common::text::decode(&fs::read(&path)?).ok();
-    let renamed = text.and_then(|text| common::manifest::renamed(&text, name));
-    let renamed = renamed.ok_or_else(|| {
+    let renamed = text.and_then(|text| common::manifest::renamed(&text, name)).ok_or_else(|| {
         io::Error::other(format!("the template's {MANIFEST_FILE} is invalid: check it with `pm app validate`"))
     })?;
-    // It may be a link to a file that is not ours to change.
+
+    // The manifest may be a link to a file that is not ours to change.
     fs::remove_file(&path)?;
     fs::write(path, renamed)
 }

@@ -84,7 +84,8 @@ pub(crate) async fn run(connection: &Connection, verb: &NodeVerb) -> CommandResu
             drain::run(connection, node, *detach).await
         }
         NodeVerb::Address { node, addresses } => {
-            let (node, body) = (connection.node(node).await?, PublicAddresses { addresses: addresses.clone() });
+            let node = connection.node(node).await?;
+            let body = PublicAddresses { addresses: addresses.clone() };
             connection.change(&SET_ADDRESSES, node, &body, SET_ADDRESSES.action).await?;
             connection.print(&body, |_| format!("Visitors reach node {node} at {}.", common::network::list(addresses)))
         }
@@ -133,7 +134,7 @@ fn row(entry: &NodeEntry) -> Vec<String> {
         variant_name(&node.state),
         roles(node),
         node.description.zone.clone().unwrap_or_else(|| "-".to_owned()),
-        entry.protocol.map_or_else(|| "-".to_owned(), |release| release.to_string()),
+        entry.protocol.map_or_else(|| "-".to_owned(), |protocol| protocol.to_string()),
         node.description.api.clone(),
     ]
 }
@@ -147,16 +148,14 @@ fn describe_isolation(isolation: &Isolation) -> String {
     };
     let users = if isolation.has_users { ", own users" } else { "" };
     let limits = isolation.control_groups.map_or_else(String::new, |version| {
-        let disk = match isolation.has_quotas {
-            true => "disk space limited by quotas",
-            false => "disk space checked at intervals",
-        };
+        let disk =
+            if isolation.has_quotas { "disk space limited by quotas" } else { "disk space checked at intervals" };
         format!(", limits by cgroups version {version}; {disk}")
     });
     format!("{files}{users}{limits}")
 }
 
-/// A line for each ability that comes with images, with what the node needs if it lacks it.
+/// A line for each capability that comes with images. If the node lacks a capability, the line says what it needs.
 fn containers(versions: &[String]) -> [(&'static str, String); 5] {
     [
         ("images", Capability::Images),
@@ -165,13 +164,13 @@ fn containers(versions: &[String]) -> [(&'static str, String); 5] {
         ("Dockerfiles", Capability::Dockerfiles),
         ("apt", Capability::Apt),
     ]
-    .map(|(name, ability)| {
-        let is_supported = versions.iter().any(|version| version == ability.version());
-        (name, if is_supported { "yes".to_owned() } else { format!("no: it needs {}", ability.needs()) })
+    .map(|(name, capability)| {
+        let is_supported = versions.iter().any(|version| version == capability.version());
+        (name, if is_supported { "yes".to_owned() } else { format!("no: it needs {}", capability.needs()) })
     })
 }
 
-/// The node's part in builds, unless that is the usual one, and its installed runtimes.
+/// The node's part in builds, unless that is the default, and its installed runtimes.
 fn abilities(description: &common::node::NodeDescription) -> Vec<(&'static str, String)> {
     let mut lines = Vec::new();
     let builds = description.builds;
@@ -179,6 +178,7 @@ fn abilities(description: &common::node::NodeDescription) -> Vec<(&'static str, 
         let reserved = if builds.is_reserved { ", and no instances" } else { "" };
         lines.push(("builds", format!("{} at once{reserved}", builds.at_once)));
     }
+
     for (plugin, versions) in &description.runtimes {
         if plugin.as_str() == IMAGE {
             lines.extend(containers(versions));
@@ -196,7 +196,8 @@ fn detail(view: &NodeView) -> String {
     let node = &view.node;
     let description = &node.description;
     let mut text = format!(
-        "node         {} ({})\nstate        {}\nroles        {}\naddress      {}\npublic       {}\napi          {}\nzone         {}\ntags         {}\ninstances    {}\n",
+        "node         {} ({})\nstate        {}\nroles        {}\naddress      {}\npublic       {}\napi          {}\n\
+         zone         {}\ntags         {}\ninstances    {}\n",
         node.id,
         description.name,
         variant_name(&node.state),
@@ -208,11 +209,12 @@ fn detail(view: &NodeView) -> String {
         serde_json::to_string(&description.tags).unwrap_or_default(),
         view.instances,
     );
+
     let mut line = |name: &str, value: String| {
         text.push_str(&format!("{name:<13}{value}\n"));
     };
-    if let Some(release) = view.protocol {
-        line("release", release.to_string());
+    if let Some(protocol) = view.protocol {
+        line("release", protocol.to_string());
     }
     if let Some(silent_for) = view.silent_for {
         line("last report", format!("{}ms ago", silent_for.0));
@@ -227,6 +229,7 @@ fn detail(view: &NodeView) -> String {
         line("cpu", format!("load {load_average:.2} on {} cores", load.cpus));
         line("disk", format!("{} free", ByteSize(load.disk_available)));
     }
+
     if let Some(isolation) = &view.isolation {
         line("isolation", describe_isolation(isolation));
         for missing in &isolation.lacks {
@@ -234,11 +237,13 @@ fn detail(view: &NodeView) -> String {
         }
     }
     for data in &view.data {
-        let (service, application) = (&data.service, &data.application);
+        let service = &data.service;
+        let application = &data.application;
         line("only copy", format!("{service} of {application} in {}", data.workspace));
     }
     for (name, value) in abilities(description) {
         line(name, value);
     }
+
     text
 }

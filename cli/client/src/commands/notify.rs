@@ -37,7 +37,8 @@ pub(crate) enum NotifyVerb {
     /// Call an outside monitor every minute for as long as the cluster works.
     Heartbeat {
         /// The monitor's URL. If omitted, it is asked for, so that other users of this machine cannot see it.
-        #[arg(id = "monitor", value_name = "URL", value_parser = |text: &str| Ok::<_, String>(Secret::new(text.to_owned())))]
+        #[arg(id = "monitor", value_name = "URL")]
+        #[arg(value_parser = |text: &str| Ok::<_, String>(Secret::new(text.to_owned())))]
         url: Option<Secret>,
         /// End the heartbeat.
         #[arg(long, conflicts_with = "monitor")]
@@ -88,21 +89,21 @@ fn kind(text: &str) -> Result<ChannelKind, String> {
 }
 
 pub(crate) async fn run(connection: &Connection, verb: &NotifyVerb) -> CommandResult {
-    let (client, output) = (&connection.client, connection.output);
+    let client = &connection.client;
+    let output = connection.output;
     match verb {
         NotifyVerb::Add(arguments) => add(connection, arguments).await,
         NotifyVerb::List => {
             let channels = client.get(&LIST, (), &NoQuery {}).await;
-            // Only administrators may see it.
-            let heartbeat = client.get(&HEARTBEAT, (), &NoQuery {}).await.ok().and_then(|one| one.receiver);
+            // Only administrators may see the heartbeat, so a failure is ignored.
+            let heartbeat = client.get(&HEARTBEAT, (), &NoQuery {}).await.ok().and_then(|view| view.receiver);
             let heartbeat = heartbeat.map(|host| format!("\nThe heartbeat calls {host} every minute."));
-            output.result(&channels.map_err(connection.failed(LIST.action))?, |all| {
-                human(all) + &heartbeat.unwrap_or_default()
+            output.result(&channels.map_err(connection.failed(LIST.action))?, |channels| {
+                human(channels) + &heartbeat.unwrap_or_default()
             })
         }
         NotifyVerb::Test { channel } => {
-            let sent = client.change(&TEST, ChannelId(*channel), &(), None).await;
-            sent.map_err(connection.failed(TEST.action))?;
+            client.change(&TEST, ChannelId(*channel), &(), None).await.map_err(connection.failed(TEST.action))?;
             output.result(&json!({ "tested": channel }), |_| "The receiver has accepted the message.".to_owned())
         }
         NotifyVerb::Remove { channel } => {
@@ -130,17 +131,21 @@ async fn add(connection: &Connection, arguments: &AddArguments) -> CommandResult
         }
         (_, None) => Secrets::new(ADD.action).ask("URL")?,
     };
+
     let scope = match (connection.application_id(arguments.app.as_ref()).await?, &arguments.within) {
         (Some(application), _) => ChannelScope::Application(application),
         (None, Some(workspace)) => ChannelScope::Workspace(workspace.clone()),
         (None, None) if arguments.me => ChannelScope::User,
         (None, None) => ChannelScope::Cluster,
     };
+
     let request = NewChannel { kind: arguments.kind, address, scope };
     let key = idempotency_key()?;
-    let added = connection.client.change(&ADD, (), &request, Some(&key)).await;
-    connection.print(&added.map_err(connection.failed(ADD.action))?, |channel| {
-        let (id, scope_text) = (channel.id, describe_scope(channel));
+    let added =
+        connection.client.change(&ADD, (), &request, Some(&key)).await.map_err(connection.failed(ADD.action))?;
+    connection.print(&added, |channel| {
+        let id = channel.id;
+        let scope_text = describe_scope(channel);
         format!("Added channel {id}, for {scope_text}. `pm notify test {id}` sends a test message.")
     })
 }
@@ -184,20 +189,22 @@ fn human(channels: &[ChannelView]) -> String {
     if channels.is_empty() {
         return "There are no channels: `pm notify add` adds one.".to_owned();
     }
-    let rows = channels.iter().map(|one| {
+
+    let rows = channels.iter().map(|channel| {
         vec![
-            one.id.to_string(),
-            variant_name(&one.kind),
-            one.receiver.clone(),
-            describe_scope(one),
-            one.by.clone().unwrap_or_default(),
-            one.waiting.to_string(),
-            one.dropped.to_string(),
+            channel.id.to_string(),
+            variant_name(&channel.kind),
+            channel.receiver.clone(),
+            describe_scope(channel),
+            channel.by.clone().unwrap_or_default(),
+            channel.waiting.to_string(),
+            channel.dropped.to_string(),
         ]
     });
+
     let header = ["CHANNEL", "KIND", "RECEIVER", "FOR", "ADDED BY", "WAITING", "DROPPED"];
-    let failures = channels
-        .iter()
-        .filter_map(|one| Some(format!("channel {} fails: {}\n", one.id, printable(one.failure.as_ref()?))));
+    let failures = channels.iter().filter_map(|channel| {
+        Some(format!("channel {} fails: {}\n", channel.id, printable(channel.failure.as_ref()?)))
+    });
     table(&header, rows) + &failures.collect::<String>()
 }

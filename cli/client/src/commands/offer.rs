@@ -84,8 +84,10 @@ pub(crate) async fn run(connection: &Connection, verb: &OfferVerb) -> CommandRes
         }
         OfferVerb::Add(arguments) => add(connection, arguments).await,
         OfferVerb::Check { offer } => {
-            let checked = client.change(&CHECK, offer.clone(), &(), None).await;
-            let checked = checked.map_err(connection.failed(format!("check `{offer}`")))?;
+            let checked = client
+                .change(&CHECK, offer.clone(), &(), None)
+                .await
+                .map_err(connection.failed(format!("check `{offer}`")))?;
             connection
                 .print(&checked, |checked| format!("The server works, and allows what is needed: {}.", checked.version))
         }
@@ -105,9 +107,16 @@ async fn add(connection: &Connection, arguments: &OfferArguments) -> CommandResu
         Some(user) => Secrets::new(&action).ask(&format!("Password of {user}"))?,
         None => Secret::default(),
     };
-    let program = arguments.program.then_some(PROGRAM);
-    let implied = program.or_else(|| arguments.path.as_ref().map(|_| FILESYSTEM));
-    let plugin = arguments.plugin.clone().or_else(|| PluginName::parse(implied?).ok());
+
+    let implied_plugin = if arguments.program {
+        Some(PROGRAM)
+    } else if arguments.path.is_some() {
+        Some(FILESYSTEM)
+    } else {
+        None
+    };
+    let plugin = arguments.plugin.clone().or_else(|| PluginName::parse(implied_plugin?).ok());
+
     let offer = Offer {
         plugin: plugin.unwrap_or_else(|| name.clone()),
         hostname: arguments.host.clone().unwrap_or_default(),
@@ -120,9 +129,13 @@ async fn add(connection: &Connection, arguments: &OfferArguments) -> CommandResu
         is_moved: arguments.moved,
     };
     connection.change(&PUT, name.clone(), &offer, &action).await?;
-    // The offer is kept even if this fails, because the server may be started later.
-    let checked = connection.client.change(&CHECK, name.clone(), &(), None).await;
-    let checked = checked.map_err(connection.failed(format!("use the new offer `{name}`")))?;
+
+    // The offer is kept even if the check fails, because the server may be started later.
+    let checked = connection
+        .client
+        .change(&CHECK, name.clone(), &(), None)
+        .await
+        .map_err(connection.failed(format!("use the new offer `{name}`")))?;
     connection.print(&checked, |checked| {
         let detail = match &arguments.path {
             Some(path) => format!("Every node with a pacemaker or a heart must mount {path}"),
@@ -136,19 +149,16 @@ fn describe(offers: &[OfferView]) -> String {
     if offers.is_empty() {
         return "There are no offers; `pm service offer add` offers databases to applications.".to_owned();
     }
+
     let rows = offers.iter().map(|offer| {
         let workspaces: Vec<&str> = offer.workspaces.iter().map(|stub| stub.as_str()).collect();
         let workspaces = join_or(&workspaces, ", ", "all");
-        vec![
-            offer.name.to_string(),
-            offer.plugin.to_string(),
-            match offer.hostname.is_empty() {
-                true => offer.path.clone().unwrap_or_default(),
-                false => format!("{}:{}", offer.hostname, offer.port),
-            },
-            workspaces,
-            offer.services.to_string(),
-        ]
+        let server = if offer.hostname.is_empty() {
+            offer.path.clone().unwrap_or_default()
+        } else {
+            format!("{}:{}", offer.hostname, offer.port)
+        };
+        vec![offer.name.to_string(), offer.plugin.to_string(), server, workspaces, offer.services.to_string()]
     });
     table(&["OFFER", "PLUGIN", "SERVER", "WORKSPACES", "SERVICES"], rows)
 }

@@ -6,7 +6,7 @@ use common::id::ApplicationName;
 use crate::connection::Connection;
 use crate::error::{CommandError, CommandResult};
 use crate::terminal::browser;
-use crate::terminal::suggestion::typed_application;
+use crate::terminal::suggestion::application_argument;
 
 /// Arguments of `pm open`.
 #[derive(Debug, Args)]
@@ -20,9 +20,10 @@ pub(crate) async fn run(connection: &Connection, arguments: &OpenArguments) -> C
     let view = connection.application(&arguments.application).await?;
     let Some(url) = view.urls.iter().find(|url| url.starts_with("http") && !url.contains('*')) else {
         let action = format!("open `{}`", view.name);
-        let next = format!("`pm status {}` shows what runs", typed_application(&view));
+        let next = format!("`pm status {}` shows what runs", application_argument(&view));
         return Err(CommandError::failed(action, "it has no web address").next(next));
     };
+
     if browser::is_available() && !connection.output.is_json() {
         browser::open(url);
     }

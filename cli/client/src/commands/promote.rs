@@ -27,13 +27,14 @@ pub(crate) struct PromoteArguments {
 /// Deploys the same package, with the settings and services of the other workspace.
 pub(crate) async fn run(arguments: &PromoteArguments, global: &GlobalArguments) -> CommandResult {
     let connection = &Connection::to_workspace(global).await?;
-    // If a job is in progress in the other workspace, this waits for it.
+    // The request uses a connection to the other workspace, so that it waits for a job that is in progress there.
     let target = Connection::open(&GlobalArguments { workspace: arguments.to.clone(), ..global.clone() })?;
     let application = connection.application(&arguments.application).await?;
     let action = format!(
         "deploy `{}` of workspace `{}` to workspace `{}`",
         application.name, connection.workspace, arguments.to
     );
+
     let request = |confirms| CopyRequest { workspace: arguments.to.clone(), with_settings: false, confirms };
     let send = async || target.redeploy(&COPY, application.id, &request, &action).await;
     let started = when_idle(&target, &arguments.application, send).await?;

@@ -13,10 +13,10 @@ use common::user::UserName;
 use crate::connection::Connection;
 use crate::error::{CommandError, CommandResult};
 use crate::terminal::output::{ago, table};
-use crate::terminal::suggestion::typed_application;
+use crate::terminal::suggestion::application_argument;
 use crate::terminal::value;
 
-/// The points that `pm status` lists.
+/// The number of points that `pm status` lists.
 const POINTS_IN_STATUS: usize = 3;
 
 /// Arguments of `pm protect`.
@@ -53,7 +53,8 @@ pub(crate) struct ProtectArguments {
     #[arg(long, conflicts_with = "approver")]
     off: bool,
     /// Replace the approvers without an approval, as root on a pacemaker's machine with this data directory.
-    #[arg(long, value_name = "DIR", conflicts_with = "application", value_parser = value::path(), value_hint = ValueHint::DirPath)]
+    #[arg(long, value_name = "DIR", conflicts_with = "application")]
+    #[arg(value_parser = value::path(), value_hint = ValueHint::DirPath)]
     pub(crate) data_dir: Option<PathBuf>,
 }
 
@@ -63,34 +64,36 @@ pub(crate) async fn run(connection: &Connection, arguments: &ProtectArguments) -
         connection.change(&SET_APPROVERS, (), &approvers, "change the approvers").await?;
         return connection.print(&approvers, |_| "Replaced the approvers.".to_owned());
     };
+
     let application = connection.application(name).await?;
-    let (id, action) = (application.id, format!("show the protection of `{name}`"));
+    let id = application.id;
+    let action = format!("show the protection of `{name}`");
     let mut view = connection.get(&VIEW, id, &action).await?;
+
     if let Some(number) = arguments.restore {
-        let point = view.points.iter().find(|point| point.number == number);
-        let missing = || {
-            let error = CommandError::usage(
-                format!("restore `{name}`"),
-                format!("it has no point {number} from the last week"),
-            );
-            error.next(format!("`pm protect {}` lists the points", typed_application(&application)))
+        let Some(point) = view.points.iter().find(|point| point.number == number) else {
+            let reason = format!("it has no point {number} from the last week");
+            return Err(CommandError::usage(format!("restore `{name}`"), reason)
+                .next(format!("`pm protect {}` lists the points", application_argument(&application))));
         };
         let restore = restore::Restore {
             connection,
             name,
             application: &application,
-            point: point.ok_or_else(missing)?,
+            point,
             request: ReturnRequest { point: number, no_data: arguments.no_data },
             is_confirmed: arguments.yes || arguments.dry_run,
             detaches: arguments.detach,
         };
         return restore.run().await;
     }
+
     if arguments.off {
         connection.change(&END, id, &(), &format!("end the protection of `{name}`")).await?;
     } else if view.since.is_none() || !arguments.approver.is_empty() {
         connection.change(&BEGIN, id, &approvers, &format!("protect `{name}`")).await?;
     }
+
     view = connection.get(&VIEW, id, &action).await?;
     connection.print(&view, |view| match view.since {
         Some(_) => describe(&application, view, usize::MAX),
@@ -101,8 +104,7 @@ pub(crate) async fn run(connection: &Connection, arguments: &ProtectArguments) -
 /// The protection of an application, if it has one.
 pub(super) async fn find(connection: &Connection, application: &ApplicationView) -> Option<ProtectionView> {
     // An older cluster has no such endpoint, and the rest of the status matters more than this part.
-    let view = connection.client.get(&VIEW, application.id, &NoQuery {}).await;
-    view.ok().filter(|view| view.since.is_some())
+    connection.client.get(&VIEW, application.id, &NoQuery {}).await.ok().filter(|view| view.since.is_some())
 }
 
 /// The part of `pm status` about protection.
@@ -110,7 +112,7 @@ pub(super) fn status(application: &ApplicationView, view: &ProtectionView) -> St
     format!("\n{}", describe(application, view, POINTS_IN_STATUS))
 }
 
-fn describe(application: &ApplicationView, view: &ProtectionView, points: usize) -> String {
+fn describe(application: &ApplicationView, view: &ProtectionView, points_max: usize) -> String {
     let approvers: Vec<&str> = view.approvers.iter().map(UserName::as_str).collect();
     let mut text = format!("`{}` is protected. Its approvers: {}.\n", application.name, approvers.join(", "));
     if !view.uncovered.is_empty() {
@@ -124,19 +126,22 @@ fn describe(application: &ApplicationView, view: &ProtectionView, points: usize)
     for request in view.requests.iter().filter(|request| request.approved_by.is_none()) {
         text += &format!("{} wants to {}: {}\n", request.by, request.action, request.url);
     }
+
     if view.points.is_empty() {
         return text;
     }
+
     let rows = view
         .points
         .iter()
         .rev()
-        .take(points)
+        .take(points_max)
         .map(|point| vec![point.number.to_string(), ago(point.at), point.to_string(), point.before.join("; ")]);
     text += &table(&["POINT", "WHEN", "HAS", "WHAT CAME AFTER IT"], rows);
-    let typed = typed_application(application);
-    if view.points.len() > points {
-        text += &format!("`pm protect {typed}` lists all {} points.\n", view.points.len());
+
+    let application_argument = application_argument(application);
+    if view.points.len() > points_max {
+        text += &format!("`pm protect {application_argument}` lists all {} points.\n", view.points.len());
     }
-    text + &format!("`pm protect {typed} --restore POINT` returns to one.\n")
+    text + &format!("`pm protect {application_argument} --restore POINT` returns to one.\n")
 }

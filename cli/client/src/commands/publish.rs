@@ -18,7 +18,7 @@ use crate::connection::queue::when_idle;
 use crate::connection::{Connection, idempotency_key};
 use crate::error::CommandResult;
 use crate::terminal::confirm;
-use crate::terminal::suggestion::{command_with_yes, typed_application};
+use crate::terminal::suggestion::{application_argument, command_with_yes};
 
 /// Arguments of `pm app publish`.
 #[derive(Debug, Args)]
@@ -49,23 +49,24 @@ pub(crate) async fn run(arguments: &PublishArguments, global: &GlobalArguments) 
 }
 
 async fn publish(arguments: &PublishArguments, global: &GlobalArguments) -> CommandResult {
-    let (name, to) = (&arguments.application, &arguments.to);
+    let name = &arguments.application;
+    let to = &arguments.to;
     let origin = &Connection::to_workspace(global).await?;
     let destination = &Connection::open(&GlobalArguments { workspace: to.clone(), ..global.clone() })?;
     let action = format!("publish `{name}` in workspace `{to}`");
     destination.check_workspace().await?;
     let source = origin.application(name).await?;
+
     let request = PublishRequest { workspace: to.clone() };
-    let has_data = source.services.iter().any(|one| one.is_used && one.plugin.as_str() != PARAMETERS)
-        || destination.application_if_any(name.as_str()).await?.is_some_and(|one| one.current.is_some());
+    let has_data = source.services.iter().any(|service| service.is_used && service.plugin.as_str() != PARAMETERS)
+        || destination.application_if_any(name.as_str()).await?.is_some_and(|existing| existing.current.is_some());
     let send = async || {
         let dry_run = origin.compare(&PUBLISH, source.id, &request, &action).await?.unwrap_or_default();
         origin.show_comparison(&dry_run)?;
         let comparison = dry_run.comparison;
         // Unlike other changes, copying or replacing data stops scripts too.
-        if origin.review.asks
-            && (has_data || std::io::stdin().is_terminal() && comparison.iter().any(Difference::needs_consent))
-        {
+        let needs_consent = std::io::stdin().is_terminal() && comparison.iter().any(Difference::needs_consent);
+        if origin.review.asks && (has_data || needs_consent) {
             let yes_command = command_with_yes(&format!("app publish {name} --to {to}"), &source.workspace);
             confirm::ask(
                 "Publishing interrupts the application, or leaves or replaces data.",
@@ -80,15 +81,18 @@ async fn publish(arguments: &PublishArguments, global: &GlobalArguments) -> Comm
             .await
             .map_err(origin.failed(&action))
     };
+
     let started = when_idle(destination, name, send).await?;
     if arguments.detach {
         return finish(destination, &started, &action, true).await;
     }
+
     follow(destination, started.job, &action).await?;
     origin.print(&destination.application(name).await?, |target| {
-        let typed = typed_application(&source);
+        let application = application_argument(&source);
         format!(
-            "Published `{name}` in workspace `{to}`. The original keeps its own data, until `pm app delete {typed}`. Its workers and crons are stopped, until `pm start {typed}`.\n{}",
+            "Published `{name}` in workspace `{to}`. The original keeps its own data, until \
+             `pm app delete {application}`. Its workers and crons are stopped, until `pm start {application}`.\n{}",
             target.urls.join("\n")
         )
     })

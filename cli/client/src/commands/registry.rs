@@ -45,11 +45,16 @@ fn host(text: &str) -> Result<String, &'static str> {
 }
 
 pub(crate) async fn run(connection: &Connection, verb: &RegistryVerb) -> CommandResult {
-    let (client, output, workspace) = (&connection.client, connection.output, connection.workspace.clone());
+    let client = &connection.client;
+    let output = connection.output;
+    let workspace = connection.workspace.clone();
     match verb {
         RegistryVerb::Add { registry, username, mirror } => {
-            let password =
-                username.as_ref().map(|_| Secrets::new(ADD.action).read_multiline("Password or token")).transpose()?;
+            let password = if username.is_some() {
+                Some(Secrets::new(ADD.action).read_multiline("Password or token")?)
+            } else {
+                None
+            };
             let request = NewRegistry {
                 registry: registry.clone(),
                 mirror: mirror.clone(),
@@ -57,14 +62,15 @@ pub(crate) async fn run(connection: &Connection, verb: &RegistryVerb) -> Command
                 password: password
                     .map(|password| Secret::new(password.reveal().trim_end_matches(['\r', '\n']).to_owned())),
             };
-            let added = client.change(&ADD, workspace, &request, Some(&idempotency_key()?)).await;
-            output.result(&added.map_err(connection.failed(ADD.action))?, |_| {
-                format!("Added {registry} to workspace `{}`.", connection.workspace)
-            })
+            let added = client
+                .change(&ADD, workspace, &request, Some(&idempotency_key()?))
+                .await
+                .map_err(connection.failed(ADD.action))?;
+            output.result(&added, |_| format!("Added {registry} to workspace `{}`.", connection.workspace))
         }
         RegistryVerb::List => {
-            let listed = client.get(&LIST, workspace, &NoQuery {}).await;
-            output.result(&listed.map_err(connection.failed(LIST.action))?, |all| human(all))
+            let registries = client.get(&LIST, workspace, &NoQuery {}).await.map_err(connection.failed(LIST.action))?;
+            output.result(&registries, |registries| human(registries))
         }
         RegistryVerb::Remove { registry } => {
             connection.change(&REMOVE, (workspace, registry.clone()), &(), REMOVE.action).await?;
@@ -73,14 +79,15 @@ pub(crate) async fn run(connection: &Connection, verb: &RegistryVerb) -> Command
     }
 }
 
-fn human(all: &[RegistryView]) -> String {
-    if all.is_empty() {
+fn human(registries: &[RegistryView]) -> String {
+    if registries.is_empty() {
         return "There are no registries: public images need none, and `pm workspace registry add` adds a private one."
             .to_owned();
     }
-    let rows = all
+
+    let rows = registries
         .iter()
         .cloned()
-        .map(|one| vec![one.registry, one.username.unwrap_or_default(), one.mirror.unwrap_or_default()]);
+        .map(|view| vec![view.registry, view.username.unwrap_or_default(), view.mirror.unwrap_or_default()]);
     table(&["REGISTRY", "USER", "MIRROR"], rows)
 }

@@ -78,7 +78,8 @@ pub(crate) async fn run(connection: &Connection, verb: &ReleaseVerb) -> CommandR
 }
 
 async fn act(connection: &Connection, target: &ReleaseTarget, step: VersionAction) -> CommandResult {
-    let (name, release) = (&target.application, target.release);
+    let name = &target.application;
+    let release = target.release;
     let path = (connection.application(name).await?.id, release, step);
     let action = format!("{} release {release} of `{name}`", variant_name(&step));
     let started = connection.change(&ACT_ON_VERSION, path, &(), &action).await?;
@@ -96,29 +97,27 @@ struct Release<'a> {
 async fn show(connection: &Connection, name: &ApplicationName, release: Option<VersionNumber>) -> CommandResult {
     let view = connection.application(name).await?;
     let wanted = release.or(view.current);
-    let mut versions = view.versions.iter();
-    let Some(version) = versions.find(|version| Some(version.number) == wanted) else {
+    let Some(version) = view.versions.iter().find(|version| Some(version.number) == wanted) else {
         let action = format!("show a release of `{name}`");
         let reason = "there is no such release; `pm release list` lists the ones that are kept";
         return Err(CommandError::failed(action, reason));
     };
+
     let filter = SettingFilter { release: wanted, inherited: None };
     let settings = env::list(connection, name, &filter).await?;
     let release = Release { version, settings };
     connection.print(&release, |release| {
         let version = release.version;
         let current = if version.is_current { " (current)" } else { "" };
+        let settings =
+            if release.settings.is_empty() { "No settings.\n".to_owned() } else { env::describe(&release.settings) };
         format!(
-            "release  r{}{current}\ncode     {}\nchange   {}\ncreated  {}\nby       {}\n\n{}",
+            "release  r{}{current}\ncode     {}\nchange   {}\ncreated  {}\nby       {}\n\n{settings}",
             version.number,
             describe_code(version),
             describe_change(version),
             version.created,
             version.by.as_deref().unwrap_or("-"),
-            match release.settings.is_empty() {
-                true => "No settings.\n".to_owned(),
-                false => env::describe(&release.settings),
-            }
         )
     })
 }
@@ -129,7 +128,7 @@ fn describe_change(version: &VersionView) -> String {
         (None, Some(_)) => "restarted",
         (None, None) => "deployed",
     };
-    let outcome = match (version.is_untried, &version.retreat) {
+    let outcome = match (version.is_untried, &version.auto_rollback_reason) {
         (true, _) => " (never current)",
         (false, Some(_)) => " (rolled back automatically)",
         (false, None) => "",
@@ -147,8 +146,9 @@ fn describe_code(version: &VersionView) -> String {
 }
 
 fn row(version: &VersionView) -> Vec<String> {
-    let types = version.instance_types.iter();
-    let running = types.map(|one| format!("{}={}/{}", one.name, count_running(one), one.quantity));
+    let running = version.instance_types.iter().map(|instance_type| {
+        format!("{}={}/{}", instance_type.name, count_running(instance_type), instance_type.quantity)
+    });
     vec![
         format!("r{}", version.number),
         if version.is_current { "yes" } else { "" }.to_owned(),

@@ -90,15 +90,17 @@ async fn renew(connection: &Connection, name: &ApplicationName, arguments: &keys
     let action = format!("renew the credentials for the repository of `{name}`");
     let id = connection.application(name).await?.id;
     let url = view(connection, id, name).await?.url;
-    let mut made = keys::make(arguments, name, &url, &action)?;
-    if made.keys == Keys::default() {
-        // The cluster keeps the user.
-        made.keys.password = Some(Secrets::new(&action).ask("New token or password")?);
+
+    let mut credentials = keys::make(arguments, name, &url, &action)?;
+    if credentials.keys == Keys::default() {
+        // The cluster keeps the user name, so only the password is needed.
+        credentials.keys.password = Some(Secrets::new(&action).ask("New token or password")?);
     }
-    connection.change(&RENEW, id, &made.keys, &action).await?;
-    let output = serde_json::json!({ "public_key": made.public_key });
-    connection.print(&output, |_| match &made.public_key {
-        Some(key) if made.is_new => format!("Add this new deploy key to {url}:\n  {key}"),
+
+    connection.change(&RENEW, id, &credentials.keys, &action).await?;
+    let output = serde_json::json!({ "public_key": credentials.public_key });
+    connection.print(&output, |_| match &credentials.public_key {
+        Some(key) if credentials.is_new => format!("Add this new deploy key to {url}:\n  {key}"),
         Some(_) | None => format!("Renewed the credentials for {url}."),
     })
 }
@@ -115,6 +117,7 @@ fn describe(view: &RepositoryView) -> String {
         if view.has_previews { "yes" } else { "no" },
         view.hook
     );
+
     for (name, path) in [("directory", &view.folder.directory), ("manifest", &view.folder.manifest)] {
         text.extend(path.iter().map(|path| format!("{name:<15}{path}\n")));
     }
@@ -125,9 +128,11 @@ fn describe(view: &RepositoryView) -> String {
     for waiting in &view.waiting {
         text += &format!("under way      {waiting}\n");
     }
+
     if view.fetches.is_empty() {
         return text;
     }
+
     let rows = view.fetches.iter().rev().map(|fetch| {
         let FetchView { source, ended, fetched, .. } = fetch;
         let version = fetched.version.map(|version| format!("release {version}"));
@@ -141,6 +146,7 @@ fn describe(view: &RepositoryView) -> String {
         ]
     });
     text = text + "\n" + &table(&["SOURCE", "WHEN", "COMMIT", "RESULT", "URL"], rows);
+
     let newest = view.fetches.last();
     if let Some((newest, error)) = newest.and_then(|fetch| Some((fetch, fetch.error()?))) {
         text = text + "\n" + &command_error(error, &format!("deploy {}", newest.source)).human();
@@ -150,14 +156,16 @@ fn describe(view: &RepositoryView) -> String {
 
 fn command_error(fetch: FetchError, action: &str) -> CommandError {
     let mut error = CommandError::new(code::JOB_FAILED, action, fetch.why);
-    (error.next, error.output, error.job) = (fetch.next, fetch.output, fetch.job);
+    error.next = fetch.next;
+    error.output = fetch.output;
+    error.job = fetch.job;
     error
 }
 
 /// Deploys the newest commit, and shows the progress.
 async fn fetch(connection: &Connection, id: ApplicationId, name: &ApplicationName, is_detached: bool) -> CommandResult {
     let action = format!("deploy `{name}` from its repository");
-    let before = last(&view(connection, id, name).await?).map(|one| one.ended);
+    let before = last_fetch(&view(connection, id, name).await?).map(|fetch| fetch.ended);
     connection.change(&FETCH, id, &(), &action).await?;
     if is_detached {
         let line =
@@ -165,13 +173,15 @@ async fn fetch(connection: &Connection, id: ApplicationId, name: &ApplicationNam
         connection.inform(&line);
         return Ok(());
     }
+
     connection.progress.spin("fetching");
-    let outcome = outcome(connection, ApplicationRef { id, name }, before, &action).await;
+    let outcome = wait_for_outcome(connection, ApplicationRef { id, name }, before, &action).await;
     connection.progress.clear();
     let outcome = outcome?;
     if let Some(error) = outcome.error() {
         return Err(command_error(error, &action));
     }
+
     connection.print(&outcome, |outcome| {
         let fetched = &outcome.fetched;
         let version = fetched.version.map(|version| version.to_string());
@@ -188,36 +198,38 @@ async fn fetch(connection: &Connection, id: ApplicationId, name: &ApplicationNam
 
 /// The source in the list of fetches that means the deployed branch, as opposed to a pull request.
 fn branch_of(view: &RepositoryView) -> String {
-    let branch = view.branch.clone();
-    branch.unwrap_or_else(|| MAIN_BRANCH.to_owned())
+    view.branch.clone().unwrap_or_else(|| MAIN_BRANCH.to_owned())
 }
 
-/// The latest result of that branch.
-fn last(view: &RepositoryView) -> Option<&FetchView> {
+/// The latest result of the deployed branch.
+fn last_fetch(view: &RepositoryView) -> Option<&FetchView> {
     let branch = branch_of(view);
-    view.fetches.iter().rev().find(|one| one.source == branch)
+    view.fetches.iter().rev().find(|fetch| fetch.source == branch)
 }
 
 /// Waits for a result that is newer than `before`, and follows the jobs until then.
-async fn outcome(
+async fn wait_for_outcome(
     connection: &Connection,
     ApplicationRef { id, name }: ApplicationRef<'_>,
     before: Option<Timestamp>,
     action: &str,
 ) -> CommandResult<FetchView> {
     let mut ticker = host::ticker(POLL_INTERVAL);
-    let mut shown: Option<JobId> = None;
+    let mut followed_job: Option<JobId> = None;
+
     loop {
         ticker.tick().await;
         let view = view(connection, id, name).await?;
         let is_done = !view.waiting.contains(&branch_of(&view));
-        if let Some(outcome) = last(&view).filter(|one| is_done && Some(one.ended) > before) {
+        if let Some(outcome) = last_fetch(&view).filter(|fetch| is_done && Some(fetch.ended) > before) {
             return Ok(outcome.clone());
         }
-        let job = connection.client.application(id).await.ok().and_then(|one| one.job);
-        if let Some(job) = job.filter(|job| Some(*job) != shown) {
-            shown = Some(job);
-            // The outcome has the reason for a failure.
+
+        // If this fails, the job's progress is not shown yet. The next round asks again.
+        let job = connection.client.application(id).await.ok().and_then(|application| application.job);
+        if let Some(job) = job.filter(|job| Some(*job) != followed_job) {
+            followed_job = Some(job);
+            // A failed job is no error here, because the outcome of the fetch has the reason.
             if let Err(error) = follow(connection, job, action).await
                 && error.exit_code == crate::connection::follow::INTERRUPTED
             {

@@ -45,5 +45,6 @@ async fn act(
     let application = connection.application(name).await?;
     let action = format!("{verb} `{}`", application.name);
     let send = async || connection.change(endpoint, application.id, &(), &action).await;
-    finish(connection, &when_idle(connection, name, send).await?, &action, *detach).await
+    let started = when_idle(connection, name, send).await?;
+    finish(connection, &started, &action, *detach).await
 }

@@ -33,9 +33,11 @@ pub(crate) struct RollbackArguments {
 
 /// Rolls back, and waits for it unless `--detach` is given.
 pub(crate) async fn run(connection: &Connection, arguments: &RollbackArguments) -> CommandResult {
-    let (name, detach) = (&arguments.application, arguments.detach);
+    let name = &arguments.application;
+    let detach = arguments.detach;
     let application = connection.application(name).await?;
     let action = format!("roll `{}` back", application.name);
+
     let send = async || match arguments.release.or(arguments.to) {
         release if arguments.code_only => {
             connection.change(&ROLL_BACK_CODE, application.id, &CodeRollback { release }, &action).await

@@ -20,6 +20,7 @@ pub(crate) async fn run(connection: &Connection, verb: &RouteVerb) -> CommandRes
     match verb {
         RouteVerb::List => {}
     }
+
     let routes = connection
         .client
         .watch(&TABLE, (), WatchQuery::at_once())
@@ -33,9 +34,11 @@ fn human(routes: &RoutingTable) -> String {
     if routes.routes.is_empty() {
         return "There are no routes.".to_owned();
     }
+
     let rows = routes.routes.iter().flat_map(|(host, route)| {
         let paths = route.paths.iter().map(move |(path, route)| row(&format!("{host}{path}"), route));
-        let weighted = route.weighted.iter().map(move |one| row(&format!("{host} ({}%)", one.percent), &one.route));
+        let weighted =
+            route.weighted.iter().map(move |weighted| row(&format!("{host} ({}%)", weighted.percent), &weighted.route));
         std::iter::once(row(host, route)).chain(paths).chain(weighted)
     });
     table(&["HOSTNAME", "APPLICATION", "TYPE", "INSTANCES"], rows)

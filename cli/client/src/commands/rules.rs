@@ -26,6 +26,7 @@ async fn apply(
         }
         None => connection.get(&VIEW, id, &format!("read the rules of `{name}`")).await?,
     };
+
     if rules.is_pending {
         connection.inform("warning: a router has not confirmed the change yet: see `pm cluster status`");
     }
@@ -36,10 +37,10 @@ fn network(text: &str) -> Result<Network, NetworkError> {
     text.trim().parse()
 }
 
-/// A list with commas, or a word for an empty one.
-fn format_list(all: &[impl ToString], empty: &str) -> String {
-    if all.is_empty() {
+/// A list with commas, or the word `empty` if there are no items.
+fn format_list(items: &[impl ToString], empty: &str) -> String {
+    if items.is_empty() {
         return empty.to_owned();
     }
-    all.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
+    items.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
 }

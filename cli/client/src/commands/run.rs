@@ -78,12 +78,14 @@ pub(crate) async fn run(connection: &Connection, arguments: &RunArguments) -> Co
     if matches!(&command[..], [line] if line.contains(' ')) {
         connection.inform("notice: no shell reads this command; for pipes and variables, write `-- sh -c '…'`");
     }
+
     if arguments.detach {
-        let wanted =
+        let request =
             StartRun { command: command.clone(), instance_type: instance_type.clone(), release: arguments.release };
-        let started = connection.change(&START, application.id, &wanted, &action).await?;
+        let started = connection.change(&START, application.id, &request, &action).await?;
         return finish(connection, &started, &action, true).await;
     }
+
     let request = RunRequest {
         command: command.clone(),
         instance_type: instance_type.clone(),
@@ -98,7 +100,9 @@ pub(crate) async fn run(connection: &Connection, arguments: &RunArguments) -> Co
 
 /// Runs a command inside a running instance.
 pub(crate) async fn exec(connection: &Connection, arguments: &ExecArguments) -> CommandResult {
-    let (target, program) = (&arguments.target, &arguments.command[0]);
+    let target = &arguments.target;
+    let program = &arguments.command[0];
+
     // With `--type`, a number is the name of an application.
     let (application, instance) = match (target.as_str().parse(), &arguments.instance_type) {
         (Ok(instance), None) => (application_of(connection, instance).await?, instance),
@@ -110,6 +114,7 @@ pub(crate) async fn exec(connection: &Connection, arguments: &ExecArguments) -> 
             (application.id, instance)
         }
     };
+
     let action = format!("run `{program}` in instance {instance}");
     let request = RunRequest {
         command: arguments.command.clone(),
@@ -124,11 +129,14 @@ pub(crate) async fn exec(connection: &Connection, arguments: &ExecArguments) -> 
 /// Finds the application of an instance, in any workspace.
 async fn application_of(connection: &Connection, instance: InstanceId) -> CommandResult<ApplicationId> {
     let action = format!("find instance {instance}");
-    let applications = connection.client.applications(None, None).await;
-    let applications = applications.map_err(connection.failed(action.clone()))?;
+    let applications = connection.client.applications(None, None).await.map_err(connection.failed(action.clone()))?;
+
     let has_instance = |view: &&ApplicationView| {
-        let types = view.versions.iter().flat_map(|one| &one.instance_types);
-        types.flat_map(|one| &one.instances).any(|one| one.id == instance)
+        view.versions
+            .iter()
+            .flat_map(|version| &version.instance_types)
+            .flat_map(|instance_type| &instance_type.instances)
+            .any(|candidate| candidate.id == instance)
     };
     let Some(application) = applications.iter().find(has_instance) else {
         let reason = "there is no such instance, or you may not see it; `pm status APP` lists the instances";
@@ -140,22 +148,31 @@ async fn application_of(connection: &Connection, instance: InstanceId) -> Comman
 /// Chooses an instance of the current release that has a process, preferably one that has passed its start check.
 fn running_instance(application: &ApplicationView, wanted: Option<&InstanceTypeName>) -> Result<InstanceId, String> {
     let name = &application.name;
-    let Some(current) = application.versions.iter().find(|one| one.is_current) else {
+    let Some(current) = application.versions.iter().find(|version| version.is_current) else {
         return Err(format!("it has no current release; `pm why {name}` explains why"));
     };
+
     let types = &current.instance_types;
-    let Some(instance_type) = types.iter().find(|one| wanted.is_none_or(|wanted| one.name == *wanted)) else {
-        let names: Vec<&str> = types.iter().map(|one| one.name.as_str()).collect();
+    let Some(instance_type) =
+        types.iter().find(|instance_type| wanted.is_none_or(|wanted| instance_type.name == *wanted))
+    else {
+        let names: Vec<&str> = types.iter().map(|instance_type| instance_type.name.as_str()).collect();
         return Err(format!("it has no such instance type, only `{}`", names.join("`, `")));
     };
+
     let type_name = &instance_type.name;
     instance_type
         .instances
         .iter()
-        .filter(|one| one.goal == InstanceGoal::Running && one.pid.is_some())
-        .min_by_key(|one| one.state != InstanceState::Running)
-        .map(|one| one.id)
-        .ok_or_else(|| format!("no instance of `{type_name}` is running and awake; `pm run {name} --type {type_name} -- COMMAND` starts a new one"))
+        .filter(|instance| instance.goal == InstanceGoal::Running && instance.pid.is_some())
+        .min_by_key(|instance| instance.state != InstanceState::Running)
+        .map(|instance| instance.id)
+        .ok_or_else(|| {
+            format!(
+                "no instance of `{type_name}` is running and awake; `pm run {name} --type {type_name} -- COMMAND` \
+                 starts a new one"
+            )
+        })
 }
 
 /// The user's terminal, unless input or output is redirected.
@@ -173,16 +190,20 @@ pub(crate) async fn run_attached(
 ) -> CommandResult {
     let has_terminal = request.terminal.is_some();
     let request = serde_json::to_vec(&request).map_err(|error| CommandError::failed(&action, error.to_string()))?;
+
     let (sender, frames) = mpsc::channel(QUEUED_CHUNKS);
     let begin = frame(FrameKind::Begin, &request).into();
+    // This cannot fail, because the receiver still exists.
     sender.send(begin).await.unwrap_or_default();
     let frames = stream::unfold(frames, |mut frames| async move { Some((Ok(frames.recv().await?), frames)) });
     let output =
         connection.client.stream(&RUN, application, Some(frames.boxed())).await.map_err(connection.failed(&action))?;
-    let raw = has_terminal.then(RawMode::enable).flatten();
+
+    let raw_mode = has_terminal.then(RawMode::enable).flatten();
     forward_input(sender, has_terminal);
     let end = show(output, connection, &action).await;
-    drop(raw);
+    drop(raw_mode);
+
     match end? {
         RunEnd { code: Some(0), message: None } => Ok(()),
         RunEnd { code: Some(exit_code), message: None } => Err(CommandError::silent_exit(exit_code)),
@@ -196,7 +217,7 @@ pub(crate) async fn run_attached(
 /// Sends the user's input, and the terminal's size whenever that changes.
 fn forward_input(sender: mpsc::Sender<Bytes>, has_terminal: bool) {
     let input_sender = sender.clone();
-    // Not a thread of the runtime, which would wait for a key at the end.
+    // This is not a blocking task of the runtime, because the runtime would wait for a key press when it shuts down.
     std::thread::spawn(move || {
         let mut buffer = vec![0; CHUNK_BYTES];
         let mut input = io::stdin();
@@ -211,13 +232,14 @@ fn forward_input(sender: mpsc::Sender<Bytes>, has_terminal: bool) {
             }
         }
     });
+
     host::spawn(async move {
         let mut changes = signal(SignalKind::window_change()).ok();
         // Keeps the sender until the command ends: closing the stream would end the request.
         loop {
-            match changes.as_mut().filter(|_| has_terminal) {
-                Some(changes) => changes.recv().await,
-                None => std::future::pending().await,
+            match &mut changes {
+                Some(changes) if has_terminal => changes.recv().await,
+                Some(_) | None => std::future::pending().await,
             };
             let size = serde_json::to_vec(&size()).unwrap_or_default();
             if sender.send(frame(FrameKind::Size, &size).into()).await.is_err() {
@@ -235,6 +257,7 @@ async fn show(
     let mut output = pin!(output);
     let mut frames = Frames::default();
     let stream_error = |reason: &str| CommandError::failed(action, reason);
+
     while let Some(chunk) = output.next().await {
         frames.push(&chunk.map_err(connection.failed(action))?);
         while let Some((kind, content)) = frames.next_frame().map_err(|error| stream_error(&error.to_string()))? {
@@ -252,9 +275,10 @@ async fn show(
             if let Err(error) = written {
                 // The reader closed stdout, as `head -1` does, so the command ends too.
                 let is_closed = error.kind() == io::ErrorKind::BrokenPipe;
-                return match is_closed {
-                    true => Ok(RunEnd { code: Some(141), message: None }),
-                    false => Err(CommandError::file(action, &error)),
+                return if is_closed {
+                    Ok(RunEnd { code: Some(141), message: None })
+                } else {
+                    Err(CommandError::file(action, &error))
                 };
             }
         }
@@ -263,11 +287,13 @@ async fn show(
 }
 
 fn size() -> TerminalSize {
-    let size = rustix::termios::tcgetwinsize(io::stdout());
-    size.map_or_else(|_| TerminalSize::default(), |size| TerminalSize { rows: size.ws_row, columns: size.ws_col })
+    match rustix::termios::tcgetwinsize(io::stdout()) {
+        Ok(size) => TerminalSize { rows: size.ws_row, columns: size.ws_col },
+        Err(_) => TerminalSize::default(),
+    }
 }
 
-/// The terminal in raw mode, which passes on every key. Dropping this restores it.
+/// The terminal in raw mode, which passes on every key. Dropping this value restores the previous mode.
 pub(crate) struct RawMode(Termios);
 
 impl RawMode {
@@ -283,6 +309,7 @@ impl RawMode {
 
 impl Drop for RawMode {
     fn drop(&mut self) {
+        // A destructor cannot report that the terminal is gone.
         tcsetattr(io::stdin().as_fd(), SetArg::TCSANOW, &self.0).unwrap_or_default();
     }
 }

@@ -26,9 +26,9 @@ pub(crate) enum RuntimeVerb {
     },
 }
 
-/// The longest wait until a node offers what was installed. It looks every two seconds.
+/// The longest wait until a node offers what was installed. The node looks for new programs every two seconds.
 const OFFER_TIMEOUT: Duration = Duration::from_secs(30);
-/// The shortest time between two questions about a node.
+/// The shortest time between two requests about a node.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 pub(crate) async fn run(connection: &Connection, verb: &RuntimeVerb) -> CommandResult {
@@ -38,24 +38,27 @@ pub(crate) async fn run(connection: &Connection, verb: &RuntimeVerb) -> CommandR
     }
 }
 
-/// Installs on all nodes with a heart at once. A failure on one does not stop the others.
+/// Installs on all nodes with a heart at once. A failure on one node does not stop the others.
 async fn add(connection: &Connection, software: &[&Software]) -> CommandResult {
-    let request = InstallRequest { names: software.iter().map(|one| one.name().to_owned()).collect() };
+    let request = InstallRequest { names: software.iter().map(|program| program.name().to_owned()).collect() };
     let names = request.names.join(" ");
     let mut nodes = connection.nodes(INSTALL.action).await?;
     nodes.retain(|node| node.description.roles.contains(&Role::Heart));
+
     connection.progress.spin(&format!("installing {names} …"));
     let results = join_all(nodes.iter().map(|node| add_to(connection, node.id, &request, software))).await;
     connection.progress.clear();
-    let failures = nodes
+
+    let failures: Vec<String> = nodes
         .iter()
         .zip(&results)
-        .filter_map(|(node, result)| Some(format!("node {}: {}", node.id, result.as_ref().err()?.reason)));
-    let failures: Vec<String> = failures.collect();
+        .filter_map(|(node, result)| Some(format!("node {}: {}", node.id, result.as_ref().err()?.reason)))
+        .collect();
     if let Some(Err(first)) = results.iter().find(|result| result.is_err()) {
         return Err(CommandError::new(&first.code, format!("install {names} on all nodes"), failures.join("\n"))
             .next("fix that, and run this command again"));
     }
+
     connection.print(&request, |_| format!("All nodes have {names}."))
 }
 
@@ -65,7 +68,8 @@ async fn add_to(
     request: &InstallRequest,
     software: &[&Software],
 ) -> CommandResult {
-    let (mut ticker, mut installation) = (host::ticker(POLL_INTERVAL), Installation::default());
+    let mut ticker = host::ticker(POLL_INTERVAL);
+    let mut installation = Installation::default();
     while !installation.is_finished {
         ticker.tick().await;
         installation = connection.change(&INSTALL, node, request, INSTALL.action).await?;
@@ -73,13 +77,15 @@ async fn add_to(
     if let Some(reason) = installation.failure {
         return Err(CommandError::failed(INSTALL.action, reason));
     }
+
     if !installation.packages.is_empty() {
         connection.inform(&format!("node {node}: installed {}", installation.packages.join(" ")));
     }
+
     let deadline = Instant::now() + OFFER_TIMEOUT;
     while ticker.tick().await < deadline {
         let view = connection.client.node(node).await.map_err(connection.failed(INSTALL.action))?;
-        if software.iter().all(|one| one.is_ready_on(&view.node.description)) {
+        if software.iter().all(|program| program.is_ready_on(&view.node.description)) {
             return Ok(());
         }
     }
@@ -95,16 +101,16 @@ async fn list(connection: &Connection) -> CommandResult {
         if runtimes.is_empty() {
             return "No node can take instances: `pm node list` shows why.".to_owned();
         }
-        let shown = runtimes.iter().filter(|runtime| is_shown(runtime, runtimes));
-        table(&["RUNTIME", "VERSION", "NODES"], shown.map(row))
+        let rows = runtimes.iter().filter(|runtime| is_shown(runtime, runtimes)).map(row);
+        table(&["RUNTIME", "VERSION", "NODES"], rows)
     })
 }
 
 /// An abbreviation such as `3.12` is only useful if more nodes support it than any version that it stands for.
-fn is_shown(runtime: &RuntimeView, all: &[RuntimeView]) -> bool {
-    let start = format!("{}.", runtime.version);
-    !all.iter().any(|other| {
-        other.plugin == runtime.plugin && other.nodes == runtime.nodes && other.version.starts_with(&start)
+fn is_shown(runtime: &RuntimeView, runtimes: &[RuntimeView]) -> bool {
+    let prefix = format!("{}.", runtime.version);
+    !runtimes.iter().any(|other| {
+        other.plugin == runtime.plugin && other.nodes == runtime.nodes && other.version.starts_with(&prefix)
     })
 }
 
@@ -123,7 +129,7 @@ mod tests {
             version: version.to_owned(),
             nodes,
         };
-        let all = [
+        let runtimes = [
             runtime("3", 3),
             runtime("3.11", 1),
             runtime("3.11.7", 1),
@@ -132,9 +138,12 @@ mod tests {
             runtime("3.12.4", 2),
         ];
 
-        let shown = all.iter().filter(|runtime| is_shown(runtime, &all));
+        let shown: Vec<&str> = runtimes
+            .iter()
+            .filter(|runtime| is_shown(runtime, &runtimes))
+            .map(|runtime| runtime.version.as_str())
+            .collect();
 
-        let shown: Vec<&str> = shown.map(|runtime| runtime.version.as_str()).collect();
         assert_eq!(shown, ["3.11.7", "3.12", "3.12.1", "3.12.4"]);
     }
 }

@@ -13,7 +13,7 @@ use super::status::count_running;
 use crate::connection::Connection;
 use crate::error::{CommandError, CommandResult};
 use crate::terminal::output::table;
-use crate::terminal::suggestion::typed_application;
+use crate::terminal::suggestion::application_argument;
 
 /// Arguments of `pm scale`.
 #[derive(Debug, Args)]
@@ -67,6 +67,7 @@ pub(crate) async fn run(connection: &Connection, arguments: &ScaleArguments) -> 
         .map(|quantity| format!("{}={}", quantity.instance_type, quantity.quantity))
         .collect();
     let action = format!("scale `{}` to {}", application.name, wanted.join(" "));
+
     let quantities: BTreeMap<InstanceTypeName, u32> =
         arguments.quantities.iter().map(|quantity| (quantity.instance_type.clone(), quantity.quantity)).collect();
     let request = ScaleRequest { quantities };
@@ -76,6 +77,7 @@ pub(crate) async fn run(connection: &Connection, arguments: &ScaleArguments) -> 
         view = wait(connection, view, &request, &action).await?;
         connection.progress.clear();
     }
+
     connection.print(&view, |view| {
         let rows = current_types(view).map(|instance_type| {
             vec![
@@ -101,6 +103,7 @@ async fn wait(
     let mut interval = tokio::time::interval(POLL_INTERVAL);
     let deadline = tokio::time::Instant::now() + WAIT_LIMIT;
     let mut hint_at = Some(tokio::time::Instant::now() + HINT_AFTER);
+
     loop {
         let requested =
             || current_types(&view).filter(|instance_type| request.quantities.contains_key(&instance_type.name));
@@ -110,17 +113,19 @@ async fn wait(
         if let Some(error) = requested().find_map(|instance_type| start_failure(instance_type, action)) {
             return Err(error);
         }
+
         if hint_at.is_some_and(|at| at <= tokio::time::Instant::now()) {
             hint_at = None;
-            connection.inform(&format!("still waiting; `pm why {}` shows the reason", typed_application(&view)));
+            connection.inform(&format!("still waiting; `pm why {}` shows the reason", application_argument(&view)));
         }
         if tokio::time::Instant::now() >= deadline {
             return Err(CommandError::failed(
                 action,
                 format!("it took longer than {}s; the cluster keeps trying", WAIT_LIMIT.as_secs()),
             )
-            .next(format!("`pm why {}` shows the reason", typed_application(&view))));
+            .next(format!("`pm why {}` shows the reason", application_argument(&view))));
         }
+
         interval.tick().await;
         view = connection.client.application(view.id).await.map_err(connection.failed(action))?;
     }
@@ -132,18 +137,20 @@ fn is_reached(instance_type: &InstanceTypeView) -> bool {
         && u32::try_from(instance_type.instances.len()) == Ok(instance_type.quantity)
 }
 
-/// The error of an instance that cannot start. While there are more instances than wanted, it may be the one that is
+/// The error of an instance that cannot start. While there are more instances than wanted, the failing instance may be
 /// removed, so there is no error yet.
 fn start_failure(instance_type: &InstanceTypeView, action: &str) -> Option<CommandError> {
     let count = u32::try_from(instance_type.instances.len());
     if count.is_ok_and(|count| count > instance_type.quantity) {
         return None;
     }
+
     let instance = instance_type
         .instances
         .iter()
         .find(|instance| instance.state == InstanceState::Failed && instance.restarts >= CRASH_LOOP_RESTARTS)?;
     let failure = instance.failure.as_ref()?;
+
     let mut error = CommandError::failed(
         action,
         format!(

@@ -30,11 +30,11 @@ use std::io::{self, IsTerminal as _};
 
 use clap::{Args, Subcommand, ValueEnum};
 use common::api::ApplicationView;
-use common::api::applications::ServiceView;
 use common::api::runs::RunRequest;
 use common::id::{ApplicationName, ServiceName};
 use common::manifest::service::PARAMETERS;
 
+use self::orders::ApplicationService;
 use super::run::{run_attached, terminal};
 use crate::connection::Connection;
 use crate::error::{CommandError, CommandResult};
@@ -90,7 +90,8 @@ pub(crate) enum ServiceVerb {
     Rotate(ServiceTarget),
     /// Move a directory, or a database server that the cluster runs, to another node.
     ///
-    /// It is copied while it runs, and then stops for the last changes. A database with a standby only pauses for a second.
+    /// It is copied while it runs, and then stops for the last changes. A database with a standby only pauses for a
+    /// second.
     Move(moving::MoveArguments),
     /// Keep a copy of a managed database, or of an application's files, on another node.
     ///
@@ -201,21 +202,20 @@ async fn run_client_with(
 ) -> CommandResult {
     let name = &target.application;
     let application = connection.application(name).await?;
-    let action = match task {
+    let verb = match task {
         ClientTask::Export => "export",
         ClientTask::Import => "import into",
         ClientTask::Connect => "connect to",
         _ => "open the shell of",
     };
+
     let mut request = RunRequest {
         keeps_output: matches!(task, ClientTask::Export | ClientTask::Connect),
-        terminal: terminal().filter(|_| task == ClientTask::Shell),
+        terminal: if task == ClientTask::Shell { terminal() } else { None },
         ..request(target, task)
     };
-    let options = options.iter().copied().map(str::to_owned);
-    request.command.extend(options);
-    let action = format!("{action} a service of `{name}`");
-    run_attached(connection, application.id, request, action).await
+    request.command.extend(options.iter().copied().map(str::to_owned));
+    run_attached(connection, application.id, request, format!("{verb} a service of `{name}`")).await
 }
 
 /// The request that runs a task of a service's client.
@@ -233,29 +233,21 @@ fn request(target: &ServiceTarget, task: ClientTask) -> RunRequest {
     }
 }
 
-/// The service with the given name, or the only one with data.
-async fn find(
-    connection: &Connection,
-    target: &ServiceTarget,
-    action: &str,
-) -> CommandResult<(ApplicationView, ServiceView)> {
+/// The service with the given name, or the only service with data.
+async fn find(connection: &Connection, target: &ServiceTarget, action: &str) -> CommandResult<ApplicationService> {
     let application = connection.application(&target.application).await?;
     choose(application, target.service.as_ref(), action)
 }
 
-/// The same among the services of an application that was already looked up.
-fn choose(
-    application: ApplicationView,
-    name: Option<&ServiceName>,
-    action: &str,
-) -> CommandResult<(ApplicationView, ServiceView)> {
+/// The service with the given name, or the only service with data, of an application that was already looked up.
+fn choose(application: ApplicationView, name: Option<&ServiceName>, action: &str) -> CommandResult<ApplicationService> {
     let services = application.services.iter();
-    let mut chosen = services.clone().filter(|service| match name {
+    let mut candidates = services.clone().filter(|service| match name {
         Some(name) => service.name == *name,
         None => service.plugin.as_str() != PARAMETERS,
     });
-    let reason = match (chosen.next().cloned(), chosen.next()) {
-        (Some(service), None) => return Ok((application, service)),
+    let reason = match (candidates.next().cloned(), candidates.next()) {
+        (Some(service), None) => return Ok(ApplicationService { application, service }),
         (Some(_), Some(_)) => "it has several services",
         (None, _) if application.services.is_empty() => {
             let reason = "the application has no services: add one to its manifest under `services`";
@@ -263,6 +255,7 @@ fn choose(
         }
         (None, _) => "it has no service with that name",
     };
+
     let names: Vec<&str> = services.map(|service| service.name.as_str()).collect();
     let reason = format!("{reason}: choose one of {}", names.join(", "));
     Err(CommandError::failed(action, reason))

@@ -14,7 +14,7 @@ use crate::connection::Connection;
 use crate::connection::queue::when_idle;
 use crate::error::CommandResult;
 use crate::terminal::output::table;
-use crate::terminal::suggestion::typed_application;
+use crate::terminal::suggestion::application_argument;
 
 /// Arguments of `pm set`.
 #[derive(Debug, Args)]
@@ -30,7 +30,8 @@ The values override the manifest's in later deployments too. `off` removes a key
 pub(crate) struct SetArguments {
     /// The application.
     application: ApplicationName,
-    /// Values for command, port, image, sleep, exclusive, compress, health, and the keys below health, https, limits, scale, stop and timeouts [default: list them].
+    /// Values for command, port, image, sleep, exclusive, compress, health, and the keys below health, https, limits,
+    /// scale, stop and timeouts [default: list them].
     #[arg(value_name = "KEY=VALUE", value_parser = assignment)]
     values: Vec<(String, String)>,
     /// Go back to the manifest's value for these keys.
@@ -51,25 +52,29 @@ fn assignment(text: &str) -> Result<(String, String), &'static str> {
 
 pub(crate) async fn run(connection: &Connection, arguments: &SetArguments) -> CommandResult {
     let name = &arguments.application;
-    let unset = arguments.unset.iter().map(|key| (key.clone(), None));
-    let mut values: BTreeMap<_, _> =
-        unset.chain(arguments.values.iter().map(|(key, value)| (key.clone(), Some(value.clone())))).collect();
+    let removals = arguments.unset.iter().map(|key| (key.clone(), None));
+    let assignments = arguments.values.iter().map(|(key, value)| (key.clone(), Some(value.clone())));
+    // If a key is both removed and assigned, the assignment wins.
+    let mut values: BTreeMap<_, _> = removals.chain(assignments).collect();
     if values.is_empty() {
         return list(connection, name).await;
     }
+
     let command = values.get("command").and_then(Option::as_deref);
     let syntax = find_shell_syntax(command.unwrap_or_default());
-    if (syntax.iter()).any(|found| matches!(found.effect, Effect::Port | Effect::Variable)) {
-        connection.warn("the command runs without a shell, so variables are not replaced: write `%(port)d` for `$PORT`, or use `sh -c`");
+    if syntax.iter().any(|construct| matches!(construct.effect, Effect::Port | Effect::Variable)) {
+        connection.warn(
+            "the command runs without a shell, so variables are not replaced: \
+             write `%(port)d` for `$PORT`, or use `sh -c`",
+        );
     }
-    let request = SetRequest {
-        instance_type: arguments.instance_type.clone(),
-        image: values.extract_if(.., |key, value| key == "image" && value.is_some()).find_map(|(_, image)| image),
-        values,
-        ..SetRequest::default()
-    };
-    let (id, action) = (connection.application(name).await?.id, format!("change `{name}`"));
+
+    let image = take_image(&mut values);
+    let request = SetRequest { instance_type: arguments.instance_type.clone(), image, values, ..SetRequest::default() };
+    let id = connection.application(name).await?.id;
+    let action = format!("change `{name}`");
     let defined = when_idle(connection, name, async || connection.change(&SET, id, &request, &action).await).await?;
+
     if let Some(started) = defined.jobs.first() {
         finish(connection, started, &action, arguments.detach).await?;
     } else {
@@ -79,34 +84,49 @@ pub(crate) async fn run(connection: &Connection, arguments: &SetArguments) -> Co
     Ok(())
 }
 
+/// Takes a new image out of the values, because the request has a field for it. A removal of the key stays in them.
+fn take_image(values: &mut BTreeMap<String, Option<String>>) -> Option<String> {
+    let image = values.get("image").cloned().flatten()?;
+    values.remove("image");
+    Some(image)
+}
+
 /// Prints the command that starts the newest code with the changed settings, if that code has never been current.
 pub(crate) async fn suggest_retry(connection: &Connection, name: &ApplicationName) {
     // The change has succeeded, even if this request fails.
-    let view = connection.application(name).await;
-    if let Some(command) = view.ok().as_ref().and_then(retry_command) {
+    let Ok(view) = connection.application(name).await else { return };
+    if let Some(command) = retry_command(&view) {
         let hint = format!("`{command}` tries the last deployment again, without a build.");
         connection.inform(&hint);
     }
 }
 
 fn retry_command(view: &ApplicationView) -> Option<String> {
-    let code = |version: &VersionView| version.repeats.unwrap_or(version.number);
-    // If a release with the newest code has been current, this finds it.
-    let rank = |version: &&VersionView| (code(version), !version.is_untried, version.number);
-    let last = view.versions.iter().max_by_key(rank)?;
-    let typed = typed_application(view);
-    let is_waiting = !matches!(last.state, VersionState::New | VersionState::Running);
-    (last.is_untried && is_waiting).then(|| match view.current {
-        Some(_) => format!("pm release promote {typed} {}", last.number),
-        None => format!("pm restart {typed}"),
+    let code_version = |version: &VersionView| version.repeats.unwrap_or(version.number);
+    let newest_code = view.versions.iter().map(code_version).max()?;
+    let with_newest_code = || view.versions.iter().filter(|version| code_version(version) == newest_code);
+    let has_been_current = with_newest_code().any(|version| !version.is_untried);
+    if has_been_current {
+        return None;
+    }
+
+    let last = with_newest_code().max_by_key(|version| version.number)?;
+    if matches!(last.state, VersionState::New | VersionState::Running) {
+        return None;
+    }
+
+    let application = application_argument(view);
+    Some(match view.current {
+        Some(_) => format!("pm release promote {application} {}", last.number),
+        None => format!("pm restart {application}"),
     })
 }
 
 async fn list(connection: &Connection, name: &ApplicationName) -> CommandResult {
     let document = fetch(connection, Some(name)).await?.applications.into_values().next().unwrap_or_default();
-    connection.print(&document.set, |all| {
-        let rows = all.iter().flat_map(|(of, values)| {
-            values.iter().map(move |(key, value)| vec![of.to_string(), key.clone(), value.clone()])
+    connection.print(&document.set, |overrides| {
+        let rows = overrides.iter().flat_map(|(instance_type, values)| {
+            values.iter().map(move |(key, value)| vec![instance_type.to_string(), key.clone(), value.clone()])
         });
         table(&["TYPE", "KEY", "VALUE"], rows)
     })

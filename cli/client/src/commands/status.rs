@@ -10,7 +10,7 @@ use common::id::ApplicationName;
 use common::instance::{InstanceGoal, InstanceState};
 use common::manifest::service::servers;
 use common::size::ByteSize;
-use common::text::typed;
+use common::text::shell_word;
 use common::toolchain::{Tool, ToolView};
 use host::printable;
 use serde::Serialize;
@@ -23,7 +23,7 @@ use crate::error::CommandResult;
 use crate::older_clusters;
 use crate::system::now;
 use crate::terminal::output::{ago, table, variant_name};
-use crate::terminal::suggestion::{typed_application, with_workspace};
+use crate::terminal::suggestion::{application_argument, with_workspace};
 
 /// Arguments of `pm status`.
 #[derive(Debug, Args)]
@@ -47,9 +47,10 @@ struct ApplicationStatus<'a> {
 pub(crate) async fn run(connection: &Connection, arguments: &StatusArguments) -> CommandResult {
     if let Some(name) = &arguments.application {
         let view = connection.application(name).await?;
-        let last_output = match connection.output.is_json() {
-            true => Vec::new(),
-            false => last_output::collect(connection, &view, view.last_gone(1)).await,
+        let last_output = if connection.output.is_json() {
+            Vec::new()
+        } else {
+            last_output::collect(connection, &view, view.last_gone(1)).await
         };
         let status =
             ApplicationStatus { application: &view, protection: super::protect::find(connection, &view).await };
@@ -61,6 +62,7 @@ pub(crate) async fn run(connection: &Connection, arguments: &StatusArguments) ->
             text + &describe_updates(std::slice::from_ref(&view), &arguments.catalog, &connection.workspace)
         });
     }
+
     let views = connection
         .client
         .applications(Some(&connection.workspace), None)
@@ -69,6 +71,7 @@ pub(crate) async fn run(connection: &Connection, arguments: &StatusArguments) ->
     if views.is_empty() {
         connection.check_workspace().await?;
     }
+
     connection.print(&views, |views| {
         if views.is_empty() {
             return format!(
@@ -77,6 +80,7 @@ pub(crate) async fn run(connection: &Connection, arguments: &StatusArguments) ->
                 with_workspace("DIR", &connection.workspace)
             );
         }
+
         let rows = views.iter().map(overview);
         let mut text = table(&["APPLICATION", "CURRENT", "RUNNING", "JOB", "URL"], rows);
         for view in views {
@@ -95,8 +99,9 @@ pub(crate) async fn run(connection: &Connection, arguments: &StatusArguments) ->
 
 /// The line about maintenance, during which visitors do not reach the running instances.
 fn maintenance(view: &ApplicationView) -> Option<String> {
-    (view.is_in_maintenance || older_clusters::is_in_maintenance(view)).then(|| {
-        format!("{}: maintenance is on: `pm route maintenance off {}` ends it\n", view.name, typed_application(view))
+    let is_in_maintenance = view.is_in_maintenance || older_clusters::is_in_maintenance(view);
+    is_in_maintenance.then(|| {
+        format!("{}: maintenance is on: `pm route maintenance off {}` ends it\n", view.name, application_argument(view))
     })
 }
 
@@ -109,18 +114,19 @@ fn unusual_state(view: &ApplicationView) -> Option<String> {
 
 /// The line that says why the newest commit of the branch is not live.
 fn held_commit(view: &ApplicationView) -> Option<String> {
-    let held = view.held_commit.as_ref()?.to_string().replace('\n', " ");
-    Some(format!("{}: {}\n", view.name, printable(&held)))
+    let reason = view.held_commit.as_ref()?.to_string().replace('\n', " ");
+    Some(format!("{}: {}\n", view.name, printable(&reason)))
 }
 
 /// The state with its reason. Older pacemakers only say what is stopped.
 fn state(view: &ApplicationView) -> Option<String> {
-    match (&view.condition, stopped(view)) {
-        (Some(one), stopped) if stopped.is_none() || one.state != Condition::Stopped => {
-            Some(printable(&one.to_string()))
-        }
-        (_, stopped) => stopped.map(str::to_owned),
+    let stopped_parts = stopped(view);
+    if let Some(condition) = &view.condition
+        && (stopped_parts.is_none() || condition.state != Condition::Stopped)
+    {
+        return Some(printable(&condition.to_string()));
     }
+    stopped_parts.map(str::to_owned)
 }
 
 /// Describes the parts that were stopped on purpose.
@@ -133,24 +139,33 @@ fn stopped(view: &ApplicationView) -> Option<&'static str> {
     })
 }
 
+/// The instances of all versions.
+fn instances(view: &ApplicationView) -> impl Iterator<Item = &InstanceView> {
+    view.versions.iter().flat_map(|version| &version.instance_types).flat_map(|instance_type| &instance_type.instances)
+}
+
+/// The instance types of the current version.
+fn current_types(view: &ApplicationView) -> impl Iterator<Item = &InstanceTypeView> {
+    view.versions.iter().filter(|version| version.is_current).flat_map(|version| &version.instance_types)
+}
+
 /// A line for each service whose data was dropped, or lost with a removed machine.
 fn missing_data(view: &ApplicationView) -> String {
     let lines = view.services.iter().filter_map(|service| {
         let reason = printable(service.missing.as_ref()?);
-        let (name, application) = (&service.name, &view.name);
+        let name = &service.name;
+        let application = &view.name;
         Some(format!("the data of {name} of {application} is missing: {reason}\n"))
     });
     lines.collect()
 }
 
-/// After so many restarts in a row, an instance is reported even if it is running at the moment.
+/// After this many restarts in a row, an instance is reported even if it is running at the moment.
 const RESTARTS_NOTABLE: u32 = 2;
 
 /// A line for each type of the current version whose instances keep crashing.
 fn restarted_instances(view: &ApplicationView) -> String {
-    let current = view.versions.iter().filter(|version| version.is_current);
-    let types = current.flat_map(|version| &version.instance_types);
-    let lines = types.filter_map(|instance_type| {
+    let lines = current_types(view).filter_map(|instance_type| {
         let worst = instance_type.instances.iter().max_by_key(|instance| instance.restarts)?;
         (worst.restarts >= RESTARTS_NOTABLE).then(|| {
             format!(
@@ -164,14 +179,11 @@ fn restarted_instances(view: &ApplicationView) -> String {
 
 /// A line for each instance to which routers cannot connect.
 fn unreachable_instances(view: &ApplicationView) -> String {
-    let types = view.versions.iter().flat_map(|version| &version.instance_types);
-    let instances = types.flat_map(|instance_type| &instance_type.instances);
-    let unreachable = instances.filter(|instance| !instance.unreachable_from.is_empty());
     let line = |instance: &InstanceView| {
-        let from = instance.unreachable_from.iter();
-        let from: Vec<String> = from.map(ToString::to_string).collect();
+        let from: Vec<String> = instance.unreachable_from.iter().map(ToString::to_string).collect();
         format!(
-            "instance {} of {} on node {} cannot be reached from the routers of these nodes: {}; `pm why instance:{}` explains why\n",
+            "instance {} of {} on node {} cannot be reached from the routers of these nodes: {}; \
+             `pm why instance:{}` explains why\n",
             instance.id,
             view.name,
             instance.node,
@@ -179,15 +191,15 @@ fn unreachable_instances(view: &ApplicationView) -> String {
             instance.id
         )
     };
-    unreachable.map(line).collect()
+    instances(view).filter(|instance| !instance.unreachable_from.is_empty()).map(line).collect()
 }
 
-/// A line for each version that was rolled back automatically, until a newer one is current.
+/// A line for each version that was rolled back automatically, until a newer version is current.
 fn auto_rollbacks(view: &ApplicationView) -> String {
     let current = view.versions.iter().find(|version| version.is_current);
     let newer = view.versions.iter().filter(|version| current.is_none_or(|current| version.number > current.number));
     let lines = newer.filter_map(|version| {
-        let reason = printable(version.retreat.as_ref()?);
+        let reason = printable(version.auto_rollback_reason.as_ref()?);
         let number = version.number;
         Some(format!("release {number} was rolled back automatically: {reason}\n"))
     });
@@ -196,9 +208,7 @@ fn auto_rollbacks(view: &ApplicationView) -> String {
 
 /// A line for each instance that is too slow, or whose health path responds with an error.
 fn unready_instances(view: &ApplicationView) -> String {
-    let types = view.versions.iter().flat_map(|one| &one.instance_types);
-    let instances = types.flat_map(|instance_type| &instance_type.instances);
-    let lines = instances.filter_map(|instance| {
+    let lines = instances(view).filter_map(|instance| {
         let id = instance.id;
         if instance.is_overloaded {
             return Some(format!(
@@ -213,10 +223,7 @@ fn unready_instances(view: &ApplicationView) -> String {
 
 /// A line for each instance that keeps running although some of its processes were killed for lack of memory.
 fn killed_processes(view: &ApplicationView) -> String {
-    let versions = view.versions.iter();
-    let types = versions.flat_map(|version| &version.instance_types);
-    let instances = types.flat_map(|instance_type| &instance_type.instances);
-    let lines = instances.filter_map(|instance| {
+    let lines = instances(view).filter_map(|instance| {
         let killed = instance.usage.as_ref()?.killed;
         (killed > 0).then(|| {
             format!(
@@ -230,9 +237,10 @@ fn killed_processes(view: &ApplicationView) -> String {
 
 /// The notice of an application that is about to be deleted.
 fn expiry(view: &ApplicationView) -> String {
-    let (name, typed) = (&view.name, typed_application(view));
+    let name = &view.name;
+    let application = application_argument(view);
     view.expires.map_or_else(String::new, |time| {
-        format!("{name}: expires, and will be deleted at {time}; `pm restart {typed}` renews it\n")
+        format!("{name}: expires, and will be deleted at {time}; `pm restart {application}` renews it\n")
     })
 }
 
@@ -242,9 +250,10 @@ fn failing_crons(view: &ApplicationView) -> String {
     let line = |cron: &FailingCron| {
         let FailingCron { cron, failures, outcome } = cron;
         let line = format!(
-            "cron {cron} of {application} failed {failures} times in a row: {outcome}; `pm cron history {} {}` shows details",
-            typed_application(view),
-            typed(cron)
+            "cron {cron} of {application} failed {failures} times in a row: {outcome}; \
+             `pm cron history {} {}` shows details",
+            application_argument(view),
+            shell_word(cron)
         );
         // One line per cron, whatever the application's response was.
         format!("{}\n", printable(&line.replace('\n', " ")))
@@ -254,12 +263,17 @@ fn failing_crons(view: &ApplicationView) -> String {
 
 /// A line for each service whose backups fail, and for each backup in progress.
 fn backups(view: &ApplicationView) -> String {
-    let (name, typed) = (&view.name, typed_application(view));
-    let failing = view.failing_backups.iter();
-    let failing = failing.map(|one| format!("{name}: {}\n", printable(&one.describe(&typed, now()))));
-    let services = view.services.iter();
-    let in_progress = services.filter(|service| service.under_way == Some(OrderView::BackUp));
-    let in_progress = in_progress.map(|one| format!("{name}: A backup of `{}` is in progress.\n", one.name));
+    let name = &view.name;
+    let application = application_argument(view);
+    let failing = view
+        .failing_backups
+        .iter()
+        .map(|backup| format!("{name}: {}\n", printable(&backup.describe(&application, now()))));
+    let in_progress = view
+        .services
+        .iter()
+        .filter(|service| service.under_way == Some(OrderView::BackUp))
+        .map(|service| format!("{name}: A backup of `{}` is in progress.\n", service.name));
     failing.chain(in_progress).collect()
 }
 
@@ -271,6 +285,7 @@ fn overview(view: &ApplicationView) -> Vec<String> {
         })
     });
     let note = stopped(view).map_or_else(String::new, |state| format!(" ({state})"));
+
     vec![
         view.name.clone(),
         optional(view.current.as_ref()),
@@ -291,7 +306,7 @@ pub(crate) fn optional<T: std::fmt::Display>(value: Option<&T>) -> String {
     value.map_or_else(|| "-".to_owned(), ToString::to_string)
 }
 
-/// A line for each tool of the current release, with the command that updates it if it needs that.
+/// A line for each tool of the current release, with the command that updates it if it needs an update.
 fn tools(view: &ApplicationView) -> String {
     let current = view.versions.iter().filter(|version| version.is_current);
     let lines = current.flat_map(|version| &version.tools).map(|tool| {
@@ -301,18 +316,19 @@ fn tools(view: &ApplicationView) -> String {
     lines.collect()
 }
 
-fn update_advice(view: &ApplicationView, used: &ToolView) -> String {
-    let tool = Tool::find(&used.name);
+fn update_advice(view: &ApplicationView, tool_view: &ToolView) -> String {
+    let tool = Tool::find(&tool_view.name);
     if tool.is_some_and(|tool| servers().any(|server| tool.runtime == Some(server.runtime))) {
         // Older clusters do not send the command.
-        let command = used.upgrade_command.as_deref();
+        let command = tool_view.upgrade_command.as_deref();
         return format!("`{}` updates it", command.unwrap_or("pm service upgrade"));
     }
-    let application = typed_application(view);
-    used.pin_advice().unwrap_or_else(|| format!("`pm deploy --update-tools {application}` updates it"))
+
+    let application = application_argument(view);
+    tool_view.pin_advice().unwrap_or_else(|| format!("`pm deploy --update-tools {application}` updates it"))
 }
 
-/// `last_output` is the last output of instances that are gone.
+/// The status of one application as text. `last_output` is the last output of instances that are gone.
 fn detail(view: &ApplicationView, last_output: &[String]) -> String {
     let mut text = format!(
         "application  {} in workspace {}\ncurrent      {}\nprevious     {}\n",
@@ -328,14 +344,16 @@ fn detail(view: &ApplicationView, last_output: &[String]) -> String {
     for url in &view.urls {
         text.push_str(&format!("url          {url}\n"));
     }
-    let current = view.versions.iter().filter(|version| version.is_current).flat_map(|version| &version.instance_types);
-    for (name, image) in current.filter_map(|one| Some((&one.name, one.image.as_ref()?))) {
+    for (name, image) in
+        current_types(view).filter_map(|instance_type| Some((&instance_type.name, instance_type.image.as_ref()?)))
+    {
         text.push_str(&format!("image        {name}: {image}\n"));
     }
     text.push_str(&tools(view));
     for path in &view.keep {
         text.push_str(&format!("keeps        {path}\n"));
     }
+
     let rows: Vec<Vec<String>> = view.versions.iter().flat_map(instance_rows).collect();
     text.push('\n');
     if rows.is_empty() {
@@ -346,6 +364,7 @@ fn detail(view: &ApplicationView, last_output: &[String]) -> String {
         ];
         text.push_str(&table(&header, rows));
     }
+
     text.push_str(&missing_data(view));
     text.push_str(&auto_rollbacks(view));
     text.extend(held_commit(view));
@@ -372,9 +391,7 @@ const LINES_SHOWN: usize = 5;
 
 /// Why instances failed or were restarted, with their last output.
 fn failures(view: &ApplicationView) -> String {
-    let types = view.versions.iter().flat_map(|version| &version.instance_types);
-    let instances = types.flat_map(|instance_type| &instance_type.instances);
-    let failed = instances.filter_map(|one| Some((one, one.failure.as_ref()?)));
+    let failed = instances(view).filter_map(|instance| Some((instance, instance.failure.as_ref()?)));
     let mut text = String::new();
     for (index, (instance, failure)) in failed.enumerate() {
         let id = instance.id;
@@ -402,27 +419,11 @@ fn instance_rows(version: &VersionView) -> impl Iterator<Item = Vec<String>> {
         instance_type.instances.iter().map(move |instance| {
             let usage = instance.usage.as_ref();
             let mark = if version.is_current { "*" } else { "" };
-            let mut state = if instance.is_asleep {
-                "asleep".to_owned()
-            } else if instance.is_completed {
-                "completed".to_owned()
-            } else {
-                variant_name(&instance.state)
-            };
-            let stays_stopped = matches!(instance.state, InstanceState::Registered | InstanceState::Stopped);
-            if instance.goal == InstanceGoal::Running && stays_stopped {
-                state.push_str(" (to start)");
-            }
-            if instance.unready.is_some() {
-                state.push_str(" (unhealthy)");
-            } else if instance.is_overloaded {
-                state.push_str(" (too slow)");
-            }
             vec![
                 format!("{}{mark}", version.number),
                 instance_type.name.to_string(),
                 instance.id.to_string(),
-                state,
+                instance_state(instance),
                 instance.node.to_string(),
                 optional(instance.port.as_ref()),
                 optional(instance.pid.as_ref()),
@@ -434,6 +435,28 @@ fn instance_rows(version: &VersionView) -> impl Iterator<Item = Vec<String>> {
             ]
         })
     })
+}
+
+/// The state of an instance in the table, with remarks in parentheses.
+fn instance_state(instance: &InstanceView) -> String {
+    let mut state = if instance.is_asleep {
+        "asleep".to_owned()
+    } else if instance.is_completed {
+        "completed".to_owned()
+    } else {
+        variant_name(&instance.state)
+    };
+
+    let is_stopped = matches!(instance.state, InstanceState::Registered | InstanceState::Stopped);
+    if instance.goal == InstanceGoal::Running && is_stopped {
+        state.push_str(" (to start)");
+    }
+    if instance.unready.is_some() {
+        state.push_str(" (unhealthy)");
+    } else if instance.is_overloaded {
+        state.push_str(" (too slow)");
+    }
+    state
 }
 
 #[cfg(test)]
@@ -480,7 +503,8 @@ mod tests {
 
         let text = detail(&view, &[]);
 
-        let expected = "cron web/clean of chores failed 4 times in a row: answered 500 \u{fffd}[2J; `pm cron history chores web/clean` shows details\n";
+        let expected = "cron web/clean of chores failed 4 times in a row: answered 500 \u{fffd}[2J; \
+             `pm cron history chores web/clean` shows details\n";
         assert!(text.ends_with(expected), "{text}");
     }
 

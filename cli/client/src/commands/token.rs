@@ -58,14 +58,20 @@ pub(crate) struct CreateArguments {
     #[arg(long = "in", value_name = "WORKSPACE")]
     within: Option<WorkspaceStub>,
     /// The data directory of this machine's pacemaker, if no token is left that may create others.
-    #[arg(long, value_name = "DIR", value_parser = value::path(), value_hint = ValueHint::DirPath, conflicts_with = "app")]
+    #[arg(
+        long,
+        value_name = "DIR",
+        value_parser = value::path(),
+        value_hint = ValueHint::DirPath,
+        conflicts_with = "app"
+    )]
     data_dir: Option<PathBuf>,
     /// How long the token is valid, such as 90d [default: until it is revoked].
     #[arg(long, value_name = "TIME")]
     ttl: Option<Time>,
 }
 
-/// The prefix of all secrets, by which scanners recognize leaked ones.
+/// The prefix of all secrets, by which scanners recognize leaked tokens.
 pub const PREFIX: &str = "pm_";
 
 pub(crate) async fn run(connection: &Connection, verb: &TokenVerb) -> CommandResult {
@@ -107,13 +113,15 @@ async fn create(connection: &Connection, arguments: &CreateArguments) -> Command
         ttl: arguments.ttl.map(|time| time.0),
     };
     let view = connection.change(&CREATE, (), &request, &action).await?;
+
     let created = TokenOutput { token, view };
     let url = connection.public_url().await;
     // Scripts capture the standard output, so it has only the token.
     connection.print(&created, |created| created.token.clone())?;
     let view = &created.view;
     connection.inform(&format!(
-        "This is the token of `{}`, which is not shown again. It has the role `{}` for {}.\nTo use it: pm login {url} --token-stdin",
+        "This is the token of `{}`, which is not shown again. It has the role `{}` for {}.\n\
+         To use it: pm login {url} --token-stdin",
         view.name,
         view.role,
         scope(view),
@@ -128,6 +136,7 @@ async fn revoke(connection: &Connection, name: &str) -> CommandResult {
         let reason = "there is no token with this name";
         return Err(CommandError::new(code::NOT_FOUND, action, reason).next("`pm user token list` lists the tokens"));
     };
+
     connection.change(&REVOKE, token.id, &(), &action).await?;
     connection.print(token, |token| format!("Revoked token `{}`.", token.name))
 }
@@ -138,7 +147,7 @@ fn scope(token: &TokenView) -> String {
             format!("`{application}` in workspace `{workspace}`")
         }
         (Some(workspace), None) => format!("workspace `{workspace}`"),
-        (None, Some(gone)) => gone.clone(),
+        (None, Some(deleted_application)) => deleted_application.clone(),
         (None, None) => "the whole cluster".to_owned(),
     }
 }
@@ -152,7 +161,7 @@ fn row(token: &TokenView) -> Vec<String> {
         match (&token.workspace, &token.application) {
             (Some(workspace), Some(application)) => format!("{workspace}/{application}"),
             (Some(workspace), None) => workspace.to_string(),
-            (None, Some(gone)) => gone.clone(),
+            (None, Some(deleted_application)) => deleted_application.clone(),
             (None, None) => "everything".to_owned(),
         },
         ago(token.created),

@@ -55,15 +55,16 @@ pub(crate) async fn run(connection: &Connection, arguments: &TopArguments) -> Co
         None => View::Applications,
     };
     let is_once = arguments.once || connection.output.is_json();
-    let shown = view.fetch(connection).await?;
+    let selection = view.fetch(connection).await?;
     if is_once || !std::io::stdout().is_terminal() {
-        return connection.print(&shown, TopSelection::text);
+        return connection.print(&selection, TopSelection::text);
     }
+
     let mut screen = Screen::open();
-    screen.show(&shown.text())?;
+    screen.show(&selection.text())?;
     while !screen.wait_or_quit().await {
         let text = match view.fetch(connection).await {
-            Ok(shown) => shown.text(),
+            Ok(selection) => selection.text(),
             // Errors are shown too: people watch this when something fails.
             Err(error) => error.human(),
         };
@@ -76,20 +77,16 @@ impl View {
     async fn fetch(self, connection: &Connection) -> CommandResult<TopSelection> {
         let client = &connection.client;
         let mut query = StatisticsQuery { last: Some(SECONDS), step: Some(SECONDS), ..StatisticsQuery::default() };
-        let shown = match self {
-            Self::Applications => {
-                let seen = client.get(&APPLICATIONS, (), &query).await;
-                seen.map(TopSelection::Applications)
-            }
+        let selection = match self {
+            Self::Applications => client.get(&APPLICATIONS, (), &query).await.map(TopSelection::Applications),
             Self::Instances(application) => {
                 query.application = Some(application);
                 query.by = Some(SeriesGrouping::Instance);
-                let seen = client.get(&APPLICATIONS, (), &query).await;
-                seen.map(TopSelection::Instances)
+                client.get(&APPLICATIONS, (), &query).await.map(TopSelection::Instances)
             }
             Self::Nodes => client.get(&NODES, (), &query).await.map(TopSelection::Nodes),
         };
-        shown.map_err(connection.failed(APPLICATIONS.action))
+        selection.map_err(connection.failed(APPLICATIONS.action))
     }
 }
 

@@ -77,7 +77,13 @@ pub(crate) struct UpArguments {
     #[arg(long, alias = "hostname", value_name = "HOSTNAME", value_parser = value::hostname)]
     domain: Option<HostPattern>,
     /// Without --domain, the public service that resolves names such as 203-0-113-7.SERVICE to that address.
-    #[arg(long, env = "PM_WILDCARD_DNS", value_name = "SERVICE", default_value = quota::DEFAULT_SERVICE, value_parser = value::hostname)]
+    #[arg(
+        long,
+        env = "PM_WILDCARD_DNS",
+        value_name = "SERVICE",
+        default_value = quota::DEFAULT_SERVICE,
+        value_parser = value::hostname
+    )]
     wildcard_dns: HostPattern,
     /// The authority of the certificates [default: letsencrypt, or for a private address, cluster].
     #[arg(long, value_enum, value_name = "AUTHORITY")]
@@ -92,7 +98,13 @@ pub(crate) struct UpArguments {
     #[arg(long)]
     yes: bool,
     /// A configuration file for `ssh`, instead of ~/.ssh/config.
-    #[arg(long, env = "PM_SSH_CONFIG", value_name = "FILE", value_parser = value::path(), value_hint = ValueHint::FilePath)]
+    #[arg(
+        long,
+        env = "PM_SSH_CONFIG",
+        value_name = "FILE",
+        value_parser = value::path(),
+        value_hint = ValueHint::FilePath
+    )]
     ssh_config: Option<PathBuf>,
 }
 
@@ -112,14 +124,16 @@ pub(crate) async fn run(arguments: &UpArguments, global: &GlobalArguments) -> Co
         Some(path) => Some(Restore::open(path).await?),
         None => None,
     };
+
     let uploader = Uploader::new(arguments.ssh_config.clone())?;
     let mut servers = uploader.connect_all(&arguments.machines, progress).await?;
     if let Some(restore) = &mut restore {
         restore.resume(&servers).await?;
         restore.check(&servers, arguments, progress).await?;
     }
-    let first = Box::pin(set_up(&mut servers, restore.as_ref(), arguments, global)).await;
-    with_attempts(first, progress, async || {
+
+    let first_attempt = Box::pin(set_up(&mut servers, restore.as_ref(), arguments, global)).await;
+    with_attempts(first_attempt, progress, async || {
         // An interrupted step may have moved the program.
         servers = uploader.connect_all(&arguments.machines, progress).await?;
         Box::pin(set_up(&mut servers, restore.as_ref(), arguments, global)).await
@@ -141,24 +155,28 @@ async fn set_up(
     if !arguments.minimal {
         software::install(servers, existing.as_ref(), restore, progress).await?;
     }
-    let (login, restoring) = if let Some(login) = existing {
+
+    let (login, restore_connection) = if let Some(login) = existing {
         (login, None)
     } else {
         start_first(servers, arguments, restore, progress)?;
         let first = FirstPacemaker::find(servers, global).await?;
-        (first.log_in().await?, restore.map(|_| first.connect_for_restore()).transpose()?)
+        let login = first.log_in().await?;
+        let restore_connection = if restore.is_some() { Some(first.connect_for_restore()?) } else { None };
+        (login, restore_connection)
     };
-    let connection = restoring.as_ref().unwrap_or(&login);
+    // A restore works with a token of its own, which needs no approvals.
+    let connection = restore_connection.as_ref().unwrap_or(&login);
 
-    let lost = restore.map(Restore::nodes).unwrap_or_default();
+    let lost_nodes = restore.map(Restore::former_node_numbers).unwrap_or_default();
     for server in &mut *servers {
         if server.facts.node.is_none() {
-            join(connection, server, &lost).await?;
+            join(connection, server, &lost_nodes).await?;
         }
         start(server, progress)?;
         remember(&connection.url, server)?;
     }
-    ports::check_between(connection, servers, &lost).await?;
+    ports::check_between(connection, servers, &lost_nodes).await?;
     wait_for_pacemakers(connection, servers).await?;
     addresses::record(connection, servers, arguments).await?;
     access::refresh(&login.client, &login.url).await;
@@ -168,7 +186,7 @@ async fn set_up(
         Some(restore) => {
             let is_complete = restore.recover_data(connection).await?;
             revoke_restore_tokens(&login).await?;
-            // This comes last, because the command can be repeated only until then.
+            // Ending the restore comes last, because the command cannot be repeated after that.
             if is_complete {
                 for server in &*servers {
                     server.run_step::<()>(&Step::EndRestore)?;
@@ -178,13 +196,14 @@ async fn set_up(
         }
         None => true,
     };
+
     advise_on_versions(servers, progress);
     ports::advise(servers, &hostname, progress).await;
     Box::pin(report::print(&login, &servers[0], &hostname, arguments)).await?;
-    is_complete.then_some(()).ok_or_else(CommandError::problems_found)
+    if is_complete { Ok(()) } else { Err(CommandError::problems_found()) }
 }
 
-/// Starts the machines that are nodes. If there are none, the first one creates or restores the cluster.
+/// Starts the machines that are nodes. If there are none, the first server creates or restores the cluster.
 fn start_first(
     servers: &mut [Server<'_>],
     arguments: &UpArguments,
@@ -204,8 +223,8 @@ fn start_first(
         }
         first.inspect()?;
     }
-    let mut nodes = servers.iter_mut().filter(|server| server.facts.node.is_some());
-    nodes.try_for_each(|server| start(server, progress))
+
+    servers.iter_mut().filter(|server| server.facts.node.is_some()).try_for_each(|server| start(server, progress))
 }
 
 /// Refuses machines of other clusters.
@@ -240,22 +259,31 @@ fn start(server: &mut Server<'_>, progress: &Progress) -> CommandResult {
 /// Makes a machine a node. The `lost` nodes of a restored cluster do not count.
 async fn join(connection: &Connection, server: &mut Server<'_>, lost: &BTreeSet<u64>) -> CommandResult {
     let client = &connection.client;
-    let mut nodes = client.nodes().await.map_err(connection.failed(ACTION))?;
-    nodes.retain(|node| node.description.roles.contains(&Role::Pacemaker) && !lost.contains(&node.id.0));
-    let down = nodes.iter().find(|node| node.state == NodeState::Down);
-    if let Some(down) = down.filter(|_| nodes.len() == PACEMAKERS) {
+    let mut pacemakers = client.nodes().await.map_err(connection.failed(ACTION))?;
+    pacemakers.retain(|node| node.description.roles.contains(&Role::Pacemaker) && !lost.contains(&node.id.0));
+    if pacemakers.len() == PACEMAKERS
+        && let Some(down) = pacemakers.iter().find(|node| node.state == NodeState::Down)
+    {
         let reason = format!("node {} is down, but keeps the place of a pacemaker that {server} could take", down.id);
         let next = format!("start that machine, or if it is gone, run `pm node remove {}`", down.id);
         return Err(CommandError::new(code::PROBLEMS, ACTION, reason).next(next));
     }
+
     let mut roles = vec![Role::Heart, Role::Router];
-    roles.extend((nodes.len() < PACEMAKERS).then_some(Role::Pacemaker));
+    if pacemakers.len() < PACEMAKERS {
+        roles.push(Role::Pacemaker);
+    }
+
     connection.inform(&format!("{server}: joining the cluster"));
     server.install()?;
-    let created = client.create_join_token(roles, JOIN_TOKEN_TTL, &idempotency_key()?).await;
-    let token = Secret::new(created.map_err(connection.failed(ACTION))?.token);
-    nodes.retain(|node| node.state != NodeState::Down);
-    ports::check_pacemakers(server, &nodes)?;
+    let created = client
+        .create_join_token(roles, JOIN_TOKEN_TTL, &idempotency_key()?)
+        .await
+        .map_err(connection.failed(ACTION))?;
+    let token = Secret::new(created.token);
+
+    pacemakers.retain(|node| node.state != NodeState::Down);
+    ports::check_pacemakers(server, &pacemakers)?;
     server.run_step::<()>(&Step::Join { token })?;
     server.inspect()
 }
@@ -263,7 +291,9 @@ async fn join(connection: &Connection, server: &mut Server<'_>, lost: &BTreeSet<
 /// Records how a node was reached, for `pm cluster upgrade`.
 fn remember(url: &str, server: &Server<'_>) -> CommandResult {
     let mut logins = Logins::load()?;
-    if let Some((login, node)) = logins.get_mut(url).zip(server.facts.node.as_ref()) {
+    if let Some(login) = logins.get_mut(url)
+        && let Some(node) = &server.facts.node
+    {
         login.machines.insert(node.id.0, server.destination().cloned());
         logins.save()?;
     }
@@ -272,19 +302,29 @@ fn remember(url: &str, server: &Server<'_>) -> CommandResult {
 
 /// Waits until the pacemakers among the servers are in the group, and vote if their number allows it.
 async fn wait_for_pacemakers(connection: &Connection, servers: &[Server<'_>]) -> CommandResult {
-    let nodes = servers.iter().filter_map(|server| server.facts.node.as_ref());
-    let pacemakers: Vec<_> = nodes.filter(|node| node.is_pacemaker()).map(|node| node.id).collect();
+    let pacemakers: Vec<_> = servers
+        .iter()
+        .filter_map(|server| server.facts.node.as_ref())
+        .filter(|node| node.is_pacemaker())
+        .map(|node| node.id)
+        .collect();
     let deadline = Instant::now() + GROUP_TIMEOUT;
+
     loop {
         let mut status = connection.cluster_status(ACTION).await?;
         status.members.retain(|member| member.part != MemberPart::Joining || pacemakers.contains(&member.node));
-        let waiting = status.members.iter().filter(|member| member.part != MemberPart::Voter).count();
-        let mut members = status.members.iter().filter(|member| pacemakers.contains(&member.node));
-        let have_joined = members.all(|member| member.is_reachable && member.part != MemberPart::Joining);
-        // With an even number of pacemakers, one stands by.
-        if have_joined && waiting <= 1 - status.members.len() % 2 {
+        let non_voters = status.members.iter().filter(|member| member.part != MemberPart::Voter).count();
+        let have_joined = status
+            .members
+            .iter()
+            .filter(|member| pacemakers.contains(&member.node))
+            .all(|member| member.is_reachable && member.part != MemberPart::Joining);
+        // With an even number of pacemakers, one of them does not vote.
+        let non_voters_max = 1 - status.members.len() % 2;
+        if have_joined && non_voters <= non_voters_max {
             break;
         }
+
         if Instant::now() >= deadline {
             let reason = format!("the pacemakers did not form a group in time.\n{}", status.problems.join("\n"));
             return Err(CommandError::new(code::PROBLEMS, ACTION, reason).next("`pm cluster status` shows their state"));
@@ -294,7 +334,7 @@ async fn wait_for_pacemakers(connection: &Connection, servers: &[Server<'_>]) ->
     Ok(())
 }
 
-/// Names the servers that keep another `pm`.
+/// Names the servers that keep a `pm` other than this program.
 fn advise_on_versions(servers: &[Server<'_>], progress: &Progress) {
     for server in servers.iter().filter(|server| !server.is_up_to_date()) {
         let version = server.facts.program.version.as_deref().unwrap_or("unknown");

@@ -27,16 +27,18 @@ pub(crate) struct UsageArguments {
 
 pub(crate) async fn run(connection: &Connection, arguments: &UsageArguments) -> CommandResult {
     let query = UsageQuery { month: arguments.month.clone().filter(|month| !month.is_empty()) };
-    let usage = connection.client.get(&USAGE, (), &query).await;
-    let usage = usage.map_err(connection.failed("read the usage"))?;
+    let usage = connection.client.get(&USAGE, (), &query).await.map_err(connection.failed("read the usage"))?;
     connection.print(&usage, if arguments.csv { csv } else { describe })
 }
 
-/// Names contain neither commas nor quotes, and cannot begin a formula.
+/// The usage as CSV. Nothing is escaped: names contain neither commas nor quotes, and cannot begin a formula.
 fn csv(MonthlyUsage { month, applications }: &MonthlyUsage) -> String {
-    let lines = applications
-        .iter()
-        .map(|one| format!("{month},{}\n", row([one.workspace.as_str(), one.name.as_str()], one.used, 6).join(",")));
+    let lines = applications.iter().map(|application| {
+        format!(
+            "{month},{}\n",
+            row([application.workspace.as_str(), application.name.as_str()], application.used, 6).join(",")
+        )
+    });
     [CSV_HEADER.to_owned()].into_iter().chain(lines).collect()
 }
 
@@ -44,15 +46,17 @@ fn describe(MonthlyUsage { month, applications }: &MonthlyUsage) -> String {
     if applications.is_empty() {
         return format!("No usage is recorded for {month}.");
     }
+
     let mut rows = Vec::new();
-    for workspace in applications.chunk_by(|one, other| one.workspace == other.workspace) {
+    for workspace in applications.chunk_by(|left, right| left.workspace == right.workspace) {
         let mut total = Consumption::default();
-        for one in workspace {
-            total.add(one.used);
-            rows.push(row([one.workspace.as_str(), one.name.as_str()], one.used, 2));
+        for application in workspace {
+            total.add(application.used);
+            rows.push(row([application.workspace.as_str(), application.name.as_str()], application.used, 2));
         }
         rows.push(row([workspace[0].workspace.as_str(), "(all)"], total, 2));
     }
+
     format!("Usage in {month}:\n{}", table(&HEADER, rows))
 }
 

@@ -80,8 +80,7 @@ async fn users(connection: &Connection) -> CommandResult<Vec<UserView>> {
 }
 
 async fn user(connection: &Connection, name: &UserName, action: String) -> CommandResult<UserView> {
-    let mut accounts = users(connection).await?.into_iter();
-    accounts.find(|user| user.name == *name).ok_or_else(|| {
+    users(connection).await?.into_iter().find(|user| user.name == *name).ok_or_else(|| {
         let reason = "there is no user with this name";
         CommandError::new(code::NOT_FOUND, action, reason).next("`pm user list` lists the users")
     })
@@ -98,11 +97,10 @@ async fn whoami(connection: &Connection) -> CommandResult {
 
 fn describe(user: &UserView) -> String {
     let time = |time: Option<Timestamp>| time.map_or_else(|| "never".to_owned(), ago);
-    let by = user.created_by.as_ref();
-    let by = by.map_or_else(String::new, |by| format!(" by `{by}`"));
+    let creator = user.created_by.as_ref().map_or_else(String::new, |creator| format!(" by `{creator}`"));
     let list = |names: &[String]| join_or(names, ", ", "none");
     format!(
-        "{}\n{}known since {}{by}\nlogs in with {}, last {}; logged in on {} machines\ngroups: {}\ntokens: {}\n",
+        "{}\n{}known since {}{creator}\nlogs in with {}, last {}; logged in on {} machines\ngroups: {}\ntokens: {}\n",
         user.name,
         lines(&user.roles),
         ago(user.created),
@@ -127,15 +125,15 @@ fn role_label(role: &RoleView) -> String {
     let scope = match (&role.workspace, &role.application) {
         (Some(workspace), Some(application)) => format!("{workspace}/{application}"),
         (Some(workspace), None) => workspace.to_string(),
-        (None, Some(gone)) => gone.clone(),
+        (None, Some(deleted_application)) => deleted_application.clone(),
         (None, None) => "everything".to_owned(),
     };
     format!("{} of {scope}", role.role)
 }
 
 fn describe_roles(roles: &[RoleView]) -> String {
-    let all: Vec<String> = roles.iter().map(role_label).collect();
-    join_or(&all, ", ", "-")
+    let labels: Vec<String> = roles.iter().map(role_label).collect();
+    join_or(&labels, ", ", "-")
 }
 
 fn login_method(user: &UserView) -> String {
@@ -168,6 +166,7 @@ async fn groups(connection: &Connection) -> CommandResult {
 async fn remove(connection: &Connection, name: &UserName, keeps_tokens: bool, is_confirmed: bool) -> CommandResult {
     let action = format!("remove `{name}`");
     let account = user(connection, name, action.clone()).await?;
+
     if !is_confirmed {
         let tokens = match (account.tokens.is_empty(), keeps_tokens) {
             (true, _) => String::new(),
@@ -176,19 +175,17 @@ async fn remove(connection: &Connection, name: &UserName, keeps_tokens: bool, is
                 format!(" These tokens are revoked too, unless you use --keep-tokens: {}.", account.tokens.join(", "))
             }
         };
-        let groups = match account.groups.is_empty() {
-            true => "",
-            false => {
-                " Remove them from their groups at the provider first: anyone in a group with a role can log in again."
-            }
+        let groups = if account.groups.is_empty() {
+            ""
+        } else {
+            " Remove them from their groups at the provider first: anyone in a group with a role can log in again."
         };
         let warning = format!("`{name}` will be logged out everywhere and lose all roles.{groups}{tokens}");
         let yes_command = format!("pm user remove {name} --yes");
         confirm::ask(&warning, name.as_str(), &action, &yes_command)?;
     }
+
     let key = idempotency_key()?;
-    let removed = connection.client.remove_user(name, keeps_tokens, &key);
-    removed.await.map_err(connection.failed(action))?;
-    let output = connection.output;
-    output.result(&account, |account| format!("Removed `{}`.", account.name))
+    connection.client.remove_user(name, keeps_tokens, &key).await.map_err(connection.failed(action))?;
+    connection.print(&account, |account| format!("Removed `{}`.", account.name))
 }

@@ -46,7 +46,7 @@ struct DueCron {
     next: Vec<String>,
     /// The same times, formatted for people.
     #[serde(skip)]
-    describe: Vec<String>,
+    next_for_people: Vec<String>,
 }
 
 /// Checks a manifest, or prints the schema of manifests.
@@ -71,6 +71,7 @@ fn check(path: &Path, output: Output) -> CommandResult {
     let crons = due_crons(&spec.instance_types, crate::system::now());
     let mut refusals = refusals(spec);
     refusals.extend(packing_refusal(path));
+
     output.result(
         &serde_json::json!({
             "path": manifest.path,
@@ -97,25 +98,24 @@ fn refusals(spec: &VersionSpec) -> Vec<String> {
     let is_offered = |runtime: &RuntimeSpec| {
         built_in_runtimes().any(|(name, version)| {
             // Only the nodes know what is installed on them.
-            name == runtime.plugin.as_str() && version.is_none_or(|own| own == runtime.version)
+            name == runtime.plugin.as_str() && version.is_none_or(|offered| offered == runtime.version)
         })
     };
+
     let names: Vec<String> =
         built_in_runtimes().map(|(name, version)| format!("{name} ({})", version.unwrap_or("as installed"))).collect();
-    let not_offered = type_runtimes
-        .chain(build_runtimes)
-        .filter(|(_, runtime)| !is_offered(runtime))
-        .map(|(subject, runtime)| {
+    let not_offered =
+        type_runtimes.chain(build_runtimes).filter(|(_, runtime)| !is_offered(runtime)).map(|(subject, runtime)| {
             format!(
-                "{subject} asks for {} version {}, but nodes offer {}; to run any other program, use {SHELL} with a `launch_command`",
+                "{subject} asks for {} version {}, but nodes offer {}; \
+                 to run any other program, use {SHELL} with a `launch_command`",
                 runtime.plugin,
                 runtime.version,
                 names.join(", ")
             )
         });
-    let rejection = check_spec(spec).err();
-    let rejected = rejection.map(|rejection| rejection.to_string());
-    rejected.into_iter().chain(not_offered).collect()
+
+    check_spec(spec).err().map(|rejection| rejection.to_string()).into_iter().chain(not_offered).collect()
 }
 
 /// Why the directory cannot be packed. `None` if it can, or if a file was named.
@@ -123,26 +123,26 @@ fn packing_refusal(directory: &Path) -> Option<String> {
     if !directory.is_dir() {
         return None;
     }
-    let contents = package::Contents::from_source(directory);
-    contents.err().map(|error| host::error_chain(&error))
+    package::Contents::from_source(directory).err().map(|error| host::error_chain(&error))
 }
 
 fn human(manifest: &Manifest, crons: &[DueCron], refusals: &[String]) -> String {
     let application = &manifest.checked.spec.application;
     let mut text = format!("{}: application `{application}` is valid.\n", manifest.path.display());
-    let conclusions = manifest.plan.iter().filter(|item| item.kind == PlanItemKind::Conclusion);
-    for reason in conclusions {
+    for reason in manifest.plan.iter().filter(|item| item.kind == PlanItemKind::Conclusion) {
         text.push_str(&format!("  {reason}\n"));
     }
+
     for cron in crons {
         text.push_str(&format!("cron {}/{}, {} in {}:\n", cron.instance_type, cron.name, cron.runspec, cron.timezone));
-        if cron.describe.is_empty() {
+        if cron.next_for_people.is_empty() {
             text.push_str("  never again\n");
         }
-        for time in &cron.describe {
+        for time in &cron.next_for_people {
             text.push_str(&format!("  {time}\n"));
         }
     }
+
     for notice in &manifest.checked.notices {
         text.push_str(&manifest::notice_line(&manifest.path, notice));
         text.push('\n');
@@ -154,11 +154,9 @@ fn human(manifest: &Manifest, crons: &[DueCron], refusals: &[String]) -> String 
 }
 
 fn due_crons(instance_types: &[InstanceTypeSpec], now: Timestamp) -> Vec<DueCron> {
-    let crons = instance_types.iter().flat_map(|instance_type| {
-        let crons = instance_type.crons.iter();
-        crons.map(move |cron| (instance_type, cron))
-    });
-    crons
+    instance_types
+        .iter()
+        .flat_map(|instance_type| instance_type.crons.iter().map(move |cron| (instance_type, cron)))
         .map(|(instance_type, cron)| {
             let times = next_times(cron, now);
             DueCron {
@@ -167,7 +165,7 @@ fn due_crons(instance_types: &[InstanceTypeSpec], now: Timestamp) -> Vec<DueCron
                 runspec: cron.runspec.to_string(),
                 timezone: cron.timezone.to_string(),
                 next: times.iter().map(|time| cron.timezone.rfc3339(*time)).collect(),
-                describe: times.iter().map(|time| cron.timezone.describe(*time)).collect(),
+                next_for_people: times.iter().map(|time| cron.timezone.describe(*time)).collect(),
             }
         })
         .collect()
@@ -239,6 +237,6 @@ instances:
                 "2026-04-01T02:30:00+02:00",
             ]
         );
-        assert_eq!(crons[0].describe[1], "Sun 2026-03-29 03:00 +02:00");
+        assert_eq!(crons[0].next_for_people[1], "Sun 2026-03-29 03:00 +02:00");
     }
 }

@@ -1,7 +1,6 @@
 //! `pm cluster what-if`: the consequences of an event, without changing anything.
 
 use clap::Subcommand;
-use common::api::NoQuery;
 use common::api::moves::{LOSS, NodeLoss};
 
 use super::cluster::rebalance::table_of;
@@ -22,8 +21,7 @@ pub(crate) enum WhatIfVerb {
 pub(crate) async fn run(connection: &Connection, verb: &WhatIfVerb) -> CommandResult {
     let WhatIfVerb::Lose { node } = verb;
     let node = connection.node(node).await?;
-    let loss = connection.client.get(&LOSS, node, &NoQuery {}).await;
-    connection.print(&loss.map_err(connection.failed(LOSS.action))?, human)
+    connection.print(&connection.get(&LOSS, node, LOSS.action).await?, human)
 }
 
 fn human(loss: &NodeLoss) -> String {
@@ -33,9 +31,12 @@ fn human(loss: &NodeLoss) -> String {
         ("Has no second copy", &loss.only_copies),
         ("Short of memory", &loss.short_of_memory),
     ];
-    let sections = sections.iter().filter(|(_, lines)| !lines.is_empty());
-    let mut parts: Vec<String> =
-        sections.map(|(title, lines)| format!("{title}:\n  {}\n", lines.join("\n  "))).collect();
+    let mut parts: Vec<String> = sections
+        .iter()
+        .filter(|(_, lines)| !lines.is_empty())
+        .map(|(title, lines)| format!("{title}:\n  {}\n", lines.join("\n  ")))
+        .collect();
+
     if parts.is_empty() {
         parts.push("Nothing would stop, and no data would be lost.\n".to_owned());
     }

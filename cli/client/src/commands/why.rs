@@ -11,9 +11,10 @@ use crate::connection::{Connection, last_output};
 use crate::error::CommandResult;
 use crate::terminal::value;
 
-/// The one thing that can be explained without a leader.
-const WITHOUT_LEADER: &str = "While no pacemaker leads, a PostgreSQL that has lost its standby stops serving, because it may \
-    have been replaced. If the standby is dead, `pm service force-primary` on the primary's machine lets it continue";
+/// The only advice that can be given without a leader.
+const WITHOUT_LEADER: &str = "While no pacemaker leads, a PostgreSQL that has lost its standby stops serving, because \
+     it may have been replaced. If the standby is dead, `pm service force-primary` on the primary's machine lets it \
+     continue";
 
 /// Arguments of `pm why`.
 #[derive(Debug, Args)]
@@ -35,7 +36,7 @@ pub(crate) enum Subject {
 impl std::str::FromStr for Subject {
     type Err = String;
 
-    /// A bare word is always an application, because one may be called `12`.
+    /// A bare word is always an application, because an application may be called `12`.
     fn from_str(text: &str) -> Result<Self, String> {
         let refused = |error: common::id::NumberError| error.to_string();
         if text.starts_with("instance:") {
@@ -70,21 +71,27 @@ async fn explain(connection: &Connection, arguments: &WhyArguments) -> CommandRe
             format!("explain job {id}")
         }
     };
+
     let mut explanation = connection.client.get(&EXPLAIN, (), &query).await.map_err(connection.failed(action))?;
     if let Some(view) = &application {
         // The last output of a newer version that failed to start is shown with its deployment.
         let current = view.current.unwrap_or_default();
-        let gone = view.last_gone(1).into_iter();
-        let gone = gone.filter(|gone| gone.version <= current);
+        let gone = view.last_gone(1).into_iter().filter(|gone| gone.version <= current);
         let lines = last_output::collect(connection, view, gone).await;
         explanation.lines.extend(lines);
+
         if view.current.is_none() {
-            let lines = explanation.lines.iter().flat_map(|text| text.lines());
-            let output: Vec<_> = lines.filter_map(|line| line.strip_prefix("| ")).collect();
+            let output: Vec<_> = explanation
+                .lines
+                .iter()
+                .flat_map(|text| text.lines())
+                .filter_map(|line| line.strip_prefix("| "))
+                .collect();
             let remedy = diagnose(view, &output.join("\n"));
             explanation.lines.splice(..0, remedy);
         }
     }
+
     connection.print(&explanation, human)
 }
 

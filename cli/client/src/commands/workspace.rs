@@ -120,17 +120,20 @@ async fn set(connection: &Connection, arguments: &change::SetArguments) -> Comma
 }
 
 async fn create(connection: &Connection, arguments: &CreateArguments) -> CommandResult {
-    let (stub, name) = (&arguments.stub, arguments.name.as_deref());
+    let stub = &arguments.stub;
+    let name = arguments.name.as_deref();
     let tags = arguments.tags.iter().map(|tag| (tag.key.clone(), tag.value.clone())).collect();
-    let mut model = None;
+
+    let mut template = None;
     if let Some(like) = &arguments.like {
         // Creating is repeatable, but must not let the applications of an existing workspace expire.
         if change::find(connection, stub).await.is_ok() {
             let error = CommandError::failed(format!("create workspace `{stub}`"), "it already exists");
             return Err(error.next("change it with `pm workspace set` and `pm workspace limit`"));
         }
-        model = Some(change::load_template(connection, like).await?);
+        template = Some(change::load_template(connection, like).await?);
     }
+
     let mut workspace = connection
         .client
         .create_workspace(
@@ -139,12 +142,13 @@ async fn create(connection: &Connection, arguments: &CreateArguments) -> Command
         )
         .await
         .map_err(connection.failed(format!("create workspace `{stub}`")))?;
-    if let Some((limits, wanted)) = model {
+    if let Some((limits, wanted)) = template {
         let action = format!("limit the new workspace `{stub}`");
         connection.change(&LIMIT, stub.clone(), &limits, &action).await?;
         change::send(connection, stub, &wanted).await?;
         workspace = change::find(connection, stub).await?;
     }
+
     connection.print(&workspace, |workspace| {
         format!("Created workspace `{}`; `pm --workspace {0} deploy DIR` deploys to it.", workspace.stub)
     })
@@ -163,6 +167,7 @@ async fn limit(connection: &Connection, arguments: &LimitArguments) -> CommandRe
     let client = &connection.client;
     let fetch = || client.get(&QUOTA, stub.clone(), &NoQuery {});
     let mut quota = fetch().await.map_err(connection.failed(action.clone()))?;
+
     let LimitArguments { stub: _, instances, memory, services } = arguments;
     let before = quota.limits;
     let limits = WorkspaceLimits {
@@ -174,6 +179,7 @@ async fn limit(connection: &Connection, arguments: &LimitArguments) -> CommandRe
         connection.change(&LIMIT, stub.clone(), &limits, &action).await?;
         quota.limits = limits;
     }
+
     connection.print(&quota, |QuotaView { limits, used }| {
         let count = |number: Option<u64>| number.map(|number| number.to_string());
         let size = |bytes: Option<u64>| bytes.map(|bytes| BinaryBytes(bytes).to_string());
@@ -182,9 +188,9 @@ async fn limit(connection: &Connection, arguments: &LimitArguments) -> CommandRe
             ("memory", size(used.memory), size(limits.memory)),
             ("services", count(used.services), count(limits.services)),
         ];
-        let row = |(what, used, maximum): (&str, Option<String>, Option<String>)| {
+        let row = |(resource, used, maximum): (&str, Option<String>, Option<String>)| {
             let maximum = maximum.unwrap_or_else(|| "-".to_owned());
-            vec![what.to_owned(), used.unwrap_or_default(), maximum]
+            vec![resource.to_owned(), used.unwrap_or_default(), maximum]
         };
         table(&["OF", "USED", "AT MOST"], rows.map(row))
     })

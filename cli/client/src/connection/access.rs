@@ -35,7 +35,15 @@ pub struct GlobalArguments {
     /// A PEM file with the certificate of the cluster's authority.
     ///
     /// By default, `pm` trusts the one from the login, or else the authorities that this machine trusts.
-    #[arg(long, alias = "authority", global = true, env = "PM_CA", value_name = "FILE", value_parser = value::path(), value_hint = ValueHint::FilePath)]
+    #[arg(
+        long,
+        alias = "authority",
+        global = true,
+        env = "PM_CA",
+        value_name = "FILE",
+        value_parser = value::path(),
+        value_hint = ValueHint::FilePath
+    )]
     pub(crate) ca: Option<PathBuf>,
     /// The workspace that the applications are in. If you have only one, that is the default.
     #[arg(long, global = true, env = "PM_WORKSPACE", value_name = "STUB", default_value = "default")]
@@ -45,7 +53,7 @@ pub struct GlobalArguments {
     pub(crate) verbose: bool,
     /// True if neither the flag nor the variable names the workspace.
     #[arg(skip)]
-    pub(crate) is_workspace_open: bool,
+    pub(crate) is_workspace_unnamed: bool,
     /// The flags of the verbs that show a comparison.
     #[arg(skip)]
     pub(crate) review: super::review::Review,
@@ -57,7 +65,7 @@ const AUTHORITY_MAX_BYTES: u64 = 64 * 1024;
 const PEM: &str = "-----BEGIN";
 /// How old the list of pacemakers of a login may get before it is asked for again.
 const ENDPOINTS_AGE: Span = Span::seconds(10);
-/// The limit for that request: the command has finished already, and only the next one benefits.
+/// The limit for that request: the command has finished already, and only the next command benefits.
 const REFRESH_LIMIT: Duration = Duration::from_secs(1);
 
 /// Everything that a client needs to connect to a cluster.
@@ -81,13 +89,13 @@ impl Access {
         const ACTION: &str = "reach a cluster";
         let token = token_variable();
         let logins = match (&global.url, &token) {
-            // Nothing is missing: a login could only add the other pacemakers.
+            // Unreadable logins are no obstacle here: a login could only add the other pacemakers.
             (Some(_), Some(_)) => Logins::load().unwrap_or_default(),
             (Some(_) | None, _) => Logins::load()?,
         };
-        let typed = global.url.as_deref();
-        let typed = typed.map(|url| resolve_url(url, &logins)).transpose()?;
-        let Some(url) = typed.or_else(|| logins.current.clone()) else {
+
+        let named_url = global.url.as_deref().map(|url| resolve_url(url, &logins)).transpose()?;
+        let Some(url) = named_url.or_else(|| logins.current.clone()) else {
             return Err(CommandError::new(
                 code::NOT_LOGGED_IN,
                 ACTION,
@@ -95,18 +103,21 @@ impl Access {
             )
             .next("start a cluster on this machine with `pm dev`, or log in to one with `pm login URL`"));
         };
-        let known = logins.get(&url);
-        let Some(token) = token.or_else(|| known.map(|login| login.token.clone())) else {
+
+        let login = logins.get(&url);
+        let Some(token) = token.or_else(|| login.map(|login| login.token.clone())) else {
             return Err(CommandError::new(code::NOT_LOGGED_IN, ACTION, format!("there is no token for {url}"))
                 .next(logins.advice(&url)));
         };
         let authority = match &global.ca {
             Some(path) => Some(read_authority(path)?),
-            None => known.and_then(|login| login.authority.clone()),
+            None => login.and_then(|login| login.authority.clone()),
         };
-        let mut endpoints = endpoints(&url, known);
-        let answered = known.and_then(|login| login.answered.as_ref()).filter(|_| global.url.is_none());
-        endpoints.sort_by_key(|endpoint| Some(endpoint) != answered);
+
+        let mut endpoints = endpoints(&url, login);
+        // Without `--url`, begin with the pacemaker that answered last.
+        let preferred = if global.url.is_none() { login.and_then(|login| login.answered.as_ref()) } else { None };
+        endpoints.sort_by_key(|endpoint| Some(endpoint) != preferred);
         Ok(Self { endpoints, url, token, authority })
     }
 
@@ -138,12 +149,12 @@ pub(crate) fn token_variable() -> Option<String> {
 }
 
 /// The URLs in a comma-separated list, then those that the login knows.
-fn endpoints(url: &str, known: Option<&Login>) -> Vec<String> {
+fn endpoints(url: &str, login: Option<&Login>) -> Vec<String> {
     let mut endpoints: Vec<String> =
         url.split(',').map(|url| url.trim().trim_end_matches('/').to_owned()).filter(|url| !url.is_empty()).collect();
-    for other in known.into_iter().flat_map(|login| &login.endpoints) {
-        if !endpoints.contains(other) {
-            endpoints.push(other.clone());
+    for endpoint in login.into_iter().flat_map(|login| &login.endpoints) {
+        if !endpoints.contains(endpoint) {
+            endpoints.push(endpoint.clone());
         }
     }
     endpoints
@@ -151,10 +162,11 @@ fn endpoints(url: &str, known: Option<&Login>) -> Vec<String> {
 
 /// Reads the certificate of an authority.
 pub(crate) fn read_authority(path: &Path) -> CommandResult<String> {
-    // Where variables are configured, there is often no place for files.
+    // The value may be the certificate itself: where variables are configured, there is often no place for files.
     if let Some(text) = path.to_str().filter(|text| text.starts_with(PEM)) {
         return Ok(text.to_owned());
     }
+
     let mut text = String::new();
     std::fs::File::open(path).and_then(|file| file.take(AUTHORITY_MAX_BYTES).read_to_string(&mut text)).map_err(
         |error| CommandError::file(format!("read the authority's certificate in {}", path.display()), &error),
@@ -170,9 +182,15 @@ pub(crate) async fn refresh(client: &Client, url: &str) {
     let Ok(mut logins) = Logins::load() else {
         return;
     };
-    let answered = Some(client.last_endpoint()).filter(|endpoint| endpoint != url);
-    let has_switched =
-        logins.get_mut(url).is_some_and(|login| std::mem::replace(&mut login.answered, answered.clone()) != answered);
+
+    let last_endpoint = client.last_endpoint();
+    let answered = (last_endpoint != url).then_some(last_endpoint);
+    let mut has_switched = false;
+    if let Some(login) = logins.get_mut(url) {
+        has_switched = login.answered != answered;
+        login.answered = answered;
+    }
+
     let is_fresh = logins.get(url).is_none_or(|login| {
         let is_recent = now().since(login.refreshed) < ENDPOINTS_AGE;
         // Through a router, the cluster names no pacemakers.
@@ -182,11 +200,12 @@ pub(crate) async fn refresh(client: &Client, url: &str) {
     if is_fresh && !has_switched {
         return;
     }
+
     let Ok(Ok(endpoints)) = tokio::time::timeout(REFRESH_LIMIT, client.pacemakers()).await else {
         return;
     };
     if logins.update_endpoints(url, endpoints, now()) {
         // If this fails, the login stays as it was.
-        logins.save().map(|_| ()).unwrap_or_default();
+        logins.save().ok();
     }
 }

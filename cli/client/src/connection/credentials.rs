@@ -1,7 +1,7 @@
-//! The user's logins: the known clusters, their tokens, and the current one.
+//! The user's logins: the known clusters, their tokens, and the current cluster.
 //!
 //! Stored in `$XDG_CONFIG_HOME/paasmaker/login.json` (or `~/.config`), readable only by the user. The file is replaced
-//! as a whole, so a crash leaves the old or the new one.
+//! as a whole, so a crash leaves the old or the new file.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -46,7 +46,7 @@ pub(crate) struct Login {
     pub(crate) machines: BTreeMap<u64, Option<String>>,
     /// The target version of an unfinished upgrade, and the healthy instances of each type before it.
     pub(crate) upgrade: Option<(String, BTreeMap<String, usize>)>,
-    /// The pacemaker that answered last, so that commands do not wait for a dead one.
+    /// The pacemaker that answered last, so that commands do not wait for a dead pacemaker.
     pub(crate) answered: Option<String>,
 }
 
@@ -61,11 +61,11 @@ impl Login {
 pub fn log_in(api: &str, token: &str, authority: Option<&str>) -> CommandResult {
     let mut logins = Logins::load()?;
     let login = Login::new(token.to_owned(), authority.map(str::to_owned));
-    let before = logins.choose(api, Some(login));
+    let previous = logins.choose(api, Some(login));
     logins.save()?;
-    if let Some(before) = before {
+    if let Some(previous) = previous {
         write_stderr(&format!(
-            "You are now logged in to this cluster; `pm login {before}` switches back to the previous one."
+            "You are now logged in to this cluster; `pm login {previous}` switches back to the previous one."
         ));
     }
     Ok(())
@@ -93,6 +93,7 @@ impl Logins {
                 format!("the file has {} bytes, which is too large for logins", metadata.len()),
             ));
         }
+
         let text = fs::read(path).map_err(|error| CommandError::file(action(), &error))?;
         serde_json::from_slice(&text).map_err(|error| {
             CommandError::damaged(action(), &error)
@@ -120,7 +121,7 @@ impl Logins {
         }
     }
 
-    /// The login for a URL; for a comma-separated list, the first one found.
+    /// The login for a URL; for a comma-separated list, that of the first URL that has a login.
     pub(crate) fn get(&self, url: &str) -> Option<&Login> {
         url.split(',').find_map(|url| self.clusters.get(&normalize_url(url.trim())))
     }
@@ -132,10 +133,10 @@ impl Logins {
             url.rsplit_once(':').map(|(host, _)| host.to_owned())
         };
         let log_in = format!("`pm login {url}`, with --user NAME or --token-stdin; or set PM_TOKEN");
-        let mut known = self.clusters.keys();
-        match known.find(|known| host(known) == host(url)) {
-            Some(known) => format!(
-                "you are logged in to {known} on the same machine (the API and the router have different ports); for another cluster, {log_in}"
+        match self.clusters.keys().find(|known_url| host(known_url) == host(url)) {
+            Some(known_url) => format!(
+                "you are logged in to {known_url} on the same machine (the API and the router have different ports); \
+                 for another cluster, {log_in}"
             ),
             None => log_in,
         }
@@ -143,8 +144,8 @@ impl Logins {
 
     /// Stores the URLs of a login's pacemakers. Returns false if there is no such login.
     pub(crate) fn update_endpoints(&mut self, url: &str, endpoints: Vec<String>, now: Timestamp) -> bool {
-        let found = url.split(',').map(|url| normalize_url(url.trim())).find(|url| self.clusters.contains_key(url));
-        let Some(login) = found.and_then(|url| self.clusters.get_mut(&url)) else {
+        let login_url = url.split(',').map(|url| normalize_url(url.trim())).find(|url| self.clusters.contains_key(url));
+        let Some(login) = login_url.and_then(|url| self.clusters.get_mut(&url)) else {
             return false;
         };
         login.endpoints = endpoints;
@@ -207,8 +208,8 @@ mod tests {
         let mut logins = Logins::default();
         logins.choose("http://127.0.0.1:4250", Some(login("a")));
 
-        for typed in ["http://127.0.0.1:4253", "http://localhost:4253"] {
-            let advice = logins.advice(typed);
+        for url in ["http://127.0.0.1:4253", "http://localhost:4253"] {
+            let advice = logins.advice(url);
             assert!(advice.starts_with("you are logged in to http://127.0.0.1:4250"), "{advice}");
         }
         assert!(logins.advice("http://10.0.0.1:4253").starts_with("`pm login"));

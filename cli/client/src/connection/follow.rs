@@ -1,6 +1,6 @@
 //! Follows a job: prints its steps and output to stderr, and returns its end.
 //!
-//! The job belongs to the cluster: whatever happens here, it continues there.
+//! The job belongs to the cluster: whatever happens to this command, the job continues.
 
 mod output;
 mod phases;
@@ -30,10 +30,12 @@ pub(crate) const INTERRUPTED: u8 = 130;
 ///
 /// If the job fails or is aborted, the error has the step, the reason and the output.
 pub(crate) async fn follow(connection: &Connection, job: JobId, action: &str) -> CommandResult<JobView> {
-    let (output, parts) = (JobOutput::new(connection, job), Parts::new(connection));
-    let mut shown = StepsShown::default();
+    let output = JobOutput::new(connection, job);
+    let parts = Parts::new(connection);
+    let mut printed_steps = StepsShown::default();
+
     let view = tokio::select! {
-        view = follow_steps(connection, job, (&parts, &mut shown), action) => view?,
+        view = follow_steps(connection, job, &parts, &mut printed_steps, action) => view?,
         () = parts.stream() => unreachable_stream(),
         () = output.stream() => unreachable_stream(),
         interrupted = tokio::signal::ctrl_c() => {
@@ -44,17 +46,18 @@ pub(crate) async fn follow(connection: &Connection, job: JobId, action: &str) ->
             });
         }
     };
+
     output.rest().await;
     parts.rest().await;
-    shown.show(connection, &view);
+    printed_steps.show(connection, &view);
     connection.progress.clear();
+
     match view.job.state {
         JobState::Succeeded => Ok(view),
         JobState::Failed => {
             let mut error = failure(connection, &view, action);
-            let mut tail = error.output.lines().rev();
-            let last = tail.find(|line| !line.trim().is_empty()).map(str::to_owned);
-            error.is_output_shown = last.is_some() && last == output.last.take();
+            let last_line = error.output.lines().rev().find(|line| !line.trim().is_empty()).map(str::to_owned);
+            error.is_output_shown = last_line.is_some() && last_line == output.last.take();
             Err(error)
         }
         JobState::Aborted => Err(CommandError::new(
@@ -86,34 +89,44 @@ fn failure(connection: &Connection, view: &JobView, action: &str) -> CommandErro
     let Some(failure) = &view.job.failure else {
         return CommandError::new(code::JOB_FAILED, action, format!("job {job} failed")).job(job);
     };
-    let (step, failure_code, message) = (failure.step.label(), &failure.code, &failure.message);
+
+    let step = failure.step.label();
+    let failure_code = &failure.code;
+    let message = &failure.message;
     let reason = if connection.output.is_json() || connection.progress.is_verbose {
         format!("step `{step}` failed ({failure_code}): {message}")
     } else {
         format!("{message} ({failure_code})")
     };
+
     let separator = if connection.output.is_json() { "; " } else { NEXT_LINE };
-    let steps = view.next_steps.iter().map(|step| format!("`{}` {}", step.command, step.purpose));
-    // Older clusters name none.
-    let steps = steps
+    let steps = view
+        .next_steps
+        .iter()
+        .map(|step| format!("`{}` {}", step.command, step.purpose))
         .reduce(|first, second| format!("{first}{separator}{second}"))
+        // Older clusters name no next steps.
         .unwrap_or_else(|| format!("`pm why job:{job}` explains the failure"));
+
     let cause = error_line(&failure.output_tail).map(|line| line + "\n");
     let leftovers = view.job.describe_leftovers();
     let mut error = CommandError::new(code::JOB_FAILED, action, cause.unwrap_or_default() + &reason)
         .next(format!("{steps}{separator}{leftovers}"))
         .job(job);
-    (error.story, error.next_steps) = (view.story.clone(), view.next_steps.clone());
+
+    error.story = view.story.clone();
+    error.next_steps = view.next_steps.clone();
     error.output.clone_from(&failure.output_tail);
     error.failure = Some(failure.clone().with_released_step(view.job.kind));
     error
 }
 
-/// Prints the steps until the job ends. The caller prints the last ones, after the rest of their output.
+/// Prints the steps until the job ends. The caller prints the last steps, after the rest of their output.
 async fn follow_steps(
     connection: &Connection,
     job: JobId,
-    (parts, shown): (&Parts<'_>, &mut StepsShown),
+    parts: &Parts<'_>,
+    printed_steps: &mut StepsShown,
     action: &str,
 ) -> CommandResult<JobView> {
     let mut after = Generation(0);
@@ -128,7 +141,7 @@ async fn follow_steps(
                 if view.job.state.is_final() {
                     return Ok(view);
                 }
-                shown.show(connection, &view);
+                printed_steps.show(connection, &view);
             }
             Err(error) if error.is_unreachable() => {
                 let since = *silent_since.get_or_insert_with(|| {
@@ -168,20 +181,20 @@ impl StepsShown {
                 moved.instance, moved.name, moved.from, moved.to
             ));
         }
+
         let phases = if progress.is_verbose {
-            let steps = view.job.steps.chunks(1);
-            steps.map(|step| Phase::new(&view.job, step)).collect()
+            view.job.steps.chunks(1).map(|step| Phase::new(&view.job, step)).collect()
         } else {
             Phase::all(&view.job)
         };
         for phase in &phases {
             let Step { name, state, .. } = phase.step;
+            let has_just_succeeded = state == JobState::Succeeded && !self.ended.contains(&name);
+            let has_failed_for_good = state == JobState::Failed && view.job.state.is_final();
             if state == JobState::Running && self.current_step != Some(name) {
                 self.current_step = Some(name);
                 progress.spin(phase.activity);
-            } else if state == JobState::Succeeded && !self.ended.contains(&name)
-                || state == JobState::Failed && view.job.state.is_final()
-            {
+            } else if has_just_succeeded || has_failed_for_good {
                 self.ended.push(name);
                 if progress.is_verbose {
                     progress.line(&step_line(&phase.step));
@@ -190,6 +203,7 @@ impl StepsShown {
                 }
             }
         }
+
         for finding in view.story.findings.iter().skip(self.findings) {
             self.findings += 1;
             progress.item(finding);
@@ -206,11 +220,11 @@ pub(crate) fn step_line(step: &Step) -> String {
         JobState::Running => "…",
         JobState::Waiting => "-",
     };
-    let took = match (step.started, step.ended) {
+    let duration = match (step.started, step.ended) {
         (Some(started), Some(ended)) => ended.since(started).rounded(),
         (Some(_) | None, _) => String::new(),
     };
-    format!("  {:<10} {mark:<8}{took}", step.name.label()).trim_end().to_owned()
+    format!("  {:<10} {mark:<8}{duration}", step.name.label()).trim_end().to_owned()
 }
 
 /// The streams of output never return.

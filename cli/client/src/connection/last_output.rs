@@ -12,7 +12,7 @@ use pacemaker_client::LogPosition;
 
 use crate::connection::Connection;
 use crate::terminal::output::ago;
-use crate::terminal::suggestion::typed_application;
+use crate::terminal::suggestion::application_argument;
 
 /// Lines shown per instance: the end of a message, since there is more on the screen.
 const LINES: u32 = 5;
@@ -20,19 +20,18 @@ const LINES: u32 = 5;
 const LINE_MAX_CHARACTERS: usize = 300;
 /// The most instances whose output is shown; people would not read more.
 const INSTANCES_MAX: usize = 3;
-/// How long to wait for each: an unreachable node must not block the other output.
+/// How long to wait for each instance: an unreachable node must not block the other output.
 const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The last output of these instances, as lines of an explanation. Leaves out what cannot be read; `pm logs` says why.
 pub(crate) async fn collect(
     connection: &Connection,
     view: &ApplicationView,
-    all: impl IntoIterator<Item = &GoneInstance>,
+    instances: impl IntoIterator<Item = &GoneInstance>,
 ) -> Vec<String> {
     let mut lines = Vec::new();
-    for gone in all.into_iter().take(INSTANCES_MAX) {
-        let request = tokio::time::timeout(TIMEOUT, read(connection, gone.id));
-        let Some(text) = request.await.ok().flatten() else {
+    for gone in instances.into_iter().take(INSTANCES_MAX) {
+        let Ok(Some(text)) = tokio::time::timeout(TIMEOUT, read(connection, gone.id)).await else {
             continue;
         };
         lines.push(heading(gone, view));
@@ -49,29 +48,25 @@ fn heading(gone: &GoneInstance, view: &ApplicationView) -> String {
         gone.version,
         gone.node,
         ago(gone.at),
-        typed_application(view),
+        application_argument(view),
         gone.id
     )
 }
 
 async fn read(connection: &Connection, instance: InstanceId) -> Option<Vec<String>> {
-    let read = async |lines| {
-        let position = LogPosition::LastLines(lines);
-        let chunk = connection.client.instance_log(instance, position, false).await;
-        chunk.ok()
-    };
+    let read = async |lines| connection.client.instance_log(instance, LogPosition::LastLines(lines), false).await.ok();
     let chunk = read(LINES).await?;
-    let mut lines = shown(&chunk.bytes);
+    let mut lines = printable_lines(&chunk.bytes);
     if !chunk.is_end {
         // A line of megabytes came first. Only the last line is needed: it says how the process ended.
-        lines.extend(shown(&read(1).await?.bytes));
+        lines.extend(printable_lines(&read(1).await?.bytes));
     }
     (!lines.is_empty()).then_some(lines)
 }
 
-fn shown(output: &Bytes) -> Vec<String> {
-    let lines = output.split(|byte| *byte == b'\n');
-    lines
+fn printable_lines(output: &Bytes) -> Vec<String> {
+    output
+        .split(|byte| *byte == b'\n')
         .map(host::render_line)
         .filter(|line| !line.is_empty())
         .map(|line| match line.char_indices().nth(LINE_MAX_CHARACTERS) {
@@ -89,7 +84,7 @@ mod tests {
     fn lines_are_short_and_without_colours() {
         let output = format!("\x1b[31mfatal\x1b[0m\n\n{}\n", "é".repeat(1_000));
 
-        let lines = shown(&Bytes::from(output));
+        let lines = printable_lines(&Bytes::from(output));
 
         assert_eq!(lines[0], "fatal");
         assert_eq!(lines[1], format!("{} …", "é".repeat(LINE_MAX_CHARACTERS)));

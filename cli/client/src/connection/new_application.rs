@@ -16,21 +16,22 @@ pub(crate) async fn warn_if_new(connection: &Connection, name: &ApplicationName)
     let workspace = &connection.workspace;
     let list = async |name: Option<&ApplicationName>| {
         let name = name.map(ApplicationName::as_str);
-        let found = connection.client.applications(Some(workspace), name);
         // If the applications cannot be listed, the change that follows reports the error.
-        found.await.ok()
+        connection.client.applications(Some(workspace), name).await.ok()
     };
     let is_match = |view: &ApplicationView| name.is_same(&view.name);
-    if list(Some(name)).await.is_none_or(|found| found.iter().any(is_match)) {
+
+    if list(Some(name)).await.is_none_or(|views| views.iter().any(is_match)) {
         return;
     }
-    let Some(all) = list(None).await.filter(|all| !all.iter().any(is_match)) else {
+    let Some(applications) = list(None).await.filter(|views| !views.iter().any(is_match)) else {
         return;
     };
-    let names = all.iter().map(|view| view.name.as_str());
+
+    let names = applications.iter().map(|view| view.name.as_str());
     let suggestion = nearest(name.as_str(), names).map_or_else(String::new, |suggestion| {
-        let typed = with_workspace(name.as_str(), workspace);
-        format!(" Did you mean `{suggestion}`? Then undo this with `pm app delete {typed}`.")
+        let application_argument = with_workspace(name.as_str(), workspace);
+        format!(" Did you mean `{suggestion}`? Then undo this with `pm app delete {application_argument}`.")
     });
     connection.inform(&format!("There is no application `{name}` in workspace `{workspace}` yet.{suggestion}"));
 }

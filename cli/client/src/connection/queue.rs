@@ -1,4 +1,4 @@
-//! Serializes changes of an application: each waits until the previous one is done.
+//! Serializes changes of an application: each waits until the previous change is done.
 
 use common::api::ProblemCode;
 use common::id::{ApplicationName, Generation, JobId};
@@ -11,14 +11,15 @@ use crate::error::CommandResult;
 pub(crate) async fn when_idle<T>(
     connection: &Connection,
     name: &ApplicationName,
-
     send: impl AsyncFn() -> CommandResult<T>,
 ) -> CommandResult<T> {
     loop {
-        let answer = send().await;
-        if !answer.as_ref().is_err_and(|error| error.code == ProblemCode::Busy) || connection.review.is_dry_run {
-            return answer;
+        let result = send().await;
+        let is_busy = result.as_ref().is_err_and(|error| error.code == ProblemCode::Busy);
+        if !is_busy || connection.review.is_dry_run {
+            return result;
         }
+
         // The job may have ended in the meantime.
         if let Some(job) = connection.application(name).await?.job {
             wait_for(connection, name, job).await?;

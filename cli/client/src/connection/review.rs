@@ -60,16 +60,18 @@ impl Connection {
         body: &B::Value,
         action: &str,
     ) -> CommandResult<Option<Digest>> {
-        if !(self.review.is_dry_run || endpoint.is_compared && self.shows_comparisons()) {
+        let is_shown = self.review.is_dry_run || (endpoint.is_compared && self.shows_comparisons());
+        if !is_shown {
             return Ok(None);
         }
+
         let dry_run = self.compare(endpoint, names, body, action).await?.unwrap_or_default();
         self.ask_for_consent(&dry_run, action)?;
-        Ok(self.asks().then_some(dry_run.id).flatten())
+        Ok(if self.asks() { dry_run.id } else { None })
     }
 
-    /// Deploys an application's code again. `request` makes the body that confirms a comparison. If that is stale, the
-    /// user sees the new one.
+    /// Deploys an application's code again. `request` makes the body that confirms a comparison. If that comparison is
+    /// stale, the user sees the new comparison.
     pub(crate) async fn redeploy<B: Form<Value: Serialize + Sync>>(
         &self,
         endpoint: &Endpoint<ApplicationId, NoQuery, B, Json<JobStarted>>,
@@ -79,7 +81,8 @@ impl Connection {
     ) -> CommandResult<JobStarted> {
         loop {
             let confirms = self.confirm(endpoint, application, &request(None), action).await?;
-            let (body, key) = (request(confirms), idempotency_key()?);
+            let body = request(confirms);
+            let key = idempotency_key()?;
             let started = self.client.change(endpoint, application, &body, Some(&key)).await;
             match started.map_err(self.failed(action)) {
                 Err(error) if error.code == ProblemCode::ComparisonStale => self.inform(STALE),
@@ -104,21 +107,24 @@ impl Connection {
         if !dry_run.comparison.iter().any(Difference::needs_consent) {
             return Ok(());
         }
+
         let id = comparison_id(&dry_run.comparison);
         if self.confirms.borrow().as_ref().is_some_and(|confirmed| confirmed != id.as_str()) {
             let mut error = CommandError::new(code::NOT_CONFIRMED, action, "it has a warning that was not confirmed");
             error.story.comparison.clone_from(&dry_run.comparison);
             return Err(error);
-        } else if !self.asks() {
+        }
+        if !self.asks() {
             return Ok(());
         }
+
         self.progress.clear();
         let mut lines = if self.output.is_json() { describe(&dry_run.comparison) } else { Vec::new() };
         lines.push("This change needs your consent.".to_owned());
         confirm::ask(&lines.join("\n"), "yes", action, "to skip the question, add --yes")
     }
 
-    /// Prints a comparison as progress. That of a dry run is its result, and ends the verb.
+    /// Prints a comparison as progress. In a dry run, the comparison is the result, and ends the verb.
     pub(crate) fn show_comparison(&self, dry_run: &DryRun) -> CommandResult {
         if !self.review.is_dry_run {
             let mut comparison = dry_run.comparison.clone();
@@ -127,10 +133,13 @@ impl Connection {
             }
             for (heading, items) in groups(&comparison) {
                 self.inform(&heading);
-                items.iter().for_each(|item| self.progress.item(item));
+                for item in &items {
+                    self.progress.item(item);
+                }
             }
             return Ok(());
         }
+
         self.progress.clear();
         self.print(dry_run, |_| match &dry_run.comparison[..] {
             [] => "Nothing would change.".to_owned(),
@@ -166,11 +175,12 @@ fn simplify(effect: &mut Difference) {
 
 /// The lines of a comparison.
 pub(crate) fn describe(comparison: &[Difference]) -> Vec<String> {
-    let lines = groups(comparison).flat_map(|(heading, items)| {
-        let items = items.into_iter().map(|item| printable(&item.labeled()));
-        std::iter::once(heading).chain(items)
-    });
-    lines.collect()
+    groups(comparison)
+        .flat_map(|(heading, items)| {
+            let items = items.into_iter().map(|item| printable(&item.labeled()));
+            std::iter::once(heading).chain(items)
+        })
+        .collect()
 }
 
 /// A heading for each application of a comparison, and its effects. The warnings come last, next to the question.

@@ -17,8 +17,7 @@ pub(super) fn reason(error: &io::Error) -> String {
     if error.kind() == ErrorKind::InvalidData && text.contains("UTF-8") {
         return "it is not UTF-8 text".to_owned();
     }
-    let reason = text.split(" (os error").next().unwrap_or(&text);
-    reason.to_owned()
+    text.split(" (os error").next().unwrap_or(&text).to_owned()
 }
 
 /// Why a connection failed.
@@ -29,8 +28,12 @@ pub fn cause_of(error: &(dyn Error + 'static)) -> String {
         causes.push(cause);
         next = cause.source();
     }
-    let known = causes.iter().rev().find_map(|cause| explain_known(*cause));
-    known.unwrap_or_else(|| causes.last().map(ToString::to_string).unwrap_or_default())
+
+    causes
+        .iter()
+        .rev()
+        .find_map(|cause| explain_known(*cause))
+        .unwrap_or_else(|| causes.last().map(ToString::to_string).unwrap_or_default())
 }
 
 fn explain_known(cause: &(dyn Error + 'static)) -> Option<String> {
@@ -45,6 +48,7 @@ fn explain_known(cause: &(dyn Error + 'static)) -> Option<String> {
     if let Some(error) = cause.downcast_ref::<rustls::Error>() {
         return explain_tls(error);
     }
+
     let error = cause.downcast_ref::<io::Error>()?;
     // An error that is wrapped in an IO error is not among its sources.
     let mut inner = error.get_ref();
@@ -54,6 +58,7 @@ fn explain_known(cause: &(dyn Error + 'static)) -> Option<String> {
         }
         inner = wrapped.downcast_ref::<io::Error>().and_then(io::Error::get_ref);
     }
+
     match error.kind() {
         ErrorKind::ConnectionRefused => Some("nothing listens on that port".to_owned()),
         ErrorKind::TimedOut => Some("the connection timed out".to_owned()),
@@ -64,7 +69,8 @@ fn explain_known(cause: &(dyn Error + 'static)) -> Option<String> {
             Some("the connection was closed immediately".to_owned())
         }
         _ if error.to_string().contains("lookup address") => Some("the hostname could not be resolved".to_owned()),
-        _ => error.raw_os_error().map(|_| reason(error)),
+        _ if error.raw_os_error().is_some() => Some(reason(error)),
+        _ => None,
     }
 }
 

@@ -5,11 +5,13 @@ use serde_json::Value;
 
 /// Masks the password of each URL in `text`.
 pub(crate) fn mask_url_passwords(text: &str) -> String {
-    // The text alone does not reveal a password that has spaces, or one whose URL is quoted only in part.
-    let typed = std::env::args_os().chain(std::env::var_os("PM_URL"));
-    let typed: Vec<String> = typed.filter_map(|word| word.into_string().ok()).collect();
-    let words = typed.iter().map(String::as_str);
-    words
+    // The text alone does not reveal a password that has spaces, or whose URL is quoted only in part. So the user's
+    // arguments are searched for passwords too.
+    let arguments: Vec<String> =
+        std::env::args_os().chain(std::env::var_os("PM_URL")).filter_map(|word| word.into_string().ok()).collect();
+    arguments
+        .iter()
+        .map(String::as_str)
         .chain(text.split_whitespace())
         .flat_map(|word| word.split("://").skip(1))
         .filter_map(find_password)

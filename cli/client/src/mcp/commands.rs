@@ -16,6 +16,7 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::process::Command;
 use tokio::time::timeout;
 
+use super::ToolResult;
 use super::results::Presenter;
 use crate::connection::access::GlobalArguments;
 use crate::terminal::output::Format;
@@ -23,8 +24,8 @@ use crate::terminal::session::MCP_VARIABLE;
 
 const READING: &str = "status, logs, why, validate, job list, job show, job follow, release list, release show, \
     env list, service list, service show, domain list, cron list, repository show";
-const CHANGING: &str = "deploy, restart, rollback, scale, set, stop, start, keep, delete, undelete, env set, env unset, \
-    service create, domain add, domain remove, cron add, cron remove, job abort, repository fetch";
+const CHANGING: &str = "deploy, restart, rollback, scale, set, stop, start, keep, delete, undelete, env set, \
+    env unset, service create, domain add, domain remove, cron add, cron remove, job abort, repository fetch";
 /// The options that would send the token elsewhere, or never end.
 const REFUSED_OPTIONS: [&str; 4] = ["url", "ca", "data_dir", "follow"];
 /// Longer than most builds. A job continues in the cluster after that.
@@ -56,12 +57,19 @@ impl Effect {
         };
         json!({
             "name": name,
-            "description": format!("Run a `pm` command that {verb}: {}. Add `--help` to see its options.", self.verbs()),
+            "description": format!(
+                "Run a `pm` command that {verb}: {}. Add `--help` to see its options.",
+                self.verbs()
+            ),
             "inputSchema": {
                 "type": "object",
                 "required": ["arguments"],
                 "properties": {
-                    "arguments": { "type": "array", "items": { "type": "string" }, "description": "The words after `pm`." },
+                    "arguments": {
+                        "type": "array",
+                        "items": { "type": "string" },
+                        "description": "The words after `pm`."
+                    },
                     "input": { "type": "string", "description": "Standard input, such as the value of a secret." },
                 },
             },
@@ -91,36 +99,35 @@ impl CommandRunner {
         Self { global: global.clone(), verbs, presenter: RefCell::new(Presenter { secrets }) }
     }
 
-    /// Returns the text for the agent, and true if the command failed.
-    pub(super) async fn call(&self, effect: Effect, arguments: &Value) -> (String, bool) {
+    /// Runs the command in a tool's arguments, if a tool with this effect allows it.
+    pub(super) async fn call(&self, effect: Effect, arguments: &Value) -> ToolResult {
         let Ok(call) = ToolCall::deserialize(arguments) else {
-            return ("`arguments` must be a list of strings.".to_owned(), true);
+            return ToolResult::error("`arguments` must be a list of strings.");
         };
+
         let words = std::iter::once("pm").chain(call.arguments.iter().map(String::as_str));
         let matches = match self.verbs.clone().try_get_matches_from(words) {
             Ok(matches) => matches,
             Err(error) => {
-                return (
-                    self.presenter.borrow().text(&error.render().to_string()),
-                    error.kind() != ErrorKind::DisplayHelp,
-                );
+                let text = self.presenter.borrow().text(&error.render().to_string());
+                return ToolResult { text, is_error: error.kind() != ErrorKind::DisplayHelp };
             }
         };
         if !is_allowed(effect, &matches) {
             let verbs = effect.verbs();
-            return (
-                format!("This tool runs only these commands, without `--url`, `--ca` and `--follow`: {verbs}."),
-                true,
-            );
+            return ToolResult::error(format!(
+                "This tool runs only these commands, without `--url`, `--ca` and `--follow`: {verbs}."
+            ));
         }
+
         if matches.subcommand_name() == Some("env") {
             self.remember_secrets(&call);
         }
         let format = matches.get_one("format").copied().unwrap_or(Format::Human);
         match timeout(TIMEOUT, self.run(&call, format)).await {
-            Ok(Ok(outcome)) => outcome,
-            Ok(Err(error)) => (format!("Could not run `pm`: {error}"), true),
-            Err(_) => ("The command took too long. Its job continues: see `job list`.".to_owned(), true),
+            Ok(Ok(result)) => result,
+            Ok(Err(error)) => ToolResult::error(format!("Could not run `pm`: {error}")),
+            Err(_) => ToolResult::error("The command took too long. Its job continues: see `job list`."),
         }
     }
 
@@ -128,24 +135,27 @@ impl CommandRunner {
     fn remember_secrets(&self, call: &ToolCall) {
         let secrets = &mut self.presenter.borrow_mut().secrets;
         secrets.extend(texts_to_mask("SECRET", call.input.trim()));
-        let words = call.arguments.iter().filter(|word| !word.starts_with('-'));
-        let settings = words.filter_map(|word| word.split_once('='));
+        let settings =
+            call.arguments.iter().filter(|word| !word.starts_with('-')).filter_map(|word| word.split_once('='));
         for (name, value) in settings.filter(|(name, value)| reveals_secret(name, value)) {
             secrets.extend(texts_to_mask(name, value));
         }
     }
 
-    async fn run(&self, call: &ToolCall, format: Format) -> io::Result<(String, bool)> {
+    async fn run(&self, call: &ToolCall, format: Format) -> io::Result<ToolResult> {
         let mut command = Command::new(std::env::current_exe()?);
         command.args(&call.arguments).env(MCP_VARIABLE, "1");
         command.envs(self.global.url.iter().map(|url| ("PM_URL", url)));
         command.envs(self.global.ca.iter().map(|file| ("PM_CA", file)));
-        if !self.global.is_workspace_open {
+        if !self.global.is_workspace_unnamed {
             command.env("PM_WORKSPACE", self.global.workspace.as_str());
         }
+
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = command.kill_on_drop(true).spawn()?;
-        let (input, output, errors) = (child.stdin.take(), child.stdout.take(), child.stderr.take());
+        let input = child.stdin.take();
+        let output = child.stdout.take();
+        let errors = child.stderr.take();
         let send = async {
             if let Some(mut input) = input {
                 // Most commands read no input.
@@ -154,9 +164,10 @@ impl CommandRunner {
             Ok(())
         };
         let ((), output, errors) = tokio::try_join!(send, read_ends(output), read_ends(errors))?;
-        let has_failed = !child.wait().await?.success();
+
+        let is_error = !child.wait().await?.success();
         let data = self.presenter.borrow().result(format, &output, &errors);
-        Ok((format!("{NOTICE}\n{data}"), has_failed))
+        Ok(ToolResult { text: format!("{NOTICE}\n{data}"), is_error })
     }
 }
 
@@ -165,15 +176,19 @@ fn is_allowed(effect: Effect, matches: &ArgMatches) -> bool {
         std::iter::successors(matches.subcommand(), |(_, inner)| inner.subcommand()).collect();
     let names: Vec<&str> = levels.iter().map(|(name, _)| *name).skip_while(|name| *name == "app").collect();
     let has_refused_option = levels.iter().any(|(_, level)| {
-        let mut refused = level.ids().map(clap::Id::as_str).filter(|id| REFUSED_OPTIONS.contains(id));
-        refused.any(|id| level.value_source(id) == Some(ValueSource::CommandLine))
+        level
+            .ids()
+            .map(clap::Id::as_str)
+            .filter(|id| REFUSED_OPTIONS.contains(id))
+            .any(|id| level.value_source(id) == Some(ValueSource::CommandLine))
     });
     !has_refused_option && effect.verbs().split(", ").any(|verb| verb == names.join(" "))
 }
 
 /// Reads a stream, and keeps only its beginning and its end.
 async fn read_ends(stream: Option<impl AsyncRead + Unpin>) -> io::Result<String> {
-    let (mut stream, mut bytes) = (stream.ok_or(io::ErrorKind::BrokenPipe)?, Vec::new());
+    let mut stream = stream.ok_or(io::ErrorKind::BrokenPipe)?;
+    let mut bytes = Vec::new();
     while stream.read_buf(&mut bytes).await? > 0 {
         if bytes.len() > BUFFER_MAX_BYTES {
             // JSON cannot contain a null byte, so the rest is never taken for a complete value.

@@ -16,33 +16,61 @@ const WORDS_MAX: usize = 20;
 pub(super) fn tool() -> Value {
     json!({
         "name": "manual",
-        "description": "Search the manual of Paasmaker by keywords, or read a page by its path. An empty query lists the pages.",
+        "description": "Search the manual of Paasmaker by keywords, or read a page by its path. \
+                        An empty query lists the pages.",
         "inputSchema": { "type": "object", "properties": { "query": { "type": "string" } } },
         "annotations": { "readOnlyHint": true, "openWorldHint": false },
     })
 }
 
+/// A section that was compared with a query. The fields are in the order that sorts the best section first.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct RankedSection<'a> {
+    words_in_text: Reverse<usize>,
+    /// The words of the query in the section's heading, plus those in the path of its page.
+    words_in_title: Reverse<usize>,
+    length: usize,
+    path: &'a str,
+    text: &'a str,
+}
+
 /// A page by its path, or else the sections that have the most of these words.
 pub(super) fn look_up(query: &str) -> String {
-    let query = Some(query.trim()).filter(|query| !query.is_empty()).unwrap_or("docs/README.md");
+    let query = match query.trim() {
+        "" => "docs/README.md",
+        query => query,
+    };
     let manual = Program::current().manual;
     let name = query.trim_start_matches(['.', '/']);
     if let Some((_, text)) = manual.pages().find(|(path, _)| *path == name || path.strip_prefix("docs/") == Some(name))
     {
         return format!("{text:.TEXT_MAX_CHARACTERS$}");
     }
+
     let words: Vec<String> = query.split_whitespace().take(WORDS_MAX).map(str::to_lowercase).collect();
-    let sections = manual.pages().flat_map(|(path, text)| text.split("\n## ").map(move |section| (path, section)));
-    let scored = sections.map(|(path, section)| {
-        let lower = section.to_lowercase();
-        let count = |text: &str| words.iter().filter(|word| text.contains(*word)).count();
-        let in_title = count(path) + count(lower.lines().next().unwrap_or_default());
-        ((Reverse((count(&lower), in_title)), section.len()), path, section)
-    });
-    let mut found: Vec<_> = scored.filter(|((Reverse((count, _)), _), ..)| *count > 0).collect();
-    found.sort_unstable();
-    let best = found.iter().take(SECTIONS_MAX);
-    let text: String = best.map(|(_, path, section)| format!("From {path}:\n{section}\n\n")).collect();
+    let mut ranked: Vec<_> = manual
+        .pages()
+        .flat_map(|(path, text)| text.split("\n## ").map(move |section| (path, section)))
+        .map(|(path, section)| {
+            let lowercase = section.to_lowercase();
+            let count = |text: &str| words.iter().filter(|word| text.contains(*word)).count();
+            RankedSection {
+                words_in_text: Reverse(count(&lowercase)),
+                words_in_title: Reverse(count(path) + count(lowercase.lines().next().unwrap_or_default())),
+                length: section.len(),
+                path,
+                text: section,
+            }
+        })
+        .filter(|section| section.words_in_text.0 > 0)
+        .collect();
+    ranked.sort_unstable();
+
+    let text: String = ranked
+        .iter()
+        .take(SECTIONS_MAX)
+        .map(|RankedSection { path, text, .. }| format!("From {path}:\n{text}\n\n"))
+        .collect();
     if text.is_empty() {
         return "The manual has none of these words.".to_owned();
     }

@@ -20,22 +20,24 @@ pub(super) struct Presenter {
 }
 
 impl Presenter {
-    /// The result of a command as a JSON value, which no text in it can leave.
+    /// The result of a command as a JSON value, so that no output can pose as text outside of that value.
     pub(super) fn result(&self, format: Format, stdout: &str, stderr: &str) -> Value {
         let output = match format {
             Format::Human => json!(stdout),
             Format::Json => parse(stdout),
         };
         let mut result = json!({ "output": self.fit(output, OUTPUT_MAX_BYTES), "errors": "" });
+
         let mut lines: Vec<&str> = stderr.lines().collect();
-        let last = parse(lines.last().unwrap_or(&""));
-        if let Some(error) = last["error"].as_object() {
+        let last_line = parse(lines.last().unwrap_or(&""));
+        if let Some(error) = last_line["error"].as_object() {
             let fields = error.iter().map(|(key, field)| (key, self.fit(field.clone(), DETAIL_MAX_BYTES)));
             result["errors"] = json!({ "error": fields.collect::<Value>() });
             lines.pop();
         }
-        let notes = lines.iter().filter_map(|line| line.strip_prefix("protected: "));
-        let points = notes.filter(|note| note.contains("--restore"));
+
+        let points =
+            lines.iter().filter_map(|line| line.strip_prefix("protected: ")).filter(|note| note.contains("--restore"));
         result["points"] = self.fit(points.collect(), DETAIL_MAX_BYTES);
         result["progress"] = json!(self.text(&lines.join("\n")));
         result
@@ -47,9 +49,8 @@ impl Presenter {
     }
 
     fn mask(&self, text: &str) -> String {
-        // In reverse order, a secret comes before the shorter ones that it begins with.
-        let secrets = self.secrets.iter().rev();
-        secrets.fold(text.to_owned(), |text, secret| text.replace(secret, "***"))
+        // In reverse order, a secret comes before the shorter secrets that it begins with.
+        self.secrets.iter().rev().fold(text.to_owned(), |text, secret| text.replace(secret, "***"))
     }
 
     fn fit(&self, mut value: Value, max_bytes: usize) -> Value {
@@ -64,8 +65,7 @@ impl Presenter {
 
 /// Reads one JSON value, or several as an array. They are invalid only if they did not fit into the buffer.
 fn parse(text: &str) -> Value {
-    let values = Deserializer::from_str(text).into_iter::<Value>();
-    match values.collect::<Result<Vec<_>, _>>() {
+    match Deserializer::from_str(text).into_iter::<Value>().collect::<Result<Vec<_>, _>>() {
         Ok(values) if values.is_empty() => json!(""),
         Ok(mut values) if values.len() == 1 => values.remove(0),
         Ok(values) => Value::Array(values),

@@ -29,6 +29,7 @@ pub(crate) fn build_context(source: &Path, image: &ImageSource) -> Option<BuildC
 fn copied_patterns(dockerfile: &str, arguments: &BTreeMap<String, String>) -> Vec<String> {
     let mut variables = BTreeMap::from(PLATFORM.map(|(name, value)| (name.to_owned(), value.to_owned())));
     let mut patterns = Vec::new();
+
     for instruction in parse(dockerfile) {
         let text = instruction.arguments.as_str();
         let (first, rest) = split_word(text);
@@ -44,7 +45,9 @@ fn copied_patterns(dockerfile: &str, arguments: &BTreeMap<String, String>) -> Ve
                         Some(given) if instruction.name == "ARG" => Some(given.clone()),
                         _ => default.map(|default| expand(default, &variables)),
                     };
-                    variables.extend(value.map(|value| (name.to_owned(), value)));
+                    if let Some(value) = value {
+                        variables.insert(name.to_owned(), value);
+                    }
                 }
             }
             "COPY" | "ADD" if !instruction.flags.iter().any(|flag| flag.starts_with("--from=")) => {
@@ -57,6 +60,7 @@ fn copied_patterns(dockerfile: &str, arguments: &BTreeMap<String, String>) -> Ve
             _ => {}
         }
     }
+
     patterns
 }
 
@@ -70,13 +74,17 @@ pub(crate) fn hidden_notice(hidden: &[PathBuf], contexts: &[BuildContext]) -> Op
         .iter()
         .filter(|path| !path.ends_with("__pycache__") && path.extension() != Some("pyc".as_ref()))
         .filter(|path| contexts.iter().any(|context| context.contains(path)));
-    let first = paths.by_ref().take(HIDDEN_LISTED);
-    let mut listed = Vec::from_iter(first.map(|path| path.display().to_string())).join(", ");
+    let mut listed =
+        paths.by_ref().take(HIDDEN_LISTED).map(|path| path.display().to_string()).collect::<Vec<_>>().join(", ");
     if paths.next().is_some() {
         listed.push_str(" and more");
     }
+
     (!listed.is_empty()).then(|| {
-        format!(".gitignore keeps {listed} out of the Dockerfile's build; name a path in `COPY` if the build needs it, or else list it in .dockerignore")
+        format!(
+            ".gitignore keeps {listed} out of the Dockerfile's build; \
+             name a path in `COPY` if the build needs it, or else list it in .dockerignore"
+        )
     })
 }
 

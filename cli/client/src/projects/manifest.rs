@@ -44,12 +44,13 @@ impl Manifest {
 
     /// The same manifest for an application with another name.
     pub(crate) fn renamed(self, name: &ApplicationName, action: &str) -> CommandResult<Self> {
+        // If the name cannot be replaced, the empty text fails the check below.
         let text = manifest::renamed(&self.text, name).unwrap_or_default();
-        let checked = manifest::parse(&text).ok().filter(|checked| checked.spec.application == *name);
-        let checked = checked.ok_or_else(|| {
-            CommandError::new(code::MANIFEST_INVALID, action, "could not replace the name in the manifest")
-                .next("write it there without escapes or aliases")
-        })?;
+        let checked =
+            manifest::parse(&text).ok().filter(|checked| checked.spec.application == *name).ok_or_else(|| {
+                CommandError::new(code::MANIFEST_INVALID, action, "could not replace the name in the manifest")
+                    .next("write it there without escapes or aliases")
+            })?;
         Ok(Self { text, checked, ..self })
     }
 }
@@ -74,16 +75,18 @@ pub(crate) fn read(action: &str, path: &Path, name: Option<&ApplicationName>) ->
         }
         Err(error) => return Err(failed(&error)),
     };
-    let (path, notice) = if is_directory {
+
+    let ManifestFile { path, notice } = if is_directory {
         match find(action, path)? {
-            Some(found) => found,
+            Some(file) => file,
             None => {
                 return detect(action, path, name, RecognitionOptions::new(Approach::Best));
             }
         }
     } else {
-        (path.to_owned(), None)
+        ManifestFile { path: path.to_owned(), notice: None }
     };
+
     let length = fs::metadata(&path).map_err(|error| failed(&error))?.len();
     if length > MANIFEST_MAX_BYTES as u64 {
         let path = path.display();
@@ -91,17 +94,20 @@ pub(crate) fn read(action: &str, path: &Path, name: Option<&ApplicationName>) ->
         return Err(CommandError::new(code::MANIFEST_INVALID, action, reason));
     }
     let bytes = fs::read(&path).map_err(|error| failed(&error))?;
+
     let refused =
         |text: &str, faults: Vec<Fault>| CommandError::faults(code::MANIFEST_INVALID, action, &path, text, faults);
     let text = common::text::decode(&bytes).map_err(|unread| refused(&unread.readable.clone(), vec![unread.into()]))?;
     let mut checked = manifest::parse(&text).map_err(|faults| refused(&text, faults))?;
     checked.notices.splice(0..0, notice);
+
     let declared = &checked.spec.application;
     if let Some(name) = name.filter(|name| !name.is_same(declared.as_str())) {
         let reason = format!("{} is the manifest of `{declared}`, not of `{name}`", path.display());
         let next = format!("change the `name` in it, or run `pm deploy --as {name}`");
         return Err(CommandError::new(code::MANIFEST_INVALID, action, reason).next(next));
     }
+
     Ok(Manifest {
         path,
         text,
@@ -119,14 +125,15 @@ pub(crate) fn detect(
     name: Option<&ApplicationName>,
     options: RecognitionOptions<'_>,
 ) -> CommandResult<Manifest> {
-    let detected = recognise(directory, name, options);
-    let detected = detected.map_err(|error| CommandError::new(code::FILE, action, error.to_string()))?;
+    let detected = recognise(directory, name, options)
+        .map_err(|error| CommandError::new(code::FILE, action, error.to_string()))?;
     let path = directory.join(MANIFEST_FILE);
     let mut checked = manifest::parse(&detected.manifest)
         .map_err(|faults| CommandError::faults(code::MANIFEST_INVALID, action, &path, &detected.manifest, faults))?;
     for message in detected.notices() {
         checked.notices.push(Notice::general("", message));
     }
+
     Ok(Manifest {
         path: directory.to_owned(),
         text: detected.manifest,
@@ -137,16 +144,24 @@ pub(crate) fn detect(
     })
 }
 
-/// Finds the manifest in a directory, with a notice if there are two.
-pub(crate) fn find(action: &str, directory: &Path) -> CommandResult<Option<(PathBuf, Option<Notice>)>> {
-    let (default, other) = (directory.join(MANIFEST_FILE), directory.join(OTHER_FILE));
+/// The file that has the manifest of a project.
+pub(crate) struct ManifestFile {
+    path: PathBuf,
+    /// A notice if the directory has a second manifest.
+    notice: Option<Notice>,
+}
+
+/// Finds the manifest in a directory.
+pub(crate) fn find(action: &str, directory: &Path) -> CommandResult<Option<ManifestFile>> {
+    let default = directory.join(MANIFEST_FILE);
+    let other = directory.join(OTHER_FILE);
     match (may_be_ours(&default), may_be_ours(&other)) {
-        (true, false) => Ok(Some((default, None))),
-        (false, true) => Ok(Some((other, None))),
+        (true, false) => Ok(Some(ManifestFile { path: default, notice: None })),
+        (false, true) => Ok(Some(ManifestFile { path: other, notice: None })),
         (true, true) => {
             let message = format!("{OTHER_FILE} in the same directory is ignored; remove one of them");
             let notice = Notice::general("", message);
-            Ok(Some((default, Some(notice))))
+            Ok(Some(ManifestFile { path: default, notice: Some(notice) }))
         }
         (false, false) => {
             let Some(name) = similar_file(directory) else {
@@ -165,11 +180,12 @@ pub(crate) fn may_be_ours(path: &Path) -> bool {
     const KEYS: [&str; 4] = ["manifest", "application", "applications", "instances"];
     let length = fs::metadata(path).map_or(0, |metadata| metadata.len());
     let is_small = (1..=MANIFEST_MAX_BYTES as u64).contains(&length);
-    let text = is_small.then(|| common::text::decode(&fs::read(path).ok()?).ok());
-    let parsed = manifest::parse_foreign(&text.flatten().unwrap_or_default());
+    let text = if is_small { fs::read(path).ok().and_then(|bytes| common::text::decode(&bytes).ok()) } else { None };
+    let parsed = manifest::parse_foreign(&text.unwrap_or_default());
     let entries = parsed.as_ref().map_or(&[][..], |(root, _)| root.entries());
-    let mut keys = entries.iter().map(|entry| entry.key.to_lowercase());
-    path.exists() && (entries.is_empty() || keys.any(|key| KEYS.contains(&key.as_str())))
+
+    let has_our_key = entries.iter().any(|entry| KEYS.contains(&entry.key.to_lowercase().as_str()));
+    path.exists() && (entries.is_empty() || has_our_key)
 }
 
 /// The line above the plan of a project that is deployed without a manifest.
@@ -183,22 +199,25 @@ pub(crate) fn plan_heading(directory: &Path) -> &'static str {
 
 /// A file with a similar name, such as `Manifest.yml` or `manifest.yml.txt`.
 fn similar_file(directory: &Path) -> Option<String> {
-    let entries = fs::read_dir(directory).ok()?;
-    let names = entries.filter_map(|entry| entry.ok()?.file_name().into_string().ok());
     let is_similar = |name: &String| {
         let name = name.to_ascii_lowercase();
         let extension = Path::new(&name).extension().and_then(OsStr::to_str);
         name.starts_with("manifest") && matches!(extension, None | Some("yml" | "yaml" | "txt"))
     };
-    let all = names.filter(is_similar);
-    all.filter(|name| may_be_ours(&directory.join(name))).min()
+    fs::read_dir(directory)
+        .ok()?
+        .filter_map(|entry| entry.ok()?.file_name().into_string().ok())
+        .filter(is_similar)
+        .filter(|name| may_be_ours(&directory.join(name)))
+        .min()
 }
 
 /// A notice about the manifest at `path`, with its place.
 pub(crate) fn notice_item(path: &Path, notice: &Notice) -> PlanItem {
     let mut item = PlanItem::notice(&notice.message);
     if !notice.path.is_empty() {
-        (item.line, item.text) = (Some(notice.line), format!("{}: {}", notice.path, notice.message));
+        item.line = Some(notice.line);
+        item.text = format!("{}: {}", notice.path, notice.message);
     }
     if item.line.is_some() || !path.is_dir() {
         item.file = Some(path.display().to_string());

@@ -28,16 +28,16 @@ impl Project<'_> {
     /// Asks for confirmation before another project replaces an application.
     pub(crate) async fn check(&self, connection: &Connection, name: &ApplicationName, action: &str) -> CommandResult {
         let workspace = Some(&connection.workspace);
-        let applications = connection.client.applications(workspace, Some(name.as_str()));
-        let applications = applications.await.map_err(connection.failed(action))?;
-        let known = applications.into_iter().next().map(|found| found.origins);
-        let known = known.unwrap_or_default();
-        let (Some(last), Some(current)) = (known.last(), self.origin()) else {
+        let applications =
+            connection.client.applications(workspace, Some(name.as_str())).await.map_err(connection.failed(action))?;
+        let origins = applications.into_iter().next().map(|application| application.origins).unwrap_or_default();
+        let (Some(last), Some(current)) = (origins.last(), self.origin()) else {
             return Ok(());
         };
-        if self.is_known(&known) {
+        if self.matches_origins(&origins) {
             return Ok(());
         }
+
         let warning =
             format!("`{name}` was deployed from {last}. This is another project, {current}, and would replace it.");
         let next = format!("choose another name with --name, or replace the application with `--name {name}`");
@@ -50,20 +50,22 @@ impl Project<'_> {
     }
 
     /// True if an application with these origins is this project, or has no origins yet.
-    pub(crate) fn is_known(&self, known: &[Origin]) -> bool {
-        if known.is_empty() || self.origins().any(|origin| known.contains(&origin)) {
+    pub(crate) fn matches_origins(&self, origins: &[Origin]) -> bool {
+        if origins.is_empty() || self.origins().any(|origin| origins.contains(&origin)) {
             return true;
         }
-        // Continuous integration clones only the newest commits, so the first one cannot be compared.
-        let has_commit = known.iter().any(|one| matches!(one, Origin::FirstCommit { .. }));
-        let has_remote = known.iter().any(|one| matches!(one, Origin::Remote { .. }));
+        // Continuous integration clones only the newest commits, so the first commit cannot be compared.
+        let has_commit = origins.iter().any(|origin| matches!(origin, Origin::FirstCommit { .. }));
+        let has_remote = origins.iter().any(|origin| matches!(origin, Origin::Remote { .. }));
         has_commit && !has_remote && self.is_shallow()
     }
 
     /// All origins, the most reliable first. Each is only looked up when needed.
     pub(crate) fn origins(&self) -> impl Iterator<Item = Origin> {
-        let all = [Self::remote, Self::first_commit, Self::path];
-        all.into_iter().filter_map(|find| find(self)).filter(Origin::is_short)
+        [Self::remote, Self::first_commit, Self::path]
+            .into_iter()
+            .filter_map(|find| find(self))
+            .filter(Origin::fits_limits)
     }
 
     fn remote(&self) -> Option<Origin> {
@@ -74,13 +76,15 @@ impl Project<'_> {
             });
         }
         let directory = self.repository_path()?;
-        let remotes = ["config", "--get-regexp", r"^remote\..*\.url$"];
-        let remotes = self.git(&[TRUST_ANY_OWNER, &remotes].concat())?;
-        let remotes = remotes.lines().filter_map(|line| line.split_once(' '));
-        let mut remotes: Vec<_> =
-            remotes.filter_map(|(name, url)| Some((name != "remote.origin.url", address(url)?))).collect();
-        remotes.sort_by_key(|(is_other, _)| *is_other);
-        let (_, address) = remotes.into_iter().next()?;
+
+        let arguments = ["config", "--get-regexp", r"^remote\..*\.url$"];
+        let output = self.git(&[TRUST_ANY_OWNER, &arguments].concat())?;
+        // The remote `origin` is preferred; without it, the first remote counts.
+        let (_, address) = output
+            .lines()
+            .filter_map(|line| line.split_once(' '))
+            .filter_map(|(name, url)| Some((name, address(url)?)))
+            .min_by_key(|(name, _)| *name != "remote.origin.url")?;
         Some(Origin::Remote { address, directory })
     }
 
@@ -91,7 +95,7 @@ impl Project<'_> {
         }
         let roots = self.git(&["rev-list", "--max-parents=0", "HEAD"])?;
         Some(Origin::FirstCommit {
-            // Merged histories have several first commits. The original one is last.
+            // Merged histories have several first commits. The original commit is last.
             commit: roots.lines().last()?.to_owned(),
             directory,
         })
@@ -113,8 +117,7 @@ impl Project<'_> {
     }
 
     fn is_shallow(&self) -> bool {
-        let answer = self.git(&["rev-parse", "--is-shallow-repository"]);
-        answer.is_some_and(|answer| answer.trim() == "true")
+        self.git(&["rev-parse", "--is-shallow-repository"]).is_some_and(|answer| answer.trim() == "true")
     }
 
     fn git(&self, arguments: &[&str]) -> Option<String> {
@@ -182,18 +185,18 @@ mod tests {
         git(&clone, &["remote", "set-url", "origin", "git@A.example:acme/shop.git"]);
 
         // A shallow clone cannot know the first commit.
-        assert!(project(&clone).is_known(&before));
+        assert!(project(&clone).matches_origins(&before));
         git(&current, &["remote", "add", "origin", "https://me:x@a.example/acme/shop"]);
         let after = [project(&current).origin().unwrap()];
-        assert!(project(&current).is_known(&before));
-        assert!(project(&clone).is_known(&after));
+        assert!(project(&current).matches_origins(&before));
+        assert!(project(&clone).matches_origins(&after));
         assert_eq!(after[0].to_string(), "a.example/acme/shop");
     }
 
     #[test]
     fn projects_with_the_same_directory_name_are_distinguished() {
         let projects = Projects(tempfile::tempdir().unwrap());
-        let all = [
+        let directories = [
             projects.repository("one"),
             projects.repository("two"),
             projects.directory("three"),
@@ -202,13 +205,14 @@ mod tests {
             projects.directory("one/shop/a"),
             projects.directory("one/shop/b"),
         ];
-        for first in &all {
+
+        for first in &directories {
             let known = [project(first).origin().unwrap()];
-            for second in &all {
-                let is_known = project(second).is_known(&known);
+            for second in &directories {
+                let is_known = project(second).matches_origins(&known);
                 assert_eq!(is_known, first == second, "{known:?} {second:?}");
             }
-            assert!(project(first).is_known(&[]));
+            assert!(project(first).matches_origins(&[]));
         }
     }
 }

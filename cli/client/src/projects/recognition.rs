@@ -10,7 +10,7 @@ use std::sync::LazyLock;
 use common::api::runtimes::RuntimeView;
 use common::id::ApplicationName;
 use common::plan::PlanItem;
-use project::{Approach, ComposeOptions, ComposeSettings, DetectedProject, Existing, Source, Toolchains, Unknown};
+use project::{Approach, ComposeOptions, ComposeSettings, DetectedProject, ExistingApplication, Source, Toolchains, DetectionError};
 
 use crate::error::{CommandError, CommandResult};
 use crate::terminal::progress::write_stderr;
@@ -36,7 +36,7 @@ pub(crate) struct RecognitionOptions<'a> {
     pub(crate) toolchains: Option<Toolchains<'a>>,
     pub(crate) approach: Approach,
     /// The existing parts of the application; none if its needs must not be worked out.
-    pub(crate) existing: Option<&'a Existing>,
+    pub(crate) existing: Option<&'a ExistingApplication>,
     pub(crate) compose: ComposeOptions<'a>,
     /// The directory of the only application to run, if the project is a workspace.
     pub(crate) member: Option<&'a str>,
@@ -47,7 +47,7 @@ pub(crate) struct RecognitionOptions<'a> {
 impl RecognitionOptions<'_> {
     /// The options for a new application on any cluster.
     pub(crate) fn new(approach: Approach) -> Self {
-        static NOTHING: LazyLock<Existing> = LazyLock::new(Existing::default);
+        static NOTHING: LazyLock<ExistingApplication> = LazyLock::new(ExistingApplication::default);
         Self {
             runtimes: &[],
             toolchains: None,
@@ -65,10 +65,11 @@ pub(crate) fn recognise(
     directory: &Path,
     name: Option<&ApplicationName>,
     options: RecognitionOptions<'_>,
-) -> Result<DetectedProject, Unknown> {
+) -> Result<DetectedProject, DetectionError> {
     let absolute = fs::canonicalize(directory).unwrap_or_else(|_| directory.to_owned());
     let paths = list(directory);
     let unreadable = RefCell::new(BTreeSet::new());
+
     // A compose file can name any path, but a session may read only what its user sent.
     let locate = |path: &str| {
         let path = directory.join(path).canonicalize().ok()?;
@@ -88,6 +89,7 @@ pub(crate) fn recognise(
             }
         }
     };
+
     let source = Source {
         paths: &paths,
         read: &read,
@@ -102,9 +104,10 @@ pub(crate) fn recognise(
         dockerfile: options.dockerfile,
         stage: None,
     };
-    let dir_name = absolute.file_name().unwrap_or_default().to_string_lossy();
+
+    let directory_name = absolute.file_name().unwrap_or_default().to_string_lossy();
     let member = options.member.and_then(|path| path.rsplit('/').next());
-    let default_name = member.unwrap_or(&dir_name);
+    let default_name = member.unwrap_or(&directory_name);
     let name = name.map_or(default_name, ApplicationName::as_str);
     let mut detected = project::recognise(name, &source)?;
     detected.plan.extend(unreadable.into_inner().into_iter().map(PlanItem::notice));
@@ -112,8 +115,8 @@ pub(crate) fn recognise(
 }
 
 fn parse_variables(text: &str) -> Result<BTreeMap<String, String>, String> {
-    let found = node::dotenv::parse(text).map_err(|error| error.to_string())?;
-    Ok(found.variables.into_iter().map(|(name, value)| (name.to_string(), value)).chain(found.reserved).collect())
+    let parsed = node::dotenv::parse(text).map_err(|error| error.to_string())?;
+    Ok(parsed.variables.into_iter().map(|(name, value)| (name.to_string(), value)).chain(parsed.reserved).collect())
 }
 
 /// The flags that choose which files of a project count.
@@ -140,17 +143,21 @@ pub(crate) struct ApproachArguments {
 }
 
 impl ApproachArguments {
-    /// The approach that they ask for.
+    /// The approach that the flags ask for.
     pub(crate) fn chosen(&self) -> Option<Approach> {
-        (self.compose || !self.public.is_empty() || !self.compose_profile.is_empty())
-            .then_some(Approach::Compose)
-            .or_else(|| self.dockerfile.as_ref().map(|_| Approach::Dockerfile))
-            .or_else(|| (self.translate || self.member.is_some()).then_some(Approach::LanguageWithPort))
+        if self.compose || !self.public.is_empty() || !self.compose_profile.is_empty() {
+            Some(Approach::Compose)
+        } else if self.dockerfile.is_some() {
+            Some(Approach::Dockerfile)
+        } else if self.translate || self.member.is_some() {
+            Some(Approach::LanguageWithPort)
+        } else {
+            None
+        }
     }
 
     /// The options for a new application on any cluster.
     pub(crate) fn options(&self) -> RecognitionOptions<'_> {
-        let dockerfile = self.dockerfile.as_deref();
         RecognitionOptions {
             compose: ComposeOptions {
                 public: &self.public,
@@ -158,12 +165,13 @@ impl ApproachArguments {
                 ..ComposeOptions::default()
             },
             member: self.member.as_deref(),
-            dockerfile: dockerfile.map(|path| path.trim_start_matches("./")),
+            dockerfile: self.dockerfile.as_deref().map(|path| path.trim_start_matches("./")),
             ..RecognitionOptions::new(self.chosen().unwrap_or_default())
         }
     }
 
-    /// Refuses `--dockerfile=PATH` where it has no effect. Scripts may pass the flag without a path, so that only warns.
+    /// Refuses `--dockerfile=PATH` where it has no effect. Scripts may pass the flag without a path, so that only
+    /// causes a warning.
     pub(crate) fn check_unused_dockerfile(&self, other: &str) -> CommandResult {
         let reason = format!("--dockerfile has no effect with {other}");
         match self.dockerfile.as_deref() {
@@ -174,18 +182,19 @@ impl ApproachArguments {
         Ok(())
     }
 
-    /// The same flags with the Dockerfile or the site that the user chooses on the terminal; none if there is no choice.
-    pub(crate) fn ask(&self, open: &ComposeSettings, action: &str) -> CommandResult<Option<Self>> {
+    /// The same flags with the Dockerfile or the site that the user chooses on the terminal; none if there is nothing
+    /// to choose.
+    pub(crate) fn ask(&self, settings: &ComposeSettings, action: &str) -> CommandResult<Option<Self>> {
         let mut flags = self.clone();
-        if let Some(first) = open.site_choices.first() {
-            let names = host::printable(&open.site_choices.join(", "));
+        if let Some(first) = settings.site_choices.first() {
+            let names = host::printable(&settings.site_choices.join(", "));
             let reason = format!("the compose file does not say which of its services is the site: {names}");
             let next = format!("add `--public {first}`, with `:PORT` if its image names none, or `--public none`");
             let question = format!("Which service is the site? {names}, or none");
             flags.public = vec![answer(&question, action, &reason, next)?];
-        } else if let paths @ [_, ..] = open.dockerfile_choices.as_slice() {
-            let command = |path: &String| format!("`--dockerfile={}`", common::text::typed(path));
-            let choices = Vec::from_iter(paths.iter().map(command)).join(" or ");
+        } else if let paths @ [_, ..] = settings.dockerfile_choices.as_slice() {
+            let command = |path: &String| format!("`--dockerfile={}`", common::text::shell_word(path));
+            let choices = paths.iter().map(command).collect::<Vec<_>>().join(" or ");
             let next = format!("run `pm deploy` or `pm init` with {choices}");
             let question = format!("Which Dockerfile is for production? {}", paths.join(", "));
             flags.dockerfile = Some(answer(&question, action, "several Dockerfiles fit", next)?);
@@ -210,8 +219,8 @@ fn answer(question: &str, action: &str, reason: &str, next: String) -> CommandRe
     }
 }
 
-/// Lists the files below a directory, level by level, so that the limit only costs deep ones. Skips what cannot be
-/// read: packing reports it.
+/// Lists the files below a directory, level by level, so that only deep files are left out at the limit. Skips what
+/// cannot be read: packing reports it.
 pub(crate) fn list(top: &Path) -> BTreeSet<String> {
     let mut paths = BTreeSet::new();
     let mut directories = VecDeque::from([(String::new(), 1)]);

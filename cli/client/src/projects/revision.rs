@@ -11,10 +11,7 @@ use super::source;
 /// The commit of a directory; `None` without a repository or its program.
 pub(crate) fn detect(directory: &Path) -> Option<Revision> {
     // Mercurial starts slowly, even to report that there is no repository.
-    match directory.join(".hg").is_dir() {
-        true => from_mercurial(directory),
-        false => from_git(directory),
-    }
+    if directory.join(".hg").is_dir() { from_mercurial(directory) } else { from_git(directory) }
 }
 
 /// Runs Mercurial in a directory, and returns its output.
@@ -32,9 +29,9 @@ fn from_mercurial(directory: &Path) -> Option<Revision> {
 }
 
 fn from_git(directory: &Path) -> Option<Revision> {
-    let top = git(directory, &["rev-parse", "--show-prefix"])?;
+    let prefix = git(directory, &["rev-parse", "--show-prefix"])?;
     let format = ["--no-show-signature", "--format=%H%n%an%n%s"];
-    let log = match top.trim() {
+    let log = match prefix.trim() {
         // This does not need the commit's parents, which a shallow clone lacks.
         "" => git(directory, &[&["show", "--no-patch"], &format[..]].concat())?,
         // A directory within a repository is as new as its own last change.
@@ -47,19 +44,20 @@ fn from_git(directory: &Path) -> Option<Revision> {
 /// Parses the lines of a log: the commit, its author, and its subject.
 fn revision(log: &str, is_changed: bool) -> Option<Revision> {
     let mut lines = log.lines();
-    let mut next = || {
-        let text = lines.next()?.chars().filter(|one| !one.is_control());
-        Some(text.take(TEXT_MAX_CHARACTERS).collect())
-    };
+    let mut next =
+        || Some(lines.next()?.chars().filter(|character| !character.is_control()).take(TEXT_MAX_CHARACTERS).collect());
     Some(Revision { commit: next()?, author: next()?, subject: next().unwrap_or_default(), is_changed })
 }
 
-/// The result of `git ls-files`, without `.env` files, whose secrets an ignore file is meant to hold back. Empty without
-/// a repository.
+/// The result of `git ls-files`, without `.env` files, whose secrets an ignore file is meant to hold back. Empty
+/// without a repository.
 pub(crate) fn listed_files(directory: &Path, options: &[&str]) -> BTreeSet<PathBuf> {
-    let listed = git(directory, &[&["ls-files", "-z"], options].concat()).unwrap_or_default();
-    let paths = listed.split_terminator('\0').filter(|path| !path.starts_with(".env") && !path.contains("/.env"));
-    paths.map(PathBuf::from).collect()
+    git(directory, &[&["ls-files", "-z"], options].concat())
+        .unwrap_or_default()
+        .split_terminator('\0')
+        .filter(|path| !path.starts_with(".env") && !path.contains("/.env"))
+        .map(PathBuf::from)
+        .collect()
 }
 
 /// Runs git in a directory, and returns its output.

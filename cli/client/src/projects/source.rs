@@ -58,6 +58,7 @@ impl Source {
         let action = format!("check out commit {commit}");
         let fetched = create_temp_dir(&action)?;
         let directory = fetched.path().join(application);
+
         let mut command = git();
         command.args(["clone", "--quiet", "--shared", "--no-checkout"]);
         command.arg(&repository.path).arg(&directory);
@@ -66,33 +67,40 @@ impl Source {
         if let Some(quarantine) = &repository.quarantine {
             let alternates = directory.join(".git/objects/info/alternates");
             let line = format!("{}\n", quarantine.display());
-            let added = OpenOptions::new().create(true).append(true).open(alternates);
-            added
+            OpenOptions::new()
+                .create(true)
+                .append(true)
+                .open(alternates)
                 .and_then(|mut file| file.write_all(line.as_bytes()))
                 .map_err(|error| CommandError::file(&action, &error))?;
         }
+
         let mut command = git();
         command.arg("-C").arg(&directory);
         command.args(["checkout", "--quiet", "--detach", commit]);
         run(command, "git", &action)?;
+
         // Sets the remote of the original repository, because submodules with relative addresses depend on it.
         let mut command = git();
         command.arg("-C").arg(&repository.path);
         command.args(["config", "--get", "remote.origin.url"]);
-        let origin = command.output().ok();
-        if let Some(origin) = origin.filter(|output| output.status.success()) {
+        if let Ok(origin) = command.output()
+            && origin.status.success()
+        {
             let mut command = git();
             command.arg("-C").arg(&directory);
             command.args(["remote", "set-url", "origin"]);
             command.arg(String::from_utf8_lossy(&origin.stdout).trim());
             run(command, "git", &action)?;
         }
+
         if directory.join(".gitmodules").exists() {
             let mut command = git();
             command.arg("-C").arg(&directory);
             command.args(["submodule", "--quiet", "update", "--init", "--recursive"]);
             run(command, "git", &action)?;
         }
+
         Ok(Self { directory, is_repository: true, fetched: Some(fetched) })
     }
 
@@ -101,6 +109,7 @@ impl Source {
         let Some(fetched) = &self.fetched else {
             return Ok(());
         };
+
         let failed = |error: io::Error| CommandError::file(action, &error);
         let absolute = fetched.path().canonicalize().map_err(failed)?;
         for entry in fs::read_dir(&self.directory).map_err(failed)? {
@@ -121,19 +130,22 @@ impl Source {
         if is_web && compose_file::stem(&text).is_some() && !session::is_active() {
             return Self::download_compose_file(&text);
         }
+
         if is_repository(&text) {
-            let wanted = RemoteRevision { address: &text, branch, commit, credentials: &Credentials::default() };
-            return wanted.fetch();
+            let revision = RemoteRevision { address: &text, branch, commit, credentials: &Credentials::default() };
+            return revision.fetch();
         }
+
         if branch.is_some() || commit.is_some() {
-            let reason = "--branch and --commit need the address of a repository: give that, or check out the branch or commit yourself";
+            let reason = "--branch and --commit need the address of a repository: \
+                 give that, or check out the branch or commit yourself";
             return Err(CommandError::usage(format!("deploy {text}"), reason));
         }
+
         let name = text.to_ascii_lowercase();
         // This also matches `.tar.gz`, which has two extensions.
-        let archive = ARCHIVES.iter().find(|(end, _)| name.ends_with(end));
-        match archive {
-            Some((end, unpack)) if location.is_file() => unpacked(location, end, unpack),
+        match ARCHIVES.iter().find(|(ending, _)| name.ends_with(ending)) {
+            Some((ending, unpack)) if location.is_file() => unpacked(location, ending, unpack),
             _ => Ok(Self::from_compose_file(location)?.unwrap_or_else(|| Self {
                 directory: location.to_owned(),
                 is_repository: false,
@@ -171,10 +183,10 @@ impl RemoteRevision<'_> {
         let action = format!("fetch {}", without_password(self.address));
         let fetched = create_temp_dir(&action)?;
         let address = self.address.trim_end_matches('/');
-        let name = address.rsplit(['/', ':']).next().unwrap_or_default();
-        let name = name.trim_end_matches(".git");
+        let name = address.rsplit(['/', ':']).next().unwrap_or_default().trim_end_matches(".git");
         let name = if name.is_empty() { "source" } else { name };
         let directory = fetched.path().join(name);
+
         match self.address.strip_prefix(MERCURIAL) {
             Some(address) => self.fetch_by_mercurial(address, &directory, &action)?,
             None => self.fetch_by_git(&directory, &action)?,
@@ -189,11 +201,14 @@ impl RemoteRevision<'_> {
         let mut command = git();
         self.credentials.add_to(&mut command);
         command.args(["ls-remote", "--", self.address, &name]);
-        let listed = output_of(command, "git", &action)?;
-        let mut references = listed.lines().filter_map(|line| line.split_once('\t'));
-        let found = references
-            .find(|(commit, listed)| *listed == name && commit.bytes().all(|digit| digit.is_ascii_hexdigit()));
-        let (commit, _) = found.ok_or_else(|| CommandError::failed(&action, "it does not have the branch"))?;
+
+        let output = output_of(command, "git", &action)?;
+
+        let (commit, _) = output
+            .lines()
+            .filter_map(|line| line.split_once('\t'))
+            .find(|(commit, reference)| *reference == name && commit.bytes().all(|digit| digit.is_ascii_hexdigit()))
+            .ok_or_else(|| CommandError::failed(&action, "it does not have the branch"))?;
         Ok(commit.to_owned())
     }
 
@@ -203,13 +218,11 @@ impl RemoteRevision<'_> {
             self.credentials.add_to(&mut command);
             command
         };
-        let run = match self.credentials.is_unattended() {
-            true => run_quietly,
-            false => run,
-        };
+        let run = if self.credentials.is_unattended() { run_quietly } else { run };
+
         let mut command = git();
         command.args(["clone", "--quiet", "--recurse-submodules"]);
-        // The newest commit is enough, unless an older one is wanted.
+        // The newest commit is enough, unless an older commit is wanted.
         if self.commit.is_none() {
             command.args(["--depth", "1", "--shallow-submodules"]);
         }
@@ -218,6 +231,7 @@ impl RemoteRevision<'_> {
         }
         command.arg("--").arg(self.address).arg(directory);
         run(command, "git", action)?;
+
         let Some(commit) = self.commit else {
             return Ok(());
         };
@@ -238,24 +252,29 @@ impl RemoteRevision<'_> {
     }
 }
 
-fn unpacked(archive: &Path, end: &str, unpack: &[&str]) -> CommandResult<Source> {
+/// Unpacks an archive whose name has this `ending` into a temporary directory, with the command line `unpack`.
+fn unpacked(archive: &Path, ending: &str, unpack: &[&str]) -> CommandResult<Source> {
     let action = format!("unpack {}", archive.display());
     let fetched = create_temp_dir(&action)?;
     let name = archive.file_name().unwrap_or_default().to_string_lossy();
-    let name = name.get(..name.len().saturating_sub(end.len())).unwrap_or("source");
+    let name = name.get(..name.len().saturating_sub(ending.len())).unwrap_or("source");
     let directory = fetched.path().join(name);
     let archive = fs::canonicalize(archive).map_err(|error| CommandError::file(&action, &error))?;
     fs::create_dir(&directory).map_err(|error| CommandError::file(&action, &error))?;
+
     let (program, options) = unpack.split_first().unwrap_or((&"tar", &[]));
     let mut command = Command::new(program);
     command.args(options).arg(&archive).current_dir(&directory);
     let output = command.output().map_err(|error| spawn_error(program, &action, &error))?;
     let status = output.status;
+
     if *program == "unzip" && status.code() == Some(UNZIP_INCOMPLETE) {
         let reason = "it is incomplete, or not a zip archive";
         return Err(CommandError::new(code::FILE, action, reason).next("create or download it again"));
     }
-    String::from_utf8_lossy(&output.stderr).lines().for_each(|line| write_stderr(&host::printable(line)));
+    for line in String::from_utf8_lossy(&output.stderr).lines() {
+        write_stderr(&host::printable(line));
+    }
     if *program == "unzip" && status.code() == Some(UNZIP_WARNING) {
         // Windows separates paths with backslashes, which are only worth a warning if all files are intact.
         let mut test = Command::new(program);
@@ -264,14 +283,15 @@ fn unpacked(archive: &Path, end: &str, unpack: &[&str]) -> CommandResult<Source>
     } else {
         check_status(status, program, &action)?;
     }
-    // Archives of forges have a single directory at the top.
-    let entries = fs::read_dir(&directory).map_err(|error| CommandError::file(&action, &error))?;
-    // Archives made on a Mac have metadata next to it.
-    let entries = entries
+
+    // Archives of forges have a single directory at the top. Those made on a Mac have metadata next to that directory.
+    let entries: Vec<PathBuf> = fs::read_dir(&directory)
+        .map_err(|error| CommandError::file(&action, &error))?
         .flatten()
         .filter(|entry| entry.file_name() != "__MACOSX" && entry.file_name() != ".DS_Store")
-        .filter(|entry| !entry.file_name().as_encoded_bytes().starts_with(b"._"));
-    let entries: Vec<PathBuf> = entries.map(|entry| entry.path()).collect();
+        .filter(|entry| !entry.file_name().as_encoded_bytes().starts_with(b"._"))
+        .map(|entry| entry.path())
+        .collect();
     let directory = match entries.as_slice() {
         [only] if only.is_dir() => only.clone(),
         _ => directory,
@@ -318,7 +338,7 @@ fn run_quietly(command: Command, program: &str, action: &str) -> CommandResult {
     output_of(command, program, action).map(drop)
 }
 
-/// The same, but returns its output.
+/// Runs a program, and returns its output. If it fails, its messages are the reason of the error.
 fn output_of(mut command: Command, program: &str, action: &str) -> CommandResult<String> {
     match command.stdin(Stdio::null()).output() {
         Ok(output) if output.status.success() => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
@@ -400,8 +420,10 @@ with zipfile.ZipFile(sys.argv[1], 'w') as archive:
         symlink("own.yml", directory.join("manifest.yaml")).unwrap();
         let source = Source { directory: directory.clone(), is_repository: true, fetched: Some(temp_dir) };
         source.check_links("deploy").unwrap();
+
         symlink("/etc/passwd", directory.join("manifest.yml")).unwrap();
         let refused = source.check_links("deploy").unwrap_err();
+
         assert!(refused.reason.contains("`manifest.yml` is a link"));
     }
 

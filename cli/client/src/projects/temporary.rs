@@ -37,7 +37,7 @@ impl TemporaryFile {
     }
 }
 
-/// A temporary directory. If this process is killed, another one removes it, as soon as git and all other programs
+/// A temporary directory. If this process is killed, another process removes it, as soon as git and all other programs
 /// that use it have ended.
 #[derive(Debug)]
 pub(crate) struct TemporaryDirectory {
@@ -54,12 +54,12 @@ impl TemporaryDirectory {
             .stdin(Stdio::piped())
             .stdout(Stdio::null())
             .stderr(Stdio::null())
-            // Ctrl-C ends all processes in the terminal's foreground group, so this one is in another.
+            // Ctrl-C ends all processes in the terminal's foreground group, so the sweeper is in another group.
             .process_group(0)
             .spawn()?;
-        if let Some(end) = &sweeper.stdin {
-            // From now on, programs that are started inherit it.
-            fcntl_setfd(end, FdFlags::empty())?;
+        if let Some(pipe) = &sweeper.stdin {
+            // From now on, programs that are started inherit this end of the pipe.
+            fcntl_setfd(pipe, FdFlags::empty())?;
         }
         Ok(Self { directory: Some(directory), sweeper })
     }
@@ -72,7 +72,7 @@ impl TemporaryDirectory {
 impl Drop for TemporaryDirectory {
     fn drop(&mut self) {
         drop(self.directory.take());
-        // The directory is removed already.
+        // The directory is removed already, so the sweeper is not needed, and its errors do not matter.
         self.sweeper.kill().unwrap_or_default();
         drop(self.sweeper.wait());
     }

@@ -7,15 +7,16 @@ use crate::system::{HAS_DESKTOP, URL_OPENER};
 /// True if this machine has a browser that the user can see.
 pub fn is_available() -> bool {
     let has = |name| std::env::var_os(name).is_some_and(|value| !value.is_empty());
-    has("BROWSER") || (HAS_DESKTOP || has("DISPLAY") || has("WAYLAND_DISPLAY")) && !has("SSH_CONNECTION")
+    let has_screen = HAS_DESKTOP || has("DISPLAY") || has("WAYLAND_DISPLAY");
+    has("BROWSER") || (has_screen && !has("SSH_CONNECTION"))
 }
 
 /// Opens a page. Failures are ignored, because the user also sees the URL.
 pub(crate) fn open(url: &str) {
-    let browser = std::env::var_os("BROWSER").filter(|browser| !browser.is_empty());
-    let program = browser.unwrap_or_else(|| URL_OPENER.into());
+    let program =
+        std::env::var_os("BROWSER").filter(|browser| !browser.is_empty()).unwrap_or_else(|| URL_OPENER.into());
     let mut command = Command::new(program);
     command.arg(url).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-    // Not waited for: it ends when the user closes it.
-    command.spawn().map(drop).unwrap_or_default();
+    // The browser is not waited for: it ends when the user closes it.
+    command.spawn().ok();
 }

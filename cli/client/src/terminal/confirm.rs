@@ -4,14 +4,15 @@ use std::io::{self, IsTerminal as _, Write as _};
 
 use crate::error::{CommandError, CommandResult, code};
 
-/// Says what will happen, and asks the user to type `expected`. If there is no terminal, or the input differs, this fails
-/// and names `yes_command`, the command that does not ask.
+/// Says what will happen, and asks the user to type `expected`. If there is no terminal, or the input differs, this
+/// fails and names `yes_command`, the command that does not ask.
 pub fn ask(warning: &str, expected: &str, action: &str, yes_command: &str) -> CommandResult {
     let refused = |reason: String| CommandError::new(code::NOT_CONFIRMED, action, reason).next(yes_command);
     if !io::stdin().is_terminal() {
         let reason = format!("cannot ask for confirmation: standard input is not a terminal. {warning}");
         return Err(refused(reason));
     }
+
     let failed = |error: io::Error| CommandError::file(action, &error);
     write!(io::stderr(), "{warning}\nType `{expected}` to continue: ").map_err(failed)?;
     let mut answer = String::new();

@@ -73,13 +73,14 @@ impl Output {
     }
 }
 
-/// The longest word that a table never breaks. Longer ones are URLs and digests.
+/// The longest word that a table never breaks. Longer words are URLs and digests.
 const WORD_MAX: u16 = 24;
 
 /// Formats a table without borders, as wide as the terminal unless that would break words.
 pub fn table(header: &[&str], rows: impl IntoIterator<Item = Vec<String>>) -> String {
     let mut table = Table::new();
     table.load_style(NOTHING).set_content_arrangement(ContentArrangement::Dynamic).set_header(header);
+
     let longest_word = |text: &str| text.split(' ').map(|word| word.chars().count()).max().unwrap_or(0);
     let mut widths: Vec<usize> = header.iter().map(|name| longest_word(name)).collect();
     for row in rows {
@@ -88,13 +89,15 @@ pub fn table(header: &[&str], rows: impl IntoIterator<Item = Vec<String>>) -> St
         }
         table.add_row(row);
     }
-    let needed: usize = widths.iter().map(|longest| longest + 2).sum();
-    let margin = u16::from(table.width().is_none_or(|width| usize::from(width) >= needed));
+
+    let needed_width: usize = widths.iter().map(|longest| longest + 2).sum();
+    let margin = u16::from(table.width().is_none_or(|width| usize::from(width) >= needed_width));
     for (column, longest) in table.column_iter_mut().zip(widths) {
         let min_width = u16::try_from(longest).unwrap_or(u16::MAX).min(WORD_MAX) + 1 + margin;
         column.set_padding((1, margin));
         column.set_constraint(ColumnConstraint::LowerBoundary(Width::Fixed(min_width)));
     }
+
     table.lines().map(|line| format!("{}\n", line.strip_prefix(' ').unwrap_or(&line).trim_end())).collect()
 }
 
@@ -128,8 +131,7 @@ pub fn variant_name<T: Serialize>(value: &T) -> String {
 /// A time in the local time zone, in a form that `--to` and `--since` accept.
 pub fn local(time: Timestamp) -> String {
     let exact = jiff::Timestamp::from_millisecond(time.0.cast_signed()).unwrap_or_default();
-    let zoned = exact.to_zoned(jiff::tz::TimeZone::system());
-    zoned.strftime("%Y-%m-%d %H:%M:%S%:z").to_string()
+    exact.to_zoned(jiff::tz::TimeZone::system()).strftime("%Y-%m-%d %H:%M:%S%:z").to_string()
 }
 
 #[cfg(test)]

@@ -25,8 +25,15 @@ pub struct Progress {
     pub(crate) is_verbose: bool,
     mode: Mode,
     bar: RefCell<Option<ProgressBar>>,
-    /// The task whose progress is printed in lines: its name and its size.
-    bytes: RefCell<(String, u64)>,
+    /// The task whose progress is printed in lines.
+    task: RefCell<ByteTask>,
+}
+
+/// A task whose progress is measured in bytes.
+#[derive(Clone, Debug, Default)]
+struct ByteTask {
+    text: String,
+    total: u64,
 }
 
 /// Who reads the progress.
@@ -50,7 +57,7 @@ impl Progress {
         } else {
             Mode::Lines
         };
-        Self { is_verbose: false, mode, bar: RefCell::new(None), bytes: RefCell::default() }
+        Self { is_verbose: false, mode, bar: RefCell::new(None), task: RefCell::default() }
     }
 
     /// Prints a permanent line.
@@ -81,7 +88,7 @@ impl Progress {
         }
     }
 
-    /// Shows a spinner with `text` and the elapsed time on a terminal. It replaces the previous one.
+    /// Shows a spinner with `text` and the elapsed time on a terminal. It replaces the previous spinner or bar.
     pub(crate) fn spin(&self, text: &str) {
         match self.mode {
             Mode::Silent | Mode::Lines => {}
@@ -102,7 +109,7 @@ impl Progress {
             Mode::Silent => {}
             Mode::Lines => {
                 write_stderr(&format!("{text} ({}) …", ByteSize(total)));
-                self.bytes.replace((text.to_owned(), total));
+                self.task.replace(ByteTask { text: text.to_owned(), total });
             }
             Mode::Terminal => {
                 self.clear();
@@ -126,7 +133,7 @@ impl Progress {
     /// A function that moves the current bar. It can be called from any thread, as often as needed.
     pub(crate) fn position(&self) -> impl Fn(u64) + Send + Sync + use<> {
         let bar = self.bar.borrow().clone();
-        let lines = (self.mode == Mode::Lines).then(|| Lines::new(self.bytes.borrow().clone()));
+        let lines = (self.mode == Mode::Lines).then(|| Lines::new(self.task.borrow().clone()));
         move |position| {
             if let Some(bar) = &bar {
                 bar.set_position(position);
@@ -148,7 +155,7 @@ struct Lines {
 }
 
 impl Lines {
-    fn new((text, total): (String, u64)) -> Self {
+    fn new(ByteTask { text, total }: ByteTask) -> Self {
         Self { text, total, started: Instant::now(), due: AtomicU64::new(0) }
     }
 
@@ -181,7 +188,7 @@ mod tests {
 
     #[test]
     fn progress_is_printed_every_few_seconds() {
-        let lines = Lines::new(("uploading".to_owned(), 200 << 20));
+        let lines = Lines::new(ByteTask { text: "uploading".to_owned(), total: 200 << 20 });
         let after = |seconds| lines.started + Duration::from_secs(seconds);
 
         assert_eq!(lines.line_at(1 << 20, after(4)), None);

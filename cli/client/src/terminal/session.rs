@@ -24,6 +24,9 @@ pub(crate) fn has_lost_quotes(value: &str) -> bool {
 }
 
 /// The name that a session gives in place of a directory.
-pub(crate) fn application_name(typed: &str) -> Option<ApplicationName> {
-    ApplicationName::parse(typed).ok().filter(|_| ![".", STANDARD_STREAM].contains(&typed))
+pub(crate) fn application_name(argument: &str) -> Option<ApplicationName> {
+    if [".", STANDARD_STREAM].contains(&argument) {
+        return None;
+    }
+    ApplicationName::parse(argument).ok()
 }

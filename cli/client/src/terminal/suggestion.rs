@@ -6,12 +6,12 @@ use common::api::ApplicationView;
 use common::id::WorkspaceStub;
 use common::workspace::DEFAULT_WORKSPACE;
 
-/// An application as an argument: with its workspace, unless that is the default one.
-pub(crate) fn typed_application(view: &ApplicationView) -> String {
+/// An application as an argument: with its workspace, unless that is the default workspace.
+pub(crate) fn application_argument(view: &ApplicationView) -> String {
     with_workspace(&view.name, &view.workspace)
 }
 
-/// The same for a name.
+/// The name of an application as an argument: with its workspace, unless that is the default workspace.
 pub fn with_workspace(application: &str, workspace: &WorkspaceStub) -> String {
     match workspace.as_str() {
         DEFAULT_WORKSPACE => application.to_owned(),
@@ -20,23 +20,23 @@ pub fn with_workspace(application: &str, workspace: &WorkspaceStub) -> String {
 }
 
 /// A command that does not ask for confirmation. It names the default workspace too, because `PM_WORKSPACE` may select
-/// another one where the command is pasted.
+/// another workspace where the command is pasted.
 pub(crate) fn command_with_yes(command: &str, workspace: &WorkspaceStub) -> String {
     format!("pm {command} --yes --workspace {workspace}")
 }
 
 #[cfg(test)]
 mod tests {
-    use common::text::typed;
+    use common::text::shell_word;
 
     use super::*;
 
     #[test]
     fn arguments_with_shell_metacharacters_are_quoted() {
-        assert_eq!(typed("web/clean-up"), "web/clean-up");
-        assert_eq!(typed("a b"), "'a b'");
-        assert_eq!(typed("it's $(x)"), r"'it'\''s $(x)'");
-        assert_eq!(typed(""), "''");
+        assert_eq!(shell_word("web/clean-up"), "web/clean-up");
+        assert_eq!(shell_word("a b"), "'a b'");
+        assert_eq!(shell_word("it's $(x)"), r"'it'\''s $(x)'");
+        assert_eq!(shell_word(""), "''");
     }
 
     #[test]

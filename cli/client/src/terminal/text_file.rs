@@ -14,11 +14,10 @@ const MAX_BYTES: u64 = 1024 * 1024;
 pub(crate) fn read(path: &Path) -> CommandResult<String> {
     let bytes = bytes(path)?;
     // Only comments can be in a legacy encoding: keys and certificates are ASCII.
-    let text = common::text::decode(&bytes);
-    Ok(text.unwrap_or_else(|_| String::from_utf8_lossy(&bytes).into_owned()))
+    Ok(common::text::decode(&bytes).unwrap_or_else(|_| String::from_utf8_lossy(&bytes).into_owned()))
 }
 
-/// The same for a page that people will read, where a legacy encoding is an error.
+/// Like [`read`], but for a page that people will read, where a legacy encoding is an error.
 pub(crate) fn read_page(path: &Path) -> CommandResult<String> {
     let refuse = |reason: String| CommandError::new(code::FILE, format!("read {}", path.display()), reason);
     match common::text::decode(&bytes(path)?) {

@@ -65,9 +65,11 @@ pub(crate) fn run(text: &str) -> Result<RunId, NumberError> {
 /// A number, with or without the prefix that other commands and messages give it.
 fn parse_prefixed<T: FromStr<Err = NumberError>>(text: &str, prefixes: &[&str]) -> Result<T, NumberError> {
     let text = text.trim();
-    let mut bare = prefixes.iter().filter_map(|prefix| text.strip_prefix(prefix));
+    if let Some(number) = prefixes.iter().find_map(|prefix| text.strip_prefix(prefix)?.parse().ok()) {
+        return Ok(number);
+    }
     // The error quotes the whole input.
-    bare.find_map(|bare| bare.parse().ok()).map_or_else(|| text.parse(), Ok)
+    text.parse()
 }
 
 /// A node as people type it: its number or its name.
@@ -102,15 +104,18 @@ fn expand_tilde(path: PathBuf, home: Option<PathBuf>) -> Result<PathBuf, String>
     if !first.starts_with('~') {
         return Ok(path);
     }
-    let shown = path.display();
+
+    let whole_path = path.display();
     let home = home.filter(|home| home.is_absolute());
     match (first, home) {
         ("~", Some(home)) => Ok(home.join(path.iter().skip(1).collect::<PathBuf>())),
         ("~", None) => Err(format!(
-            "cannot resolve `~`, because the variable HOME does not name your home directory: write {shown} as a path that starts with `/`"
+            "cannot resolve `~`, because the variable HOME does not name your home directory: \
+             write {whole_path} as a path that starts with `/`"
         )),
         _ => Err(format!(
-            "`{first}` could be the home directory of another user: write {shown} as a path that starts with `/`, or ./{shown} for a directory with that name"
+            "`{first}` could be the home directory of another user: \
+             write {whole_path} as a path that starts with `/`, or ./{whole_path} for a directory with that name"
         )),
     }
 }
@@ -133,18 +138,19 @@ impl FromStr for Time {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let rule = || format!("`{text}` is not a duration, such as 30s, 5m, 1h or 7d");
-        let unit = text.chars().next_back().ok_or_else(rule)?;
-        let seconds: u64 = match unit {
+        let not_a_duration = || format!("`{text}` is not a duration, such as 30s, 5m, 1h or 7d");
+        let unit = text.chars().next_back().ok_or_else(not_a_duration)?;
+        let unit_seconds: u64 = match unit {
             's' => 1,
             'm' => 60,
             'h' => 3600,
             'd' => 24 * 3600,
-            _ => return Err(rule()),
+            _ => return Err(not_a_duration()),
         };
-        let count: u64 = text[..text.len() - 1].parse().map_err(|_| rule())?;
+
+        let count: u64 = text[..text.len() - 1].parse().map_err(|_| not_a_duration())?;
         let seconds = count
-            .checked_mul(seconds)
+            .checked_mul(unit_seconds)
             .filter(|seconds| *seconds > 0 && *seconds <= LONGEST.as_secs())
             .ok_or_else(|| format!("`{text}` is not between 1s and 3650d"))?;
         Ok(Self(Span::seconds(seconds)))
@@ -156,8 +162,9 @@ const LONGEST: Duration = Duration::from_secs(3650 * 24 * 3600);
 
 /// Reads `KEY=VALUE`.
 pub(crate) fn pair(text: &str) -> Result<(String, String), String> {
-    let pair = text.split_once('=').filter(|(key, _)| !key.is_empty());
-    pair.map(|(key, value)| (key.to_owned(), value.to_owned()))
+    text.split_once('=')
+        .filter(|(key, _)| !key.is_empty())
+        .map(|(key, value)| (key.to_owned(), value.to_owned()))
         .ok_or_else(|| format!("`{text}` is not a pair such as KEY=VALUE"))
 }
 
@@ -167,7 +174,7 @@ mod tests {
 
     #[test]
     fn pasted_hostnames_and_urls_are_normalized() {
-        for (typed, name) in [
+        for (text, name) in [
             ("example.com", "example.com"),
             (" Example.COM. ", "example.com"),
             ("https://Shop.example.com/cart?id=1", "shop.example.com"),
@@ -175,8 +182,7 @@ mod tests {
             ("*.Example.com", "*.example.com"),
             ("bücher.example", "xn--bcher-kva.example"),
         ] {
-            let read = hostname(typed);
-            assert_eq!(read.unwrap().as_str(), name, "{typed}");
+            assert_eq!(hostname(text).unwrap().as_str(), name, "{text}");
         }
         for bad in ["", "*", "*.", "a b", "10.0.0.1", "[::1]", "a..b"] {
             assert!(hostname(bad).is_err(), "{bad}");
@@ -219,14 +225,14 @@ mod tests {
     #[test]
     fn a_tilde_is_the_home_directory_and_never_a_name() {
         let home = || Some(PathBuf::from("/home/a"));
-        let found = |path: &str| expand_tilde(PathBuf::from(path), home());
+        let expand = |path: &str| expand_tilde(PathBuf::from(path), home());
 
-        assert_eq!(found("~/pm"), Ok(PathBuf::from("/home/a/pm")));
-        assert_eq!(found("~"), Ok(PathBuf::from("/home/a")));
+        assert_eq!(expand("~/pm"), Ok(PathBuf::from("/home/a/pm")));
+        assert_eq!(expand("~"), Ok(PathBuf::from("/home/a")));
         for plain in ["/srv/~", "./~/pm", "data", "a~"] {
-            assert_eq!(found(plain), Ok(PathBuf::from(plain)));
+            assert_eq!(expand(plain), Ok(PathBuf::from(plain)));
         }
-        assert!(found("~root/pm").unwrap_err().contains("starts with `/`"));
+        assert!(expand("~root/pm").unwrap_err().contains("starts with `/`"));
         assert!(expand_tilde(PathBuf::from("~/pm"), None).unwrap_err().contains("HOME"));
     }
 

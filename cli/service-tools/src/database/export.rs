@@ -13,19 +13,19 @@ use super::{Database, wait};
 use crate::error::ToolError;
 use crate::failed;
 
-/// The use of a dump.
+/// The purpose of a dump.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum DumpKind {
-    /// It is added to any database, so it leaves out what concerns accounts or the database as a whole.
+    /// An export can be added to any database, so it leaves out what concerns accounts or the database as a whole.
     Export,
-    /// It replaces a whole database.
+    /// A backup replaces a whole database.
     Backup,
 }
 
 /// How to make a dump.
 struct Export {
     /// SQL that precedes what the program writes.
-    first: String,
+    preamble: String,
     program: Command,
 }
 
@@ -40,24 +40,24 @@ impl Export {
 
 /// Writes a dump to standard output.
 pub(crate) fn export(database: &Database) -> Result<(), ToolError> {
-    let Export { first, program } = Export::of(database, DumpKind::Export)?;
+    let Export { preamble, program } = Export::of(database, DumpKind::Export)?;
     let mut output = io::stdout().lock();
-    let written = output.write_all(first.as_bytes()).and_then(|()| output.flush());
-    written.map_err(|error| write_error(&error))?;
+    output.write_all(preamble.as_bytes()).and_then(|()| output.flush()).map_err(|error| write_error(&error))?;
     Err(database.exec(program))
 }
 
 /// Writes a compressed dump to standard output.
 pub(crate) fn back_up(database: &Database) -> Result<(), ToolError> {
-    let Export { first, mut program } = Export::of(database, DumpKind::Backup)?;
+    let Export { preamble, mut program } = Export::of(database, DumpKind::Backup)?;
     let mut child = database.spawn(program.stdout(Stdio::piped()))?;
-    let dump = child.stdout.take();
-    let mut dump = dump.ok_or_else(|| failed("the program has no output"))?;
+    let mut dump = child.stdout.take().ok_or_else(|| failed("the program has no output"))?;
+
     let mut encoder = GzEncoder::new(io::stdout().lock(), Compression::fast());
     let copied = encoder
-        .write_all(first.as_bytes())
+        .write_all(preamble.as_bytes())
         .and_then(|()| io::copy(&mut dump, &mut encoder))
         .and_then(|_| encoder.finish()?.flush());
+
     // The program ends when it can no longer write.
     drop(dump);
     wait(database.kind.client.export[0], &mut child)?;

@@ -19,14 +19,15 @@ use crate::input::{self, DumpFile};
 const UNPACK: &[&str] = &["pg_restore", "--no-owner", "--no-privileges", "--clean", "--if-exists", "--file=-"];
 /// Removes everything before a backup is restored.
 const EMPTY_POSTGRES: &str = "DROP OWNED BY CURRENT_USER CASCADE; CREATE SCHEMA IF NOT EXISTS public";
-/// A query that returns statements which do the same. Triggers are dropped with their tables.
-const EMPTY_MYSQL: &str = "SELECT 'SET FOREIGN_KEY_CHECKS = 0, lock_wait_timeout = 60;' UNION ALL \
-    SELECT CONCAT('DROP ', IF(table_type IN ('VIEW', 'SEQUENCE'), table_type, 'TABLE'), ' IF EXISTS `', REPLACE(table_name, '`', '``'), '`;') \
-    FROM information_schema.tables WHERE table_schema = DATABASE() UNION ALL \
-    SELECT CONCAT('DROP ', routine_type, ' IF EXISTS `', REPLACE(routine_name, '`', '``'), '`;') \
-    FROM information_schema.routines WHERE routine_schema = DATABASE() UNION ALL \
-    SELECT CONCAT('DROP EVENT IF EXISTS `', REPLACE(event_name, '`', '``'), '`;') \
-    FROM information_schema.events WHERE event_schema = DATABASE()";
+/// A query that returns the statements which empty a MySQL database. Triggers are dropped with their tables.
+const EMPTY_MYSQL: &str = "SELECT 'SET FOREIGN_KEY_CHECKS = 0, lock_wait_timeout = 60;' \
+     UNION ALL SELECT CONCAT('DROP ', IF(table_type IN ('VIEW', 'SEQUENCE'), table_type, 'TABLE'), \
+     ' IF EXISTS `', REPLACE(table_name, '`', '``'), '`;') \
+     FROM information_schema.tables WHERE table_schema = DATABASE() \
+     UNION ALL SELECT CONCAT('DROP ', routine_type, ' IF EXISTS `', REPLACE(routine_name, '`', '``'), '`;') \
+     FROM information_schema.routines WHERE routine_schema = DATABASE() \
+     UNION ALL SELECT CONCAT('DROP EVENT IF EXISTS `', REPLACE(event_name, '`', '``'), '`;') \
+     FROM information_schema.events WHERE event_schema = DATABASE()";
 /// The beginning of lines in which MySQL's client adds details about a statement.
 const WARNING_PREFIXES: [&str; 3] = ["Error (Code ", "Note (Code ", "Warning (Code "];
 
@@ -37,33 +38,38 @@ pub(crate) fn import(database: &Database) -> Result<(), ToolError> {
 
 /// Replaces everything in the database with the data from standard input.
 pub(crate) fn restore(database: &Database) -> Result<(), ToolError> {
+    if !database.is_live {
+        return load(database, "", LoadPurpose::Restore);
+    }
+
     match database.protocol {
-        _ if !database.is_live => load(database, "", LoadPurpose::Restore),
         "mysql" => load(database, &database.query(EMPTY_MYSQL)?.replace('\n', " "), LoadPurpose::Restore),
         _ => load(database, EMPTY_POSTGRES, LoadPurpose::Restore),
     }
 }
 
-/// Executes the SQL from standard input, after these statements.
-pub(crate) fn load(database: &Database, first: &str, purpose: LoadPurpose) -> Result<(), ToolError> {
+/// Executes the SQL from standard input, after the statements in `preamble`.
+pub(crate) fn load(database: &Database, preamble: &str, purpose: LoadPurpose) -> Result<(), ToolError> {
     let protocol = database.protocol;
     let input = input::open(io::stdin(), protocol).map_err(|error| refused(error.to_string()))?;
     let sql = match input {
         DumpFile::Sql(sql) => sql,
         DumpFile::Archive(archive) => Box::new(unpack(database, archive)?),
     };
+
     let mut program = database.command(database.kind.client.import);
     if protocol == "mysql" {
         let rules = Mysql::new(&database.query(mysql::INFO_QUERY)?);
-        let client = Client { database, program, first, purpose };
+        let client = Client { database, program, preamble, purpose };
         return client.run(rules, sql);
     }
+
     let rules = Postgres::new(&database.query(postgres::INFO_QUERY)?, purpose);
     // As arguments, these statements do not change the line numbers of the dump.
-    let begin = format!("{}{first}", postgres::BEGIN_IMPORT);
+    let begin = format!("{}{preamble}", postgres::BEGIN_IMPORT);
     let begin = [&begin, postgres::FUNCTIONS].map(|statements| format!("--command={statements}"));
     program.args(begin).arg("--file=-");
-    let client = Client { database, program, first: "", purpose };
+    let client = Client { database, program, preamble: "", purpose };
     client.run(rules, sql)
 }
 
@@ -71,15 +77,14 @@ pub(crate) fn load(database: &Database, first: &str, purpose: LoadPurpose) -> Re
 struct Client<'a> {
     database: &'a Database,
     program: Command,
-    first: &'a str,
+    preamble: &'a str,
     purpose: LoadPurpose,
 }
 
 impl Client<'_> {
     fn run(mut self, mut rules: impl Rules, sql: impl Read) -> Result<(), ToolError> {
-        let program = self.program.stdin(Stdio::piped());
-        let program = program.stdout(Stdio::piped()).stderr(Stdio::piped());
-        let mut child = self.database.spawn(program)?;
+        self.program.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        let mut child = self.database.spawn(&mut self.program)?;
         let pipes = (child.stdin.take(), child.stdout.take(), child.stderr.take());
         let (Some(input), Some(output), Some(errors)) = pipes else {
             return Err(failed("the client has no input or output"));
@@ -95,15 +100,19 @@ impl Client<'_> {
         }
         drop(input);
         let status = child.wait().map_err(|error| io_error(&error))?;
-        let (warning, failure) = (join_thread(output)?, join_thread(errors)?);
+        let warning = join_thread(output)?;
+        let failure = join_thread(errors)?;
 
         if let Err(CopyError::Refused(reason)) = copied {
             return Err(refused(reason));
         }
         if status.success() && copied.is_ok() && warning.is_none() {
-            rules.notices().iter().for_each(|notice| print_notice(notice));
+            for notice in rules.notices() {
+                print_notice(&notice);
+            }
             return Ok(());
         }
+
         let reason = warning.unwrap_or_else(|| failure.to_string());
         Err(refused(match (rules.explain(&reason), reason.as_str()) {
             (Some(cause), _) => format!("{cause}\n{reason}"),
@@ -113,7 +122,7 @@ impl Client<'_> {
     }
 
     fn copy(&self, sql: impl Read, rules: &mut impl Rules, input: &mut impl Write) -> Result<(), CopyError> {
-        input.write_all(self.first.as_bytes())?;
+        input.write_all(self.preamble.as_bytes())?;
         if self.purpose == LoadPurpose::Test(TestDepth::Schema) {
             dump::copy(sql, &mut SchemaOnly(rules), input)?;
         } else {
@@ -129,8 +138,9 @@ impl Client<'_> {
 fn forward_output(mut from: impl BufRead) -> io::Result<Option<String>> {
     let mut output = io::stdout().lock();
     let mut line = Vec::new();
+
     while from.read_until(b'\n', &mut line)? > 0 {
-        let is_warning = WARNING_PREFIXES.iter().any(|begin| line.starts_with(begin.as_bytes()));
+        let is_warning = WARNING_PREFIXES.iter().any(|prefix| line.starts_with(prefix.as_bytes()));
         let text = String::from_utf8_lossy(&line);
         if is_warning && text.contains(BAD_STRING_ERROR) {
             return Ok(Some(text.trim_end().to_owned()));
@@ -140,13 +150,13 @@ fn forward_output(mut from: impl BufRead) -> io::Result<Option<String>> {
         }
         line.clear();
     }
+
     output.flush()?;
     Ok(None)
 }
 
 fn join_thread<T>(thread: JoinHandle<io::Result<T>>) -> Result<T, ToolError> {
-    let result = thread.join();
-    result.map_err(|_| failed("a thread panicked"))?.map_err(|error| io_error(&error))
+    thread.join().map_err(|_| failed("a thread panicked"))?.map_err(|error| io_error(&error))
 }
 
 fn refused(reason: impl Into<String>) -> ToolError {
@@ -157,13 +167,16 @@ fn io_error(error: &io::Error) -> ToolError {
     refused(format!("lost the connection to the database's client: {error}"))
 }
 
-/// Starts `pg_restore`, which converts an archive while that is read.
+/// Starts `pg_restore`, which converts an archive to SQL as it reads it.
 fn unpack(database: &Database, mut archive: impl Read + Send + 'static) -> Result<UnpackedArchive, ToolError> {
     let mut program = database.command(UNPACK);
     program.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut program = database.spawn(&mut program)?;
-    let pipes = program.stdin.take().zip(program.stdout.take()).zip(program.stderr.take());
-    let ((mut pipe, sql), errors) = pipes.ok_or_else(|| failed("pg_restore has no input or output"))?;
+    let pipes = (program.stdin.take(), program.stdout.take(), program.stderr.take());
+    let (Some(mut pipe), Some(sql), Some(errors)) = pipes else {
+        return Err(failed("pg_restore has no input or output"));
+    };
+
     // If the archive is incomplete, the program reports what is missing.
     thread::spawn(move || io::copy(&mut archive, &mut pipe));
     let errors = thread::spawn(move || ClientFailure::read(BufReader::new(errors), print_notice));
@@ -178,7 +191,7 @@ struct UnpackedArchive {
 }
 
 impl Read for UnpackedArchive {
-    /// If `pg_restore` failed, this fails at the end, because part of the SQL is missing.
+    /// If `pg_restore` failed, the last read fails, because part of the SQL is missing.
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let count = self.sql.read(buffer)?;
         if count == 0 && !buffer.is_empty() && !self.program.wait()?.success() {

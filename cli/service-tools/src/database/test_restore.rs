@@ -1,4 +1,4 @@
-//! Tests a backup of a database: restores it into an empty one, and counts what that then contains.
+//! Tests a backup of a database: restores it into an empty one, and counts what it contains afterwards.
 
 use std::io::{self, Write as _};
 
@@ -9,7 +9,7 @@ use crate::dump::LoadPurpose;
 use crate::error::ToolError;
 use crate::failed;
 
-/// The tables whose rows one query counts. The query is an argument of a program, which may have 128 KiB.
+/// The most tables whose rows one query counts. The query is a program's argument, which is limited to 128 KiB.
 const TABLES_PER_QUERY: usize = 200;
 
 /// Restores standard input, and prints the contents.
@@ -17,18 +17,21 @@ pub(crate) fn restore(database: &Database, depth: TestDepth) -> Result<(), ToolE
     if database.is_live {
         return Err(failed("a test needs an empty database: give `--database`"));
     }
+
     import::load(database, "", LoadPurpose::Test(depth))?;
+
     let tables = database.query(database.kind.client.tables)?;
     let tables: Vec<&str> = tables.lines().collect();
     let mut counts = vec![(tables.len() as u64, "table")];
     if depth == TestDepth::Full {
-        let rows = tables.chunks(TABLES_PER_QUERY).map(|some| rows(database, some));
+        let rows = tables.chunks(TABLES_PER_QUERY).map(|chunk| count_rows(database, chunk));
         counts.push((rows.sum::<Result<u64, ToolError>>()?, "row"));
     }
+
     print_contents(&counts)
 }
 
-fn rows(database: &Database, tables: &[&str]) -> Result<u64, ToolError> {
+fn count_rows(database: &Database, tables: &[&str]) -> Result<u64, ToolError> {
     let counts = tables.iter().map(|table| format!("(SELECT count(*) FROM {table})"));
     let sum = database.query(&format!("SELECT {}", counts.collect::<Vec<_>>().join(" + ")))?;
     let sum = sum.trim();

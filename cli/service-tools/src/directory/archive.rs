@@ -70,15 +70,16 @@ pub(super) fn pack(parts: &[Part], copies: &Copies, output: impl io::Write) -> R
         command.arg(option("--directory=", &part.directory));
         command.arg(&part.name);
     }
-    let mut running = TarProcess::start(command.stdin(Stdio::null()).stdout(Stdio::piped()))?;
+
+    let mut process = TarProcess::start(command.stdin(Stdio::null()).stdout(Stdio::piped()))?;
     let write_error = |error: io::Error| failed(format!("could not write the archive: {error}"));
     let mut encoder = GzEncoder::new(output, Compression::default());
-    if let Some(mut archive) = running.child.stdout.take() {
+    if let Some(mut archive) = process.child.stdout.take() {
         io::copy(&mut archive, &mut encoder).map_err(write_error)?;
     }
-    running.end(&[0, CHANGED])?;
-    let written = encoder.finish().and_then(|mut output| output.flush());
-    written.map_err(write_error)
+
+    process.end(&[0, CHANGED])?;
+    encoder.finish().and_then(|mut output| output.flush()).map_err(write_error)
 }
 
 /// Unpacks an archive into an empty directory. Fails if the archive is incomplete.
@@ -87,6 +88,7 @@ pub(super) fn unpack(input: impl Read, directory: &Path) -> Result<(), ToolError
         io::ErrorKind::UnexpectedEof => failed(INCOMPLETE),
         _ => failed(format!("could not read the archive: {error}")),
     };
+
     let mut input = BufReader::with_capacity(CHUNK_BYTES, input);
     let head = input.fill_buf().map_err(read_error)?;
     if head.is_empty() {
@@ -94,6 +96,7 @@ pub(super) fn unpack(input: impl Read, directory: &Path) -> Result<(), ToolError
     }
     let mut input: Box<dyn Read + '_> =
         if head.starts_with(GZIP_MAGIC) { Box::new(MultiGzDecoder::new(input)) } else { Box::new(input) };
+
     let mut command = tar();
     command.args(["--extract", "--preserve-permissions", "--file=-"]);
     // With volumes, this runs as root of a user namespace. The application's other files belong to that user.
@@ -104,29 +107,35 @@ pub(super) fn unpack(input: impl Read, directory: &Path) -> Result<(), ToolError
         command.arg("--no-same-owner");
     }
     command.arg(option("--directory=", directory));
-    let mut running = TarProcess::start(command.stdin(Stdio::piped()).stdout(Stdio::null()))?;
-    let mut pipe = running.child.stdin.take();
+
+    let mut process = TarProcess::start(command.stdin(Stdio::piped()).stdout(Stdio::null()))?;
+    let mut pipe = process.child.stdin.take();
     let disk = File::open(directory).map_err(read_error)?;
-    let (mut chunk, mut zeros) = (vec![0; CHUNK_BYTES], 0);
+    let mut chunk = vec![0; CHUNK_BYTES];
+    let mut trailing_zeros = 0;
+
     loop {
         let count = input.read(&mut chunk).map_err(read_error)?;
         let chunk = &chunk[..count];
         if count == 0 {
             break;
         }
+
         check_space(&disk)?;
         let tail = chunk.iter().rev().take_while(|byte| **byte == 0).count();
-        zeros = if tail == count { zeros + tail } else { tail };
-        match pipe.as_mut().map(|pipe| pipe.write_all(chunk)) {
+        trailing_zeros = if tail == count { trailing_zeros + tail } else { tail };
+
+        let Some(pipe) = pipe.as_mut() else { break };
+        match pipe.write_all(chunk) {
             // `tar` has ended, and prints why.
-            Some(Err(error)) if error.kind() == io::ErrorKind::BrokenPipe => break,
-            Some(written) => written.map_err(read_error)?,
-            None => break,
+            Err(error) if error.kind() == io::ErrorKind::BrokenPipe => break,
+            written => written.map_err(read_error)?,
         }
     }
+
     drop(pipe);
-    running.end(&[0])?;
-    if zeros < END_BYTES {
+    process.end(&[0])?;
+    if trailing_zeros < END_BYTES {
         return Err(failed(INCOMPLETE));
     }
     Ok(())
@@ -146,14 +155,14 @@ fn option(name: &str, path: &Path) -> OsString {
 
 /// Fails before the disk is full, because the application needs space too.
 fn check_space(disk: &File) -> Result<(), ToolError> {
-    let found = fstatvfs(disk).map_err(|error| failed(format!("could not measure the free disk space: {error}")))?;
-    if found.f_bavail.saturating_mul(found.f_frsize) > DISK_RESERVE_BYTES {
+    let usage = fstatvfs(disk).map_err(|error| failed(format!("could not measure the free disk space: {error}")))?;
+    if usage.f_bavail.saturating_mul(usage.f_frsize) > DISK_RESERVE_BYTES {
         return Ok(());
     }
     Err(failed("the disk of its machine cannot hold the new files next to the old ones"))
 }
 
-/// A running `tar`. Dropping this kills it.
+/// A running `tar`. Dropping this value kills the process.
 struct TarProcess {
     child: Child,
     stderr: Option<JoinHandle<VecDeque<String>>>,
@@ -161,26 +170,26 @@ struct TarProcess {
 
 impl TarProcess {
     fn start(command: &mut Command) -> Result<Self, ToolError> {
-        let started = command.stderr(Stdio::piped()).spawn();
-        let mut child = started.map_err(|error| failed(format!("could not start tar: {error}")))?;
-        let errors = child.stderr.take();
-        let stderr = errors.map(|errors| std::thread::spawn(move || last_lines(errors)));
+        let mut child =
+            command.stderr(Stdio::piped()).spawn().map_err(|error| failed(format!("could not start tar: {error}")))?;
+        let stderr = child.stderr.take().map(|errors| std::thread::spawn(move || last_lines(errors)));
         Ok(Self { child, stderr })
     }
 
-    /// Waits for the end. If the exit code is not in `ok_codes`, the last message is the reason.
+    /// Waits for `tar` to end. If the exit code is not in `ok_codes`, the last message is the reason.
     fn end(mut self, ok_codes: &[i32]) -> Result<(), ToolError> {
-        let ended = self.child.wait();
-        let status = ended.map_err(|error| failed(format!("could not wait for tar: {error}")))?;
-        let stderr = self.stderr.take().and_then(|stderr| stderr.join().ok());
-        let stderr = stderr.unwrap_or_default();
+        let status = self.child.wait().map_err(|error| failed(format!("could not wait for tar: {error}")))?;
+        let stderr = self.stderr.take().and_then(|stderr| stderr.join().ok()).unwrap_or_default();
+
         if status.code().is_some_and(|code| ok_codes.contains(&code)) {
             for line in stderr {
-                writeln!(io::stderr(), "{line}").unwrap_or_default();
+                // A closed standard error is no reason to fail after `tar` has succeeded.
+                writeln!(io::stderr(), "{line}").ok();
             }
             return Ok(());
         }
-        let is_reason = |line: &&String| !GENERIC_ERRORS.iter().any(|empty| line.starts_with(empty));
+
+        let is_reason = |line: &&String| !GENERIC_ERRORS.iter().any(|generic| line.starts_with(generic));
         let reason = stderr.iter().rfind(is_reason);
         Err(failed(reason.map_or_else(|| format!("tar ended with {status}"), Clone::clone)))
     }
@@ -188,19 +197,18 @@ impl TarProcess {
 
 impl Drop for TarProcess {
     fn drop(&mut self) {
-        // Fails if it has already ended.
-        let ended = self.child.kill().and_then(|()| self.child.wait());
-        ended.map(drop).unwrap_or_default();
+        // Fails if the process has already ended.
+        self.child.kill().and_then(|()| self.child.wait()).ok();
     }
 }
 
 fn last_lines(output: impl Read) -> VecDeque<String> {
-    let mut last = VecDeque::new();
+    let mut lines = VecDeque::new();
     for line in BufReader::new(output).split(b'\n').map_while(Result::ok) {
-        if last.len() == LINES_MAX {
-            last.pop_front();
+        if lines.len() == LINES_MAX {
+            lines.pop_front();
         }
-        last.push_back(String::from_utf8_lossy(&line).into_owned());
+        lines.push_back(String::from_utf8_lossy(&line).into_owned());
     }
-    last
+    lines
 }

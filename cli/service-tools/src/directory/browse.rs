@@ -15,6 +15,7 @@ pub(super) fn run(task: ClientTask, root: &Path) -> io::Result<()> {
     if task == ClientTask::List {
         return Ok(serde_json::to_writer(io::stdout().lock(), &list(&path)?)?);
     }
+
     if !path.is_file() {
         return Err(io::Error::other("it is not a file"));
     }
@@ -24,8 +25,11 @@ pub(super) fn run(task: ClientTask, root: &Path) -> io::Result<()> {
 /// The real path of a name below the root. Links may not lead out of it.
 fn inside(root: &Path, name: &str) -> io::Result<PathBuf> {
     let root = root.canonicalize()?;
-    let path = Some(root.join(name).canonicalize()?).filter(|path| path.starts_with(&root));
-    path.ok_or_else(|| io::Error::other("it is outside the directory"))
+    let path = root.join(name).canonicalize()?;
+    if !path.starts_with(&root) {
+        return Err(io::Error::other("it is outside the directory"));
+    }
+    Ok(path)
 }
 
 /// The first entries: folders, and then files, each by name.
@@ -33,14 +37,16 @@ fn list(folder: &Path) -> io::Result<Vec<FolderEntry>> {
     let mut entries = Vec::new();
     for entry in fs::read_dir(folder)? {
         let entry = entry?;
-        // The application may have deleted it meanwhile.
-        entries.extend(entry.metadata().map(|metadata| FolderEntry {
+        // The application may have deleted the entry meanwhile.
+        let Ok(metadata) = entry.metadata() else { continue };
+        entries.push(FolderEntry {
             is_file: !metadata.is_dir(),
             name: entry.file_name().to_string_lossy().into_owned(),
             size: metadata.len(),
             modified: Timestamp(u64::try_from(metadata.mtime()).unwrap_or(0).saturating_mul(1000)),
-        }));
+        });
     }
+
     entries.sort();
     entries.truncate(FOLDER_ENTRIES_MAX);
     Ok(entries)
@@ -58,7 +64,8 @@ mod tests {
         fs::write(root.join("a file"), "text").unwrap();
         std::os::unix::fs::symlink(parent.path(), root.join("link")).unwrap();
 
-        let names: Vec<String> = list(&inside(&root, "").unwrap()).unwrap().into_iter().map(|one| one.name).collect();
+        let names: Vec<String> =
+            list(&inside(&root, "").unwrap()).unwrap().into_iter().map(|entry| entry.name).collect();
 
         assert_eq!(names, ["folder", "a file", "link"]);
         for name in ["..", "link", "folder/../..", &parent.path().to_string_lossy()] {

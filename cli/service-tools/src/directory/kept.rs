@@ -42,7 +42,7 @@ pub(super) const OWNER: u32 = 0o700;
 /// The files of a directory, locked for one process at a time.
 pub(super) struct KeptFiles {
     live: PathBuf,
-    /// The directory with everything that was replaced in this one.
+    /// The directory with everything that was replaced in the live directory.
     replaced: PathBuf,
     _lock: File,
 }
@@ -50,9 +50,9 @@ pub(super) struct KeptFiles {
 impl KeptFiles {
     pub(super) fn open(path: &Path) -> io::Result<Self> {
         let live = on_common_mount(path)?;
-        let replaced = live.with_file_name(REPLACED_FILES);
-        let replaced = replaced.join(live.file_name().unwrap_or_default());
+        let replaced = live.with_file_name(REPLACED_FILES).join(live.file_name().unwrap_or_default());
         fs::create_dir_all(&replaced)?;
+
         let lock = if live.starts_with(CLIENT_FOLDERS) {
             // NFS only shares locks between machines for files that are open for writing.
             let path = replaced.with_extension("lock");
@@ -62,6 +62,7 @@ impl KeptFiles {
         };
         // A process whose agent was lost may take a moment to end.
         flock(&lock, FlockOperation::LockExclusive)?;
+
         Ok(Self { live, replaced, _lock: lock })
     }
 
@@ -69,7 +70,7 @@ impl KeptFiles {
         &self.live
     }
 
-    /// The directory with everything that was replaced in this one.
+    /// The directory with everything that was replaced in the live directory.
     pub(super) fn replaced_directory(&self) -> &Path {
         &self.replaced
     }
@@ -98,14 +99,15 @@ impl KeptFiles {
         let scratch = self.replaced.join(PARTIAL);
         remove_if_present(&scratch).map_err(replace_error)?;
         fs::create_dir(&scratch).map_err(replace_error)?;
+
         let filled = fill(&scratch);
         // Runs even after a failure.
         let removed = remove_if_present(&scratch).map_err(replace_error);
         filled.and(removed)
     }
 
-    /// Replaces the live files with those that `fill` puts into an empty directory, and keeps the old ones under a number.
-    /// Does nothing if that has been done.
+    /// Replaces the live files with those that `fill` puts into an empty directory, and keeps the old ones under a
+    /// number. Does nothing if the restore with this number is already complete.
     pub(super) fn restore(
         &self,
         number: u64,
@@ -136,13 +138,14 @@ impl KeptFiles {
         let partial = self.state(number, PARTIAL);
         remove_if_present(&partial).map_err(replace_error)?;
         fs::create_dir(&partial).map_err(replace_error)?;
+
         if let Err(error) = fill(&partial) {
             // The first error is the one to report.
-            remove_if_present(&partial).unwrap_or_default();
+            remove_if_present(&partial).ok();
             return Err(error);
         }
-        let complete = sync(&self.replaced).and_then(|()| fs::rename(&partial, target));
-        complete.map_err(replace_error)
+
+        sync(&self.replaced).and_then(|()| fs::rename(&partial, target)).map_err(replace_error)
     }
 
     /// Like [`restore`](Self::restore), but deletes the old files.
@@ -164,6 +167,7 @@ impl KeptFiles {
             symlink(from.to_string(), &origin)?;
             fs::rename(self.replaced_path(from), &new)?;
         }
+
         self.swap_in(number)
     }
 
@@ -183,13 +187,14 @@ impl KeptFiles {
         if !self.replaced_path(number).exists()
             && let Err(error) = self.exchange(number)
         {
-            self.undo(number).map_err(|again| {
-                let text = format!("{error}. In addition, not all old files could be put back: {again}");
+            self.undo(number).map_err(|undo_error| {
+                let text = format!("{error}. In addition, not all old files could be put back: {undo_error}");
                 io::Error::new(error.kind(), text)
             })?;
             remove_if_present(&self.state(number, NEW))?;
             return Err(error);
         }
+
         for state in [ENTERING, ORIGIN] {
             remove_if_present(&self.state(number, state))?;
         }
@@ -208,6 +213,7 @@ impl KeptFiles {
             move_entries(&self.live, &old, &old)?;
             fs::rename(&new, &entering)?;
         }
+
         move_entries(&entering, &self.live, &old)?;
         fs::rename(&old, self.replaced_path(number))
     }
@@ -219,59 +225,67 @@ impl KeptFiles {
             move_entries(&self.live, &entering, &entering)?;
             fs::rename(&entering, &new)?;
         }
+
         if old.exists() {
             move_entries(&old, &self.live, &new)?;
             copy_mode(&old, &self.live)?;
             fs::remove_dir(&old)?;
         }
-        if let Ok(kept) = fs::read_link(&origin) {
+
+        if let Ok(origin_number) = fs::read_link(&origin) {
             if new.exists() {
-                fs::rename(&new, self.replaced.join(kept))?;
+                fs::rename(&new, self.replaced.join(origin_number))?;
             }
             fs::remove_file(&origin)?;
         }
+
         Ok(())
     }
 }
 
-/// The directory with the replaced files of all services, next to the directory of one.
+/// The directory with the replaced files of all services, which is next to each service's directory.
 pub(super) fn all_replaced(path: &Path) -> io::Result<PathBuf> {
     let replaced = on_common_mount(path)?.with_file_name(REPLACED_FILES);
-    fs::create_dir_all(&replaced).map(|()| replaced)
+    fs::create_dir_all(&replaced)?;
+    Ok(replaced)
 }
 
 /// The path of the same directory in the mount that has all directories of the application. Files cannot be renamed
 /// between mounts.
 fn on_common_mount(path: &Path) -> io::Result<PathBuf> {
-    let identity = |path: &Path| fs::metadata(path).map(|found| (found.dev(), found.ino()));
+    let identity = |path: &Path| fs::metadata(path).map(|metadata| (metadata.dev(), metadata.ino()));
     let wanted = identity(path)?;
-    let all = fs::read_dir(ALL_DIRECTORIES).into_iter().flatten();
+
     let shared = Path::new(CLIENT_FOLDERS).join(path.file_name().unwrap_or_default());
-    let all = all.filter_map(|entry| Some(entry.ok()?.path()));
-    let mut all = all.chain([shared.join(LIVE_FILES)]);
-    let same = all.find(|one| identity(one).is_ok_and(|found| found == wanted));
-    Ok(same.unwrap_or_else(|| path.to_owned()))
+    let local_directories =
+        fs::read_dir(ALL_DIRECTORIES).into_iter().flatten().filter_map(|entry| Some(entry.ok()?.path()));
+    let same_directory = local_directories
+        .chain([shared.join(LIVE_FILES)])
+        .find(|candidate| identity(candidate).is_ok_and(|found| found == wanted));
+
+    Ok(same_directory.unwrap_or_else(|| path.to_owned()))
 }
 
 /// Moves all entries of one directory to another. If the application has just created an entry with the same name
-/// there, that moves to `conflicts`.
+/// there, that entry moves to `conflicts`.
 fn move_entries(from: &Path, to: &Path, conflicts: &Path) -> io::Result<()> {
     let names = fs::read_dir(from)?.map(|entry| Ok(entry?.file_name()));
     for name in names.collect::<io::Result<Vec<_>>>()? {
         let target = to.join(&name);
         if is_taken(&target) {
-            let mut names = (1..).map(|number| {
+            let mut numbered_paths = (1..).map(|number| {
                 let mut name = name.clone();
                 name.push(format!("~{number}"));
                 conflicts.join(name)
             });
-            let free = names.find(|name| !is_taken(name));
-            force_rename(&target, &free.unwrap_or_default())?;
+            let free_path = numbered_paths.find(|path| !is_taken(path));
+            force_rename(&target, &free_path.unwrap_or_default())?;
         }
+
         match force_rename(&from.join(&name), &target) {
             // The application has deleted it.
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            carried => carried?,
+            renamed => renamed?,
         }
     }
     Ok(())
@@ -281,16 +295,18 @@ fn is_taken(path: &Path) -> bool {
     path.symlink_metadata().is_ok()
 }
 
-/// Renames a file or a directory. A directory that its owner may not change cannot leave another without this.
+/// Renames a file or a directory. A directory that its owner may not change cannot be moved to another
+/// parent, so it is made writable for the move.
 pub(super) fn force_rename(from: &Path, to: &Path) -> io::Result<()> {
     match fs::rename(from, to) {
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
-            let before = fs::symlink_metadata(from)?;
-            let mode = before.permissions();
+            let metadata = fs::symlink_metadata(from)?;
+            let mode = metadata.permissions();
             let writable = Permissions::from_mode(mode.mode() | OWNER);
-            if !before.is_dir() || fs::set_permissions(from, writable).is_err() {
+            if !metadata.is_dir() || fs::set_permissions(from, writable).is_err() {
                 return Err(error);
             }
+
             let renamed = fs::rename(from, to);
             fs::set_permissions(if renamed.is_ok() { to } else { from }, mode)?;
             renamed

@@ -11,8 +11,8 @@ use super::sqlite::{SIDECARS, is_database, with_suffix};
 use crate::error::ToolError;
 use crate::failed;
 
-/// Moves everything in `new` into `live`. What that replaces is in `displaced` afterwards. Directories that exist already keep
-/// their modes and their other files.
+/// Moves everything in `new` into `live`. The files that this replaces are in `displaced` afterwards. Directories that
+/// exist already keep their modes and their other files.
 pub(super) fn merge(new: &Path, live: &Path, displaced: &Path) -> Result<(), ToolError> {
     let names = names_to_move(new, live)?;
     let mut moved = MovedPaths::default();
@@ -28,31 +28,38 @@ pub(super) fn merge(new: &Path, live: &Path, displaced: &Path) -> Result<(), Too
 
 /// The files in `new`, and the directories that `live` does not have.
 fn names_to_move(new: &Path, live: &Path) -> Result<Vec<PathBuf>, ToolError> {
-    let (mut names, mut open) = (Vec::new(), vec![PathBuf::new()]);
-    while let Some(directory) = open.pop() {
+    let mut names = Vec::new();
+    let mut pending = vec![PathBuf::new()];
+    while let Some(directory) = pending.pop() {
         for entry in fs::read_dir(new.join(&directory)).map_err(replace_error)? {
             let entry = entry.map_err(replace_error)?;
             let name = directory.join(entry.file_name());
             let is_directory = entry.file_type().map_err(replace_error)?.is_dir();
-            let existing = fs::symlink_metadata(live.join(&name));
-            match existing.is_ok_and(|existing| existing.is_dir()) {
-                true if is_directory => open.push(name),
-                true => {
-                    return Err(failed(format!(
-                        "`{}` is a file in the archive, but a directory here: delete the directory first",
-                        name.display()
-                    )));
-                }
-                false => names.push(name),
+            let is_live_directory = fs::symlink_metadata(live.join(&name)).is_ok_and(|existing| existing.is_dir());
+
+            if !is_live_directory {
+                names.push(name);
+            } else if is_directory {
+                pending.push(name);
+            } else {
+                return Err(failed(format!(
+                    "`{}` is a file in the archive, but a directory here: delete the directory first",
+                    name.display()
+                )));
             }
         }
     }
     Ok(names)
 }
 
-/// The paths that were moved: the new and the old one.
+/// The paths that were moved, in order.
 #[derive(Default)]
-struct MovedPaths(Vec<(PathBuf, PathBuf)>);
+struct MovedPaths(Vec<MovedPath>);
+
+struct MovedPath {
+    current: PathBuf,
+    original: PathBuf,
+}
 
 impl MovedPaths {
     fn replace(&mut self, from: &Path, to: &Path, displaced: &Path) -> io::Result<()> {
@@ -65,23 +72,24 @@ impl MovedPaths {
                 }
             }
         }
+
         if to.symlink_metadata().is_ok() {
             // The old file gets a second name, so it stays in place until the new one replaces it.
             fs::hard_link(to, displaced)?;
-            self.0.push((displaced.to_owned(), to.to_owned()));
+            self.0.push(MovedPath { current: displaced.to_owned(), original: to.to_owned() });
         }
+
         self.rename(from, to)
     }
 
     fn rename(&mut self, from: &Path, to: &Path) -> io::Result<()> {
         rename(from, to)?;
-        self.0.push((to.to_owned(), from.to_owned()));
+        self.0.push(MovedPath { current: to.to_owned(), original: from.to_owned() });
         Ok(())
     }
 
     fn undo(self) -> io::Result<()> {
-        let mut moved = self.0.into_iter().rev();
-        moved.try_for_each(|(target, before)| rename(&target, &before))
+        self.0.into_iter().rev().try_for_each(|path| rename(&path.current, &path.original))
     }
 }
 
@@ -95,6 +103,7 @@ fn rename(from: &Path, to: &Path) -> io::Result<()> {
                 fs::set_permissions(directory, Permissions::from_mode(mode.mode() | OWNER))?;
                 modes.push((directory, mode));
             }
+
             let renamed = force_rename(from, to);
             for (directory, mode) in modes {
                 fs::set_permissions(directory, mode)?;

@@ -4,9 +4,9 @@
 //! passes while the application runs ─► freeze ─► last pass ─► thaw ─► the copy gets its names, owners and modes
 //! ```
 //!
-//! Each pass of `tracker` passes on the blocks that have changed since the one before. `assembly` keeps them by file
-//! number, so that renaming and deleting need no work until the end. Between machines, `stream` connects the two, and
-//! `store` keeps the result for the next time.
+//! Each pass of `tracker` hands over the blocks that have changed since the previous pass. `assembly` keeps them by
+//! file number, so that renaming and deleting need no work until the end. Between machines, `stream` connects the two,
+//! and `store` keeps the result for the next time.
 
 mod assembly;
 mod store;
@@ -32,9 +32,9 @@ pub(super) use self::stream::{send_move, send_round};
 use self::tracker::{BlockWriter, Index, Tracker};
 use super::archive::Part;
 
-/// The unit in which changes are found. Its hash takes a two-thousandth of that in memory.
+/// The unit in which changes are found. In memory, a block's hash takes a two-thousandth of the block's size.
 const BLOCK_BYTES: u64 = 64 << 10;
-/// Freezes for one backup: the first may meet a burst of writes.
+/// The most freezes for one backup. The first may coincide with a burst of writes.
 const FREEZES_MAX: usize = 2;
 
 /// The position of changed bytes.
@@ -53,6 +53,7 @@ struct Entry {
     /// The type and the permissions.
     mode: u32,
     size: u64,
+    /// The IDs of the user and the group.
     owner: (u32, u32),
     /// Seconds and nanoseconds.
     modified: (i64, i64),
@@ -70,13 +71,15 @@ impl Entry {
 /// The names and values of extended attributes, which include ACLs.
 type Attributes = Vec<(Vec<u8>, Vec<u8>)>;
 
-/// Copies a directory to `target`, and returns for how long the application was frozen. An error completes "because".
+/// Copies a directory to `target`, and returns for how long the application was frozen. The text of an error is worded
+/// to follow "because".
 pub(super) fn copy(live: &Path, target: &Path) -> io::Result<Span> {
     // SQLite databases are copied once more, to check them.
     let needed = host::directory_size(live).saturating_mul(2).saturating_add(DISK_RESERVE_BYTES);
     if target.parent().and_then(host::free_bytes).is_some_and(|free| free < needed) {
         return Err(io::Error::other("their machine does not have twice their size free"));
     }
+
     let assembly = Assembly::new(target.with_extension("numbered"))?;
     let mut write = |block, bytes: &[u8]| assembly.write_if_room(block, bytes);
     let mut tracker = Tracker::new(vec![Part::all_of(live)], Index::default());
@@ -90,6 +93,7 @@ pub(super) fn copy(live: &Path, target: &Path) -> io::Result<Span> {
             return Ok(Span(u64::try_from(frozen.as_millis()).unwrap_or(u64::MAX)));
         }
     }
+
     Err(freeze_too_short())
 }
 
@@ -106,7 +110,7 @@ fn freeze_too_short() -> io::Error {
     io::Error::other(format!("their last changes could not be read within a freeze of {}s", FREEZE_LIMIT.as_secs()))
 }
 
-/// A frozen application, which continues when this is dropped.
+/// A frozen application, which continues when this value is dropped.
 struct Freeze(UnixStream);
 
 impl Freeze {

@@ -26,7 +26,14 @@ pub(crate) const SIDECARS: [&str; 3] = ["-wal", "-shm", "-journal"];
 /// How long a copy waits for a transaction to end.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Copies of databases, until this is dropped.
+/// A database that could not be copied.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct CopyFailure {
+    pub(super) database: PathBuf,
+    pub(super) reason: String,
+}
+
+/// Copies of databases, which are deleted when this value is dropped.
 pub(super) struct Copies {
     temp_dir: tempfile::TempDir,
     list: File,
@@ -49,7 +56,7 @@ impl Copies {
         self.temp_dir.path().join("copies")
     }
 
-    /// The file that lists them, for `tar`.
+    /// The file that lists the copies, for `tar`.
     pub(super) fn list(&self) -> PathBuf {
         self.temp_dir.path().join("list")
     }
@@ -60,22 +67,21 @@ impl Copies {
     }
 
     /// Copies the databases of a part. Returns those that could not be copied, and why.
-    pub(super) fn add_databases_of(&mut self, part: &Part) -> Vec<(PathBuf, String)> {
+    pub(super) fn add_databases_of(&mut self, part: &Part) -> Vec<CopyFailure> {
         let mut failures = Vec::new();
-        let mut open = vec![part.name.clone()];
-        while let Some(directory) = open.pop() {
+        let mut pending = vec![part.name.clone()];
+        while let Some(directory) = pending.pop() {
             // Files that vanish in the meantime are not in the archive either.
-            let entries = fs::read_dir(part.directory.join(&directory)).into_iter();
-            for entry in entries.flatten().flatten() {
+            for entry in fs::read_dir(part.directory.join(&directory)).into_iter().flatten().flatten() {
                 let name = directory.join(entry.file_name());
                 let path = entry.path();
                 if entry.file_type().is_ok_and(|kind| kind.is_dir()) {
-                    open.push(name);
+                    pending.push(name);
                 } else if is_database(&path)
                     && let Err(error) = self.add(&path, &name)
                     && path.exists()
                 {
-                    failures.push((name, error));
+                    failures.push(CopyFailure { database: name, reason: error });
                 }
             }
         }
@@ -83,24 +89,27 @@ impl Copies {
     }
 
     fn add(&mut self, path: &Path, name: &Path) -> Result<(), String> {
-        let disk = |error: io::Error| error.to_string();
+        let to_message = |error: io::Error| error.to_string();
         if name.as_os_str().as_bytes().contains(&b'\n') {
             return Err("its name has a line break".to_owned());
         }
+
         let member = name.strip_prefix(".").unwrap_or(name);
         let copy = self.directory().join(member);
-        fs::create_dir_all(copy.parent().unwrap_or(&copy)).map_err(disk)?;
+        fs::create_dir_all(copy.parent().unwrap_or(&copy)).map_err(to_message)?;
         if let Err(error) = copy_database(path, &copy) {
-            fs::remove_file(&copy).unwrap_or_default();
+            // The first error is the one to report.
+            fs::remove_file(&copy).ok();
             return Err(error);
         }
-        copy_attributes(path, &copy).map_err(disk)?;
+        copy_attributes(path, &copy).map_err(to_message)?;
+
         for suffix in [""].iter().chain(&SIDECARS) {
             let line = [with_suffix(name, suffix).as_os_str().as_bytes(), b"\n"].concat();
-            self.originals.write_all(&line).map_err(disk)?;
+            self.originals.write_all(&line).map_err(to_message)?;
         }
-        let listed = [member.as_os_str().as_bytes(), b"\0"].concat();
-        self.list.write_all(&listed).map_err(disk)
+        let list_entry = [member.as_os_str().as_bytes(), b"\0"].concat();
+        self.list.write_all(&list_entry).map_err(to_message)
     }
 }
 
@@ -125,28 +134,29 @@ fn copy_database(from: &Path, to: &Path) -> Result<(), String> {
     let to_message = |error: rusqlite::Error| error.to_string();
     // Reads the file into the page cache, which makes the copy faster: meanwhile, the application may have to wait
     // with its writes.
-    let read = File::open(from).and_then(|mut file| io::copy(&mut file, &mut io::sink()));
-    read.map_err(|error| error.to_string())?;
+    File::open(from).and_then(|mut file| io::copy(&mut file, &mut io::sink())).map_err(|error| error.to_string())?;
+
     let flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
     let source = Connection::open_with_flags(from, flags).map_err(to_message)?;
     source.busy_timeout(TIMEOUT).map_err(to_message)?;
     let mut copy = Connection::open(to).map_err(to_message)?;
     // After a power cut, the copy is useless anyway.
     copy.execute_batch("PRAGMA synchronous = OFF; PRAGMA journal_mode = OFF;").map_err(to_message)?;
+
     // In a single step, because a copy in several steps would start again at each write.
     let step = Backup::new(&source, &mut copy).and_then(|backup| backup.step(-1));
     match step.map_err(to_message)? {
         StepResult::Done => {}
         _ => return Err("the application has locked it for a minute".to_owned()),
     }
+
     drop(copy);
     check(to)
 }
 
 fn check(path: &Path) -> Result<(), String> {
     let copy = Connection::open(path).map_err(|error| error.to_string())?;
-    let checked = copy.query_row("PRAGMA quick_check(1)", [], |row| row.get::<_, String>(0));
-    match checked {
+    match copy.query_row("PRAGMA quick_check(1)", [], |row| row.get::<_, String>(0)) {
         Ok(answer) if answer == "ok" => Ok(()),
         Ok(answer) => Err(format!("it is damaged: {answer}")),
         Err(error) => match error.sqlite_error_code() {

@@ -28,15 +28,15 @@ fn write(directory: &Path, names: &[&str]) {
 
 /// The names in a directory.
 fn names(directory: &Path) -> Vec<String> {
-    let entries = fs::read_dir(directory).unwrap();
-    let names = entries.map(|entry| entry.unwrap().file_name().into_string().unwrap());
-    let mut names: Vec<String> = names.collect();
+    let mut names: Vec<String> =
+        fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect();
     names.sort();
     names
 }
 
 fn pack(directory: &Path) -> Vec<u8> {
-    let (part, mut copies) = (Part::all_of(directory), Copies::new().unwrap());
+    let part = Part::all_of(directory);
+    let mut copies = Copies::new().unwrap();
     assert_eq!(copies.add_databases_of(&part), []);
     let mut archive = Vec::new();
     archive::pack(&[part], &copies, &mut archive).unwrap();
@@ -73,6 +73,7 @@ fn replaced_files_are_kept_and_can_be_restored() {
     assert_eq!(names(&live), ["both", "old"]);
     assert_eq!(fs::metadata(&live).unwrap().mode() & 0o7777, 0o750);
     assert_eq!(names(files.replaced_path(8).parent().unwrap()), ["8"]);
+
     files.discard(8).unwrap();
     files.discard(8).unwrap();
     assert_eq!(names(files.replaced_path(8).parent().unwrap()), [""; 0]);
@@ -80,7 +81,8 @@ fn replaced_files_are_kept_and_can_be_restored() {
 
 #[test]
 fn restore_that_was_killed_after_any_step_can_be_completed_or_undone() {
-    let (old, new) = (["a", "b", "c"], ["b", "c", "d"]);
+    let old = ["a", "b", "c"];
+    let new = ["b", "c", "d"];
     for steps in 0..=6 {
         for is_completed in [true, false] {
             let temp_dir = tempfile::tempdir().unwrap();
@@ -89,6 +91,7 @@ fn restore_that_was_killed_after_any_step_can_be_completed_or_undone() {
             let files = KeptFiles::open(&live).unwrap();
             let state = |name: &str| files.replaced_path(9).with_file_name(name);
             let [incoming, outgoing] = ["9.new", "9.old"].map(state);
+
             write(&incoming, &new);
             fs::create_dir(&outgoing).unwrap();
             for name in old.iter().take(steps) {
@@ -134,6 +137,7 @@ fn restore_replaces_read_only_folders_and_changes_nothing_if_a_step_fails() {
             fs::set_permissions(new.join("new"), Permissions::from_mode(0o500)).unwrap();
             Ok(())
         };
+
         files.restore(1, fill).unwrap();
         assert_eq!(names(&live), ["new"]);
         for folder in [live.join("new"), files.replaced_path(1).join("cache")] {
@@ -146,15 +150,15 @@ fn restore_replaces_read_only_folders_and_changes_nothing_if_a_step_fails() {
     write(&live, &["of-root/file"]);
     let failing = std::thread::spawn(move || {
         nix::unistd::setfsuid(nix::unistd::Uid::from_raw(NOBODY));
-        let failed = files.restore(2, |new| {
+        let result = files.restore(2, |new| {
             write(new, &["newer"]);
             Ok(())
         });
-        (failed, files)
+        (result, files)
     });
-    let (failed, files) = failing.join().unwrap();
+    let (result, files) = failing.join().unwrap();
 
-    assert!(failed.unwrap_err().reason.contains("Permission denied"));
+    assert!(result.unwrap_err().reason.contains("Permission denied"));
     assert_eq!(names(&live), ["new", "of-root"]);
     assert_eq!(names(files.replaced_path(2).parent().unwrap()), ["1"]);
 }
@@ -181,22 +185,24 @@ fn archive_keeps_modes_times_links_and_holes_and_is_refused_if_truncated() {
     archive::unpack(&archive[..], &new).unwrap();
 
     for name in ["shared", "program", "closed/deep", "closed", "", "sparse"] {
-        let [old, new] = [&old, &new].map(|temp_dir| fs::metadata(temp_dir.join(name)).unwrap());
+        let [old, new] = [&old, &new].map(|directory| fs::metadata(directory.join(name)).unwrap());
         assert_eq!((old.mode(), old.mtime()), (new.mode(), new.mtime()), "{name}");
     }
     assert_eq!(names(&new), ["closed", "link", "program", "shared", "sparse"]);
     assert_eq!(fs::metadata(new.join("program")).unwrap().nlink(), 2);
     assert!(fs::metadata(new.join("sparse")).unwrap().blocks() < 1000);
+
     for cut in (0..archive.len()).step_by(97) {
         let scratch = tempfile::tempdir().unwrap();
         assert!(archive::unpack(&archive[..cut], scratch.path()).is_err(), "{cut}");
     }
+
     let mut plain = Vec::new();
     flate2::read::GzDecoder::new(&archive[..]).read_to_end(&mut plain).unwrap();
     let end = plain.iter().rposition(|byte| *byte != 0).unwrap();
     let cut = &plain[..end.next_multiple_of(512)];
-    let refused = archive::unpack(cut, tempfile::tempdir().unwrap().path()).unwrap_err();
-    assert!(refused.reason.contains("incomplete"), "{}", refused.reason);
+    let error = archive::unpack(cut, tempfile::tempdir().unwrap().path()).unwrap_err();
+    assert!(error.reason.contains("incomplete"), "{}", error.reason);
 }
 
 #[test]
@@ -220,8 +226,8 @@ fn import_changes_only_what_the_archive_names() {
 
     fs::remove_dir_all(&new).unwrap();
     write(&new, &["another", "both"]);
-    let refused = merge(&new, &live, &aside).unwrap_err();
-    assert!(refused.reason.contains("`both` is a file"), "{}", refused.reason);
+    let error = merge(&new, &live, &aside).unwrap_err();
+    assert!(error.reason.contains("`both` is a file"), "{}", error.reason);
     assert_eq!(names(&live), ["added", "both", "kept", "link", "site.db"]);
 }
 
@@ -254,11 +260,15 @@ fn backup_has_every_transaction_that_an_application_committed_before() {
         let table = format!("PRAGMA journal_mode = {mode}; CREATE TABLE counts (number, text);");
         database.execute_batch(&table).unwrap();
         drop(database);
+
         // Closing a file releases all locks that this process has on it, including those of SQLite.
-        let this = "backup_has_every_transaction_that_an_application_committed_before";
-        let mut counting = Command::new(std::env::current_exe().unwrap());
-        counting.arg(this).env(COUNTING, &live);
-        let mut counting = counting.stdout(Stdio::null()).spawn().unwrap();
+        let test_name = "backup_has_every_transaction_that_an_application_committed_before";
+        let mut counting = Command::new(std::env::current_exe().unwrap())
+            .arg(test_name)
+            .env(COUNTING, &live)
+            .stdout(Stdio::null())
+            .spawn()
+            .unwrap();
 
         for round in 0..10 {
             let committed = || fs::read_to_string(live.join("count")).ok()?.parse::<u32>().ok();
@@ -268,6 +278,7 @@ fn backup_has_every_transaction_that_an_application_committed_before() {
                 }
                 std::thread::yield_now();
             };
+
             let archive = pack(&live);
             let new = temp_dir.path().join(round.to_string());
             fs::create_dir(&new).unwrap();
@@ -275,11 +286,11 @@ fn backup_has_every_transaction_that_an_application_committed_before() {
 
             assert_eq!(names(&new.join("db")), ["counts"]);
             let copy = Connection::open(new.join("db/counts")).unwrap();
-            let question = "SELECT count(*), max(number) FROM counts";
-            let found = copy.query_row(question, [], |row| Ok((row.get(0)?, row.get(1)?)));
-            let (count, last): (u32, u32) = found.unwrap();
+            let query = "SELECT count(*), max(number) FROM counts";
+            let (count, last): (u32, u32) = copy.query_row(query, [], |row| Ok((row.get(0)?, row.get(1)?))).unwrap();
             assert!(count == last && last >= before, "{count} {last} {before}");
         }
+
         counting.kill().unwrap();
         counting.wait().unwrap();
     }
@@ -290,7 +301,8 @@ fn damaged_database_is_reported() {
     let temp_dir = tempfile::tempdir().unwrap();
     let path = temp_dir.path().join("site.db");
     let database = Connection::open(&path).unwrap();
-    let fill = "CREATE TABLE t (a); INSERT INTO t SELECT randomblob(900) FROM (VALUES (1), (2), (3), (4), (5), (6), (7), (8));";
+    let fill = "CREATE TABLE t (a); INSERT INTO t SELECT randomblob(900) FROM (VALUES (1), (2), (3), (4), (5), \
+         (6), (7), (8));";
     database.execute_batch(fill).unwrap();
     drop(database);
     let mut file = File::options().write(true).open(&path).unwrap();
@@ -299,6 +311,6 @@ fn damaged_database_is_reported() {
 
     let failures = Copies::new().unwrap().add_databases_of(&Part::all_of(temp_dir.path()));
 
-    assert_eq!(failures[0].0, Path::new("./site.db"));
-    assert!(failures[0].1.contains("damaged"), "{failures:?}");
+    assert_eq!(failures[0].database, Path::new("./site.db"));
+    assert!(failures[0].reason.contains("damaged"), "{failures:?}");
 }

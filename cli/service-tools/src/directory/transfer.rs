@@ -26,12 +26,13 @@ const ARRIVED: u64 = 1 << 53;
 const OUTDATED: u64 = 1 << 54;
 
 pub(crate) fn run(task: ClientTask, paths: &[PathBuf], selector: &DataSelector) -> Result<(), ToolError> {
-    let first = paths.first();
-    let first = first.ok_or_else(|| failed("the application has no directory service"))?;
+    let first = paths.first().ok_or_else(|| failed("the application has no directory service"))?;
     let replaced = all_replaced(first).map_err(copy_error)?;
     let number = selector.with.unwrap_or(TEMPORARY_COPY);
     let root = replaced.join(copy_directory(number));
-    let (input, output) = (io::stdin().lock(), io::BufWriter::new(io::stdout().lock()));
+
+    let input = io::stdin().lock();
+    let output = io::BufWriter::new(io::stdout().lock());
     let mut parts: Vec<Part> = paths.iter().filter_map(|path| Part::named(path)).collect();
     match task {
         ClientTask::SendRound => {
@@ -43,25 +44,32 @@ pub(crate) fn run(task: ClientTask, paths: &[PathBuf], selector: &DataSelector) 
             if selector.keep.is_none() {
                 parts.extend(replaced_parts(&replaced).map_err(copy_error)?);
             }
-            let earlier = paths.iter().flat_map(|path| selector.also.iter().map(|number| replaced_name(path, *number)));
-            let earlier = earlier.filter_map(|name| Some(Part { directory: replaced.parent()?.to_owned(), name }));
-            parts.extend(earlier.filter(|part| part.path().exists()));
+            let earlier_parts = paths
+                .iter()
+                .flat_map(|path| selector.also.iter().map(|number| replaced_name(path, *number)))
+                .filter_map(|name| Some(Part { directory: replaced.parent()?.to_owned(), name }))
+                .filter(|part| part.path().exists());
+            parts.extend(earlier_parts);
+
             if task == ClientTask::Send {
                 moment::send_move(parts, &root, input, output).map_err(copy_error)?;
             } else {
                 // The application has stopped, so its databases need no copies.
                 archive::pack(&parts, &Copies::new().map_err(copy_error)?, output)?;
             }
+
             // The agent must start nothing here from now on. It must remember that even after a power cut, because
             // another machine will soon have the files.
             return sync(&replaced).map_err(|error| failed(format!("could not write to the disk: {error}")));
         }
         _ => drop((input, output)),
     }
+
     let copy = StoredCopy::open(&root).map_err(copy_error)?;
     if number != TEMPORARY_COPY {
         return receive(task, &copy, paths, selector);
     }
+
     copy.clear().map_err(copy_error)?;
     let received = receive(task, &copy, paths, selector);
     // Runs even after a failure.
@@ -91,6 +99,7 @@ fn receive(task: ClientTask, copy: &StoredCopy, paths: &[PathBuf], selector: &Da
     if copy.has_tree() {
         install(copy, paths).map_err(replace_error)?;
     }
+
     match task {
         ClientTask::TakeOver => {}
         ClientTask::Unpack => {
@@ -100,6 +109,7 @@ fn receive(task: ClientTask, copy: &StoredCopy, paths: &[PathBuf], selector: &Da
         }
         _ => copy.receive(io::stdin().lock(), io::stdout()).map_err(copy_error)?,
     }
+
     match (task, selector.keep) {
         (ClientTask::ReceiveRound, _) => Ok(()),
         (_, Some(number)) => set_aside(copy, paths, number, &selector.also),
@@ -109,9 +119,10 @@ fn receive(task: ClientTask, copy: &StoredCopy, paths: &[PathBuf], selector: &Da
 }
 
 /// Puts a copy in place of any files that are left here from an earlier move. Continues where an earlier process
-/// stopped, and does nothing if that has been done.
+/// stopped, and does nothing if the copy is installed.
 pub(super) fn install(copy: &StoredCopy, paths: &[PathBuf]) -> io::Result<()> {
-    let (tree, id) = (copy.tree()?, copy.tree_id()?);
+    let tree = copy.tree()?;
+    let id = copy.tree_id()?;
     if let Some(tree) = tree {
         for path in paths {
             let files = KeptFiles::open(path)?;
@@ -125,39 +136,47 @@ pub(super) fn install(copy: &StoredCopy, paths: &[PathBuf]) -> io::Result<()> {
             }
         }
     }
+
     let rest = copy.mark_installed()?;
     for path in paths {
         let files = KeptFiles::open(path)?;
         files.discard(id | OUTDATED)?;
+
         let target = files.replaced_directory();
-        let carried = rest.join(REPLACED_FILES).join(target.file_name().unwrap_or_default());
-        if carried.exists() {
+        let received_files = rest.join(REPLACED_FILES).join(target.file_name().unwrap_or_default());
+        if received_files.exists() {
             remove_if_present(target)?;
-            force_rename(&carried, target)?;
+            force_rename(&received_files, target)?;
         }
     }
+
     sync(&rest)
 }
 
 /// Keeps a copy next to the live directories, under a number, and the `earlier` files under theirs. The leader reads
 /// the sizes from the last line.
 fn set_aside(copy: &StoredCopy, paths: &[PathBuf], number: u64, earlier: &[u64]) -> io::Result<()> {
-    let (tree, mut sizes) = (copy.tree()?.ok_or(io::ErrorKind::NotFound)?, BTreeMap::new());
+    let tree = copy.tree()?.ok_or(io::ErrorKind::NotFound)?;
+    let mut sizes = BTreeMap::new();
     for path in paths {
-        let (files, name) = (KeptFiles::open(path)?, path.file_name().unwrap_or_default());
+        let files = KeptFiles::open(path)?;
+        let name = path.file_name().unwrap_or_default();
         let kept = files.replaced_path(number);
         if !kept.exists() {
             force_rename(&tree.join(name), &kept)?;
         }
+
         for number in earlier.iter().filter(|number| !files.has(**number)) {
             let arrived = tree.join(replaced_name(path, *number));
             if arrived.exists() {
                 force_rename(&arrived, &files.replaced_path(*number))?;
             }
         }
+
         let service = service_of_directory(&name.to_string_lossy()).to_owned();
         sizes.insert(service, host::directory_size(&kept));
     }
+
     sync(&tree)?;
     writeln!(io::stderr(), "{}", serde_json::json!(sizes))
 }

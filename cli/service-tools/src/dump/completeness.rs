@@ -7,7 +7,7 @@ const DUMPS: [(&str, &str); 5] = [
     ("-- PostgreSQL database cluster dump", "-- PostgreSQL database cluster dump complete"),
     ("-- MySQL dump ", "-- Dump completed"),
     ("-- MariaDB dump ", "-- Dump completed"),
-    // With `--skip-comments`, and from phpMyAdmin and others, there is only this.
+    // Dumps with `--skip-comments`, and those from phpMyAdmin and others, only have these statements as markers.
     ("SET @ OLD_CHARACTER_SET_CLIENT = ", "SET CHARACTER_SET_CLIENT = @ OLD_CHARACTER_SET_CLIENT "),
 ];
 
@@ -24,12 +24,12 @@ impl Completeness {
             self.missing.remove(last);
             return;
         }
-        let is_header = |header: &str| match header.ends_with(' ') {
-            true => text.starts_with(header),
-            false => text.trim_end() == header,
-        };
-        let matched = DUMPS.iter().find(|(header, _)| is_header(header));
-        self.missing.extend(matched.map(|(_, end)| *end));
+
+        let is_header =
+            |header: &str| if header.ends_with(' ') { text.starts_with(header) } else { text.trim_end() == header };
+        if let Some((_, end)) = DUMPS.iter().find(|(header, _)| is_header(header)) {
+            self.missing.push(*end);
+        }
     }
 
     /// The missing last line, if any.

@@ -1,10 +1,10 @@
-//! The databases that a dump names. The import is into another one, so these names are left out, and only one of the
-//! databases may have content.
+//! The databases that a dump names. The import goes into a different database, so these names are left out, and only
+//! one of the named databases may have content.
 
 #[derive(Default)]
 pub(super) struct Databases {
     current: String,
-    /// The first one with content.
+    /// The first database with content.
     used: Option<String>,
 }
 
@@ -14,15 +14,16 @@ impl Databases {
         self.current = name.trim_matches(['\'', '"', '`']).to_owned();
     }
 
-    /// Records that the current database has content. Fails if it is the second one.
+    /// Records that the current database has content. Fails if another database has content already.
     pub(super) fn use_current(&mut self) -> Result<(), String> {
         let used = self.used.get_or_insert_with(|| self.current.clone());
-        match *used == self.current {
-            true => Ok(()),
-            false => Err(format!(
+        if *used == self.current {
+            Ok(())
+        } else {
+            Err(format!(
                 "the dump has several databases, `{used}` and `{}`: make a dump of a single one, and import that",
                 self.current
-            )),
+            ))
         }
     }
 }

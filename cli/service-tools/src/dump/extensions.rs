@@ -16,11 +16,11 @@ pub(super) struct Extensions {
 impl Extensions {
     /// Reads the lines `extension NAME SCHEMA`.
     pub(super) fn new(facts: &str) -> Self {
-        let facts = facts.lines().filter_map(|fact| {
+        let usable = facts.lines().filter_map(|fact| {
             let (name, schema) = fact.strip_prefix("extension ")?.split_once(' ')?;
             Some((name.to_owned(), schema.to_owned()))
         });
-        Self { usable: facts.collect(), advice: Vec::new() }
+        Self { usable: usable.collect(), advice: Vec::new() }
     }
 
     /// Sees the beginning of a statement.
@@ -28,22 +28,22 @@ impl Extensions {
         let Some(rest) = head.strip_prefix("CREATE EXTENSION ") else {
             return;
         };
-        let rest = rest.trim_start_matches("IF NOT EXISTS ").replace('"', "");
-        let rest = rest.to_ascii_lowercase();
+        let rest = rest.trim_start_matches("IF NOT EXISTS ").replace('"', "").to_ascii_lowercase();
         let mut tokens = rest.split(' ');
         let Some(name) = tokens.next().filter(|name| EXTENSIONS.contains(name)) else {
             return;
         };
-        let wanted = tokens.skip_while(|word| *word != "schema").nth(1);
-        match (self.usable.get(name), wanted) {
+
+        let dump_schema = tokens.skip_while(|word| *word != "schema").nth(1);
+        match (self.usable.get(name), dump_schema) {
             (None, _) => self.advice.push(format!(
                 "the dump has the extension `{name}`, which the database lacks: add `extensions: [{name}]` to the \
                  service in manifest.yml and deploy, or run `pm service create APP SERVICE --extension {name}`"
             )),
-            (Some(schema), Some(wanted)) if !schema.is_empty() && schema != wanted => {
+            (Some(schema), Some(dump_schema)) if !schema.is_empty() && schema != dump_schema => {
                 self.advice.push(format!(
-                    "the dump has the extension `{name}` in the schema `{wanted}`, but the database has it in \
-                     `{schema}`: if the dump uses it, replace `{wanted}.` with `{schema}.` there"
+                    "the dump has the extension `{name}` in the schema `{dump_schema}`, but the database has it in \
+                     `{schema}`: if the dump uses it, replace `{dump_schema}.` with `{schema}.` there"
                 ));
             }
             (Some(_), _) => {}

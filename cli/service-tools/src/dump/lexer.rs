@@ -78,35 +78,40 @@ impl Lexer {
         !matches!(self.open, OpenToken::Nothing | OpenToken::Word | OpenToken::Line)
     }
 
-    /// The token that `text` begins with, or continues, and its length; none if more text is needed. A long token is returned
-    /// in several pieces.
+    /// The token that `text` begins with, or continues, and its length; none if more text is needed. A long token is
+    /// returned in several pieces.
     pub(super) fn next(&mut self, text: &[u8], is_end: bool) -> Option<(TokenKind, usize)> {
         if text.is_empty() {
             return None;
         }
+
         match self.open {
             OpenToken::Word if !self.is_word(text[0]) => self.open = OpenToken::Nothing,
             OpenToken::Line if self.ends_line(text[0]) => self.open = OpenToken::Nothing,
             _ => {}
         }
+
         if self.open == OpenToken::Nothing {
             if text.len() < LOOKAHEAD_BYTES && !is_end {
                 return None;
             }
             let (kind, length) = self.begin(text);
-            let (_, more) = self.resume(&text[length..], is_end);
-            return Some((kind, length + more));
+            let (_, rest_length) = self.resume(&text[length..], is_end);
+            return Some((kind, length + rest_length));
         }
+
         let (kind, length) = self.resume(text, is_end);
         (length > 0).then_some((kind, length))
     }
 
-    /// The token that begins here, and the length of what is known of it: all of a word, but only the first quote of a string.
+    /// The token that begins here, and the length of what is known of it: all of a word, but only the first quote of a
+    /// string.
     fn begin(&mut self, text: &[u8]) -> (TokenKind, usize) {
         let is_mysql = self.dialect == Dialect::Mysql;
         if text.starts_with(&self.delimiter) {
             return (TokenKind::Delimiter, self.delimiter.len());
         }
+
         let next = text.get(1).copied();
         match text[0] {
             // The client sends a statement there too, whatever the delimiter is.
@@ -147,13 +152,12 @@ impl Lexer {
 
     /// MySQL's names may have dollars too, but so may its delimiters, as in `END$$`.
     fn is_word(&self, byte: u8) -> bool {
-        byte.is_ascii_alphanumeric()
-            || matches!(byte, b'_' | 0x80..)
-            || byte == b'$' && self.dialect == Dialect::Postgres
+        let is_postgres_dollar = byte == b'$' && self.dialect == Dialect::Postgres;
+        byte.is_ascii_alphanumeric() || matches!(byte, b'_' | 0x80..) || is_postgres_dollar
     }
 
     fn ends_line(&self, byte: u8) -> bool {
-        byte == b'\n' || byte == b'\r' && self.dialect == Dialect::Postgres
+        byte == b'\n' || (byte == b'\r' && self.dialect == Dialect::Postgres)
     }
 
     fn quotes(&mut self, kind: TokenKind, end: u8, has_escapes: bool) -> (TokenKind, usize) {
@@ -168,7 +172,7 @@ impl Lexer {
 
     fn begin_comment(&mut self, text: &[u8]) -> (TokenKind, usize) {
         let prefix = [&b"/*!"[..], b"/*M!"].into_iter().find(|prefix| text.starts_with(prefix));
-        let is_code = !CLIENT_ONLY_COMMENTS.iter().any(|begin| text.starts_with(begin));
+        let is_code = !CLIENT_ONLY_COMMENTS.iter().any(|start| text.starts_with(start));
         match prefix {
             Some(prefix) if self.dialect == Dialect::Mysql && is_code => {
                 self.is_conditional = true;
@@ -182,61 +186,73 @@ impl Lexer {
     /// The length of the rest of the open token. Zero if the last bytes may be half of its end.
     fn resume(&mut self, text: &[u8], is_end: bool) -> (TokenKind, usize) {
         let is_nested = self.dialect == Dialect::Postgres;
-        let (kind, (length, is_closed)) = match &mut self.open {
-            OpenToken::Nothing => (TokenKind::Space, (0, false)),
-            OpenToken::Word => {
-                let length = count(text, |byte| self.is_word(byte));
-                (TokenKind::Word, (length, false))
-            }
-            OpenToken::Line => {
-                let length = count(text, |byte| !self.ends_line(byte));
-                (TokenKind::Comment, (length, false))
-            }
+        let (kind, rest) = match &mut self.open {
+            OpenToken::Nothing => (TokenKind::Space, TokenRest::open(0)),
+            OpenToken::Word => (TokenKind::Word, TokenRest::open(count(text, |byte| self.is_word(byte)))),
+            OpenToken::Line => (TokenKind::Comment, TokenRest::open(count(text, |byte| !self.ends_line(byte)))),
             OpenToken::Quotes { kind, end, has_escapes } => (*kind, quoted(text, *end, *has_escapes, is_end)),
             OpenToken::Dollars(tag) => (TokenKind::String, dollar_quoted(text, tag, is_end)),
             OpenToken::Comment { depth } => (TokenKind::Comment, comment(text, depth, is_nested, is_end)),
         };
-        if is_closed {
+
+        if rest.is_closed {
             self.open = OpenToken::Nothing;
         }
-        (kind, length)
+        (kind, rest.length)
     }
 }
 
-/// The length of the quoted text, and whether the quotes are closed at its end.
-fn quoted(text: &[u8], end: u8, has_escapes: bool, is_end: bool) -> (usize, bool) {
-    let is_special = |byte| byte == end || has_escapes && byte == b'\\';
+/// The part of an open token that is in the present piece of text.
+struct TokenRest {
+    length: usize,
+    /// True if this part closes the token.
+    is_closed: bool,
+}
+
+impl TokenRest {
+    const fn open(length: usize) -> Self {
+        Self { length, is_closed: false }
+    }
+
+    const fn closed(length: usize) -> Self {
+        Self { length, is_closed: true }
+    }
+}
+
+/// The rest of a quoted text, up to its closing quote.
+fn quoted(text: &[u8], end: u8, has_escapes: bool, is_end: bool) -> TokenRest {
+    let is_special = |byte| byte == end || (has_escapes && byte == b'\\');
     let mut at = 0;
     loop {
         at += count(&text[at..], |byte| !is_special(byte));
         match (text.get(at), text.get(at + 1)) {
-            (None, _) => return (at, false),
-            (Some(_), None) if !is_end => return (at, false),
-            (Some(found), next) if *found == end && next != Some(&end) => return (at + 1, true),
+            (None, _) => return TokenRest::open(at),
+            (Some(_), None) if !is_end => return TokenRest::open(at),
+            (Some(byte), next) if *byte == end && next != Some(&end) => return TokenRest::closed(at + 1),
             // A doubled or escaped quote is part of the string.
             _ => at = text.len().min(at + 2),
         }
     }
 }
 
-/// The same, up to a tag such as `$function$`.
-fn dollar_quoted(text: &[u8], tag: &[u8], is_end: bool) -> (usize, bool) {
+/// The rest of a string, up to a tag such as `$function$`.
+fn dollar_quoted(text: &[u8], tag: &[u8], is_end: bool) -> TokenRest {
     let mut at = 0;
     loop {
         at += count(&text[at..], |byte| byte != b'$');
         let rest = &text[at..];
         if rest.starts_with(tag) {
-            return (at + tag.len(), true);
+            return TokenRest::closed(at + tag.len());
         }
         if rest.len() < tag.len() {
-            return (if is_end { text.len() } else { at }, false);
+            return TokenRest::open(if is_end { text.len() } else { at });
         }
         at += 1;
     }
 }
 
-/// The same, up to the end of a comment, which may contain others.
-fn comment(text: &[u8], depth: &mut u32, is_nested: bool, is_end: bool) -> (usize, bool) {
+/// The rest of a comment, which may contain other comments.
+fn comment(text: &[u8], depth: &mut u32, is_nested: bool, is_end: bool) -> TokenRest {
     let mut at = 0;
     loop {
         at += count(&text[at..], |byte| byte != b'*' && byte != b'/');
@@ -245,7 +261,7 @@ fn comment(text: &[u8], depth: &mut u32, is_nested: bool, is_end: bool) -> (usiz
                 at += 2;
                 *depth -= 1;
                 if *depth == 0 {
-                    return (at, true);
+                    return TokenRest::closed(at);
                 }
             }
             Some(b"/*") if is_nested => {
@@ -253,14 +269,14 @@ fn comment(text: &[u8], depth: &mut u32, is_nested: bool, is_end: bool) -> (usiz
                 *depth += 1;
             }
             Some(_) => at += 1,
-            None => return (if is_end { text.len() } else { at }, false),
+            None => return TokenRest::open(if is_end { text.len() } else { at }),
         }
     }
 }
 
+/// The number of bytes at the start of the text that satisfy the predicate.
 fn count(text: &[u8], predicate: impl Fn(u8) -> bool) -> usize {
-    let other = text.iter().position(|byte| !predicate(*byte));
-    other.unwrap_or(text.len())
+    text.iter().position(|byte| !predicate(*byte)).unwrap_or(text.len())
 }
 
 fn is_space(byte: u8) -> bool {

@@ -63,10 +63,11 @@ pub(crate) struct Mysql {
 impl Mysql {
     /// The rules for a server with this result of [`INFO_QUERY`].
     pub(crate) fn new(info: &str) -> Self {
-        let mut info = info.lines();
-        let version = info.next().unwrap_or_default();
+        let mut lines = info.lines();
+        let version = lines.next().unwrap_or_default();
         let major = version.split('.').next().and_then(|major| major.parse::<u32>().ok());
-        let names = info.filter_map(|fact| fact.split('\t').next());
+        let names = lines.filter_map(|fact| fact.split('\t').next());
+
         Self {
             is_mysql_8: !version.contains("MariaDB") && major >= Some(8),
             collations: names.map(str::to_owned).collect(),
@@ -87,36 +88,40 @@ impl Mysql {
         if self.has_collation(suffix) {
             return None;
         }
-        let (_, similar) = COLLATIONS.iter().find(|(end, _)| suffix.ends_with(end))?;
-        let other = similar.iter().find(|suffix| self.has_collation(suffix))?;
-        let other = format!("{CHARACTER_SET}{other}");
-        let notice = format!("the server has no collation `{name}`: used `{other}` instead");
-        self.notices.insert(notice);
-        Some(other)
+
+        let (_, candidates) = COLLATIONS.iter().find(|(end, _)| suffix.ends_with(end))?;
+        let similar_suffix = candidates.iter().find(|suffix| self.has_collation(suffix))?;
+        let similar = format!("{CHARACTER_SET}{similar_suffix}");
+
+        self.notices.insert(format!("the server has no collation `{name}`: used `{similar}` instead"));
+        Some(similar)
     }
 
     /// The names and modes in a statement that this server does not know, and what to write instead.
     fn replacements(&mut self, statement: &Statement<'_>, head: &str) -> Vec<(Range<usize>, String)> {
         let is_setting = head.starts_with("SET ");
-        let mut found = Vec::new();
+        let mut replacements = Vec::new();
+
         for token in statement.tokens() {
             let word = String::from_utf8_lossy(&statement.text[token.range.clone()]);
-            let other = match token.kind {
+            let replacement = match token.kind {
                 TokenKind::Word => self.similar_collation(&word.to_ascii_lowercase()),
                 TokenKind::String if is_setting && self.is_mysql_8 && word.contains(OLD_MODE) => {
-                    let modes = word.trim_matches('\'').split(',');
-                    let modes: Vec<&str> = modes.filter(|mode| *mode != OLD_MODE).collect();
+                    let modes: Vec<&str> =
+                        word.trim_matches('\'').split(',').filter(|mode| *mode != OLD_MODE).collect();
                     Some(format!("'{}'", modes.join(",")))
                 }
                 TokenKind::String if is_setting => {
-                    let other = self.similar_collation(word.trim_matches('\''));
-                    other.map(|other| format!("'{other}'"))
+                    self.similar_collation(word.trim_matches('\'')).map(|collation| format!("'{collation}'"))
                 }
                 _ => None,
             };
-            found.extend(other.map(|other| (token.range, other)));
+            if let Some(replacement) = replacement {
+                replacements.push((token.range, replacement));
+            }
         }
-        found
+
+        replacements
     }
 }
 
@@ -124,25 +129,30 @@ impl Rules for Mysql {
     const DIALECT: Dialect = Dialect::Mysql;
 
     fn decide(&mut self, statement: &Statement<'_>, head: &str) -> Result<Decision, String> {
-        if SKIPPED.iter().any(|begin| head.starts_with(begin)) {
+        if SKIPPED.iter().any(|prefix| head.starts_with(prefix)) {
             return Ok(Decision::LeaveOut);
         }
         if head.starts_with("USE ") {
             return Ok(Decision::Database(String::from_utf8_lossy(&statement.name(1)).into_owned()));
         }
-        let character_set = ["SET NAMES ", "SET CHARACTER_SET_CLIENT = "];
-        let character_set = character_set.iter().find_map(|set| head.strip_prefix(set));
-        let character_set = character_set.unwrap_or_default().trim();
+
+        let character_set = ["SET NAMES ", "SET CHARACTER_SET_CLIENT = "]
+            .iter()
+            .find_map(|prefix| head.strip_prefix(prefix))
+            .unwrap_or_default()
+            .trim();
         if AMBIGUOUS.contains(&character_set) {
             return Err(format!(
                 "the dump is in {character_set}: make it again with `mysqldump --default-character-set=utf8mb4`"
             ));
         }
+
         let mut changes = self.replacements(statement, head);
         changes.extend(definer_or_database(statement).map(|range| (range, String::new())));
         if changes.is_empty() {
             return Ok(Decision::Keep);
         }
+
         changes.sort_by_key(|(range, _)| range.start);
         Ok(Decision::Replace(statement.replace(&changes)))
     }
@@ -158,7 +168,11 @@ impl Rules for Mysql {
     }
 
     fn explain(&self, reason: &str) -> Option<String> {
-        let line = self.non_utf8_line.filter(|_| reason.contains(BAD_STRING_ERROR))?;
+        if !reason.contains(BAD_STRING_ERROR) {
+            return None;
+        }
+
+        let line = self.non_utf8_line?;
         Some(format!(
             "the dump is not in the character set that it names: line {line} has the first string that is not UTF-8"
         ))
@@ -174,30 +188,33 @@ fn definer_or_database(statement: &Statement<'_>) -> Option<Range<usize>> {
     let tokens: Vec<Token> = statement.tokens().take(HEAD_TOKENS).collect();
     let keywords: Vec<String> = tokens.iter().map(|token| statement.word(token)).collect();
     let keywords: Vec<&str> = keywords.iter().map(String::as_str).collect();
+
     if let ["ALTER", "DATABASE", name, ..] = keywords[..]
         && name.starts_with('`')
     {
         return Some(tokens[2].range.clone());
     }
+
     let is_definition = matches!(keywords.first(), Some(&("ALTER" | "CREATE")));
     let definer = keywords.windows(2).position(|pair| pair == ["DEFINER", "="])?;
-    let is_before = !keywords[..definer].iter().any(|word| OBJECT_KINDS.contains(word));
+    let is_before_object = !keywords[..definer].iter().any(|word| OBJECT_KINDS.contains(word));
     let last = match keywords.get(definer + 3) {
         Some(&"@") => definer + 4,
         _ => definer + 2,
     };
+
     let range = tokens[definer].range.start..tokens.get(last)?.range.end;
-    (is_definition && is_before).then_some(range)
+    (is_definition && is_before_object).then_some(range)
 }
 
-/// The line of the first string that is not UTF-8 and does not have to be.
+/// The line of the first string that is not UTF-8, apart from strings that are marked as `_binary`.
 fn non_utf8_line(statement: &Statement<'_>) -> Option<u64> {
     let mut is_binary = false;
-    let found = statement.tokens().find(|token| {
+    let invalid_string = statement.tokens().find(|token| {
         let text = &statement.text[token.range.clone()];
         let is_invalid = !is_binary && token.kind == TokenKind::String && str::from_utf8(text).is_err();
         is_binary = text.eq_ignore_ascii_case(b"_binary");
         is_invalid
     })?;
-    Some(statement.line + count_lines(&statement.text[..found.range.start]) as u64)
+    Some(statement.line + count_lines(&statement.text[..invalid_string.range.start]) as u64)
 }

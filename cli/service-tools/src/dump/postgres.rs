@@ -112,7 +112,7 @@ pub(crate) struct Postgres {
     settings: HashSet<String>,
     /// Tables of extensions, such as `spatial_ref_sys` of PostGIS.
     read_only: HashSet<String>,
-    /// Statements about accounts that were left out.
+    /// The number of statements about accounts that were left out.
     accounts: usize,
     extensions: Extensions,
     purpose: LoadPurpose,
@@ -125,13 +125,11 @@ pub(crate) struct Postgres {
 impl Postgres {
     /// The rules for a server with this result of [`INFO_QUERY`].
     pub(crate) fn new(info: &str, purpose: LoadPurpose) -> Self {
-        let of = |kind: &str| {
-            let info = info.lines().filter_map(|fact| fact.strip_prefix(kind));
-            info.map(str::to_owned).collect()
-        };
+        let facts_of =
+            |kind: &str| info.lines().filter_map(|fact| fact.strip_prefix(kind)).map(str::to_owned).collect();
         Self {
-            settings: of("setting "),
-            read_only: of("table "),
+            settings: facts_of("setting "),
+            read_only: facts_of("table "),
             accounts: 0,
             extensions: Extensions::new(info),
             purpose,
@@ -151,8 +149,10 @@ impl Postgres {
 
     /// The statement for this application. After these errors, the import continues with a warning.
     fn best_effort(&self, statement: &Statement<'_>, errors: &str) -> Vec<u8> {
-        let owner = self.owner.as_ref();
-        let text = owner.map_or_else(|| statement.text.to_vec(), |owner| owner.replace_in(statement));
+        let text = match &self.owner {
+            Some(owner) => owner.replace_in(statement),
+            None => statement.text.to_vec(),
+        };
         if statement.end == StatementEnd::Later {
             return text;
         }
@@ -161,8 +161,7 @@ impl Postgres {
 
     fn is_read_only(&self, table: &[u8]) -> bool {
         let table = String::from_utf8_lossy(table);
-        let mut tables = self.read_only.iter();
-        tables.any(|known| *known == table || known.rsplit('.').next() == Some(&*table))
+        self.read_only.iter().any(|qualified| *qualified == table || qualified.rsplit('.').next() == Some(&*table))
     }
 }
 
@@ -171,16 +170,20 @@ impl Rules for Postgres {
 
     fn decide(&mut self, statement: &Statement<'_>, head: &str) -> Result<Decision, String> {
         let is_one_of = |list: &[&str]| list.iter().any(|prefix| head.starts_with(prefix));
+
         if is_one_of(OPTIONAL) {
             self.extensions.observe(head);
             return Ok(Decision::Replace(self.best_effort(statement, UNAVAILABLE)));
         }
+
         if let Some(owner) = FormerOwner::read(statement) {
             self.owner = Some(owner);
             return Ok(Decision::LeaveOut);
         }
+
         let is_setting = head.starts_with("DO '") || head.starts_with("DO E");
-        if self.owner.is_some() && (is_setting || is_one_of(PRIVILEGES)) && statement.end != StatementEnd::Later {
+        let is_deferrable = (is_setting || is_one_of(PRIVILEGES)) && statement.end != StatementEnd::Later;
+        if self.owner.is_some() && is_deferrable {
             if self.purpose != LoadPurpose::Import {
                 self.deferred.extend(self.best_effort(statement, NOT_GRANTABLE));
             }
@@ -189,10 +192,13 @@ impl Rules for Postgres {
         if self.owner.is_some() && head.starts_with("REFRESH MATERIALIZED VIEW ") {
             return Ok(Decision::Replace(refresh(statement)));
         }
-        if is_one_of(ACCOUNTS) || head.starts_with("ALTER ") && changes_owner(statement) {
+
+        let is_about_accounts = is_one_of(ACCOUNTS) || (head.starts_with("ALTER ") && changes_owner(statement));
+        if is_about_accounts {
             self.accounts += 1;
             return Ok(Decision::LeaveOut);
         }
+
         if is_one_of(&["ABORT ", "ROLLBACK "]) && !head.starts_with("ROLLBACK TO ") {
             return Err("an import is one transaction, of which no part can be undone".to_owned());
         }
@@ -203,11 +209,12 @@ impl Rules for Postgres {
         if head.starts_with("COPY ") && self.is_read_only(&statement.name(1)) {
             return Ok(Decision::LeaveOut);
         }
+
         if head.starts_with("CREATE SCHEMA ") && !head.contains(" IF NOT EXISTS ") {
             return Ok(Decision::Replace(statement.insert(1, " IF NOT EXISTS")));
         }
-        let mut replacing = REPLACING.iter();
-        let replacing = replacing.find(|(prefix, _)| head.starts_with(prefix));
+
+        let replacing = REPLACING.iter().find(|(prefix, _)| head.starts_with(prefix));
         Ok(match replacing {
             Some((prefix, _)) if head[prefix.len()..].starts_with("IF NOT EXISTS ") => Decision::Keep,
             Some((prefix, function)) => replace(statement, prefix, function),
@@ -219,12 +226,15 @@ impl Rules for Postgres {
         if COMMANDS.iter().any(|command| line.starts_with(command)) {
             return Ok(Decision::LeaveOut);
         }
+
         let (command, argument) = line.split_once(' ').unwrap_or((line, ""));
         match command {
             "\\c" | "\\connect" => {
-                let name = argument.trim_start_matches("-reuse-previous=on ");
-                let name = name.trim_matches(['"', '\'']);
-                Ok(Decision::Database(name.trim_start_matches("dbname='").to_owned()))
+                let name = argument
+                    .trim_start_matches("-reuse-previous=on ")
+                    .trim_matches(['"', '\''])
+                    .trim_start_matches("dbname='");
+                Ok(Decision::Database(name.to_owned()))
             }
             "\\encoding" => {
                 let encoding = argument.replace('\'', "");
@@ -242,6 +252,7 @@ impl Rules for Postgres {
         if !advice.is_empty() && reason.contains("does not exist") {
             return Some(advice.join("\n"));
         }
+
         let is_taken = reason.contains("pg_largeobject_metadata_oid_index");
         is_taken.then(|| {
             "the database already has a large object with the same number. To replace it, make the dump again with \
@@ -278,8 +289,9 @@ fn changes_owner(statement: &Statement<'_>) -> bool {
 
 /// Refreshes a materialized view. If its tables force policies, it gets what the application's own refresh would.
 fn refresh(statement: &Statement<'_>) -> Vec<u8> {
-    let handler = b" EXCEPTION WHEN insufficient_privilege THEN \
-        RAISE WARNING 'refresh your materialized views, because one may lack rows: %', SQLERRM; SET LOCAL row_security = on; ";
+    let handler =
+        b" EXCEPTION WHEN insufficient_privilege THEN RAISE WARNING 'refresh your materialized views, because one may \
+          lack rows: %', SQLERRM; SET LOCAL row_security = on; ";
     let attempts = [b"BEGIN SET LOCAL row_security = off; ", statement.text, handler, statement.text, b" END"];
     // A policy may need a setting of the application's sessions.
     catching(attempts.concat(), "data_exception OR raise_exception OR object_not_in_prerequisite_state")
@@ -290,9 +302,11 @@ fn catching(statements: Vec<u8>, errors: &str) -> Vec<u8> {
     if statements.windows(TAG.len()).any(|text| text == TAG) {
         return statements;
     }
+
     let text = statements.strip_suffix(b";").unwrap_or(&statements);
     let handler = format!(
-        "; EXCEPTION WHEN insufficient_privilege OR undefined_object OR {errors} THEN RAISE WARNING 'left out: %', SQLERRM; END "
+        "; EXCEPTION WHEN insufficient_privilege OR undefined_object OR {errors} THEN RAISE WARNING 'left out: \
+         %', SQLERRM; END "
     );
     [b"DO ", TAG, b" BEGIN ", text, handler.as_bytes(), TAG, b";"].concat()
 }
@@ -300,8 +314,10 @@ fn catching(statements: Vec<u8>, errors: &str) -> Vec<u8> {
 /// Makes room for the object that the statement creates.
 fn replace(statement: &Statement<'_>, prefix: &str, function: &str) -> Decision {
     let name = statement.name(prefix.split_whitespace().count());
-    let name = name.split(|byte| *byte == b'\'').collect::<Vec<_>>();
-    let call = [b"SELECT pg_temp.", function.as_bytes(), b"('", &name.join(&b"''"[..]), b"'); "];
+    let name_parts = name.split(|byte| *byte == b'\'').collect::<Vec<_>>();
+    let escaped_name = name_parts.join(&b"''"[..]);
+    let call = [b"SELECT pg_temp.", function.as_bytes(), b"('", &escaped_name, b"'); "];
+
     let text = match function {
         "pm_replace_function" => statement.insert(0, " OR REPLACE"),
         _ => statement.text.to_vec(),

@@ -9,8 +9,8 @@ use super::statement::Statement;
 
 /// The most that is read at once.
 const CHUNK_BYTES: usize = 256 * 1024;
-/// The part of a statement that rules see. The rest of a longer one is passed on as it is read, because only data is
-/// longer.
+/// The most bytes of a statement that rules see. The rest of a longer statement is passed on as it is read, because
+/// only data is that long.
 pub(super) const STATEMENT_MAX_BYTES: usize = 1024 * 1024;
 /// The line after the rows of a `COPY`.
 const LAST_ROW: [&[u8]; 2] = [b"\\.\n", b"\\.\r\n"];
@@ -43,7 +43,7 @@ impl<'a> Fragment<'a> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum StatementEnd {
     AtDelimiter,
-    /// More of it follows.
+    /// More of the statement follows.
     Later,
     /// The script ends without a delimiter.
     AtEndOfScript,
@@ -53,7 +53,7 @@ pub(crate) enum StatementEnd {
 #[derive(Debug)]
 pub(super) enum ScriptError {
     Input(io::Error),
-    /// The script ends within this, which begins in this line.
+    /// The script ends too early: what it ends within, and the line in which that begins.
     Unfinished(&'static str, u64),
 }
 
@@ -85,11 +85,13 @@ pub(super) struct Script<R> {
     buffer: Vec<u8>,
     /// The next piece, as far as it was read.
     fragment: Range<usize>,
+    /// True once the input has been read to its end.
     is_read: bool,
     state: ScriptState,
     shape: StatementShape,
-    /// The line in which the piece begins, and its number of lines.
+    /// The line in which the piece begins.
     line: u64,
+    /// The number of line breaks in the piece.
     lines: usize,
     /// The line in which the last statement begins.
     statement_line: u64,
@@ -115,14 +117,16 @@ impl<R: Read> Script<R> {
     pub(super) fn next(&mut self) -> Result<Option<Fragment<'_>>, ScriptError> {
         self.line += self.lines as u64;
         self.fragment.start = self.fragment.end;
-        let found = loop {
-            if let Some(found) = self.step()? {
-                break found;
+
+        let kind = loop {
+            if let Some(kind) = self.step()? {
+                break kind;
             }
         };
+
         let text = &self.buffer[self.fragment.clone()];
         self.lines = count_lines(text);
-        Ok(Some(match found {
+        Ok(Some(match kind {
             FragmentKind::Nothing => return Ok(None),
             FragmentKind::Space => Fragment::Space(text),
             FragmentKind::Comment => Fragment::Comment(text),
@@ -139,18 +143,17 @@ impl<R: Read> Script<R> {
         if let ScriptState::Rows { is_line_start } = self.state {
             return self.add_row(is_line_start);
         }
+
         let rest = &self.buffer[self.fragment.end..];
         let Some((kind, length)) = self.lexer.next(rest, self.is_read) else {
-            return match self.is_read {
-                true => self.finish().map(Some),
-                false => self.read(),
-            };
+            return if self.is_read { self.finish().map(Some) } else { self.read() };
         };
         if self.is_command(kind, &rest[..length]) {
             return self.add_command();
         }
-        let text = self.fragment.end..self.fragment.end + length;
-        self.fragment.end = text.end;
+
+        let token = self.fragment.end..self.fragment.end + length;
+        self.fragment.end = token.end;
         match (self.state, kind) {
             (ScriptState::Between, TokenKind::Space | TokenKind::Delimiter) => {
                 return Ok(Some(FragmentKind::Space));
@@ -162,8 +165,9 @@ impl<R: Read> Script<R> {
             }
             _ => {}
         }
+
         if self.lexer.dialect == Dialect::Postgres {
-            self.shape.observe(kind, &self.buffer[text]);
+            self.shape.observe(kind, &self.buffer[token]);
         }
         Ok(match kind {
             TokenKind::Delimiter if self.shape.is_closed() => Some(self.end_statement(StatementEnd::AtDelimiter)),
@@ -178,29 +182,31 @@ impl<R: Read> Script<R> {
         if is_long && !self.fragment.is_empty() {
             return Ok(Some(FragmentKind::More));
         }
+
         self.buffer.drain(..self.fragment.start);
         self.fragment = 0..self.fragment.len();
-        let mut chunk = self.input.by_ref().take(CHUNK_BYTES as u64);
-        let count = chunk.read_to_end(&mut self.buffer);
-        self.is_read = count.map_err(ScriptError::Input)? < CHUNK_BYTES;
+
+        let count =
+            self.input.by_ref().take(CHUNK_BYTES as u64).read_to_end(&mut self.buffer).map_err(ScriptError::Input)?;
+        self.is_read = count < CHUNK_BYTES;
         Ok(None)
     }
 
-    /// The piece is a statement, or the last of several pieces of one.
+    /// Ends the piece, which is a statement or a part of a long statement.
     fn end_statement(&mut self, end: StatementEnd) -> FragmentKind {
         let is_continued = self.state == ScriptState::LongStatement;
         if self.buffer[self.fragment.clone()].eq_ignore_ascii_case(OLD_STRINGS) {
             self.lexer.has_escapes = true;
         }
-        self.state = match end {
-            StatementEnd::Later => ScriptState::LongStatement,
-            _ if std::mem::take(&mut self.shape).has_rows => ScriptState::Rows { is_line_start: false },
-            _ => ScriptState::Between,
+
+        self.state = if end == StatementEnd::Later {
+            ScriptState::LongStatement
+        } else {
+            let shape = std::mem::take(&mut self.shape);
+            if shape.has_rows { ScriptState::Rows { is_line_start: false } } else { ScriptState::Between }
         };
-        match is_continued {
-            true => FragmentKind::More,
-            false => FragmentKind::Statement(end),
-        }
+
+        if is_continued { FragmentKind::More } else { FragmentKind::Statement(end) }
     }
 
     /// True for the first token of a line that is not for the server.
@@ -211,19 +217,23 @@ impl<R: Read> Script<R> {
         }
     }
 
-    /// Adds the rest of the line, which ends what precedes it.
+    /// Adds the rest of a command's line. A command also ends any statement that precedes it.
     fn add_command(&mut self) -> Result<Option<FragmentKind>, ScriptError> {
         let rest = &self.buffer[self.fragment.end..];
         let end = rest.iter().position(|byte| *byte == b'\n');
         if end.is_none() && !self.is_read && rest.len() < CHUNK_BYTES {
             return self.read();
         }
+
         let line = &rest[..end.map_or(rest.len(), |end| end + 1)];
         self.fragment.end += line.len();
         let mut words = line.split(u8::is_ascii_whitespace).filter(|word| !word.is_empty());
-        if let (Dialect::Mysql, Some(delimiter)) = (self.lexer.dialect, words.nth(1)) {
+        if self.lexer.dialect == Dialect::Mysql
+            && let Some(delimiter) = words.nth(1)
+        {
             self.lexer.delimiter = delimiter.to_vec();
         }
+
         self.state = ScriptState::Between;
         self.shape = StatementShape::default();
         Ok(Some(FragmentKind::Command))
@@ -238,14 +248,13 @@ impl<R: Read> Script<R> {
         if rest.is_empty() {
             return Err(ScriptError::Unfinished("the rows of COPY", self.statement_line));
         }
-        let last = LAST_ROW.iter().find(|row| rest.starts_with(row));
-        let last = last.map(|row| row.len());
-        let last = last.or_else(|| (rest == b"\\.").then_some(rest.len()));
-        if let Some(length) = last.filter(|_| is_line_start) {
+
+        if is_line_start && let Some(length) = last_row_length(rest) {
             self.fragment.end += length;
             self.state = ScriptState::Between;
             return Ok(Some(FragmentKind::More));
         }
+
         let end = rest.iter().position(|byte| *byte == b'\n');
         self.fragment.end += end.map_or(rest.len(), |end| end + 1);
         self.state = ScriptState::Rows { is_line_start: end.is_some() };
@@ -262,6 +271,15 @@ impl<R: Read> Script<R> {
         };
         Err(ScriptError::Unfinished(what, self.statement_line))
     }
+}
+
+/// The length of the line that ends the rows of a `COPY`, if the text begins with that line.
+fn last_row_length(text: &[u8]) -> Option<usize> {
+    // At the end of the script, the line break may be missing.
+    if text == b"\\." {
+        return Some(text.len());
+    }
+    LAST_ROW.iter().find(|row| text.starts_with(row)).map(|row| row.len())
 }
 
 pub(super) fn count_lines(text: &[u8]) -> usize {
@@ -305,7 +323,7 @@ impl StatementShape {
     }
 
     fn observe_word(&mut self, word: &[u8]) {
-        let is = |other: &str| word.eq_ignore_ascii_case(other.as_bytes());
+        let is = |keyword: &str| word.eq_ignore_ascii_case(keyword.as_bytes());
         match self.verb {
             Verb::Unknown if is("CREATE") => self.verb = Verb::Create,
             Verb::Unknown if is("COPY") => self.verb = Verb::Copy,
@@ -317,7 +335,7 @@ impl StatementShape {
                 self.is_after_from = is("FROM");
             }
             // A `CASE` has an `END` too.
-            Verb::CreateFunction if is("BEGIN") || self.blocks > 0 && is("CASE") => {
+            Verb::CreateFunction if is("BEGIN") || (self.blocks > 0 && is("CASE")) => {
                 self.blocks += 1;
             }
             Verb::CreateFunction if is("END") => self.blocks = self.blocks.saturating_sub(1),
@@ -331,20 +349,24 @@ mod tests {
     use super::*;
 
     /// A reader that returns only a few bytes at once.
-    struct SlowReader<'a>(&'a [u8], usize);
+    struct SlowReader<'a> {
+        text: &'a [u8],
+        bytes_per_read: usize,
+    }
 
     impl Read for SlowReader<'_> {
         fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-            let length = self.1.min(buffer.len());
-            self.0.read(&mut buffer[..length])
+            let length = self.bytes_per_read.min(buffer.len());
+            self.text.read(&mut buffer[..length])
         }
     }
 
     /// Statements, rows and commands, each as text.
     fn fragments(dialect: Dialect, text: &str) -> Vec<String> {
-        let mut script = Script::new(dialect, SlowReader(text.as_bytes(), 7));
+        let mut script = Script::new(dialect, SlowReader { text: text.as_bytes(), bytes_per_read: 7 });
         let mut fragments = Vec::new();
         let mut joined = String::new();
+
         while let Some(fragment) = script.next().unwrap() {
             let text = String::from_utf8(fragment.text().to_vec()).unwrap();
             joined.push_str(&text);
@@ -352,6 +374,7 @@ mod tests {
                 fragments.push(text);
             }
         }
+
         assert_eq!(joined, text, "nothing is lost");
         fragments
     }
@@ -380,10 +403,10 @@ mod tests {
         ];
         let script = statements.join("\n");
 
-        let found = fragments(Dialect::Postgres, &script);
+        let pieces = fragments(Dialect::Postgres, &script);
 
         let expected = statements.map(|statement| statement.trim().replace("/* a /* b; */ c; */ ", ""));
-        assert_eq!(found, expected);
+        assert_eq!(pieces, expected);
     }
 
     #[test]
@@ -418,6 +441,7 @@ mod tests {
             "SELECT 'a\nDELIMITER $$\n';",
         ];
         let script = format!("/*M!999999\\- enable the sandbox mode */\n-- it's\n{}", expected.join(" "));
+
         assert_eq!(fragments(Dialect::Mysql, &script), expected);
     }
 
@@ -428,12 +452,12 @@ mod tests {
         let rows = format!("COPY t FROM stdin;\n{long}{}\n\\.\n", long.replace('\n', ""));
         let script = format!("{insert}{rows}SELECT 1;");
 
-        let found = fragments(Dialect::Postgres, &script);
+        let pieces = fragments(Dialect::Postgres, &script);
 
-        let longest = found.iter().map(String::len).max().unwrap();
+        let longest = pieces.iter().map(String::len).max().unwrap();
         assert!(longest < 2 * STATEMENT_MAX_BYTES, "{longest}");
-        assert_eq!(found.last().unwrap(), "SELECT 1;");
-        assert!(found.contains(&"COPY t FROM stdin;".to_owned()));
+        assert_eq!(pieces.last().unwrap(), "SELECT 1;");
+        assert!(pieces.contains(&"COPY t FROM stdin;".to_owned()));
     }
 
     #[test]

@@ -38,8 +38,7 @@ impl<'a> Statement<'a> {
                 let (kind, length) = lexer.next(&text[at..], true)?;
                 at += length;
                 if let TokenKind::Word | TokenKind::Name | TokenKind::String | TokenKind::Symbol = kind {
-                    let range = start..at;
-                    return Some(Token { kind, range });
+                    return Some(Token { kind, range: start..at });
                 }
             }
         })
@@ -47,8 +46,7 @@ impl<'a> Statement<'a> {
 
     /// The beginning, with words in capitals and a space after each token: `CREATE TABLE PUBLIC . "Order" ( `.
     pub(super) fn head(&self) -> String {
-        let tokens = self.tokens().take(HEAD_TOKENS);
-        tokens.fold(String::new(), |head, token| head + &self.word(&token) + " ")
+        self.tokens().take(HEAD_TOKENS).fold(String::new(), |head, token| head + &self.word(&token) + " ")
     }
 
     /// A token as text, with a word in capitals.
@@ -60,10 +58,9 @@ impl<'a> Statement<'a> {
         }
     }
 
-    /// True if the text begins with this, which is a quick check.
-    pub(super) fn is(&self, verb: &str) -> bool {
-        let start = self.text.get(..verb.len());
-        start.is_some_and(|start| start.eq_ignore_ascii_case(verb.as_bytes()))
+    /// True if the text begins with this verb. The check is quick, because it needs no tokens.
+    pub(super) fn starts_with_verb(&self, verb: &str) -> bool {
+        self.text.get(..verb.len()).is_some_and(|start| start.eq_ignore_ascii_case(verb.as_bytes()))
     }
 
     /// The name that begins with this token, with its schema: `public.orders`.
@@ -81,8 +78,7 @@ impl<'a> Statement<'a> {
 
     /// The text with more words after this token.
     pub(super) fn insert(&self, index: usize, addition: &str) -> Vec<u8> {
-        let token = self.tokens().nth(index);
-        let offset = token.map_or(0, |token| token.range.end);
+        let offset = self.tokens().nth(index).map_or(0, |token| token.range.end);
         self.replace(&[(offset..offset, addition.to_owned())])
     }
 

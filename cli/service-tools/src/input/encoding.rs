@@ -21,12 +21,14 @@ pub(super) fn decode(head: &[u8], mut file: Box<dyn Read + Send>) -> io::Result<
     if let Some(is_big_endian) = is_big_endian {
         return Ok(Box::new(Utf16 { file, is_big_endian, surrogate: None, text: Cursor::default() }));
     }
+
     let mut text = head;
     if let Some(rest) = text.strip_prefix(UTF_8_BOM) {
         file.read_exact(&mut [0; UTF_8_BOM.len()])?;
         text = rest;
     }
-    let begins_with_comment = COMMENTS.iter().any(|begin| text.starts_with(begin));
+
+    let begins_with_comment = COMMENTS.iter().any(|marker| text.starts_with(marker));
     if begins_with_comment && text.contains(&b'\r') && !text.contains(&b'\n') {
         return Ok(Box::new(CarriageReturns(file)));
     }
@@ -39,8 +41,11 @@ struct CarriageReturns<R>(R);
 impl<R: Read> Read for CarriageReturns<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let count = self.0.read(buffer)?;
-        let ends = buffer[..count].iter_mut().filter(|byte| **byte == b'\r');
-        ends.for_each(|byte| *byte = b'\n');
+        for byte in &mut buffer[..count] {
+            if *byte == b'\r' {
+                *byte = b'\n';
+            }
+        }
         Ok(count)
     }
 }
@@ -55,10 +60,11 @@ struct Utf16<R> {
 }
 
 impl<R: Read> Utf16<R> {
-    /// Decodes the next chunk; an empty one means the end.
+    /// Decodes the next chunk; an empty result means the end.
     fn decode(&mut self) -> io::Result<String> {
         let mut bytes = Vec::new();
         self.file.by_ref().take(CHUNK_BYTES).read_to_end(&mut bytes)?;
+
         let units = bytes.chunks(2).map(|unit| match *unit {
             [first, second] if self.is_big_endian => u16::from_be_bytes([first, second]),
             [first, second] => u16::from_le_bytes([first, second]),
@@ -66,28 +72,31 @@ impl<R: Read> Utf16<R> {
             _ => 0xdc00,
         });
         let mut units: Vec<u16> = self.surrogate.take().into_iter().chain(units).collect();
+
         let is_high_surrogate = |unit: &u16| (0xd800..0xdc00).contains(unit);
         if !bytes.is_empty() && units.last().is_some_and(is_high_surrogate) {
             self.surrogate = units.pop();
         }
-        let text = String::from_utf16(&units);
-        let text = text.map_err(|_| io::Error::other("it begins like UTF-16, but is not"))?;
-        match is_misread(&text) {
-            false => Ok(text),
-            true => Err(io::Error::other(
-                "PowerShell has changed letters such as `ü` when it wrote this file. Make the dump again, not with `>`, but with \
-                 `pg_dump --file=FILE` or `mysqldump --result-file=FILE`",
-            )),
+
+        let text = String::from_utf16(&units).map_err(|_| io::Error::other("it begins like UTF-16, but is not"))?;
+        if is_misread(&text) {
+            return Err(io::Error::other(
+                "PowerShell has changed letters such as `ü` when it wrote this file. \
+                 Make the dump again, not with `>`, but with `pg_dump --file=FILE` or `mysqldump --result-file=FILE`",
+            ));
         }
+
+        Ok(text)
     }
 }
 
-/// True if a program's UTF-8 was taken for the character set of the Windows console, where `ü` becomes `├╝`. The same sign also
-/// stands in drawings, before a line or a space.
+/// True if a program's UTF-8 was taken for the character set of the Windows console, where `ü` becomes `├╝`. The sign
+/// `├` also appears in drawings, but there a line or a space follows it.
 fn is_misread(text: &str) -> bool {
     text.match_indices('├').any(|(at, sign)| {
-        let next = text[at + sign.len()..].chars().next();
-        next.is_some_and(|next| next.is_alphanumeric() && !next.is_ascii() || ('╔'..='╬').contains(&next))
+        let Some(next) = text[at + sign.len()..].chars().next() else { return false };
+        let is_non_ascii_letter = next.is_alphanumeric() && !next.is_ascii();
+        is_non_ascii_letter || ('╔'..='╬').contains(&next)
     })
 }
 
@@ -97,6 +106,7 @@ impl<R: Read> Read for Utf16<R> {
         if count > 0 || buffer.is_empty() {
             return Ok(count);
         }
+
         let text = self.decode()?;
         // The byte order mark is not part of the text.
         let text = text.trim_start_matches('\u{feff}');

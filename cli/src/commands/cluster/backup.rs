@@ -13,8 +13,7 @@ use pacemaker::ClusterBackup;
 /// Reads and checks a backup. Returns the number of its missing packages.
 pub(crate) fn verify(path: &Path, action: &str) -> CommandResult<usize> {
     let file = File::open(path).map_err(|error| CommandError::file(action, &error))?;
-    let backup = ClusterBackup::read(BufReader::new(file), None);
-    backup
-        .map(|backup| backup.missing_packages())
-        .map_err(|error| CommandError::new(code::FILE, action, host::error_chain(&error)))
+    let backup = ClusterBackup::read(BufReader::new(file), None)
+        .map_err(|error| CommandError::new(code::FILE, action, host::error_chain(&error)))?;
+    Ok(backup.missing_packages())
 }

@@ -4,8 +4,8 @@
 //! authority ─► certificate of node 1 ─► what the cluster begins with (founding.json) ─► login
 //! ```
 //! The cluster itself begins when the node's pacemaker first runs: what is decided here becomes its first command. The
-//! node's identity is written last. If this is interrupted, an agent finds nothing to start with, and the same command
-//! can be run again.
+//! node's identity is written last. If the command is interrupted, an agent finds nothing to start with, and the
+//! command can be run again.
 
 use std::collections::BTreeSet;
 
@@ -45,7 +45,13 @@ pub(crate) struct InitArguments {
     #[arg(long, value_name = "HOSTNAME", default_value = "localhost")]
     hostname: String,
     /// The roles that the printed join token grants.
-    #[arg(long, value_name = "ROLES", value_delimiter = ',', value_parser = value::role, default_value = "pacemaker,heart,router")]
+    #[arg(
+        long,
+        value_name = "ROLES",
+        value_delimiter = ',',
+        value_parser = value::role,
+        default_value = "pacemaker,heart,router"
+    )]
     token_roles: Vec<Role>,
     /// How long that token is valid.
     #[arg(long, value_name = "TIME", default_value = "1h")]
@@ -92,7 +98,7 @@ struct InitOutput {
 
 pub(crate) fn run(arguments: &InitArguments, output: Output) -> CommandResult {
     let (created, directory) = create(arguments, NodeSettings::from(arguments.settings.clone()))?;
-    output.result(&created, |created| human(created, &directory, arguments.no_login))
+    output.result(&created, |created| describe(created, &directory, arguments.no_login))
 }
 
 /// Creates a cluster with the default flags, and neither logs in nor prints anything.
@@ -108,9 +114,11 @@ fn create(arguments: &InitArguments, overrides: NodeSettings) -> CommandResult<(
     let hostname = checked_hostname(&arguments.hostname)?;
     check_ttl(arguments.node_ttl.0)?;
     let settings = configuration::settings(&arguments.configuration, overrides.clone())?;
+
     let directory = NodeDirectory::lock(&configuration::data_directory(&settings)).map_err(explain)?;
     check_not_a_node(&directory)?;
     let plan = first_plan(settings)?;
+
     let cluster: String = random_text().map_err(explain)?.chars().take(CLUSTER_ID_CHARACTERS).collect();
     let authority = Authority::create(&cluster, now()).map_err(failed)?;
     let token = JoinToken {
@@ -119,6 +127,7 @@ fn create(arguments: &InitArguments, overrides: NodeSettings) -> CommandResult<(
         secret: random_text().map_err(explain)?,
     };
     let initial = initial_settings(arguments, hostname, &token)?;
+
     // The certificate grants every role; the machine's settings choose among them.
     let subject = Subject {
         cluster: cluster.clone(),
@@ -126,17 +135,20 @@ fn create(arguments: &InitArguments, overrides: NodeSettings) -> CommandResult<(
         roles: BTreeSet::from([Role::Pacemaker, Role::Heart, Role::Router]),
     };
     let identity = authority.issue(&subject, now(), arguments.certificate_ttl.0).map_err(failed)?;
+
     let mut record = directory.record().map_err(explain)?;
     record.node = Some(FIRST_NODE);
     record.remember(overrides, &plan);
     directory.save_record(&record).map_err(explain)?;
     directory.save_pacemakers(&[plan.api()]).map_err(explain)?;
     directory.save_initial_settings(&initial).map_err(explain)?;
+
     let administrator_token = initial.administrator_token;
     if !arguments.no_login {
         log_in(&plan.api(), &administrator_token, Some(&identity.authority))?;
     }
     directory.save_identity(&identity, Some(&authority.key_pem())).map_err(explain)?;
+
     let expires = now().after(arguments.token_ttl.0);
     let created = InitOutput {
         cluster,
@@ -182,15 +194,19 @@ fn initial_settings(arguments: &InitArguments, hostname: String, token: &JoinTok
     })
 }
 
-fn human(created: &InitOutput, directory: &NodeDirectory, no_login: bool) -> String {
+fn describe(created: &InitOutput, directory: &NodeDirectory, no_login: bool) -> String {
     let mut text = format!(
-        "Created cluster {}, with this machine as node 1 ({}).\n\nStart it, as a service or like this:\n\n    pm agent --data-dir {}\n\nThen run this on the next machine. The token works once, and {}:\n\n    {}\n\n`pm cluster token` creates more tokens. ",
+        "Created cluster {}, with this machine as node 1 ({}).\n\n\
+         Start it, as a service or like this:\n\n    pm agent --data-dir {}\n\n\
+         Then run this on the next machine. The token works once, and {}:\n\n    {}\n\n\
+         `pm cluster token` creates more tokens. ",
         created.cluster,
         created.api,
         directory.path().display(),
         in_future(created.join.expires),
         created.join.join_command,
     );
+
     if no_login {
         text.push_str(
             "You are not logged in, and the administrator's token was not shown: only `--format json` prints it.\n",
@@ -218,8 +234,8 @@ fn check_not_a_node(directory: &NodeDirectory) -> CommandResult {
     .next("start that node with `pm agent`, or choose another --data-dir"))
 }
 
-/// Hearts stop exclusive instances after a limit of their own. It must have passed before the cluster starts them
-/// elsewhere.
+/// Hearts stop exclusive instances after a limit of their own. That limit must have passed before the cluster starts
+/// the instances elsewhere.
 fn check_ttl(ttl: Span) -> CommandResult {
     let shortest = heart::config::DEFAULT_NODE_TTL;
     if ttl >= shortest {
@@ -229,7 +245,8 @@ fn check_ttl(ttl: Span) -> CommandResult {
         code::CONFIGURATION_INVALID,
         ACTION,
         format!(
-            "--node-ttl must be at least {shortest}, not {ttl}: that is when a silent node stops its exclusive instances"
+            "--node-ttl must be at least {shortest}, not {ttl}: that is when a silent node stops its \
+             exclusive instances"
         ),
     ))
 }

@@ -70,26 +70,28 @@ impl From<LostMember> for LostPacemaker {
     }
 }
 
-/// Checks that the others are lost, asks for confirmation, and recovers.
+/// Checks that the other pacemakers are lost, asks for confirmation, and recovers.
 pub(crate) async fn run(arguments: &RecoverArguments, output: Output) -> CommandResult {
     let overrides = NodeSettings { data_dir: arguments.data_dir.clone(), ..NodeSettings::default() };
     let settings = configuration::settings(&arguments.configuration, overrides)?;
-    // Stays locked to the end. Fails if an agent is running, because that holds the lock.
+    // Stays locked to the end. Fails if an agent is running, because the agent holds the lock.
     let directory = NodeDirectory::lock_existing(&configuration::data_directory(&settings)).map_err(explain)?;
     let node = directory
         .record()
         .map_err(explain)?
         .node
         .ok_or_else(|| CommandError::new(code::NOT_JOINED, ACTION, "this machine has not joined a cluster"))?;
+
     let survivor = Survivor::open(&directory.role("pacemaker"), node.0).await.map_err(|error| failed(&error))?;
-    let (term, entry) = survivor.last_entry();
+    let last_entry = survivor.last_entry();
     let recovered = RecoverOutput {
         node: node.0,
         as_of: survivor.as_of(),
-        term,
-        entry,
+        term: last_entry.term,
+        entry: last_entry.index,
         lost: survivor.others().into_iter().map(LostPacemaker::from).collect(),
     };
+
     check_others_down(&recovered.lost).await?;
     if !arguments.yes {
         let warning = summary(&recovered, "would be removed from the group");
@@ -98,23 +100,27 @@ pub(crate) async fn run(arguments: &RecoverArguments, output: Output) -> Command
         let yes_command = format!("pm cluster recover --yes --data-dir {path}");
         confirm::ask(&warning, "alone", ACTION, &yes_command)?;
     }
+
     survivor.continue_alone(now()).await.map_err(|error| failed(&error))?;
     output.result(&recovered, |recovered| {
         format!(
-            "{}\nStart the agent: `systemctl start paasmaker`. Then remove the lost machines with `pm node remove`, and add new ones with `pm cluster token --roles pacemaker,heart,router`. `pm cluster bucket` lists backups in a bucket that were made later.",
+            "{}\nStart the agent: `systemctl start paasmaker`. Then remove the lost machines with `pm node remove`, \
+             and add new ones with `pm cluster token --roles pacemaker,heart,router`. \
+             `pm cluster bucket` lists backups in a bucket that were made later.",
             summary(recovered, "are removed from the group")
         )
     })
 }
 
-/// Two groups at once would be worse than none.
+/// Fails if another pacemaker answers, because two groups at once would be worse than none.
 async fn check_others_down(lost: &[LostPacemaker]) -> CommandResult {
     for LostPacemaker { node, address } in lost {
         let connecting = TcpStream::connect(address);
         if let Ok(Ok(_)) = tokio::time::timeout(ANSWER_TIMEOUT, connecting).await {
             let reason = format!("the machine of pacemaker {node} answers at {address}");
             return Err(CommandError::new(code::IN_USE, ACTION, reason).next(
-                "start this agent again, and run `pm cluster status`. If the majority does not come back, stop the agents of all pacemakers, and run this command on the one with the newest entry",
+                "start this agent again, and run `pm cluster status`. If the majority does not come back, stop the \
+                 agents of all pacemakers, and run this command on the one with the newest entry",
             ));
         }
     }
@@ -123,16 +129,21 @@ async fn check_others_down(lost: &[LostPacemaker]) -> CommandResult {
 
 fn summary(recovered: &RecoverOutput, removal_text: &str) -> String {
     let RecoverOutput { node, as_of, term, entry, lost } = recovered;
-    let has = format!(
+    let state_summary = format!(
         "Node {node} has the state of the cluster from {} (entry {entry} of term {term}); later changes are lost.",
         ago(*as_of)
     );
+
     if lost.is_empty() {
-        return format!("{has} It is the only pacemaker.");
+        return format!("{state_summary} It is the only pacemaker.");
     }
-    let lost: Vec<String> = lost.iter().map(|lost| format!("node {} ({})", lost.node, lost.address)).collect();
-    let lost = lost.join(", ");
-    format!("{has} These pacemakers {removal_text}: {lost}.")
+
+    let lost = lost
+        .iter()
+        .map(|pacemaker| format!("node {} ({})", pacemaker.node, pacemaker.address))
+        .collect::<Vec<_>>()
+        .join(", ");
+    format!("{state_summary} These pacemakers {removal_text}: {lost}.")
 }
 
 fn failed(error: &dyn std::error::Error) -> CommandError {

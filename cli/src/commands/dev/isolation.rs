@@ -5,8 +5,9 @@ use std::time::Duration;
 use client::connection::Connection;
 use common::assignment::{Files, Isolation};
 
-/// The longest wait for the heart's first report, and the time between two looks.
+/// The longest wait for the heart's first report.
 const TIMEOUT: Duration = Duration::from_secs(2);
+/// The time between two requests for that report.
 const POLL_INTERVAL: Duration = Duration::from_millis(25);
 
 /// Prints one sentence about what is missing. `pm node show` has the details.

@@ -23,6 +23,7 @@ pub(crate) async fn get_status(router: &str, url: &str) -> CommandResult<u16> {
             return Err(failed(format!("no response within {}s", ANSWER_LIMIT.as_secs())));
         }
     };
+
     if head.to_ascii_lowercase().contains("\nx-pm-router-error:") {
         return Err(failed(format!("the router responded: {}", first_line(&head))));
     }
@@ -34,6 +35,7 @@ async fn exchange(router: &str, url: &str) -> std::io::Result<String> {
     let mut stream = TcpStream::connect(router.trim_start_matches("http://")).await?;
     let request = format!("GET / HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n");
     stream.write_all(request.as_bytes()).await?;
+
     let mut head = Vec::new();
     while !head.windows(4).any(|end| end == b"\r\n\r\n") && head.len() < HEAD_MAX_BYTES {
         if stream.read_buf(&mut head).await? == 0 {

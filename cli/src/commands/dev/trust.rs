@@ -15,16 +15,16 @@ pub(super) const FILE: &str = "root.pem";
 pub(super) async fn set_up_tls(node: &RunningNode, data: &Path) -> CommandResult {
     let url = &node.addresses.api;
     let failed = |error: pacemaker_client::Error| CommandError::api("sign certificates", url, &error);
-    let client = Client::new(std::slice::from_ref(url), &node.administrator_token);
-    let client = client.map_err(failed)?;
-    let mut known = client.get(&LIST, (), &NoQuery {}).await.map_err(failed)?;
-    if known.authority.is_none() {
+    let client = Client::new(std::slice::from_ref(url), &node.administrator_token).map_err(failed)?;
+
+    let mut certificates = client.get(&LIST, (), &NoQuery {}).await.map_err(failed)?;
+    if certificates.authority.is_none() {
         let request = AuthorityRequest { authority: Some(NewAuthority::Cluster {}) };
-        let set = client.change(&SET_AUTHORITY, (), &request, None).await;
-        set.map_err(failed)?;
-        known = client.get(&LIST, (), &NoQuery {}).await.map_err(failed)?;
+        client.change(&SET_AUTHORITY, (), &request, None).await.map_err(failed)?;
+        certificates = client.get(&LIST, (), &NoQuery {}).await.map_err(failed)?;
     }
-    let Some(root) = known.authority.and_then(|authority| authority.certificate) else {
+
+    let Some(root) = certificates.authority.and_then(|authority| authority.certificate) else {
         return Ok(());
     };
     let path = data.join(FILE);

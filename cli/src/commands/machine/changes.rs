@@ -6,7 +6,7 @@ use std::{fs, io};
 
 use serde::{Deserialize, Serialize};
 
-/// It stays with the settings for as long as the data does.
+/// The file with the record. It stays with the settings for as long as the data does.
 pub(super) const RECORD: &str = "/etc/paasmaker/changes.json";
 /// The program of `pm up`.
 pub(super) const PROGRAM: &str = "/usr/local/bin/pm";
@@ -45,14 +45,21 @@ impl Changes {
         if has_service || Path::new(RECORD).exists() {
             return Ok(());
         }
+
         let interfaces = fs::read_dir("/proc/sys/net/ipv6/conf").into_iter().flatten().flatten();
-        let settings = FORWARDING.iter().map(|(switch, _)| PathBuf::from(switch));
-        // The kernel changes this one together with `ip_forward`.
-        let settings = settings.chain(["/proc/sys/net/ipv4/conf/all/accept_redirects".into()]);
-        let settings = settings.chain(interfaces.map(|interface| interface.path().join("accept_ra")));
-        let paths = [PROGRAM, SETTINGS, REDIS_MASK].map(PathBuf::from).into_iter();
+        let settings = FORWARDING
+            .iter()
+            .map(|(switch, _)| PathBuf::from(switch))
+            // The kernel changes this setting together with `ip_forward`.
+            .chain(["/proc/sys/net/ipv4/conf/all/accept_redirects".into()])
+            .chain(interfaces.map(|interface| interface.path().join("accept_ra")));
+
         let changes = Self {
-            absent: paths.filter(|path| path.symlink_metadata().is_err()).collect(),
+            absent: [PROGRAM, SETTINGS, REDIS_MASK]
+                .map(PathBuf::from)
+                .into_iter()
+                .filter(|path| path.symlink_metadata().is_err())
+                .collect(),
             kernel: settings.filter_map(|path| Some((path.clone(), fs::read_to_string(path).ok()?))).collect(),
             packages: BTreeSet::new(),
         };
@@ -61,10 +68,9 @@ impl Changes {
 
     /// Adds packages to the record, if there is one.
     pub(super) fn add_packages(packages: Vec<String>) -> io::Result<()> {
-        Self::read()?.map_or(Ok(()), |mut changes| {
-            changes.packages.extend(packages);
-            changes.save()
-        })
+        let Some(mut changes) = Self::read()? else { return Ok(()) };
+        changes.packages.extend(packages);
+        changes.save()
     }
 
     fn save(&self) -> io::Result<()> {

@@ -18,13 +18,15 @@ pub(super) const RESTORING: &str = "restoring";
 pub(super) fn inspect() -> CommandResult<MachineFacts> {
     service::check_systemd()?;
     service::check_settings()?;
-    let (node, plan) = match stored()? {
+
+    let (node, plan) = match stored_node()? {
         Some((node, plan)) => (Some(node), plan),
         None => {
             check_kernel()?;
             (None, NodePlan::new(configured()?, &[]).map_err(explain)?)
         }
     };
+
     Ok(MachineFacts {
         address: plan.advertise().host.clone(),
         node,
@@ -36,20 +38,22 @@ pub(super) fn inspect() -> CommandResult<MachineFacts> {
 
 /// This machine's node, once it has joined a cluster.
 pub(super) fn node() -> CommandResult<Option<NodeFacts>> {
-    Ok(stored()?.map(|(node, _)| node))
+    Ok(stored_node()?.map(|(node, _)| node))
 }
 
-fn stored() -> CommandResult<Option<(NodeFacts, NodePlan)>> {
+fn stored_node() -> CommandResult<Option<(NodeFacts, NodePlan)>> {
     let Some((identity, record)) = agent::stored_node(&data_directory()?).map_err(explain)? else {
         return Ok(None);
     };
+
     let mut settings = configured()?.or(record.given);
     settings.advertise = settings.advertise.or(record.found);
     settings.roles.get_or_insert_with(|| identity.roles.iter().copied().collect());
     let plan = NodePlan::new(settings, &[]).map_err(explain)?;
+
     let restoring = std::fs::read_to_string(data_directory()?.join(RESTORING));
     let node = NodeFacts {
-        restoring: restoring.ok().and_then(|made| made.parse().ok()).map(Timestamp),
+        restoring: restoring.ok().and_then(|backup_time| backup_time.parse().ok()).map(Timestamp),
         id: identity.node,
         cluster: identity.cluster,
         authority: identity.authority,

@@ -22,7 +22,7 @@ use super::{facts, service};
 use crate::commands::cluster::init;
 use crate::error::explain;
 
-/// The usual ports, each followed by the one to take if another program has it.
+/// The usual ports, each followed by the port to take if another program has it.
 const HTTP_PORTS: [u16; 2] = [80, 4253];
 const HTTPS_PORTS: [u16; 2] = [443, 4254];
 const SSH_PORTS: [u16; 2] = [2222, 4252];
@@ -30,20 +30,22 @@ const SSH_PORTS: [u16; 2] = [2222, 4252];
 const JOIN_TOKEN: &str = "join-token";
 /// The longest wait for a leader after a pacemaker has started.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(30);
-/// The time between two attempts meanwhile.
+/// The time between two attempts during that wait.
 const ATTEMPT_INTERVAL: Duration = Duration::from_millis(200);
 
 pub(super) fn create(hostname: &str) -> CommandResult {
-    init::create_with_defaults(hostname, prepare()?.0)
+    init::create_with_defaults(hostname, prepare()?.overrides)
 }
 
-/// Restores the backup on standard input, which was `backup_time` then.
+/// Restores the backup on standard input, which was made at `backup_time`.
 pub(super) async fn restore(backup_time: Timestamp, passphrase: Option<&Secret>) -> CommandResult {
-    let (overrides, settings) = prepare()?;
+    let PreparedSettings { overrides, settings } = prepare()?;
     let data = facts::data_directory()?;
     let directory = NodeDirectory::lock(&data).map_err(explain)?;
-    let marked = host::write_private(&data.join(facts::RESTORING), backup_time.0.to_string().as_bytes());
-    marked.map_err(|error| CommandError::file("begin the restore", &error))?;
+
+    host::write_private(&data.join(facts::RESTORING), backup_time.0.to_string().as_bytes())
+        .map_err(|error| CommandError::file("begin the restore", &error))?;
+
     Box::pin(agent::restore(
         &directory,
         agent::BackupInput { backup: &mut io::stdin().lock(), passphrase },
@@ -55,45 +57,59 @@ pub(super) async fn restore(backup_time: Timestamp, passphrase: Option<&Secret>)
 }
 
 pub(super) fn end_restore() -> CommandResult {
-    let removed = host::remove_if_present(&facts::data_directory()?.join(facts::RESTORING));
-    removed.map_err(|error| CommandError::file("end the restore", &error))
+    host::remove_if_present(&facts::data_directory()?.join(facts::RESTORING))
+        .map_err(|error| CommandError::file("end the restore", &error))
 }
 
-/// Joins. If an interrupted run has made this machine a node, the cluster accepts only the token of that run.
+/// Joins a cluster. If an interrupted run has made this machine a node, the cluster accepts only the token of that run.
 pub(super) async fn join(token: &Secret) -> CommandResult {
-    let (overrides, settings) = prepare()?;
+    let PreparedSettings { overrides, settings } = prepare()?;
     let data = facts::data_directory()?;
-    let (directory, saved) = (NodeDirectory::lock(&data).map_err(explain)?, data.join(JOIN_TOKEN));
+    let directory = NodeDirectory::lock(&data).map_err(explain)?;
+
+    let token_file = data.join(JOIN_TOKEN);
     let failed = |error| CommandError::file("keep the join token", &error);
-    let has_joined = match fs::read_to_string(&saved) {
-        Ok(earlier) => agent::join(&directory, &earlier, &settings, &overrides).await.is_ok(),
+    let has_joined = match fs::read_to_string(&token_file) {
+        Ok(earlier_token) => agent::join(&directory, &earlier_token, &settings, &overrides).await.is_ok(),
         Err(_) => false,
     };
     if !has_joined {
-        host::write_private(&saved, token.reveal().as_bytes()).map_err(failed)?;
+        host::write_private(&token_file, token.reveal().as_bytes()).map_err(failed)?;
         agent::join(&directory, token.reveal(), &settings, &overrides).await.map_err(explain)?;
     }
-    host::remove_if_present(&saved).map_err(failed)
+
+    host::remove_if_present(&token_file).map_err(failed)
 }
 
-/// Checks that the machine is free. Returns the settings that are chosen for it, and all of its settings.
-fn prepare() -> CommandResult<(NodeSettings, NodeSettings)> {
+/// The settings of a machine that is about to become a node.
+struct PreparedSettings {
+    /// The settings that are chosen here.
+    overrides: NodeSettings,
+    /// All settings, including those of `paasmaker.yml`.
+    settings: NodeSettings,
+}
+
+/// Checks that the machine is free, and chooses its ports.
+fn prepare() -> CommandResult<PreparedSettings> {
     let refuse = |reason: String| CommandError::new(code::IN_USE, "make the machine a node", reason);
     if let Some(node) = facts::node()? {
         return Err(refuse(format!("it already is node {}", node.id)));
     }
+
     let configured = facts::configured()?;
     let api = NodePlan::new(configured.clone(), &[]).map_err(explain)?.listen;
     if let Err(error) = host::port::listen_on(api) {
         let next = "stop the program that uses it, or set `advertise` in /etc/paasmaker/paasmaker.yml";
         return Err(refuse(format!("could not listen on {api}: {error}")).next(next));
     }
+
     // An agent without a cluster is restarted again and again, and locks the data directory each time.
     service::systemctl(&["stop"])?;
     end_restore()?;
-    let pick_port = |[default, other]: [u16; 2]| {
+
+    let pick_port = |[default, fallback]: [u16; 2]| {
         let is_free = TcpListener::bind((Ipv4Addr::UNSPECIFIED, default)).is_ok();
-        Some(if is_free { default } else { other })
+        Some(if is_free { default } else { fallback })
     };
     let mut overrides = NodeSettings {
         router_port: configured.router_port.or_else(|| pick_port(HTTP_PORTS)),
@@ -108,13 +124,15 @@ fn prepare() -> CommandResult<(NodeSettings, NodeSettings)> {
         // The web server on port 80 will forward requests.
         overrides.trusted_clients = Some(vec!["127.0.0.1/32".to_owned()]);
     }
-    Ok((overrides.clone(), overrides.or(configured)))
+
+    Ok(PreparedSettings { overrides: overrides.clone(), settings: overrides.or(configured) })
 }
 
 /// Creates an administrator's token with the node's certificate.
 pub(super) async fn create_token(name: String, ttl: Option<Span>, global: &GlobalArguments) -> CommandResult<Secret> {
     let connection = crate::commands::agent::connect(&facts::data_directory()?, global)?;
     let token = format!("{PREFIX}{}", random_text().map_err(explain)?);
+
     let request = CreateToken {
         name,
         hash: Digest::of(token.as_bytes()),
@@ -123,6 +141,7 @@ pub(super) async fn create_token(name: String, ttl: Option<Span>, global: &Globa
         application: None,
         ttl,
     };
+
     let deadline = Instant::now() + LEADER_TIMEOUT;
     loop {
         match connection.client.change(&CREATE, (), &request, None).await {

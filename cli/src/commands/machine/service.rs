@@ -26,7 +26,7 @@ const ENVIRONMENT: &str = "/etc/paasmaker/environment";
 const SETTINGS: [&str; 6] = ["DATA_DIR", "CONFIG", "ADVERTISE", "LISTEN", "ROUTER_PORT", "ROUTER_HTTPS_PORT"];
 /// The longest wait for an agent to start. It takes a second, and more with thousands of instances to take over.
 const START_TIMEOUT: Duration = Duration::from_secs(45);
-/// The time between two looks meanwhile.
+/// The time between two checks during that wait.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(super) fn check_systemd() -> CommandResult {
@@ -37,9 +37,10 @@ pub(super) fn check_systemd() -> CommandResult {
     Err(error.next("set it up by hand, as docs/operations/nodes.md describes"))
 }
 
-/// Refuses a service with flags or variables that the steps would not see. It might look like an empty machine.
+/// Refuses a service with flags or variables that the steps would not see. Its node might look like an empty machine.
 pub(super) fn check_settings() -> CommandResult {
     let unit = systemctl(&["show", "--property=ExecStart,Environment"])?;
+    // The file is optional.
     let file = fs::read_to_string(ENVIRONMENT).unwrap_or_default();
     match hidden_setting(&format!("{unit}\n{file}")) {
         Some(key) => {
@@ -64,12 +65,14 @@ fn hidden_setting(text: &str) -> Option<String> {
 
 pub(super) fn installed() -> InstalledProgram {
     let running = running_program();
-    let printed = running.iter().find_map(|program| Command::new(program).arg("--version").output().ok());
-    let printed = printed.map(|output| String::from_utf8_lossy(&output.stdout).into_owned());
+    let version_output = running
+        .as_ref()
+        .and_then(|program| Command::new(program).arg("--version").output().ok())
+        .map(|output| String::from_utf8_lossy(&output.stdout).into_owned());
     InstalledProgram {
         has_unit: has_unit(),
         path: program_path(),
-        version: printed.and_then(|text| Some(text.trim().strip_prefix("pm ")?.to_owned())),
+        version: version_output.and_then(|text| Some(text.trim().strip_prefix("pm ")?.to_owned())),
         is_this: running.as_deref().is_some_and(is_this_program),
     }
 }
@@ -82,7 +85,7 @@ fn running_program() -> Option<PathBuf> {
 fn is_this_program(path: &Path) -> bool {
     let current_exe = Path::new("/proc/self/exe");
     is_same_file(path, current_exe)
-        || fs::read(path).is_ok_and(|bytes| fs::read(current_exe).is_ok_and(|current_exe| current_exe == bytes))
+        || fs::read(path).is_ok_and(|bytes| fs::read(current_exe).is_ok_and(|own_bytes| own_bytes == bytes))
 }
 
 /// The program that the unit names, so that a package or a manual installation is upgraded in its place.
@@ -95,7 +98,9 @@ fn program_path() -> PathBuf {
 /// Installs what is missing. The program of a node is replaced only by an upgrade. Returns the path of this program.
 pub(super) fn install(is_node: bool) -> CommandResult<PathBuf> {
     let failed = |error| CommandError::file("install pm and its service", &error);
-    let (current_exe, target) = (std::env::current_exe().map_err(failed)?, program_path());
+    let current_exe = std::env::current_exe().map_err(failed)?;
+    let target = program_path();
+
     if !Path::new(CONFIGURATION).exists() && !Path::new(CONFIGURATION).with_extension("yaml").exists() {
         let sample = include_bytes!("../../../../packaging/paasmaker.yml");
         host::write_private(Path::new(CONFIGURATION), sample).map_err(failed)?;
@@ -104,6 +109,7 @@ pub(super) fn install(is_node: bool) -> CommandResult<PathBuf> {
         write_unit()?;
     }
     exempt_from_needrestart(Path::new(NEEDRESTART))?;
+
     if is_node && target.exists() {
         return Ok(current_exe);
     }
@@ -182,9 +188,9 @@ fn replace(target: &Path, mut content: impl io::Read, mode: u32) -> io::Result<(
     host::sync_directory(directory)
 }
 
-fn is_same_file(one: &Path, other: &Path) -> bool {
+fn is_same_file(first: &Path, second: &Path) -> bool {
     let identity = |path| fs::metadata(path).map(|file| (file.dev(), file.ino())).ok();
-    identity(one).is_some() && identity(one) == identity(other)
+    identity(first).is_some() && identity(first) == identity(second)
 }
 
 /// Enables and starts the service, and waits until the agent runs.
@@ -196,15 +202,20 @@ pub(super) async fn start(data: &Path) -> CommandResult {
 /// Installs this program, and restarts the agent while its router's `ports` stay open.
 pub(super) async fn upgrade(data: &Path, ports: &[u16]) -> CommandResult {
     exempt_from_needrestart(Path::new(NEEDRESTART))?;
-    if let Some(running) = running_program().filter(|running| !is_this_program(running)) {
-        let saved = File::open(running).and_then(|old| replace(Path::new(PREVIOUS), old, 0o755));
-        saved.map_err(|error| CommandError::file("keep the previous pm", &error))?;
+    if let Some(running) = running_program()
+        && !is_this_program(&running)
+    {
+        File::open(running)
+            .and_then(|old| replace(Path::new(PREVIOUS), old, 0o755))
+            .map_err(|error| CommandError::file("keep the previous pm", &error))?;
     }
+
     let listeners = main_process().map(|agent| handover::hold(data, agent, ports));
     let _listeners = match listeners.transpose() {
         Err(error) if matches!(error.kind(), io::ErrorKind::Unsupported | io::ErrorKind::PermissionDenied) => {
             write_stderr(&format!(
-                "notice: the router refuses connections during its restart, because the system cannot pass its ports on: {error}"
+                "notice: the router refuses connections during its restart, because the system cannot pass its \
+                 ports on: {error}"
             ));
             None
         }
@@ -212,11 +223,14 @@ pub(super) async fn upgrade(data: &Path, ports: &[u16]) -> CommandResult {
             listeners.map_err(|error| CommandError::file("keep the router's ports open during the restart", &error))?
         }
     };
-    let replaced = std::env::current_exe().and_then(|current_exe| replace_program(&current_exe, &program_path()));
-    replaced.map_err(|error| CommandError::file("install the new pm", &error))?;
+
+    std::env::current_exe()
+        .and_then(|current_exe| replace_program(&current_exe, &program_path()))
+        .map_err(|error| CommandError::file("install the new pm", &error))?;
     if has_own_unit() {
         write_unit()?;
     }
+
     systemctl(&["restart"])?;
     wait_for_agent(data).await
 }
@@ -225,22 +239,24 @@ pub(super) async fn upgrade(data: &Path, ports: &[u16]) -> CommandResult {
 async fn wait_for_agent(data: &Path) -> CommandResult {
     let deadline = Instant::now() + START_TIMEOUT;
     let restarts = || systemctl(&["show", "--value", "--property=NRestarts"]);
-    let before = restarts()?;
-    while Instant::now() < deadline && restarts()? == before {
+    let restarts_before = restarts()?;
+
+    while Instant::now() < deadline && restarts()? == restarts_before {
         let running = agent::running_node(data);
         if running.is_ok_and(|(_, addresses)| Some(addresses.pid) == main_process()) {
             return Ok(());
         }
         host::delay(POLL_INTERVAL).await;
     }
+
     let journal = run(Command::new("journalctl").args(["--unit=paasmaker", "--lines=12", "--output=cat"]));
     let reason = format!("it ended, or took too long:\n{}", journal.unwrap_or_else(|error| error.reason.clone()));
     Err(CommandError::failed("start the agent", reason))
 }
 
 fn main_process() -> Option<u32> {
-    let printed = systemctl(&["show", "--value", "--property=MainPID"]).ok()?;
-    printed.trim().parse().ok().filter(|process| *process != 0)
+    let output = systemctl(&["show", "--value", "--property=MainPID"]).ok()?;
+    output.trim().parse().ok().filter(|process| *process != 0)
 }
 
 /// Runs `systemctl` for the service.
@@ -251,8 +267,7 @@ pub(super) fn systemctl(arguments: &[&str]) -> CommandResult<String> {
 /// Runs a program of the system, and returns its output.
 pub(super) fn run(command: &mut Command) -> CommandResult<String> {
     let action = format!("run {}", command.get_program().display());
-    let output = command.stdin(Stdio::null()).output();
-    let output = output.map_err(|error| CommandError::file(&action, &error))?;
+    let output = command.stdin(Stdio::null()).output().map_err(|error| CommandError::file(&action, &error))?;
     if !output.status.success() {
         return Err(CommandError::failed(action, String::from_utf8_lossy(&output.stderr)));
     }

@@ -38,8 +38,10 @@ const NODE_ENTRIES: [&str; 16] = [
 /// Uninstalls, and returns one phrase for each thing that is left.
 pub(super) async fn run(choice: DataChoice) -> CommandResult<Vec<String>> {
     let failed = |error| CommandError::file("uninstall pm", &error);
-    let (data, changes) = (facts::data_directory()?, Changes::read().map_err(failed)?);
+    let data = facts::data_directory()?;
+    let changes = Changes::read().map_err(failed)?;
     let is_own_unit = service::has_own_unit();
+
     if service::has_unit() {
         service::systemctl(&["disable", "--now"])?;
     }
@@ -48,9 +50,11 @@ pub(super) async fn run(choice: DataChoice) -> CommandResult<Vec<String>> {
     let heart = data.join("heart");
     applications::stop(&applications::running(&heart)).await.map_err(explain)?;
     heart::mesh::stop(&heart).map_err(failed)?;
+
     let mut left = restore_kernel(changes.as_ref(), &heart).map_err(failed)?;
     heart::remove_firewall_rules().map_err(failed)?;
     remove_control_groups();
+
     let is_ours = |path: &str| changes.as_ref().is_some_and(|changes| changes.absent.contains(Path::new(path)));
     remove_if_present(Path::new(POSTGRES_SETTING)).map_err(failed)?;
     if fs::read_link(REDIS_MASK).is_ok_and(|target| target == Path::new("/dev/null")) {
@@ -60,23 +64,26 @@ pub(super) async fn run(choice: DataChoice) -> CommandResult<Vec<String>> {
             left.push("the mask of Debian's Redis: `systemctl unmask redis-server` removes it".to_owned());
         }
     }
+
     if choice == DataChoice::Delete {
         delete_data(&data).map_err(failed)?;
     }
     service::remove_unit()?;
-    if is_ours(PROGRAM) || changes.is_none() && is_own_unit {
+    let is_own_program = is_ours(PROGRAM) || (changes.is_none() && is_own_unit);
+    if is_own_program {
         remove_if_present(Path::new(PROGRAM)).map_err(failed)?;
     }
     if choice == DataChoice::Delete {
         remove_if_present(Path::new(if is_ours(SETTINGS) { SETTINGS } else { RECORD })).map_err(failed)?;
     }
     remove_if_present(Path::new(LIBRARY)).map_err(failed)?;
+
     left.extend(remaining_files(&data, choice));
-    left.extend(match changes {
-        Some(Changes { packages, .. }) if packages.is_empty() => None,
-        Some(Changes { packages, .. }) => Some(format!("the packages {}", Vec::from_iter(packages).join(" "))),
-        None => Some("the packages that `pm up` has installed, of which it had no record".to_owned()),
-    });
+    match changes {
+        Some(Changes { packages, .. }) if packages.is_empty() => {}
+        Some(Changes { packages, .. }) => left.push(format!("the packages {}", Vec::from_iter(packages).join(" "))),
+        None => left.push("the packages that `pm up` has installed, of which it had no record".to_owned()),
+    }
     Ok(left)
 }
 
@@ -88,18 +95,25 @@ fn restore_kernel(changes: Option<&Changes>, heart: &Path) -> io::Result<Vec<Str
         .flatten()
         .flatten()
         .any(|device| device.path().join("bridge").exists());
+
     let mut left = Vec::new();
     for ((switch, folder), is_ours) in FORWARDING.into_iter().zip(heart::has_enabled_forwarding(heart)) {
+        if !is_on(switch) {
+            continue;
+        }
+
         let reason = match changes {
-            _ if !is_on(switch) => continue,
             Some(_) if !is_ours => continue,
             Some(_) if has_bridge => "a bridge, such as Docker's, may need it",
             None => "an older `pm up` has not recorded its value",
             Some(changes) => {
                 fs::write(switch, "0")?;
-                let others =
-                    changes.kernel.iter().filter(|(path, _)| path.starts_with(folder) && *path != Path::new(switch));
-                others.filter(|(path, _)| path.exists()).try_for_each(|(path, value)| fs::write(path, value))?;
+                for (path, value) in &changes.kernel {
+                    let is_dependent = path.starts_with(folder) && path != Path::new(switch);
+                    if is_dependent && path.exists() {
+                        fs::write(path, value)?;
+                    }
+                }
                 continue;
             }
         };
@@ -110,13 +124,17 @@ fn restore_kernel(changes: Option<&Changes>, heart: &Path) -> io::Result<Vec<Str
     Ok(left)
 }
 
-/// Removes the empty control groups. One that stays does no harm, and is gone after the next boot.
+/// Removes the empty control groups. A group that stays does no harm, and is gone after the next boot.
 fn remove_control_groups() {
     fn remove(group: &Path) {
         let entries = fs::read_dir(group).into_iter().flatten().flatten().map(|entry| entry.path());
-        entries.filter(|path| path.is_dir()).for_each(|child| remove(&child));
+        for child in entries.filter(|path| path.is_dir()) {
+            remove(&child);
+        }
+        // A group that still has processes cannot be removed, and stays.
         fs::remove_dir(group).ok();
     }
+
     let root = PathBuf::from("/sys/fs/cgroup");
     let hierarchies: Vec<PathBuf> =
         fs::read_dir(&root).into_iter().flatten().flatten().map(|entry| entry.path()).collect();
@@ -129,14 +147,15 @@ fn remove_control_groups() {
 /// Deletes the node's data, and its identity last, so that a repeated run still knows the cluster.
 fn delete_data(data: &Path) -> io::Result<()> {
     let mounts = fs::read_to_string("/proc/self/mounts")?;
-    let mut points = mounts.lines().filter_map(|line| line.split(' ').nth(1)).map(Path::new);
-    let real = data.canonicalize().unwrap_or_else(|_| data.to_owned());
-    if let Some(point) = points.find(|point| point.starts_with(&real) && *point != real) {
+    let mut mount_points = mounts.lines().filter_map(|line| line.split(' ').nth(1)).map(Path::new);
+    let real_data = data.canonicalize().unwrap_or_else(|_| data.to_owned());
+    if let Some(point) = mount_points.find(|point| point.starts_with(&real_data) && *point != real_data) {
         return Err(io::Error::other(format!(
             "{} is mounted in the data directory: unmount it first",
             point.display()
         )));
     }
+
     for prefix in NODE_ENTRIES {
         for entry in fs::read_dir(data).into_iter().flatten() {
             let entry = entry?;
@@ -147,7 +166,8 @@ fn delete_data(data: &Path) -> io::Result<()> {
             }
         }
     }
-    // It stays if it is a mount point, or has other files.
+
+    // The directory stays if it is a mount point, or has other files.
     fs::remove_dir(data).ok();
     Ok(())
 }
@@ -158,14 +178,20 @@ fn remaining_files(data: &Path, choice: DataChoice) -> Vec<String> {
         DataChoice::Delete => "with files that are not the node's",
     };
     let has_entries = fs::read_dir(data).is_ok_and(|mut entries| entries.next().is_some());
-    let mut left = Vec::from_iter(has_entries.then(|| format!("{}, {data_text}", data.display())));
+
+    let mut left = Vec::new();
+    if has_entries {
+        left.push(format!("{}, {data_text}", data.display()));
+    }
     for (path, text) in [
         (SETTINGS, "with the settings"),
         (PROGRAM, "which `pm up` has not installed"),
         (service::UNIT, "which `pm up` has not written; it is disabled"),
         (service::PACKAGE_UNIT, "which is disabled: `apt remove paasmaker` removes it"),
     ] {
-        left.extend(Path::new(path).exists().then(|| format!("{path}, {text}")));
+        if Path::new(path).exists() {
+            left.push(format!("{path}, {text}"));
+        }
     }
     left
 }

@@ -47,13 +47,13 @@ const NOT_ADVICE: [&str; 7] = [
 ];
 
 /// The beginnings of commands, to which the program appends the rest.
-const FRAGMENTS: [&str; 1] = ["run {typed}"];
+const FRAGMENTS: [&str; 1] = ["run {argument}"];
 
 /// The commands in a text, without `pm`. Those whose verb is a placeholder cannot be checked.
 fn commands_in(text: &str) -> Vec<&str> {
     ADVICE
         .captures_iter(text)
-        .filter_map(|found| END.split(found.get(1).or_else(|| found.get(2))?.as_str()).next())
+        .filter_map(|captures| END.split(captures.get(1).or_else(|| captures.get(2))?.as_str()).next())
         .filter(|command| !command.is_empty() && !command.starts_with('{'))
         .filter(|command| !NOT_ADVICE.iter().any(|start| command.starts_with(start)))
         .filter(|command| !FRAGMENTS.contains(command))
@@ -64,17 +64,19 @@ fn commands_in(text: &str) -> Vec<&str> {
 ///
 /// A message may only name a command, as in "`pm env set` changes them". But if the program fills in values, the user
 /// will paste the command, so it must be complete.
-fn check(pm: &mut Command, command: &str) -> Result<(), String> {
+fn check(pm: &mut Command, command: &str) -> Result<(), clap::Error> {
     // The words of a one-off command are not ours.
-    let own = command.split_once(" -- ").map_or_else(|| command.to_owned(), |(own, _)| format!("{own} -- true"));
-    let without_flags = OPTIONAL_FLAGS.replace_all(&own, "$1");
-    let words = common::launch::words(&without_flags).map_err(|error| error.to_string())?;
+    let pm_part =
+        command.split_once(" -- ").map_or_else(|| command.to_owned(), |(before, _)| format!("{before} -- true"));
+    let without_flags = OPTIONAL_FLAGS.replace_all(&pm_part, "$1");
+    let words =
+        common::launch::words(&without_flags).map_err(|error| clap::Error::raw(ErrorKind::InvalidValue, error))?;
 
     let mut line = vec!["pm".to_owned()];
     for word in &words {
         let mut filled = fitting_word(pm, &line, word);
         // In a project's directory, the application can be left out.
-        if filled.as_ref().is_err_and(|reason| reason.contains("for '<APPLICATION>'")) {
+        if filled.as_ref().is_err_and(is_invalid_application) {
             line.push("shop".to_owned());
             filled = fitting_word(pm, &line, word);
         }
@@ -82,13 +84,13 @@ fn check(pm: &mut Command, command: &str) -> Result<(), String> {
     }
 
     match pm.try_get_matches_from_mut(&line) {
-        Err(error) if error.use_stderr() && command.contains('{') => Err(summary(&error)),
+        Err(error) if error.use_stderr() && command.contains('{') => Err(error),
         Ok(_) | Err(_) => Ok(()),
     }
 }
 
 /// The first way to fill in a word with which a line can still become valid.
-fn fitting_word(pm: &mut Command, line: &[String], word: &str) -> Result<String, String> {
+fn fitting_word(pm: &mut Command, line: &[String], word: &str) -> Result<String, clap::Error> {
     let mut first_error = None;
     for sample in SAMPLES {
         let filled = PLACEHOLDER.replace_all(word, sample).into_owned();
@@ -97,7 +99,12 @@ fn fitting_word(pm: &mut Command, line: &[String], word: &str) -> Result<String,
             Ok(_) | Err(_) => return Ok(filled),
         };
     }
-    Err(summary(&first_error.unwrap()))
+    Err(first_error.unwrap())
+}
+
+fn is_invalid_application(error: &clap::Error) -> bool {
+    error.kind() == ErrorKind::ValueValidation
+        && error.get(ContextKind::InvalidArg) == Some(&ContextValue::String("<APPLICATION>".to_owned()))
 }
 
 fn is_incomplete(error: &clap::Error) -> bool {
@@ -118,16 +125,16 @@ fn summary(error: &clap::Error) -> String {
 #[test]
 fn every_command_that_a_message_advises_can_be_parsed() {
     let mut pm = definition();
-    let mut all = messages::in_sources();
-    all.extend(messages::in_help(&pm));
+    let mut all_messages = messages::in_sources();
+    all_messages.extend(messages::in_help(&pm));
 
     let mut checked = 0;
     let mut wrong = Vec::new();
-    for message in &all {
+    for message in &all_messages {
         for command in commands_in(&message.text) {
             checked += 1;
-            if let Err(reason) = check(&mut pm, command) {
-                wrong.push(format!("{}: `pm {command}`: {reason}", message.place));
+            if let Err(error) = check(&mut pm, command) {
+                wrong.push(format!("{}: `pm {command}`: {}", message.place, summary(&error)));
             }
         }
     }
@@ -152,7 +159,7 @@ fn mistakes_in_advice_are_found() {
             panic!("{message} has one command");
         };
 
-        let reason = check(&mut pm, command).unwrap_err();
+        let reason = summary(&check(&mut pm, command).unwrap_err());
 
         assert!(reason.contains(expected), "{message}: {reason}");
     }

@@ -41,6 +41,7 @@ pub(super) fn in_sources() -> Vec<Message> {
         let place = path.strip_prefix(ROOT).unwrap().display().to_string();
         messages.extend(texts_of(&content).into_iter().map(|text| Message { place: place.clone(), text }));
     }
+
     messages.retain(|message| message.text.contains("pm "));
     messages
 }

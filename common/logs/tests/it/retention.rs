@@ -19,7 +19,7 @@ fn daily_log(root: &tempfile::TempDir, owner: &LogOwner, days: std::ops::Range<u
 
 fn segments_left(log: &StoredLog) -> Vec<u64> {
     let segments = logs::segments(&log.directory).unwrap();
-    segments.iter().map(|one| one.start / SEGMENT).collect()
+    segments.iter().map(|segment| segment.start / SEGMENT).collect()
 }
 
 #[test]
@@ -70,9 +70,10 @@ fn on_a_small_disk_the_largest_logs_shrink() {
 #[test]
 fn lower_limits_apply_only_after_their_release_has_run_for_a_while() {
     let root = tempfile::tempdir().unwrap();
-    let mut new = owner(1, 2);
-    (new.retention.bytes, new.is_settled) = (2 * STORED, false);
-    let mut logs = [daily_log(&root, &owner(1, 1), 1..5), daily_log(&root, &new, 5..6)];
+    let mut new_owner = owner(1, 2);
+    new_owner.retention.bytes = 2 * STORED;
+    new_owner.is_settled = false;
+    let mut logs = [daily_log(&root, &owner(1, 1), 1..5), daily_log(&root, &new_owner, 5..6)];
     logs[1].moves_to = Some(root.path().join("elsewhere"));
 
     logs[1].settle(Timestamp(0)).unwrap();

@@ -30,8 +30,8 @@ fn every_search_matches_a_naive_scan() {
     let root = tempfile::tempdir().unwrap();
     let written = |instance| lines_of(instance).map(|(time, text)| (time, text + "\n"));
     let logs = [3, 1, 2].map(|id| store(root.path(), &owner(1, id), 100_003, written(id)));
-    let mut all: Vec<_> = (1..=3).flat_map(lines_of).collect();
-    all.sort_by_key(|(time, _)| *time);
+    let mut all_lines: Vec<_> = (1..=3).flat_map(lines_of).collect();
+    all_lines.sort_by_key(|(time, _)| *time);
 
     for (since, until) in [(0, 99_000), (20_000, 35_001), (36_661, 99_000), (70_000, 99_000)] {
         for (grep, tail) in [("", None), ("error", None), ("", Some(2500)), ("ERROR", Some(7))] {
@@ -42,11 +42,13 @@ fn every_search_matches_a_naive_scan() {
                 tail,
                 ..LogSearch::default()
             };
-            let expected = all
+            let expected: Vec<_> = all_lines
                 .iter()
-                .filter(|(time, text)| (since..until).contains(time) && (grep.is_empty() || text.contains("Error")));
-            let expected: Vec<_> = expected.map(|(_, text)| text.clone()).collect();
+                .filter(|(time, text)| (since..until).contains(time) && (grep.is_empty() || text.contains("Error")))
+                .map(|(_, text)| text.clone())
+                .collect();
             let skipped = tail.map_or(0, |tail| expected.len().saturating_sub(tail as usize));
+
             assert!(texts(&logs, &search) == expected[skipped..], "{search:?}");
         }
     }
@@ -55,8 +57,7 @@ fn every_search_matches_a_naive_scan() {
 #[test]
 fn line_is_timestamped_by_its_first_byte() {
     let root = tempfile::tempdir().unwrap();
-    let chunks = [(100, "one\ntw"), (200, "o\nthr"), (300, "ee\nfour")];
-    let chunks = chunks.map(|(time, text)| (time, text.to_owned()));
+    let chunks = [(100, "one\ntw"), (200, "o\nthr"), (300, "ee\nfour")].map(|(time, text)| (time, text.to_owned()));
     let log = [store(root.path(), &owner(1, 1), 1000, chunks)];
     let between = |since, until| LogSearch {
         since: Some(Timestamp(since)),
@@ -85,10 +86,10 @@ fn a_search_continues_when_its_log_is_rotated_and_moved() {
     let root = tempfile::tempdir().unwrap();
     let written = lines_of(1).map(|(time, text)| (time, text + "\n"));
     let mut log = store(root.path(), &owner(1, 1), 100_000, written);
-    let (live, retained) = (log.directory.clone(), root.path().join("kept"));
+    let live = log.directory.clone();
+    let retained = root.path().join("kept");
     log.moves_to = Some(retained.clone());
-    let lines = logs::search(vec![log], &LogSearch::default()).unwrap();
-    let mut lines = lines.filter_map(Result::unwrap);
+    let mut lines = logs::search(vec![log], &LogSearch::default()).unwrap().filter_map(Result::unwrap);
     assert!(lines.next().unwrap().line.starts_with("1 0 "));
 
     for segment in &logs::segments(&live).unwrap()[..2] {
@@ -116,7 +117,8 @@ fn log_from_an_older_pm_is_identified_by_its_path() {
 
 #[test]
 fn a_copy_has_the_same_lines_and_times() {
-    let (root, copies) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let root = tempfile::tempdir().unwrap();
+    let copies = tempfile::tempdir().unwrap();
     let written = lines_of(1).map(|(time, text)| (time, text + "\n"));
     let log = store(root.path(), &owner(1, 1), 100_003, written);
 
@@ -148,6 +150,7 @@ fn a_gap_loses_only_its_own_lines() {
         let lines: Vec<_> = lines.iter().map(|line| (line.time.0, line.line.as_str())).collect();
         assert_eq!(lines, [(100, "line 1"), (200, "line "), (400, "e 4"), (500, "line 5"), (600, "line 6")]);
     }
+
     let before_gap = logs::read_lines(&log[0].directory, 0, 100).unwrap();
     assert_eq!(before_gap.next_offset, 12);
 }

@@ -32,22 +32,27 @@ pub(crate) fn store(
     let directory = StoredLog::path_for(root, owner);
     fs::create_dir_all(&directory).unwrap();
     logs::write_owner(&directory, owner).unwrap();
-    let (mut offset, mut open) = (0, None);
+
+    let mut offset = 0;
+    let mut open_segment = None;
     for (time, text) in chunks {
         let mut rest = text.as_bytes();
         while !rest.is_empty() {
             if offset % segment_bytes == 0 {
                 let segment = Segment::at(&directory, offset);
                 let file = OpenOptions::new().create(true).append(true).open(&segment.path);
-                open = Some((file.unwrap(), TimeWriter::open(&segment).unwrap()));
+                open_segment = Some((file.unwrap(), TimeWriter::open(&segment).unwrap()));
             }
-            let (file, times) = open.as_mut().unwrap();
+
+            let (file, times) = open_segment.as_mut().unwrap();
             let space = usize::try_from(segment_bytes - offset % segment_bytes).unwrap();
             let (head, tail) = rest.split_at(space.min(rest.len()));
             times.record(offset, Timestamp(time)).unwrap();
             file.write_all(head).unwrap();
-            (offset, rest) = (offset + head.len() as u64, tail);
+            offset += head.len() as u64;
+            rest = tail;
         }
     }
+
     StoredLog::at(directory).unwrap()
 }

@@ -23,7 +23,7 @@ pub(super) const FRAME_MAX_BYTES: usize = (16 << 10) - HEADER_BYTES;
 /// One connection through a tunnel.
 #[derive(Debug)]
 pub struct Link {
-    /// Only `drop` takes it.
+    /// Always present, until `drop` takes it.
     wire: Option<Wire>,
     /// The pool to which the dialer's end returns.
     return_address: Option<ReturnAddress>,
@@ -61,8 +61,7 @@ impl Link {
 
     /// Prepares for the next request. Returns false unless both directions of the last connection have ended.
     pub fn end_frames(&mut self) -> bool {
-        let frames = self.wire().frames.take();
-        frames.is_some_and(|frames| frames.has_received_end && frames.has_sent_end)
+        self.wire().frames.take().is_some_and(|frames| frames.has_received_end && frames.has_sent_end)
     }
 
     /// Adds a frame, which must not be empty, to the next flush or shutdown. Returns false if the link takes no frames.
@@ -122,6 +121,7 @@ impl AsyncRead for Link {
         let Some(frames) = frames else {
             return tls.poll_read(context, buffer);
         };
+
         while !frames.has_received_end {
             let available = ready!(tls.as_mut().poll_fill_buf(context))?;
             let Some(first) = available.first() else {
@@ -134,6 +134,7 @@ impl AsyncRead for Link {
                 tls.consume(length);
                 break;
             }
+
             frames.header.push(*first);
             tls.as_mut().consume(1);
             if let [high, low] = frames.header[..] {
@@ -142,6 +143,7 @@ impl AsyncRead for Link {
                 frames.has_received_end = frames.unread == 0;
             }
         }
+
         Poll::Ready(Ok(()))
     }
 }
@@ -155,11 +157,13 @@ impl AsyncWrite for Link {
         if frames.has_sent_end {
             return Poll::Ready(Err(io::ErrorKind::BrokenPipe.into()));
         }
+
         ready!(frames.poll_send(tls, context))?;
         let length = bytes.len().min(FRAME_MAX_BYTES);
         if length > 0 {
             frames.push(&bytes[..length]);
         }
+
         // As with TLS itself, a flush sends what does not fit into the socket now.
         match frames.poll_send(tls, context) {
             Poll::Ready(Err(error)) => Poll::Ready(Err(error)),
@@ -180,6 +184,7 @@ impl AsyncWrite for Link {
         let Some(frames) = frames else {
             return Pin::new(tls).poll_shutdown(context);
         };
+
         if !std::mem::replace(&mut frames.has_sent_end, true) {
             frames.push(&[]);
         }

@@ -57,7 +57,7 @@ pub fn hand_over(client: &UnixStream, sockets: &[impl AsFd]) -> io::Result<()> {
     Ok(())
 }
 
-/// Returns a connection to a port inside, and the connection to the forwarder if that has spare sockets.
+/// Returns a connection to a port inside, and the connection to the forwarder if the forwarder has spare sockets.
 pub(super) async fn enter(
     heart: &Path,
     instance: InstanceId,
@@ -65,24 +65,28 @@ pub(super) async fn enter(
 ) -> io::Result<(TcpStream, Option<UnixStream>)> {
     let mut forwarder = connect(&heart.join(format!("instances/{instance}")), FORWARDER_SOCKET).await?;
     forwarder.write_u16(port).await?;
+
     let (reply, mut sockets) = receive(&forwarder).await?;
     let socket = sockets.pop().ok_or(io::ErrorKind::ConnectionRefused)?;
     let stream = TcpStream::from_std(socket.into())?;
     Ok((stream, (reply == HAS_SPARES).then_some(forwarder)))
 }
 
-/// The next byte of a forwarder, with its sockets. A refusal has none.
+/// The next byte of a forwarder, with its sockets. A refusal has no sockets.
 pub(super) async fn receive(forwarder: &UnixStream) -> io::Result<(u8, Vec<OwnedFd>)> {
     let read = || {
-        let (mut reply, mut space) = ([0], [MaybeUninit::uninit(); ANCILLARY_BYTES]);
+        let mut reply = [0];
+        let mut space = [MaybeUninit::uninit(); ANCILLARY_BYTES];
         let mut ancillary = RecvAncillaryBuffer::new(&mut space);
         recvmsg(forwarder, &mut [IoSliceMut::new(&mut reply)], &mut ancillary, RecvFlags::CMSG_CLOEXEC)?;
+
         let sockets: Vec<OwnedFd> = match ancillary.drain().next() {
             Some(RecvAncillaryMessage::ScmRights(descriptors)) => descriptors.collect(),
             _ => Vec::new(),
         };
         Ok((reply[0], sockets))
     };
+
     forwarder.async_io(Interest::READABLE, read).await
 }
 

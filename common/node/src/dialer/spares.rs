@@ -24,7 +24,7 @@ use super::local::{self, BATCH_MAX};
 const SUPPLY_LIFETIME: Duration = Duration::from_secs(1);
 /// The most instances with a supply, which limits a process to 2,048 descriptors for them.
 const SUPPLIES_MAX: u64 = 64;
-/// With a low limit of open files, there are fewer supplies: they get a sixteenth of it.
+/// With a low limit of open files, there are fewer supplies: they get a sixteenth of that limit.
 const FILES_PER_SUPPLY: u64 = 16 * BATCH_MAX as u64;
 
 /// The spare sockets of a process.
@@ -45,7 +45,7 @@ struct SocketSupply {
 }
 
 impl SpareSockets {
-    /// Connects to a port in an own network; 0 is that of the type.
+    /// Connects to a port in an own network; 0 means the port of the instance's type.
     pub(super) async fn connect(&self, heart: &Path, instance: InstanceId, port: u16) -> io::Result<TcpStream> {
         // After a failure, the forwarder decides: the program may have another address or a new network.
         if port == 0
@@ -54,6 +54,7 @@ impl SpareSockets {
         {
             return Ok(stream);
         }
+
         let (stream, forwarder) = local::enter(heart, instance, port).await?;
         if port == 0
             && let Some(forwarder) = forwarder
@@ -61,13 +62,14 @@ impl SpareSockets {
         {
             self.open_supply(instance, forwarder, target);
         }
+
         Ok(stream)
     }
 
     /// A socket and the address to connect it to, if the instance has a supply that works.
     async fn take(&self, instance: InstanceId) -> Option<(TcpSocket, SocketAddr)> {
-        let shared = Arc::clone(self.0.lock().get(&instance)?);
-        let mut supply = shared.lock().await;
+        let shared_supply = Arc::clone(self.0.lock().get(&instance)?);
+        let mut supply = shared_supply.lock().await;
         if supply.sockets.is_empty() {
             let batch = (2 * supply.batch).min(BATCH_MAX);
             supply.forwarder.write_u8(batch).await.ok()?;
@@ -75,23 +77,26 @@ impl SpareSockets {
             supply.sockets = sockets;
             supply.batch = batch;
         }
+
         let socket = TcpSocket::from_std_stream(supply.sockets.pop()?.into());
         Some((socket, supply.target))
     }
 
     fn open_supply(&self, instance: InstanceId, forwarder: UnixStream, target: SocketAddr) {
-        let files = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
-        let limit = SUPPLIES_MAX.min(files / FILES_PER_SUPPLY);
+        let open_files_limit = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
+        let limit = SUPPLIES_MAX.min(open_files_limit / FILES_PER_SUPPLY);
         let mut supplies = self.0.lock();
         if supplies.len() as u64 >= limit || supplies.contains_key(&instance) {
             return;
         }
+
         let supply = SocketSupply { forwarder, target, sockets: Vec::new(), batch: 1 };
         supplies.insert(instance, Arc::new(tokio::sync::Mutex::new(supply)));
-        let shared = Arc::clone(&self.0);
+
+        let shared_supplies = Arc::clone(&self.0);
         tokio::spawn(async move {
             host::delay(SUPPLY_LIFETIME).await;
-            shared.lock().remove(&instance);
+            shared_supplies.lock().remove(&instance);
         });
     }
 }
@@ -122,12 +127,14 @@ mod tests {
         let directory = heart.join(format!("instances/{INSTANCE}"));
         std::fs::create_dir_all(&directory).unwrap();
         let listener = local::listen(&directory, local::FORWARDER_SOCKET).unwrap();
+
         let forwarder = tokio::spawn(async move {
             let (mut client, _) = listener.accept().await.unwrap();
             drop(listener);
             client.read_u16().await.unwrap();
             let connection = TcpStream::connect(target).await.unwrap();
             local::hand_over(&client, &[connection]).unwrap();
+
             let mut batches = Vec::new();
             while batches.len() < limit
                 && let Ok(count) = client.read_u8().await
@@ -138,13 +145,15 @@ mod tests {
             }
             batches
         });
+
         (program, forwarder)
     }
 
     #[tokio::test]
     async fn sockets_come_in_growing_batches_and_are_closed_when_idle() {
         let stopped_clock = stop_clock();
-        let (heart, spares) = (TempDir::new().unwrap(), SpareSockets::default());
+        let heart = TempDir::new().unwrap();
+        let spares = SpareSockets::default();
         let (program, forwarder) = start(heart.path(), usize::MAX).await;
 
         for _ in 0..64 {
@@ -162,23 +171,25 @@ mod tests {
     async fn a_restarted_instance_is_reached_with_or_without_leftover_sockets() {
         let _stopped_clock = stop_clock();
         for batches in [0, 1] {
-            let (heart, spares) = (TempDir::new().unwrap(), SpareSockets::default());
-            let (old, _) = start(heart.path(), batches).await;
+            let heart = TempDir::new().unwrap();
+            let spares = SpareSockets::default();
+            let (old_program, _) = start(heart.path(), batches).await;
             for _ in 0..=batches {
                 spares.connect(heart.path(), INSTANCE, 0).await.unwrap();
             }
-            let (new, _) = start(heart.path(), 0).await;
-            drop(old);
+            let (new_program, _) = start(heart.path(), 0).await;
+            drop(old_program);
 
             let stream = spares.connect(heart.path(), INSTANCE, 0).await.unwrap();
 
-            assert_eq!(stream.peer_addr().unwrap(), new.local_addr().unwrap());
+            assert_eq!(stream.peer_addr().unwrap(), new_program.local_addr().unwrap());
         }
     }
 
     #[tokio::test]
     async fn only_the_forwarder_connects_to_further_ports() {
-        let (heart, spares) = (TempDir::new().unwrap(), SpareSockets::default());
+        let heart = TempDir::new().unwrap();
+        let spares = SpareSockets::default();
         let (_program, _) = start(heart.path(), usize::MAX).await;
         spares.connect(heart.path(), INSTANCE, 0).await.unwrap();
 

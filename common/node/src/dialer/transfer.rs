@@ -1,4 +1,5 @@
-//! The copy loop of relays. It is in this crate because every byte passes it, and the heart is optimized for size.
+//! The copy loop of relays. It is in this crate because every byte passes through it, and the heart is optimized for
+//! size.
 
 use std::future::poll_fn;
 use std::io;
@@ -17,7 +18,7 @@ struct Direction {
     buffer: Vec<u8>,
     /// The number of bytes of the buffer that have been written.
     written: usize,
-    /// The outcome of reading, once that has ended. It takes effect after the buffer is written.
+    /// The outcome of reading, once reading has ended. It takes effect after the buffer is written.
     end: Option<io::Result<()>>,
     is_done: bool,
 }
@@ -27,8 +28,10 @@ struct Direction {
 /// # Errors
 /// If the server's bytes cannot be read or delivered. A failure of the other direction only ends that direction.
 pub async fn copy(client: &mut Stream, server: &mut Stream) -> io::Result<()> {
-    let (mut sending, mut receiving) = (Direction::default(), Direction::default());
+    let mut sending = Direction::default();
+    let mut receiving = Direction::default();
     let mut sends_first = false;
+
     poll_fn(|context| {
         // The directions take turns, because the first can use up the task's budget.
         sends_first = !sends_first;
@@ -54,7 +57,7 @@ impl Direction {
         }
     }
 
-    /// Copies until the end, and passes that on.
+    /// Copies until the end, and passes the end on.
     fn poll(&mut self, context: &mut Context<'_>, from: &mut Stream, to: &mut Stream) -> Poll<io::Result<()>> {
         while !self.is_done {
             let is_waiting = self.poll_fill(context, from).is_pending();
@@ -98,6 +101,7 @@ impl Direction {
                 written => self.written += written,
             }
         }
+
         self.buffer.clear();
         self.written = 0;
         Poll::Ready(Ok(()))
@@ -124,10 +128,12 @@ mod tests {
 
     /// Both ends of a link. Older nodes have no frames.
     async fn link(has_frames: bool) -> (Stream, Stream) {
-        let (tls, (near, far)) = (crate::tls::tests::heart(1), sockets().await);
+        let tls = crate::tls::tests::heart(1);
+        let (near, far) = sockets().await;
         let opening = Box::pin(tunnel::open(&tls, NodeId(1), near));
         let accepting = Box::pin(tunnel::accept(&tls, far));
         let (mut near, (_, mut far)) = tokio::try_join!(opening, accepting).unwrap();
+
         if has_frames {
             near.begin_frames(None);
             far.begin_frames(None);
@@ -142,11 +148,12 @@ mod tests {
                 let (mut client, mut from_client) = link(has_frames).await;
                 let (to_server, mut server) = sockets().await;
                 let mut to_server = Stream::Left(to_server);
-                let sent: Vec<u8> = (0..251_u8).cycle().take(length).collect();
-                let (mut request, mut response) = (Vec::new(), Vec::new());
+                let payload: Vec<u8> = (0..251_u8).cycle().take(length).collect();
+                let mut request = Vec::new();
+                let mut response = Vec::new();
 
                 let asking = async {
-                    client.write_all(&sent).await?;
+                    client.write_all(&payload).await?;
                     client.shutdown().await?;
                     client.read_to_end(&mut response).await
                 };
@@ -157,7 +164,7 @@ mod tests {
                 };
                 tokio::try_join!(asking, echoing, copy(&mut from_client, &mut to_server)).unwrap();
 
-                assert!(response == sent, "{length} bytes, frames: {has_frames}");
+                assert!(response == payload, "{length} bytes, frames: {has_frames}");
                 if let Stream::Right(link) = &mut from_client {
                     assert_eq!(link.end_frames(), has_frames);
                 }

@@ -1,9 +1,10 @@
-//! The protocol of tunnels. A [`Link`] carries only one connection at a time, so a lost packet delays no other.
+//! The protocol of tunnels. A [`Link`] carries only one connection at a time, so a lost packet delays no other
+//! connection.
 //!
 //! ```text
 //! mutual TLS     client: length, request as JSON     tunnel: one byte      the connection     the next request …
 //! ```
-//! A client sends nothing for the instance before the reply. So if a link has died, it can safely try another.
+//! A client sends nothing for the instance before the reply. So if a link has died, it can safely try another link.
 
 use std::io;
 
@@ -20,7 +21,7 @@ use crate::tls::{ExpectedPeer, Tls, peer_identity};
 
 /// The reply to a request that has failed.
 const REFUSED: u8 = 0;
-/// The reply after which bytes pass as they are, until the link closes. Older tunnels know no other.
+/// The reply after which bytes pass as they are, until the link closes. Older tunnels accept only with this reply.
 const ACCEPTED: u8 = 1;
 /// The reply after which frames follow.
 const FRAMED: u8 = 2;
@@ -53,6 +54,7 @@ impl TunnelRequest {
         let length = u16::try_from(body.len()).map_err(io::Error::other)?;
         link.write_all(&[&length.to_be_bytes(), &body[..]].concat()).await?;
         link.flush().await?;
+
         match link.read_u8().await? {
             REFUSED => return Ok(None),
             FRAMED => link.begin_frames(Some(return_address)),
@@ -71,16 +73,17 @@ impl TunnelRequest {
         Ok(serde_json::from_slice(&body)?)
     }
 
-    /// Tells the client the outcome of the request, and returns it.
+    /// Tells the client the outcome of the request, and returns that outcome.
     ///
     /// # Errors
-    /// That of the outcome, or of the link.
+    /// If the outcome is an error, or the link fails.
     pub async fn respond<T>(self, link: &mut Link, outcome: io::Result<T>) -> io::Result<T> {
         let reply = match self {
             _ if outcome.is_err() => REFUSED,
             Self::Connect { has_frames: true, .. } => FRAMED,
             Self::Connect { .. } | Self::Wake(_) => ACCEPTED,
         };
+
         link.write_u8(reply).await?;
         link.flush().await?;
         if reply == FRAMED {

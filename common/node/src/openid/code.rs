@@ -1,7 +1,7 @@
 //! Logs in at a provider with a browser, which returns with a code.
 //!
-//! The cluster is a public client (RFC 8252). The code verifier protects a stolen code, and the nonce a stolen ID
-//! token: it is the hash of the session's future token.
+//! The cluster is a public client (RFC 8252). The code verifier protects a stolen code, and the nonce protects a stolen
+//! ID token: the nonce is the hash of the session's future token.
 
 use common::api::sessions::LogInProof;
 use common::digest::Digest;
@@ -12,7 +12,7 @@ use openidconnect::{
     RedirectUrl, Scope,
 };
 
-use super::{Http, Metadata, ProviderError};
+use super::{Metadata, ProviderClient, ProviderError};
 
 /// The scopes to request in addition to `openid`.
 const SCOPES: [&str; 3] = ["email", "profile", "groups"];
@@ -39,25 +39,29 @@ pub struct StartedLogin {
     pub verifier: Secret,
 }
 
-/// The scopes that the provider supports; some providers reject others.
+/// The scopes that the provider supports; some providers reject any other scope.
 pub fn scopes(metadata: &Metadata) -> Vec<Scope> {
-    let supported = metadata.scopes_supported().into_iter().flatten();
-    let wanted = supported.filter(|scope| SCOPES.contains(&scope.as_str()));
-    wanted.cloned().collect()
+    metadata
+        .scopes_supported()
+        .into_iter()
+        .flatten()
+        .filter(|scope| SCOPES.contains(&scope.as_str()))
+        .cloned()
+        .collect()
 }
 
 /// The ID token, which the provider has signed.
 ///
 /// # Errors
 /// If the provider does not say who logged in.
-pub fn proof(answer: &CoreTokenResponse) -> Result<LogInProof, ProviderError> {
-    let token = answer
+pub fn proof(response: &CoreTokenResponse) -> Result<LogInProof, ProviderError> {
+    let token = response
         .extra_fields()
         .id_token()
-        .ok_or_else(|| ProviderError("the provider does not say who you are: it gave no ID token".to_owned()))?;
+        .ok_or_else(|| ProviderError("the identity provider returned no ID token".to_owned()))?;
     Ok(LogInProof::Provider {
         id_token: Secret::new(token.to_string()),
-        access_token: Some(Secret::new(answer.access_token().secret().clone())),
+        access_token: Some(Secret::new(response.access_token().secret().clone())),
     })
 }
 
@@ -71,14 +75,15 @@ impl Login {
         let (challenge, verifier) = PkceCodeChallenge::new_random_sha256();
         let nonce = Nonce::new(login.as_str().to_owned());
         let redirect_uri = self.redirect()?;
-        let client = ClientId::new(self.client);
-        let client = CoreClient::from_provider_metadata(self.metadata, client, None);
-        let (url, state, _) = client
+
+        let client_id = ClientId::new(self.client);
+        let (url, state, _) = CoreClient::from_provider_metadata(self.metadata, client_id, None)
             .set_redirect_uri(redirect_uri)
             .authorize_url(CoreAuthenticationFlow::AuthorizationCode, CsrfToken::new_random, || nonce)
             .add_scopes(scopes)
             .set_pkce_challenge(challenge)
             .url();
+
         Ok(StartedLogin { url: url.into(), state: state.into_secret(), verifier: Secret::new(verifier.into_secret()) })
     }
 
@@ -86,17 +91,22 @@ impl Login {
     ///
     /// # Errors
     /// If the provider refuses, with its reason.
-    pub async fn finish(self, http: &Http, code: String, verifier: &Secret) -> Result<LogInProof, ProviderError> {
+    pub async fn finish(
+        self,
+        http: &ProviderClient,
+        code: String,
+        verifier: &Secret,
+    ) -> Result<LogInProof, ProviderError> {
         let redirect_uri = self.redirect()?;
-        let client = ClientId::new(self.client);
-        let client = CoreClient::from_provider_metadata(self.metadata, client, None);
-        let client = client.set_redirect_uri(redirect_uri);
-        let request = client.exchange_code(AuthorizationCode::new(code));
-        let request = request.map_err(|error| ProviderError::of(&error))?;
-        let verifier = PkceCodeVerifier::new(verifier.reveal().to_owned());
-        let request = request.set_pkce_verifier(verifier);
-        let answer = request.request_async(http).await;
-        proof(&answer.map_err(|error| ProviderError::of(&error))?)
+        let client_id = ClientId::new(self.client);
+        let client = CoreClient::from_provider_metadata(self.metadata, client_id, None).set_redirect_uri(redirect_uri);
+
+        let request = client
+            .exchange_code(AuthorizationCode::new(code))
+            .map_err(|error| ProviderError::of(&error))?
+            .set_pkce_verifier(PkceCodeVerifier::new(verifier.reveal().to_owned()));
+        let response = request.request_async(http).await.map_err(|error| ProviderError::of(&error))?;
+        proof(&response)
     }
 
     fn redirect(&self) -> Result<RedirectUrl, ProviderError> {

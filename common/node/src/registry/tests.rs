@@ -15,21 +15,26 @@ async fn serve(path: &'static str, failures: Vec<u16>) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let mut failures = failures.into_iter();
+
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
-            let (mut stream, mut head) = (BufReader::new(stream), String::new());
+            let mut stream = BufReader::new(stream);
+            let mut head = String::new();
             while stream.read_line(&mut head).await.unwrap() > "\r\n".len() {}
+
             let is_allowed = head.contains("/token") || head.contains("Bearer granted");
-            let (status, missing) = match head.contains(path).then(|| failures.next()).flatten() {
+            let (status, missing_bytes) = match head.contains(path).then(|| failures.next()).flatten() {
                 Some(TRUNCATED) => (200, 1),
                 Some(status) => (status, 0),
                 None => (if is_allowed { 200 } else { 401 }, 0),
             };
+
             let response = format!(
                 "HTTP/1.1 {status} Scripted\r\nConnection: close\r\nContent-Length: {}\r\n\
                  WWW-Authenticate: Bearer realm=\"http://{address}/token\",service=\"test\"\r\n\r\n{BODY}",
-                BODY.len() + missing
+                BODY.len() + missing_bytes
             );
+            // The client may have closed the connection already.
             stream.write_all(response.as_bytes()).await.ok();
         }
     });

@@ -25,7 +25,7 @@ pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The maximum number of concurrent handshakes. Each costs a third of a millisecond of CPU time and some 40 kB. So
 /// 1,000 nodes can reconnect at once, and clients that send nothing cost at most 40 MB.
 pub const HANDSHAKES_MAX: usize = 1_024;
-/// The pause after the listener has failed: it has run out of file descriptors, and some are closed in time.
+/// The delay after the listener has failed: it has run out of file descriptors, and some will be closed over time.
 const FAILURE_DELAY: Duration = Duration::from_millis(50);
 
 /// The peer of a connection.
@@ -43,7 +43,7 @@ pub struct TlsListener {
     listener: TcpListener,
     config: Arc<ServerConfig>,
     handshakes: JoinSet<Option<(TlsStream<TcpStream>, Peer)>>,
-    /// Oldest first; some have finished.
+    /// The handshakes, oldest first. Some of them have finished.
     started: VecDeque<AbortHandle>,
 }
 
@@ -88,6 +88,7 @@ impl TlsListener {
         {
             oldest.abort();
         }
+
         let config = Arc::clone(&self.config);
         let handshake = self.handshakes.spawn(run_handshake(config, stream, address));
         self.started.push_back(handshake);
@@ -102,6 +103,7 @@ async fn run_handshake(
     if let Err(error) = stream.set_nodelay(true) {
         tracing::debug!(%error, "could not turn off send delays (TCP_NODELAY) for a connection");
     }
+
     match timeout(HANDSHAKE_TIMEOUT, TlsAcceptor::from(config).accept(stream)).await {
         Ok(Ok(stream)) => {
             let identity = peer_identity(stream.get_ref().1);

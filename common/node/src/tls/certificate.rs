@@ -52,10 +52,11 @@ impl FromStr for Subject {
         if cluster.is_empty() || !is_plain(cluster) || !is_plain(node) {
             return Err(SubjectError);
         }
+
         // Ignore roles of later releases.
         let roles = roles
             .split(',')
-            .filter_map(|found| ROLES.iter().find(|(_, name)| *name == found))
+            .filter_map(|role_name| ROLES.iter().find(|(_, name)| *name == role_name))
             .map(|(role, _)| *role)
             .collect();
         Ok(Self { cluster: cluster.to_owned(), node: node.parse().map_err(|_| SubjectError)?, roles })
@@ -64,7 +65,7 @@ impl FromStr for Subject {
 
 /// The contents of a certificate.
 #[derive(Debug)]
-pub(crate) struct Read {
+pub(crate) struct CertificateContents {
     pub(crate) subject: Subject,
     /// The first moment at which it is valid.
     pub(crate) valid_from: UnixTime,
@@ -73,9 +74,10 @@ pub(crate) struct Read {
 }
 
 /// Parses a node's certificate, without checking its signature.
-pub(crate) fn read(certificate: &CertificateDer<'_>) -> Result<Read, TlsError> {
+pub(crate) fn read(certificate: &CertificateDer<'_>) -> Result<CertificateContents, TlsError> {
     let (_, parsed) = X509Certificate::from_der(certificate).map_err(|_| TlsError::Unreadable)?;
     let names = parsed.subject_alternative_name().map_err(|_| TlsError::Unreadable)?.ok_or(SubjectError)?;
+
     let mut uris = names.value.general_names.iter().filter_map(|name| match name {
         GeneralName::URI(uri) => Some(*uri),
         _ => None,
@@ -84,15 +86,16 @@ pub(crate) fn read(certificate: &CertificateDer<'_>) -> Result<Read, TlsError> {
     let (Some(uri), None) = (uris.next(), uris.next()) else {
         return Err(SubjectError.into());
     };
+
     let seconds = |time: i64| u64::try_from(time).unwrap_or(0);
     let validity = parsed.validity();
     let valid_from = seconds(validity.not_before.timestamp());
     // The last second is included.
-    let ends = seconds(validity.not_after.timestamp());
-    Ok(Read {
+    let valid_until = seconds(validity.not_after.timestamp());
+    Ok(CertificateContents {
         subject: uri.parse()?,
         valid_from: UnixTime::since_unix_epoch(Span::seconds(valid_from).duration()),
-        expires: Timestamp(0).after(Span::seconds(ends)),
+        expires: Timestamp(0).after(Span::seconds(valid_until)),
     })
 }
 
@@ -107,6 +110,7 @@ pub(crate) fn pem_of(certificate: &CertificateDer<'_>) -> String {
             digits.push(if index > group.len() { b'=' } else { ALPHABET[digit] });
         }
     }
+
     let mut text = "-----BEGIN CERTIFICATE-----\n".to_owned();
     for line in digits.chunks(64) {
         text.extend(line.iter().map(|digit| char::from(*digit)));
@@ -128,9 +132,11 @@ mod tests {
 
         assert_eq!(subject.to_string(), text);
         assert_eq!(text.parse(), Ok(subject.clone()));
-        let later = "paasmaker://c1/node/7?roles=heart,oracle,router";
-        assert_eq!(later.parse(), Ok(subject));
-        for bad in [
+
+        let with_future_role = "paasmaker://c1/node/7?roles=heart,oracle,router";
+        assert_eq!(with_future_role.parse(), Ok(subject));
+
+        for invalid in [
             "",
             "https://c1/node/7?roles=heart",
             "paasmaker:///node/7?roles=heart",
@@ -140,7 +146,7 @@ mod tests {
             "paasmaker://c1/node/7",
             "paasmaker://c1/x/node/7?roles=heart",
         ] {
-            assert_eq!(bad.parse::<Subject>(), Err(SubjectError), "{bad}");
+            assert_eq!(invalid.parse::<Subject>(), Err(SubjectError), "{invalid}");
         }
     }
 }

@@ -49,7 +49,8 @@ pub enum TlsError {
     },
     /// The server belongs to another cluster, or intercepts the connection.
     #[error(
-        "{endpoint} does not belong to the cluster with the fingerprint {expected}, so nothing was sent: check the address, and whether something intercepts the connection"
+        "{endpoint} does not belong to the cluster with the fingerprint {expected}, so nothing was sent: \
+         check the address, and whether something intercepts the connection"
     )]
     OtherAuthority {
         /// The server's address.

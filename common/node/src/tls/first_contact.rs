@@ -27,20 +27,22 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// # Errors
 /// If there is no answer, or another cluster answers.
 pub async fn fetch_authority(endpoint: &str, fingerprint: &Digest) -> Result<String, TlsError> {
-    let connect = |source| TlsError::Connect { endpoint: endpoint.to_owned(), source };
-    let (host, port) = split(endpoint).map_err(connect)?;
+    let connect_error = |source| TlsError::Connect { endpoint: endpoint.to_owned(), source };
+    let (host, port) = split(endpoint).map_err(connect_error)?;
+
     let seen = Arc::new(PresentedAuthority::default());
     let config = client_config(FingerprintVerifier { fingerprint: fingerprint.clone(), seen: Arc::clone(&seen) }, None);
-    let name = ServerName::try_from(host.clone()).map_err(|error| connect(invalid(error)))?;
+    let name = ServerName::try_from(host.clone()).map_err(|error| connect_error(invalid(error)))?;
+
     let handshake = async {
         let stream = TcpStream::connect((host.as_str(), port)).await?;
         TlsConnector::from(Arc::new(config)).connect(name, stream).await
     };
     let result = timeout(HANDSHAKE_TIMEOUT, handshake).await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
-    let found = seen.take();
-    match (result, found) {
+
+    match (result, seen.take()) {
         (Ok(_), SeenAuthority::Authority(certificate)) => Ok(pem_of(&certificate)),
-        (Err(source), SeenAuthority::Nothing | SeenAuthority::Authority(_)) => Err(connect(source)),
+        (Err(source), SeenAuthority::Nothing | SeenAuthority::Authority(_)) => Err(connect_error(source)),
         (_, SeenAuthority::Stranger) | (Ok(_), SeenAuthority::Nothing) => {
             Err(TlsError::OtherAuthority { endpoint: endpoint.to_owned(), expected: fingerprint.clone() })
         }
@@ -67,18 +69,18 @@ struct PresentedAuthority(Mutex<SeenAuthority>);
 
 #[derive(Debug, Default)]
 enum SeenAuthority {
-    /// None was received.
+    /// No certificate was received.
     #[default]
     Nothing,
-    /// The expected authority's.
+    /// The certificate of the expected authority.
     Authority(CertificateDer<'static>),
-    /// Another one.
+    /// A chain without the expected authority.
     Stranger,
 }
 
 impl PresentedAuthority {
-    fn put(&self, found: SeenAuthority) {
-        *self.0.lock() = found;
+    fn put(&self, seen: SeenAuthority) {
+        *self.0.lock() = seen;
     }
 
     fn take(&self) -> SeenAuthority {

@@ -42,18 +42,18 @@ impl NodeIdentity {
     /// # Errors
     /// If the certificate does not belong to a node.
     pub fn new(certificate: String, key: String, authority: String) -> Result<Self, TlsError> {
-        let read = certificate::read(&read_certificate(&certificate)?)?;
+        let contents = certificate::read(&read_certificate(&certificate)?)?;
         Ok(Self {
-            cluster: read.subject.cluster,
-            node: read.subject.node,
-            roles: read.subject.roles,
+            cluster: contents.subject.cluster,
+            node: contents.subject.node,
+            roles: contents.subject.roles,
             certificate,
             key,
             authority,
         })
     }
 
-    /// Reads the identity in a directory; none if there is none. Blocks.
+    /// Reads the identity in a directory; none if the directory has no certificate. Blocks.
     ///
     /// # Errors
     /// If a file cannot be read or is not valid.
@@ -64,6 +64,7 @@ impl NodeIdentity {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             Err(source) => return Err(TlsError::File { path, source }),
         };
+
         let read = |name| {
             let path = directory.join(name);
             fs::read_to_string(&path).map_err(|source| TlsError::File { path, source })
@@ -73,17 +74,18 @@ impl NodeIdentity {
 
     /// Writes the identity to a directory that only its owner can read. Blocks.
     ///
-    /// An older certificate that belongs to another key is deleted first, and the new one is written last. So an
-    /// interruption leaves either a complete identity or none.
+    /// An older certificate that belongs to another key is deleted first, and the new certificate is written last. So
+    /// an interruption leaves either a complete identity or none.
     ///
     /// # Errors
     /// If a file cannot be written.
     pub fn store(&self, directory: &Path) -> Result<(), TlsError> {
-        let wrap = |source| TlsError::File { path: directory.to_owned(), source };
-        let write = |name, text: &str| host::write_private(&directory.join(name), text.as_bytes()).map_err(wrap);
-        let is_stored = |name, text: &str| fs::read_to_string(directory.join(name)).is_ok_and(|found| found == text);
+        let file_error = |source| TlsError::File { path: directory.to_owned(), source };
+        let write = |name, text: &str| host::write_private(&directory.join(name), text.as_bytes()).map_err(file_error);
+        let is_stored = |name, text: &str| fs::read_to_string(directory.join(name)).is_ok_and(|stored| stored == text);
+
         if !is_stored(KEY_FILE, &self.key) || !is_stored(AUTHORITY_FILE, &self.authority) {
-            host::remove_file_if_present(&directory.join(CERTIFICATE_FILE)).map_err(wrap)?;
+            host::remove_file_if_present(&directory.join(CERTIFICATE_FILE)).map_err(file_error)?;
             write(KEY_FILE, &self.key)?;
             write(AUTHORITY_FILE, &self.authority)?;
         }

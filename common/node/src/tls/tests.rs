@@ -37,6 +37,7 @@ impl Authority {
         let key = NodeKey::generate().unwrap();
         let pair = KeyPair::from_pem(&key.to_pem()).unwrap();
         let subject = Subject { cluster: self.cluster.to_owned(), node: NodeId(node), roles: BTreeSet::from([role]) };
+
         let mut parameters = CertificateParams::default();
         parameters.distinguished_name = DistinguishedName::new();
         let uri = subject.to_string().try_into().unwrap();
@@ -44,11 +45,12 @@ impl Authority {
         parameters.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
         parameters.not_before = date_time_ymd(1970, 1, 1) + not_before;
         parameters.not_after = parameters.not_before + 2 * DAY;
+
         let certificate = parameters.signed_by(&pair, &self.issuer).unwrap();
         NodeIdentity::new(certificate.pem(), key.to_pem(), self.pem.clone()).unwrap()
     }
 
-    /// Valid now.
+    /// Signs a node's certificate that is valid now.
     fn sign(&self, node: u64, role: Role) -> NodeIdentity {
         self.sign_from(node, role, today() - DAY)
     }
@@ -72,6 +74,7 @@ async fn serve(tls: &Tls) -> (u16, tokio::task::JoinHandle<Peer>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let mut listener = TlsListener::new(listener, tls);
     let port = listener.local_addr().unwrap().port();
+
     let serving = tokio::spawn(async move {
         loop {
             let (mut stream, peer) = listener.accept().await;
@@ -96,7 +99,8 @@ async fn handshake(config: Arc<ClientConfig>, port: u16) -> std::io::Result<()> 
 #[tokio::test]
 async fn server_reads_the_client_identity_from_its_certificate() {
     let authority = Authority::new("c1");
-    let (server, client) = (authority.tls(1, Role::Pacemaker), authority.tls(7, Role::Heart));
+    let server = authority.tls(1, Role::Pacemaker);
+    let client = authority.tls(7, Role::Heart);
 
     let (port, serving) = serve(&server).await;
     handshake(client.client_config(ExpectedPeer::Pacemaker), port).await.unwrap();
@@ -119,24 +123,24 @@ async fn client_connects_only_to_the_expected_server() {
     let client = authority.tls(7, Role::Heart);
     let check = async |server: &Tls, expect: ExpectedPeer| {
         let (port, _serving) = serve(server).await;
-        let result = handshake(client.client_config(expect), port).await;
-        result.map_err(|error| error.to_string())
+        handshake(client.client_config(expect), port).await.map_err(|error| error.to_string())
     };
 
     let heart = authority.tls(3, Role::Heart);
     assert_eq!(check(&heart, ExpectedPeer::AnyNode).await, Ok(()));
     assert_eq!(check(&heart, ExpectedPeer::Node(NodeId(3))).await, Ok(()));
-    let other = check(&heart, ExpectedPeer::Node(NodeId(4))).await.unwrap_err();
-    assert!(other.contains("node/3"), "{other}");
+    let message = check(&heart, ExpectedPeer::Node(NodeId(4))).await.unwrap_err();
+    assert!(message.contains("node/3"), "{message}");
     assert!(check(&heart, ExpectedPeer::Pacemaker).await.is_err());
-    let expired = authority.sign_from(3, Role::Heart, today() - 3 * DAY);
-    let expired = Tls::new(expired).unwrap();
+
+    let expired = Tls::new(authority.sign_from(3, Role::Heart, today() - 3 * DAY)).unwrap();
     assert!(check(&expired, ExpectedPeer::AnyNode).await.is_err());
+
     let impostor = Authority::new("c1").tls(3, Role::Heart);
     assert!(check(&impostor, ExpectedPeer::AnyNode).await.is_err());
+
     // A clock that is behind does not prevent connections.
-    let early = authority.sign_from(3, Role::Heart, today() + DAY);
-    let early = Tls::new(early).unwrap();
+    let early = Tls::new(authority.sign_from(3, Role::Heart, today() + DAY)).unwrap();
     assert_eq!(check(&early, ExpectedPeer::AnyNode).await, Ok(()));
 }
 
@@ -145,13 +149,12 @@ async fn untrusted_clients_are_rejected_and_expired_ones_are_recorded() {
     let authority = Authority::new("c1");
     let server = authority.tls(1, Role::Pacemaker);
 
-    let expired = authority.sign_from(7, Role::Heart, today() - 3 * DAY);
-    let expired = Tls::new(expired).unwrap();
+    let expired = Tls::new(authority.sign_from(7, Role::Heart, today() - 3 * DAY)).unwrap();
     let (port, serving) = serve(&server).await;
     handshake(expired.client_config(ExpectedPeer::Pacemaker), port).await.unwrap();
     assert!(serving.await.unwrap().identity.unwrap().is_expired_at(wall_clock()));
 
-    // Another authority, which the client trusts through a root of its own. It has to accept the server first.
+    // A client of another authority. It trusts the server's root, because it has to accept the server first.
     let foreign = Authority::new("c1").tls(7, Role::Heart);
     let verifier = ServerVerifier::new(server.roots.clone(), None, ExpectedPeer::AnyNode);
     let presented = CertificateResolver(foreign.active.subscribe());
@@ -173,10 +176,11 @@ async fn replaced_identity_is_used_from_the_next_connection() {
     let (port, serving) = serve(&server).await;
     handshake(config, port).await.unwrap();
 
-    let seen = serving.await.unwrap().identity.unwrap();
-    assert_eq!(seen.roles, BTreeSet::from([Role::Router]));
-    for other in [authority.sign(8, Role::Heart), Authority::new("c1").sign(7, Role::Heart)] {
-        let refused = client.replace(other).unwrap_err();
+    let identity = serving.await.unwrap().identity.unwrap();
+    assert_eq!(identity.roles, BTreeSet::from([Role::Router]));
+
+    for other_identity in [authority.sign(8, Role::Heart), Authority::new("c1").sign(7, Role::Heart)] {
+        let refused = client.replace(other_identity).unwrap_err();
         assert!(matches!(refused, TlsError::OtherIdentity), "{refused}");
     }
 }
@@ -188,13 +192,13 @@ async fn ca_is_identified_by_its_fingerprint() {
     let endpoint = format!("127.0.0.1:{port}");
 
     let fetched = fetch_authority(&endpoint, &fingerprint(&authority.pem).unwrap()).await;
-    let again = fingerprint(&fetched.unwrap()).unwrap();
-    assert_eq!(again, fingerprint(&authority.pem).unwrap());
+    let fetched_fingerprint = fingerprint(&fetched.unwrap()).unwrap();
+    assert_eq!(fetched_fingerprint, fingerprint(&authority.pem).unwrap());
 
-    let other = fingerprint(&Authority::new("c1").pem).unwrap();
-    let refused = fetch_authority(&endpoint, &other).await.unwrap_err();
+    let other_fingerprint = fingerprint(&Authority::new("c1").pem).unwrap();
+    let refused = fetch_authority(&endpoint, &other_fingerprint).await.unwrap_err();
     assert!(matches!(refused, TlsError::OtherAuthority { .. }), "{refused}");
-    let refused = fetch_authority("127.0.0.1:1", &other).await.unwrap_err();
+    let refused = fetch_authority("127.0.0.1:1", &other_fingerprint).await.unwrap_err();
     assert!(matches!(refused, TlsError::Connect { .. }), "{refused}");
 }
 
@@ -202,9 +206,9 @@ async fn ca_is_identified_by_its_fingerprint() {
 async fn silent_client_does_not_block_other_handshakes() {
     let authority = Authority::new("c1");
     let (port, serving) = serve(&authority.tls(1, Role::Pacemaker)).await;
-    let mut silent = Vec::new();
+    let mut silent_clients = Vec::new();
     for _ in 0..HANDSHAKES_MAX + 8 {
-        silent.push(TcpStream::connect(("127.0.0.1", port)).await.unwrap());
+        silent_clients.push(TcpStream::connect(("127.0.0.1", port)).await.unwrap());
     }
 
     let user = Arc::new(pinned_config(&authority.pem).unwrap());
@@ -250,6 +254,7 @@ fn identity_with_mismatched_parts_is_rejected() {
     ] {
         assert!(Tls::new(bad).is_err());
     }
+
     let debug_text = format!("{:?} {:?}", good, Tls::new(good.clone()).unwrap());
     assert!(!debug_text.contains("PRIVATE"), "{debug_text}");
 }

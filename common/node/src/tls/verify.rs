@@ -58,7 +58,7 @@ impl Roots {
         Ok(Self { certificate, store: Arc::new(store) })
     }
 
-    /// Checks that this authority has signed a certificate, and that it was valid at `time`.
+    /// Checks that this authority has signed a certificate, and that the certificate was valid at `time`.
     pub(crate) fn check_signed(&self, certificate: &CertificateDer<'_>, time: UnixTime) -> Result<(), TlsError> {
         self.check_server(certificate, &[], time).map_err(TlsError::Configuration)
     }
@@ -83,7 +83,7 @@ impl Roots {
 #[derive(Debug)]
 pub(crate) struct ServerVerifier {
     roots: Roots,
-    /// None if only the authority is known; it signs for a single cluster.
+    /// None if only the authority is known. That is enough, because an authority signs for a single cluster.
     cluster: Option<String>,
     expected: ExpectedPeer,
 }
@@ -133,29 +133,33 @@ impl ServerCertVerifier for ServerVerifier {
         _: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let read = certificate::read(end_entity).map_err(refuse)?;
+        let contents = certificate::read(end_entity).map_err(refuse)?;
         // A clock that is behind must not prevent connections.
-        let time =
-            if matches!(self.expected, ExpectedPeer::Tunnel(_)) { read.valid_from } else { now.max(read.valid_from) };
+        let time = if matches!(self.expected, ExpectedPeer::Tunnel(_)) {
+            contents.valid_from
+        } else {
+            now.max(contents.valid_from)
+        };
         self.roots.check_server(end_entity, intermediates, time)?;
-        let found = read.subject;
-        let is_ours = self.cluster.as_ref().is_none_or(|cluster| *cluster == found.cluster);
+
+        let subject = contents.subject;
+        let is_our_cluster = self.cluster.as_ref().is_none_or(|cluster| *cluster == subject.cluster);
         let is_expected = match self.expected {
-            ExpectedPeer::Pacemaker => found.roles.contains(&Role::Pacemaker),
-            ExpectedPeer::Node(node) | ExpectedPeer::Tunnel(node) => found.node == node,
+            ExpectedPeer::Pacemaker => subject.roles.contains(&Role::Pacemaker),
+            ExpectedPeer::Node(node) | ExpectedPeer::Tunnel(node) => subject.node == node,
             ExpectedPeer::AnyNode => true,
         };
-        if is_ours && is_expected {
+        if is_our_cluster && is_expected {
             return Ok(ServerCertVerified::assertion());
         }
-        let expected = self.expected;
-        Err(refuse(OtherNode { found, expected }))
+
+        Err(refuse(OtherNode { found: subject, expected: self.expected }))
     }
 
     verify_signatures!();
 }
 
-/// Accepts the certificate of a pacemaker, or one for the hostname.
+/// Accepts the certificate of a pacemaker, or a certificate for the hostname.
 #[derive(Debug)]
 pub(crate) struct PublicVerifier {
     nodes: ServerVerifier,
@@ -226,10 +230,10 @@ impl ClientCertVerifier for ClientVerifier {
         intermediates: &[CertificateDer<'_>],
         _: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        let read = certificate::read(end_entity).map_err(refuse)?;
-        let verified = self.chain.verify_client_cert(end_entity, intermediates, read.valid_from)?;
-        if read.subject.cluster != self.cluster {
-            return Err(refuse(OtherNode { found: read.subject, expected: ExpectedPeer::AnyNode }));
+        let contents = certificate::read(end_entity).map_err(refuse)?;
+        let verified = self.chain.verify_client_cert(end_entity, intermediates, contents.valid_from)?;
+        if contents.subject.cluster != self.cluster {
+            return Err(refuse(OtherNode { found: contents.subject, expected: ExpectedPeer::AnyNode }));
         }
         Ok(verified)
     }

@@ -1,7 +1,7 @@
 //! Reads the entries of a tar archive, strictly.
 //!
 //! The `tar` crate only decodes the fields of headers. Their meaning is decided here, because a reader that skips or
-//! guesses could see a different archive than the one that was checked.
+//! guesses could see a different archive than the archive that was checked.
 
 use std::fs::File;
 use std::io::{Read, Write as _};
@@ -28,7 +28,7 @@ const SPECIAL_MODE_BITS: u32 = 0o7000;
 /// Without read access, a heart that is not root could not copy the tree.
 const OWNER_READS: u32 = 0o400;
 
-/// The same for directories.
+/// To copy a directory, such a heart must also be able to enter it.
 const OWNER_EXECUTE: u32 = 0o100;
 
 /// The year 10000. Later times are treated as missing.
@@ -40,9 +40,15 @@ pub(super) struct Entry {
     /// The path as in the archive, without NUL.
     pub(super) path: Vec<u8>,
     pub(super) metadata: EntryMetadata,
-    /// The user and the group.
-    pub(super) owner: (u64, u64),
+    pub(super) owner: EntryOwner,
     pub(super) kind: EntryKind,
+}
+
+/// The IDs of an entry's user and group, as in the archive.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct EntryOwner {
+    pub(super) user: u64,
+    pub(super) group: u64,
 }
 
 /// The type of an entry.
@@ -103,6 +109,7 @@ impl<Package: Read> Archive<Package> {
                 return Ok(None);
             }
             self.stream.read_exact(rest)?;
+
             if header.as_bytes().iter().all(|byte| *byte == 0) {
                 if is_extended {
                     return Err(damaged("an extended header is followed by no entry"));
@@ -110,6 +117,7 @@ impl<Package: Read> Archive<Package> {
                 self.expect_only_padding()?;
                 return Ok(None);
             }
+
             verify_checksum(&header)?;
             let size = header.entry_size().map_err(|_| damaged("an entry's size is not a number"))?;
             match header.entry_type() {
@@ -133,11 +141,12 @@ impl<Package: Read> Archive<Package> {
     pub(super) fn copy_content(&mut self, size: u64, mut file: &File, path: &Path) -> Result<(), UnpackError> {
         let mut remaining = size;
         while remaining > 0 {
-            let wanted = usize::try_from(remaining).unwrap_or(usize::MAX).min(COPY_BUFFER_BYTES);
-            self.stream.read_exact(&mut self.buffer[..wanted])?;
-            file.write_all(&self.buffer[..wanted]).map_err(|source| UnpackError::write(path.to_owned(), source))?;
-            remaining -= wanted as u64;
+            let length = usize::try_from(remaining).unwrap_or(usize::MAX).min(COPY_BUFFER_BYTES);
+            self.stream.read_exact(&mut self.buffer[..length])?;
+            file.write_all(&self.buffer[..length]).map_err(|source| UnpackError::write(path.to_owned(), source))?;
+            remaining -= length as u64;
         }
+
         self.skip_padding(size)
     }
 
@@ -147,6 +156,7 @@ impl<Package: Read> Archive<Package> {
         if extension.size.is_some_and(|extended| extended != size) {
             return Err(refused("has two different sizes"));
         }
+
         let target = || {
             extension
                 .target
@@ -171,6 +181,7 @@ impl<Package: Read> Archive<Package> {
             }
             _ => return Err(refused("has an unknown type")),
         };
+
         let mode = match &kind {
             EntryKind::File { .. } => mode(header, &path, self.is_layer)? | OWNER_READS,
             EntryKind::Directory if size > 0 => return Err(refused("is a directory with content")),
@@ -181,17 +192,19 @@ impl<Package: Read> Archive<Package> {
             // The mode and time of links are ignored.
             EntryKind::SymbolicLink { .. } | EntryKind::HardLink { .. } | EntryKind::Special { .. } => 0,
         };
-        let modified = modified(header);
-        let metadata = EntryMetadata { mode, modified };
-        let owner = (header.uid().unwrap_or(0), header.gid().unwrap_or(0));
+
+        let metadata = EntryMetadata { mode, modified: modified(header) };
+        // An ID that is not a number counts as root.
+        let owner = EntryOwner { user: header.uid().unwrap_or(0), group: header.gid().unwrap_or(0) };
         Ok(Entry { path, metadata, owner, kind })
     }
 
     fn read_long_name(&mut self, size: u64) -> Result<Vec<u8>, UnpackError> {
-        // One more for the terminating NUL.
+        // One more byte for the terminating NUL.
         if size > self.path_bytes as u64 + 1 {
             return Err(UnpackError::LimitExceeded { what: "bytes of a path", limit: self.path_bytes as u64 });
         }
+
         let mut name = self.read_extension(size)?;
         if name.last() == Some(&0) {
             name.pop();
@@ -209,6 +222,7 @@ impl<Package: Read> Archive<Package> {
                 });
             }
         };
+
         let mut content = vec![0; length];
         self.stream.read_exact(&mut content)?;
         self.skip_padding(size)?;
@@ -252,14 +266,14 @@ impl<Package: Read> Archive<Package> {
         self.stream.read_exact(&mut self.buffer[..padding])
     }
 
-    /// Checks that only zeros follow the end mark, with which tar fills the last record.
+    /// Checks that the end mark is followed only by zeros, with which tar fills the last record.
     fn expect_only_padding(&mut self) -> Result<(), UnpackError> {
         loop {
-            let read = self.stream.read(&mut self.buffer)?;
-            if read == 0 {
+            let count = self.stream.read(&mut self.buffer)?;
+            if count == 0 {
                 return Ok(());
             }
-            if self.buffer[..read].iter().any(|byte| *byte != 0) {
+            if self.buffer[..count].iter().any(|byte| *byte != 0) {
                 return Err(damaged("its end mark is followed by other data"));
             }
         }
@@ -274,7 +288,7 @@ fn verify_checksum(header: &Header) -> Result<(), UnpackError> {
     let mut computed = header.clone();
     computed.set_cksum();
     match (header.cksum(), computed.cksum()) {
-        (Ok(found), Ok(right)) if found == right => Ok(()),
+        (Ok(stored), Ok(expected)) if stored == expected => Ok(()),
         _ => Err(damaged("an entry's checksum is wrong")),
     }
 }
@@ -312,11 +326,12 @@ fn refuse_sparse(key: &[u8]) -> Result<(), UnpackError> {
 /// A key and its value.
 type Record<'a> = (&'a [u8], &'a [u8]);
 
-/// The records of an extended header: `LENGTH KEY=VALUE\n`, where the length is that of the whole record.
+/// The records of an extended header: `LENGTH KEY=VALUE\n`, where the length covers the whole record.
 fn records(content: &[u8]) -> Result<Vec<Record<'_>>, UnpackError> {
     let malformed = || damaged("an extended header is malformed");
-    let mut found = Vec::new();
+    let mut records = Vec::new();
     let mut rest = content;
+
     while !rest.is_empty() {
         let space = rest.iter().position(|byte| *byte == b' ').ok_or_else(malformed)?;
         let length: usize = std::str::from_utf8(&rest[..space])
@@ -324,14 +339,17 @@ fn records(content: &[u8]) -> Result<Vec<Record<'_>>, UnpackError> {
             .filter(|digits| digits.bytes().all(|byte| byte.is_ascii_digit()))
             .and_then(|digits| digits.parse().ok())
             .ok_or_else(malformed)?;
+
         let record = rest.get(space + 1..length).ok_or_else(malformed)?;
         let (last, record) = record.split_last().ok_or_else(malformed)?;
         let equals = record.iter().position(|byte| *byte == b'=').ok_or_else(malformed)?;
         if *last != b'\n' {
             return Err(malformed());
         }
-        found.push((&record[..equals], &record[equals + 1..]));
+
+        records.push((&record[..equals], &record[equals + 1..]));
         rest = &rest[length..];
     }
-    Ok(found)
+
+    Ok(records)
 }

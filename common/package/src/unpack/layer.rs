@@ -1,6 +1,6 @@
 //! Applies the layers of an untrusted container image to a directory, one after the other.
 //!
-//! Unlike a package, a layer may replace and remove what earlier ones have created, and write through their links, as
+//! Unlike a package, a layer may replace and remove what earlier layers have created, and write through their links, as
 //! in `lib/x` with `lib -> usr/lib`. So the kernel resolves every parent as if the directory were the root, and the
 //! last component is never followed. Devices, set-user-ID bits and extended attributes (file capabilities) are dropped.
 
@@ -17,10 +17,10 @@ use host::remove_if_present;
 use rustix::fs::{Mode, OFlags, ResolveFlags, openat2};
 use rustix::io::Errno;
 
-use super::archive::{Archive, Entry, EntryKind};
+use super::archive::{Archive, Entry, EntryKind, EntryOwner};
 use super::{Limits, UnpackError, stream};
 
-/// The prefix of an entry that removes the one without it.
+/// The prefix of a whiteout: the entry `.wh.NAME` removes `NAME`.
 const WHITEOUT: &[u8] = b".wh.";
 
 /// The entry that removes what earlier layers have put into its directory.
@@ -32,17 +32,17 @@ const OVERFLOW_ID: u16 = 65_534;
 /// The most attempts to resolve a path. The kernel gives up if anything on the machine is renamed or mounted meanwhile.
 const RESOLVE_TRIES: usize = 256;
 
-/// The user IDs on the node that stand for those in an image. Groups have the same.
+/// The user IDs on the node that stand for the user IDs in an image. Group IDs are mapped in the same way.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Owners {
     /// The ID for root.
     pub root: u32,
-    /// The number that is added to all others.
+    /// The number that is added to all other IDs.
     pub offset: u32,
 }
 
 impl Owners {
-    /// The ID on the node for one in the image.
+    /// The ID on the node for an ID in the image.
     pub fn host_id(self, id: u64) -> u32 {
         match u16::try_from(id).unwrap_or(OVERFLOW_ID) {
             0 => self.root,
@@ -51,7 +51,7 @@ impl Owners {
     }
 }
 
-/// The root directory of an image. Nothing else may change it while this is used.
+/// The root directory of an image. Nothing else may change the directory while this value is in use.
 #[derive(Debug)]
 pub struct ImageTree {
     root: File,
@@ -73,7 +73,7 @@ impl ImageTree {
     /// Opens an existing directory. The limits apply to all layers together.
     ///
     /// # Errors
-    /// If it cannot be opened.
+    /// If the directory cannot be opened.
     pub fn open(directory: &Path, owners: Option<Owners>, limits: Limits) -> io::Result<Self> {
         Ok(Self { root: File::open(directory)?, owners, limits, entries: 0, bytes: 0 })
     }
@@ -105,18 +105,20 @@ impl ImageTree {
     /// Says what was refused or failed. The caller must remove the directory.
     pub fn apply(&mut self, layer: impl Read) -> Result<(), UnpackError> {
         let mut archive = Archive::for_layer(stream::open(layer, &self.limits)?, &self.limits);
+
         // Whiteouts only concern earlier layers.
         let mut created = BTreeSet::new();
         while let Some(entry) = archive.next_entry()? {
             let path = self.checked_path(&entry.path)?;
             let size = if let EntryKind::File { size } = entry.kind { size } else { 0 };
             self.count(size)?;
-            let failed = |source| UnpackError::write(Path::new("/").join(&path), source);
-            let file = self.add(&entry, &path, &mut created).map_err(failed)?;
+
+            let write_error = |source| UnpackError::write(Path::new("/").join(&path), source);
+            let file = self.add(&entry, &path, &mut created).map_err(write_error)?;
             match file {
                 Some(file) => {
                     archive.copy_content(size, &file, &path)?;
-                    file.set_modified(entry.metadata.modified()).map_err(failed)?;
+                    file.set_modified(entry.metadata.modified()).map_err(write_error)?;
                 }
                 None if size > 0 => {
                     return Err(UnpackError::refused(&entry.path, "is a whiteout with content"));
@@ -124,6 +126,7 @@ impl ImageTree {
                 None => {}
             }
         }
+
         Ok(())
     }
 
@@ -132,34 +135,38 @@ impl ImageTree {
         let (Some(parent), Some(name)) = (path.parent(), path.file_name()) else {
             return Ok(None);
         };
-        if let Some(hidden) = name.as_bytes().strip_prefix(WHITEOUT) {
-            match hidden {
+
+        if let Some(removed_name) = name.as_bytes().strip_prefix(WHITEOUT) {
+            match removed_name {
                 _ if name == OPAQUE => self.clear(parent, created)?,
                 b"" | b"." | b".." => return Err(io::Error::other("a whiteout names no entry")),
-                _ => self.remove_earlier(&parent.join(OsStr::from_bytes(hidden)), created)?,
+                _ => self.remove_earlier(&parent.join(OsStr::from_bytes(removed_name)), created)?,
             }
             return Ok(None);
         }
+
         created.insert(path.to_owned());
         let location = self.locate(path)?;
         let target = &location.path;
         let is_directory = matches!(entry.kind, EntryKind::Directory);
-        let keeps_existing = is_directory && target.symlink_metadata().is_ok_and(|found| found.is_dir());
+        let keeps_existing = is_directory && target.symlink_metadata().is_ok_and(|metadata| metadata.is_dir());
         if !keeps_existing {
             remove_if_present(target)?;
         }
+
         let mut file = None;
         match &entry.kind {
             EntryKind::Directory if keeps_existing => {}
             EntryKind::Directory => fs::create_dir(target)?,
             EntryKind::File { .. } => file = Some(File::create_new(target)?),
-            EntryKind::SymbolicLink { target: text } => symlink(OsStr::from_bytes(text), target)?,
-            EntryKind::HardLink { target: other } => {
-                let other = self.checked_path(other).map_err(io::Error::other)?;
-                return fs::hard_link(&self.locate(&other)?.path, target).map(|()| None);
+            EntryKind::SymbolicLink { target: link_target } => symlink(OsStr::from_bytes(link_target), target)?,
+            EntryKind::HardLink { target: original } => {
+                let original = self.checked_path(original).map_err(io::Error::other)?;
+                return fs::hard_link(&self.locate(&original)?.path, target).map(|()| None);
             }
             EntryKind::Special { .. } => return Ok(None),
         }
+
         self.set_owner(target, entry.owner)?;
         let mode = match (is_directory, self.owners) {
             (true, Some(_)) => entry.metadata.mode & 0o3777,
@@ -190,7 +197,8 @@ impl ImageTree {
         if !is_new {
             return remove_if_present(&location.path);
         }
-        if location.path.symlink_metadata().is_ok_and(|found| found.is_dir()) {
+
+        if location.path.symlink_metadata().is_ok_and(|metadata| metadata.is_dir()) {
             self.clear(path, created)?;
         }
         Ok(())
@@ -210,32 +218,35 @@ impl ImageTree {
                 let location = self.locate(path)?;
                 fs::create_dir(&location.path)?;
                 fs::set_permissions(&location.path, Permissions::from_mode(0o755))?;
-                self.set_owner(&location.path, (0, 0))?;
+                self.set_owner(&location.path, EntryOwner { user: 0, group: 0 })?;
                 File::open(&location.path)
             }
             opened => opened,
         }
     }
 
-    fn set_owner(&self, path: &Path, (user, group): (u64, u64)) -> io::Result<()> {
-        self.owners.map_or(Ok(()), |owners| lchown(path, Some(owners.host_id(user)), Some(owners.host_id(group))))
+    fn set_owner(&self, path: &Path, owner: EntryOwner) -> io::Result<()> {
+        let Some(owners) = self.owners else { return Ok(()) };
+        lchown(path, Some(owners.host_id(owner.user)), Some(owners.host_id(owner.group)))
     }
 
     /// The path of an entry, relative to the root.
     fn checked_path(&self, text: &[u8]) -> Result<PathBuf, UnpackError> {
         let components = Path::new(OsStr::from_bytes(text)).components();
-        if components.clone().any(|one| one == Component::ParentDir) {
+        if components.clone().any(|component| component == Component::ParentDir) {
             return Err(UnpackError::refused(text, "leads out of the image"));
         }
         if text.len() > self.limits.path_bytes || components.clone().count() > self.limits.depth {
             return Err(UnpackError::refused(text, "is too long, or nested too deeply"));
         }
-        Ok(components.filter(|one| matches!(one, Component::Normal(_))).collect())
+
+        Ok(components.filter(|component| matches!(component, Component::Normal(_))).collect())
     }
 
     fn count(&mut self, bytes: u64) -> Result<(), UnpackError> {
         self.entries += 1;
         self.bytes = self.bytes.saturating_add(bytes);
+
         for (used, limit, what) in [
             (self.entries, self.limits.entries, "files and directories"),
             (self.bytes, self.limits.total_bytes, "uncompressed bytes"),

@@ -18,7 +18,7 @@ use rustix::fs::{
 };
 use rustix::path::Arg;
 
-use super::{EntryMetadata, Limits, Summary, UnpackError};
+use super::{EntryMetadata, Limits, UnpackError, UnpackSummary};
 
 /// All file systems of Linux refuse longer names.
 const NAME_MAX_BYTES: usize = 255;
@@ -59,7 +59,7 @@ pub(super) struct Layout {
     nodes: BTreeMap<(DirectoryNumber, Rc<[u8]>), Node>,
     /// The first has number 1, and parents come before their content.
     directories: Vec<Directory>,
-    summary: Summary,
+    summary: UnpackSummary,
     /// The directory of the last entry, kept open because entries come directory by directory.
     last_parent: Option<(DirectoryNumber, OwnedFd)>,
 }
@@ -73,11 +73,12 @@ struct CheckedPath<'a> {
 impl Layout {
     pub(super) fn new(destination: &Path, limits: &Limits) -> Result<Self, UnpackError> {
         let root = open_directory(CWD, destination).and_then(|root| {
-            let created = fstat(&root)?.st_mode;
+            let created_mode = fstat(&root)?.st_mode;
             fchmod(&root, DIRECTORY_MODE)?;
-            Ok((root, created & DIRECTORY_MODE.bits() == DIRECTORY_MODE.bits()))
+            Ok((root, created_mode & DIRECTORY_MODE.bits() == DIRECTORY_MODE.bits()))
         });
         let (root, is_mode_kept) = root.map_err(|errno| UnpackError::write(destination.to_owned(), errno.into()))?;
+
         Ok(Self {
             destination: destination.to_owned(),
             root,
@@ -85,31 +86,33 @@ impl Layout {
             limits: *limits,
             nodes: BTreeMap::new(),
             directories: Vec::new(),
-            summary: Summary::default(),
+            summary: UnpackSummary::default(),
             last_parent: None,
         })
     }
 
     /// Sets the modes and times of the directories, the innermost first. All of them have been filled by now, so
     /// read-only modes do no harm, and the times do not change any more.
-    pub(super) fn finish(mut self) -> Result<Summary, UnpackError> {
+    pub(super) fn finish(mut self) -> Result<UnpackSummary, UnpackError> {
         while let Some(directory) = self.directories.pop() {
             let Some(metadata) = directory.metadata else {
                 continue;
             };
+
             let names = self.names(&directory);
             let components: Vec<&[u8]> = names.iter().map(AsRef::as_ref).collect();
             let path = components.join(&b'/');
             let parent = self.parent(&path, directory.parent, &components)?;
-            let set = open_directory(parent, &*directory.name)
+            let outcome = open_directory(parent, &*directory.name)
                 .and_then(|opened| {
                     fchmod(&opened, Mode::from_raw_mode(metadata.mode))?;
                     Ok(File::from(opened))
                 })
                 .map_err(io::Error::from)
                 .and_then(|opened| opened.set_modified(metadata.modified()));
-            set.map_err(|source| UnpackError::write(self.disk_path(&path), source))?;
+            outcome.map_err(|source| UnpackError::write(self.disk_path(&path), source))?;
         }
+
         Ok(self.summary)
     }
 
@@ -141,11 +144,13 @@ impl Layout {
             // The root itself already exists.
             return Ok(());
         };
+
         let number = match self.nodes.get(&(resolved.parent, resolved.name.into())) {
             None => self.make_directory(path, &resolved)?,
             Some(Node::Directory(number)) => *number,
             Some(_) => return Err(UnpackError::refused(path, "occurs twice")),
         };
+
         let directory = &mut self.directories[number - 1];
         if directory.metadata.replace(metadata).is_some() {
             return Err(UnpackError::refused(path, "occurs twice"));
@@ -158,7 +163,8 @@ impl Layout {
         let components = self.components(path)?;
         let resolved = self.resolve_new(path, &components)?;
         self.count_entry()?;
-        let bytes = self.count_bytes(size)?;
+        let total_bytes = self.count_bytes(size)?;
+
         let mode = Mode::from_raw_mode(metadata.mode);
         let parent = self.parent(path, resolved.parent, &components)?;
         let file = openat(
@@ -169,9 +175,10 @@ impl Layout {
         )
         .and_then(|file| fchmod(&file, mode).map(|()| file))
         .map_err(|errno| UnpackError::write(self.disk_path(path), errno.into()))?;
+
         self.nodes.insert((resolved.parent, resolved.name.into()), Node::File { size });
         self.summary.files += 1;
-        self.summary.bytes = bytes;
+        self.summary.bytes = total_bytes;
         self.summary.bytes_on_disk += size.next_multiple_of(BLOCK_BYTES);
         Ok(file.into())
     }
@@ -182,10 +189,12 @@ impl Layout {
         if target.is_empty() || target.contains(&0) || target.len() > self.limits.path_bytes {
             return Err(UnpackError::refused(path, "is a link with an invalid target"));
         }
+
         self.count_entry()?;
         let parent = self.parent(path, resolved.parent, &components)?;
         symlinkat(target, parent, resolved.name)
             .map_err(|errno| UnpackError::write(self.disk_path(path), errno.into()))?;
+
         self.nodes.insert((resolved.parent, resolved.name.into()), Node::SymbolicLink);
         self.summary.links += 1;
         Ok(())
@@ -196,6 +205,7 @@ impl Layout {
     pub(super) fn add_hard_link(&mut self, path: &[u8], target: &[u8]) -> Result<(), UnpackError> {
         const NOT_EARLIER: &str = "is a hard link to something that is not an earlier file";
         let target_components = self.components(target)?;
+
         let mut parent = ROOT;
         let mut node = None;
         for component in &target_components {
@@ -212,17 +222,20 @@ impl Layout {
         let (Some(Node::File { size }), Some((target_name, _))) = (node, target_components.split_last()) else {
             return Err(UnpackError::refused(path, NOT_EARLIER));
         };
+
         let components = self.components(path)?;
         let resolved = self.resolve_new(path, &components)?;
         self.count_entry()?;
-        let bytes = self.count_bytes(size)?;
+        let total_bytes = self.count_bytes(size)?;
+
         let from = self.open_directory(path, &target_components)?;
         let to = self.parent(path, resolved.parent, &components)?;
         linkat(from, *target_name, to, resolved.name, AtFlags::empty())
             .map_err(|errno| UnpackError::write(self.disk_path(path), errno.into()))?;
+
         self.nodes.insert((resolved.parent, resolved.name.into()), Node::File { size });
         self.summary.files += 1;
-        self.summary.bytes = bytes;
+        self.summary.bytes = total_bytes;
         self.summary.bytes_on_disk += size.next_multiple_of(BLOCK_BYTES);
         Ok(())
     }
@@ -235,6 +248,7 @@ impl Layout {
         if path.is_empty() || path.starts_with(b"/") || path.contains(&0) {
             return Err(UnpackError::refused(path, "is not a relative path"));
         }
+
         let components: Vec<&[u8]> =
             path.split(|byte| *byte == b'/').filter(|component| !matches!(*component, b"" | b".")).collect();
         if components.contains(&&b".."[..]) {
@@ -251,10 +265,10 @@ impl Layout {
 
     /// Checks the path of an entry that must not exist yet.
     fn resolve_new<'a>(&mut self, path: &[u8], components: &[&'a [u8]]) -> Result<CheckedPath<'a>, UnpackError> {
-        let resolved = self
-            .resolve(path, components)?
-            .filter(|_| !path.ends_with(b"/"))
-            .ok_or_else(|| UnpackError::refused(path, "is a directory's name"))?;
+        let resolved = match self.resolve(path, components)? {
+            Some(resolved) if !path.ends_with(b"/") => resolved,
+            _ => return Err(UnpackError::refused(path, "is a directory's name")),
+        };
         if self.nodes.contains_key(&(resolved.parent, resolved.name.into())) {
             return Err(UnpackError::refused(path, "occurs twice"));
         }
@@ -266,6 +280,7 @@ impl Layout {
         let Some((name, parents)) = components.split_last() else {
             return Ok(None);
         };
+
         let mut parent = ROOT;
         for (depth, component) in parents.iter().enumerate() {
             parent = match self.nodes.get(&(parent, (*component).into())) {
@@ -282,20 +297,22 @@ impl Layout {
                 }
             };
         }
+
         Ok(Some(CheckedPath { parent, name }))
     }
 
     fn make_directory(&mut self, path: &[u8], resolved: &CheckedPath<'_>) -> Result<DirectoryNumber, UnpackError> {
         self.count_entry()?;
+
         let components = self.components(path)?;
         let is_mode_kept = self.is_mode_kept;
         let parent = self.parent(path, resolved.parent, &components)?;
         mkdirat(parent, resolved.name, DIRECTORY_MODE)
-            .and_then(|()| match is_mode_kept {
-                true => Ok(()),
-                false => fchmod(open_directory(parent, resolved.name)?, DIRECTORY_MODE),
+            .and_then(|()| {
+                if is_mode_kept { Ok(()) } else { fchmod(open_directory(parent, resolved.name)?, DIRECTORY_MODE) }
             })
             .map_err(|errno| UnpackError::write(self.disk_path(path), errno.into()))?;
+
         let name: Rc<[u8]> = resolved.name.into();
         self.directories.push(Directory { parent: resolved.parent, name: Rc::clone(&name), metadata: None });
         let number = self.directories.len();
@@ -336,7 +353,7 @@ impl Layout {
         Ok(())
     }
 
-    /// The size of all files, including another one of `size`.
+    /// The size of all files, including another file of `size`.
     fn count_bytes(&self, size: u64) -> Result<u64, UnpackError> {
         let bytes = self.summary.bytes.saturating_add(size);
         if bytes > self.limits.total_bytes {

@@ -15,7 +15,7 @@ const ZSTD_WINDOW_LOG_MAX: u32 = 27;
 /// The size of the input buffer, whatever the caller's reader returns.
 const INPUT_BUFFER_BYTES: usize = 64 << 10;
 
-/// The bytes of a package, including the first ones, which were read to detect its format.
+/// The bytes of a package, including the first bytes, which were read to detect its format.
 type Input<Package> = Chain<Cursor<Vec<u8>>, Package>;
 
 /// The uncompressed bytes of a package.
@@ -37,6 +37,7 @@ pub(super) fn open<Package: Read>(mut package: Package, limits: &Limits) -> Resu
     (&mut package).take(ZSTD_MAGIC.len() as u64).read_to_end(&mut magic).map_err(damaged)?;
     let is_zstd = magic.starts_with(ZSTD_MAGIC);
     let is_gzip = magic.starts_with(GZIP_MAGIC);
+
     let input = BufReader::with_capacity(INPUT_BUFFER_BYTES, Cursor::new(magic).chain(package));
     let decoder = if is_zstd {
         let mut decoder = zstd::Decoder::with_buffer(input).map_err(damaged)?;
@@ -47,6 +48,7 @@ pub(super) fn open<Package: Read>(mut package: Package, limits: &Limits) -> Resu
     } else {
         Decoder::Plain(Box::new(input))
     };
+
     Ok(Stream { decoder, uncompressed: 0, limits: *limits })
 }
 
@@ -57,7 +59,7 @@ fn damaged(source: io::Error) -> UnpackError {
 impl<Package: Read> Stream<Package> {
     /// Reads some bytes; returns 0 at the end.
     pub(super) fn read(&mut self, buffer: &mut [u8]) -> Result<usize, UnpackError> {
-        let read = loop {
+        let count = loop {
             let result = match &mut self.decoder {
                 Decoder::Zstd(decoder) => decoder.read(buffer),
                 Decoder::Gzip(decoder) => decoder.read(buffer),
@@ -68,9 +70,10 @@ impl<Package: Read> Stream<Package> {
                 result => break result.map_err(damaged)?,
             }
         };
-        self.uncompressed += read as u64;
+
+        self.uncompressed += count as u64;
         self.check(0)?;
-        Ok(read)
+        Ok(count)
     }
 
     /// Checks early whether `more` bytes would exceed a limit.
@@ -85,14 +88,14 @@ impl<Package: Read> Stream<Package> {
     pub(super) fn read_exact(&mut self, buffer: &mut [u8]) -> Result<(), UnpackError> {
         let mut filled = 0;
         while filled < buffer.len() {
-            let read = self.read(&mut buffer[filled..])?;
-            if read == 0 {
+            let count = self.read(&mut buffer[filled..])?;
+            if count == 0 {
                 return Err(UnpackError::Damaged {
                     reason: "it ends in the middle of an entry or without its end mark",
                     source: None,
                 });
             }
-            filled += read;
+            filled += count;
         }
         Ok(())
     }

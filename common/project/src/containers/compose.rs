@@ -1,5 +1,5 @@
-//! Compose files. A project with a known language only takes its processes, variables and databases from one, which
-//! this file does. Otherwise, the whole file is the application: read `application`.
+//! Compose files. A project with a known language takes only its processes, variables and databases from its compose
+//! file; this module does that. Otherwise, the whole compose file is the application: read `application`.
 
 mod application;
 pub(crate) mod commands;
@@ -30,7 +30,7 @@ use common::manifest::tree::{Entry, Node};
 use crate::Source;
 use crate::containers::docker::{DEFAULT_PORT, with_port};
 use crate::plan::draft::database::Database;
-use crate::plan::draft::{Draft, Process, Program, WEB};
+use crate::plan::draft::{Draft, PendingWorkers, Process, Program, WEB};
 use crate::plan::rules::Rule;
 
 pub use application::ComposeOptions;
@@ -54,7 +54,7 @@ fn load(source: &Source<'_>) -> Option<(&'static str, Result<Rc<Node>, String>)>
     Some((file, root.map(|(root, _)| root)))
 }
 
-/// The first version of the format had the services at the top level.
+/// The services of a file. The first version of the format had them at the top level.
 fn services_of(root: &Node) -> &[Entry] {
     root.get("services").unwrap_or(root).entries()
 }
@@ -66,40 +66,53 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) {
         Some((_, Err(reason))) => return draft.leave_out(reason),
         None => return,
     };
+
     let services = services_of(&root);
     add_images(source, file, services, draft);
-    let image = draft.processes.iter().position(|process| process.name == WEB);
-    let image = image.map(|directory| draft.processes.remove(directory));
+
+    let web_index = draft.processes.iter().position(|process| process.name == WEB);
+    let image_process = web_index.map(|index| draft.processes.remove(index));
     for entry in services {
-        let (name, service) = (entry.key.as_str(), &*entry.value);
+        let name = entry.key.as_str();
+        let service = &*entry.value;
         let reason = format!("{file}:{}", entry.position.line);
         if service.get("build").is_none() {
             continue;
         }
         if let Some(directory) = other_directory(service) {
             draft.warn(format!(
-                "{reason}: `{name}` is built from `{directory}`: run `pm deploy --compose` for all services, or deploy that directory as a separate application"
+                "{reason}: `{name}` is built from `{directory}`: run `pm deploy --compose` for all services, or \
+                 deploy that directory as a separate application"
             ));
             continue;
         }
-        let volumes = service.get("volumes").map(Node::items).unwrap_or_default();
-        let mut mounted = volumes.iter().filter_map(|volume| volume.text());
+
         // A service that mounts the developer's directory is for development, and so is its command.
-        if mounted.any(|volume| volume.starts_with(".:") || volume.starts_with("./:")) {
+        let volumes = service.get("volumes").map(Node::items).unwrap_or_default();
+        let is_for_development = volumes
+            .iter()
+            .filter_map(|volume| volume.text())
+            .any(|volume| volume.starts_with(".:") || volume.starts_with("./:"));
+        if is_for_development {
             draft.notice(format!(
-                "{reason}: `{name}` mounts the developer's directory, so its command and variables are for development, and are left out"
+                "{reason}: `{name}` mounts the developer's directory, so its command and variables are for \
+                 development, and are left out"
             ));
             continue;
         }
-        for other in service.entries() {
-            if !IGNORED_KEYS.split(' ').any(|key| key == other.key) {
-                draft
-                    .notice(format!("{file}:{}: `{}` of `{name}` is not carried over", other.position.line, other.key));
+
+        for setting in service.entries() {
+            if !IGNORED_KEYS.split(' ').any(|key| key == setting.key) {
+                draft.notice(format!(
+                    "{file}:{}: `{}` of `{name}` is not carried over",
+                    setting.position.line, setting.key
+                ));
             }
         }
-        add_service(entry, image.as_ref(), &reason, draft);
+        add_service(entry, image_process.as_ref(), &reason, draft);
     }
-    ensure_web(file, services, image, draft);
+
+    ensure_web(file, services, image_process, draft);
 }
 
 /// Adds only the databases of the file, if it exists.
@@ -111,6 +124,7 @@ pub(crate) fn add_databases(source: &Source<'_>, draft: &mut Draft) {
         Ok(root) => add_images(source, file, services_of(&root), draft),
         Err(reason) => return draft.warn(format!("{reason}, so the file is left out")),
     }
+
     let parts =
         if draft.is_image() && source.follows(Rule::ImageVolumes) { "databases and volumes" } else { "databases" };
     draft.notice(format!("only the {parts} of {file} are used: `pm deploy --compose` runs all of its services"));
@@ -136,25 +150,29 @@ pub(crate) fn runs_published_image(name: &str, source: &Source<'_>) -> bool {
 }
 
 /// Makes sure that the workers do not run without the service that gets the requests.
-fn ensure_web(file: &str, services: &[Entry], image: Option<Process>, draft: &mut Draft) {
+fn ensure_web(file: &str, services: &[Entry], image_process: Option<Process>, draft: &mut Draft) {
     let public = services.iter().find(|entry| entry.value.get("build").is_some() && is_public(&entry.value));
     if draft.has_no_processes() {
-        draft.processes.extend(image);
-    } else if let Some(public) = public.filter(|_| draft.processes.iter().all(|process| process.is_worker)) {
+        draft.processes.extend(image_process);
+    } else if let Some(public) = public
+        && draft.processes.iter().all(|process| process.is_worker)
+    {
         let reason = format!(
-            "{file}:{}: no file says which program `{}` runs in production: write a Procfile with a line such as `web: COMMAND`",
+            "{file}:{}: no file says which program `{}` runs in production: \
+             write a Procfile with a line such as `web: COMMAND`",
             public.position.line, public.key
         );
-        draft.pending_workers = Some((std::mem::take(&mut draft.processes), reason));
-        draft.processes.extend(image);
+        let workers = std::mem::take(&mut draft.processes);
+        draft.pending_workers = Some(PendingWorkers { workers, reason });
+        draft.processes.extend(image_process);
     }
 }
 
 /// Adds the workers of a file whose web service was left out, if another file has named its program since.
 pub(crate) fn add_pending_workers(draft: &mut Draft) {
     match draft.pending_workers.take() {
-        Some((_, reason)) if draft.has_no_processes() => draft.refuse(reason),
-        Some((workers, _)) => draft.processes.extend(workers),
+        Some(PendingWorkers { reason, .. }) if draft.has_no_processes() => draft.refuse(reason),
+        Some(PendingWorkers { workers, .. }) => draft.processes.extend(workers),
         None => {}
     }
 }
@@ -165,48 +183,66 @@ fn add_images(source: &Source<'_>, file: &str, services: &[Entry], draft: &mut D
     let (mut built, mut others): (Vec<_>, Vec<_>) = services.iter().cloned().partition(is_built);
     others.retain(|entry| !image_of(entry).is_empty());
     built.retain(|entry| other_directory(&entry.value).is_none());
-    let read = |entry: &Entry| variables(entry.value.get("environment"));
-    let lists = Vec::from_iter(built.iter().map(read));
-    add_other_images(source, (file, &others, services), &lists, draft);
+
+    let own_variables = Vec::from_iter(built.iter().map(|entry| variables(entry.value.get("environment"))));
+    add_other_images(source, FileServices { file, others: &others, buildable: services }, &own_variables, draft);
 }
 
 /// The image of a service; empty if it names none.
 fn image_of(service: &Entry) -> &str {
-    let image = service.value.get("image");
-    image.and_then(Node::text).unwrap_or_default()
+    service.value.get("image").and_then(Node::text).unwrap_or_default()
 }
 
-/// Does the same for `others` among `all` services. `lists` has the variables of the project's own services.
+/// The services of a compose file, by the origin of their images.
+#[derive(Clone, Copy)]
+struct FileServices<'a> {
+    file: &'a str,
+    /// The services that do not run the project's own image.
+    others: &'a [Entry],
+    /// The services that may be built from the project.
+    buildable: &'a [Entry],
+}
+
+/// Adds the databases among the other services, and reports the other images. `own_variables` has the variables of
+/// each of the project's own services.
 fn add_other_images(
     source: &Source<'_>,
-    (file, others, all): (&str, &[Entry], &[Entry]),
-    lists: &[Vec<(String, Option<String>)>],
+    FileServices { file, others, buildable }: FileServices<'_>,
+    own_variables: &[Vec<(String, Option<String>)>],
     draft: &mut Draft,
 ) {
     for entry in others {
         // A service that is built, such as `postgres`, is named after its base image.
-        let built = entry.value.get("build");
-        let image = built.map_or_else(|| image_of(entry), |_| &entry.key);
-        let (name, reason) = (&entry.key, format!("{file}:{}", entry.position.line));
+        let image = if entry.value.get("build").is_some() { entry.key.as_str() } else { image_of(entry) };
+        let name = &entry.key;
+        let reason = format!("{file}:{}", entry.position.line);
         let product = product_of(image);
+
         let Some(plugin) = Database::plugin_of(product) else {
             let text = format!("{reason}: `{name}` ({image}) does not run here");
             // The image of the project itself is replaced by its source.
-            let builds = |own: &Entry| own.value.get("build").is_some() && image_of(own) == image;
-            if all.iter().any(builds) || draft.name.eq_ignore_ascii_case(product) {
+            let builds_image = |service: &Entry| service.value.get("build").is_some() && image_of(service) == image;
+            if buildable.iter().any(builds_image) || draft.name.eq_ignore_ascii_case(product) {
                 draft.notice(text);
             } else {
                 draft.warn(text);
             }
             continue;
         };
+
         let mut database =
             Database { is_used: false, ..Database::new(name, plugin, &reason).with_image(image, source) };
-        for variables in lists {
+        for variables in own_variables {
             database.adopt(variables);
         }
-        if database.env.values().filter(|template| *template == "{url}" || template.contains("://")).count() > 1 {
-            draft.warn(format!("{reason}: all URLs of `{name}` lead to one database, even if they named several: clearing one clears all"));
+
+        let url_count =
+            database.env.values().filter(|template| *template == "{url}" || template.contains("://")).count();
+        if url_count > 1 {
+            draft.warn(format!(
+                "{reason}: all URLs of `{name}` lead to the same database, even if they named several: \
+                 clearing the data of one URL clears it for all"
+            ));
         }
         if plugin == POSTGRES && source.text(".env-local").is_some_and(|text| text.contains(DIVIO_URL)) {
             database.set(DIVIO_URL, "{url}");
@@ -217,14 +253,15 @@ fn add_other_images(
                 "{reason}: `{name}` needs an extension: run `pm init`, and list it under `extensions` of the service"
             ));
         }
+
         draft.databases.push(database);
     }
 }
 
 /// The directory that a service is built from, unless that is the project's own.
 fn other_directory(service: &Node) -> Option<&str> {
-    let built = service.get("build")?;
-    let directory = built.text().or_else(|| built.get("context")?.text())?.trim_start_matches("./");
+    let build = service.get("build")?;
+    let directory = build.text().or_else(|| build.get("context")?.text())?.trim_start_matches("./");
     (!["", "."].contains(&directory)).then_some(directory)
 }
 
@@ -232,20 +269,25 @@ fn is_public(service: &Node) -> bool {
     service.get("ports").is_some() || service.get("expose").is_some()
 }
 
-fn add_service(entry: &Entry, image: Option<&Process>, reason: &str, draft: &mut Draft) {
-    let (name, service) = (&entry.key, &*entry.value);
+fn add_service(entry: &Entry, image_process: Option<&Process>, reason: &str, draft: &mut Draft) {
+    let name = &entry.key;
+    let service = &*entry.value;
     let port = port(service);
-    let named = service.get("command").map(|node| with_port(&command(node), &port).0);
-    let named = named.map(Program::Shell);
-    let Some(program) = named.or_else(|| Some(image?.program.clone())) else {
+    let own_program = service.get("command").map(|node| Program::Shell(with_port(&command(node), &port).text));
+    let Some(program) = own_program.or_else(|| Some(image_process?.program.clone())) else {
         draft.warn(format!("{reason}: `{name}` has no command, and is left out"));
         return;
     };
+
     let mut process = Process::new(name, program, reason);
-    if let Some(image) = image.filter(|_| service.get("command").is_none() && is_public(service)) {
-        process.keys.clone_from(&image.keys);
+    if let Some(image_process) = image_process
+        && service.get("command").is_none()
+        && is_public(service)
+    {
+        process.keys.clone_from(&image_process.keys);
     }
     process.is_worker = !is_public(service);
+
     for (name, value) in variables(service.get("environment")) {
         match value {
             Some(value) if !value.contains('$') => {
@@ -257,31 +299,38 @@ fn add_service(entry: &Entry, image: Option<&Process>, reason: &str, draft: &mut
             )),
         }
     }
+
     draft.processes.push(process);
 }
 
-/// The port inside the container, which follows the one outside.
+/// The port inside the container. In a mapping of ports, it follows the port outside.
 fn port(service: &Node) -> String {
-    let ports = service.get("ports").or_else(|| service.get("expose"));
-    let first = ports.and_then(|ports| ports.items().first());
-    let first = first.and_then(|port| port.text().or_else(|| port.get("target")?.text()));
-    let port = first.and_then(|port| port.split('/').next()?.rsplit(':').next());
-    port.unwrap_or(DEFAULT_PORT).to_owned()
+    let mapping = service
+        .get("ports")
+        .or_else(|| service.get("expose"))
+        .and_then(|ports| ports.items().first())
+        .and_then(|port| port.text().or_else(|| port.get("target")?.text()));
+    mapping.and_then(|mapping| mapping.split('/').next()?.rsplit(':').next()).unwrap_or(DEFAULT_PORT).to_owned()
 }
 
-/// A command for a shell: text is one already, and the words of a list are quoted.
+/// A command for a shell. A text is used as it is, and the words of a list are quoted.
 fn command(node: &Node) -> String {
-    let words = node.items().iter().filter_map(|word| word.text());
-    let joined = Vec::from_iter(words.map(quoted)).join(" ");
-    node.text().map_or(joined, str::to_owned)
+    if let Some(text) = node.text() {
+        return text.to_owned();
+    }
+
+    let words: Vec<_> = node.items().iter().filter_map(|word| word.text()).map(quoted).collect();
+    words.join(" ")
 }
 
 /// A mapping, or a list of `NAME=value`. A name without a value refers to the developer's environment.
 fn variables(node: Option<&Node>) -> Vec<(String, Option<String>)> {
-    let pairs = node.map(Node::entries).unwrap_or_default().iter();
-    let pairs = pairs.map(|entry| (entry.key.clone(), entry.value.text().map(str::to_owned)));
-    let items = node.map(Node::items).unwrap_or_default().iter();
-    let items = items.filter_map(|item| {
+    let pairs = node
+        .map(Node::entries)
+        .unwrap_or_default()
+        .iter()
+        .map(|entry| (entry.key.clone(), entry.value.text().map(str::to_owned)));
+    let items = node.map(Node::items).unwrap_or_default().iter().filter_map(|item| {
         let text = item.text()?;
         Some(match text.split_once('=') {
             Some((name, value)) => (name.to_owned(), Some(value.to_owned())),

@@ -22,7 +22,7 @@ use crate::plan::draft::{Draft, Language, Process, Program};
 use crate::plan::rules::Rule;
 
 pub(crate) use command::with_port;
-use command::{shell, translate_run};
+use command::{PortCommand, TranslatedRun, shell, translate_run};
 use file::{COPIED_MAX_BYTES, Instruction, Variables, read, variables};
 use layout::Layout;
 
@@ -50,34 +50,38 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
     let Some(text) = source.text(FILE) else {
         return false;
     };
+
     let instructions = read(&text);
-    let mut known = Variables::default();
-    let before = instructions.iter().take_while(|one| one.name != "FROM");
-    for argument in before.filter(|one| one.name == "ARG") {
-        known.values.extend(variables(&argument.rest));
+    let mut known_variables = Variables::default();
+    let preamble = instructions.iter().take_while(|instruction| instruction.name != "FROM");
+    for argument in preamble.filter(|instruction| instruction.name == "ARG") {
+        known_variables.values.extend(variables(&argument.rest));
     }
-    let bases = instructions.iter().filter(|one| one.name == "FROM");
-    let bases: Vec<&Instruction> = bases.collect();
+
+    let bases: Vec<&Instruction> = instructions.iter().filter(|instruction| instruction.name == "FROM").collect();
     let language = match bases.as_slice() {
-        [base] => language(&known.expand(&base.rest), base.line),
+        [base] => language(&known_variables.expand(&base.rest), base.line),
         _ => None,
     };
-    let program = last(&instructions);
+    let program = start_command(&instructions);
     let (Some(language), Some(program)) = (language, program) else {
         let line = bases.last().map_or(1, |base| base.line);
         draft.notice(format!(
-            "{FILE}:{line} is not carried over: it must begin with the official image of a language and end with a command; the project's other files are used instead"
+            "{FILE}:{line} is not carried over: it must begin with the official image of a language and end with a \
+             command; the project's other files are used instead"
         ));
         return false;
     };
+
     let mut layout = Layout::of(&instructions, draft);
-    known.values.insert("HOME".to_owned(), layout.sandbox_root.clone());
-    known.values.insert("PATH".to_owned(), "/usr/local/bin:/usr/bin:/bin".to_owned());
+    known_variables.values.insert("HOME".to_owned(), layout.sandbox_root.clone());
+    known_variables.values.insert("PATH".to_owned(), "/usr/local/bin:/usr/bin:/bin".to_owned());
     draft.language = Some(language);
     draft.is_translated = true;
+
     for instruction in &instructions {
-        translate(instruction, &mut layout, &mut known, source, draft);
-        if known.is_past_limit() {
+        translate(instruction, &mut layout, &mut known_variables, source, draft);
+        if known_variables.is_past_limit() {
             draft.refuse(format!(
                 "{FILE}:{}: references to variables make the file larger than {} MiB",
                 instruction.line,
@@ -86,23 +90,27 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
             return true;
         }
     }
-    let exposed = exposed_port(&instructions);
-    let port = exposed.map(|port| known.expand(port));
-    let (text, has_port) = with_port(&layout.rewrite_paths(&program.rest), port.as_deref().unwrap_or(DEFAULT_PORT));
+
+    let port = exposed_port(&instructions).map(|port| known_variables.expand(port));
+    let PortCommand { text, has_port } =
+        with_port(&layout.rewrite_paths(&program.rest), port.as_deref().unwrap_or(DEFAULT_PORT));
     let reason = format!("{FILE}:{}", program.line);
-    let is_fixed = !has_port && source.may_fix_port();
-    let fixed = port.and_then(|port| is_fixed.then_some(port.trim().parse::<u16>().ok()?));
-    if !has_port && fixed.is_none() && !source.follows(Rule::Needs) {
+    let fixed_port =
+        if !has_port && source.may_fix_port() { port.and_then(|port| port.trim().parse::<u16>().ok()) } else { None };
+    if !has_port && fixed_port.is_none() && !source.follows(Rule::Needs) {
         draft.notice(format!(
             "{reason} does not say which port it listens on: here the number is in PORT, and differs each time"
         ));
     }
+
     let text = match layout.working_dir() {
         Some(location) => format!("cd {} && {}", quoted(&location), with_exec(&text)),
         None => text,
     };
     draft.serve(Program::Shell(text), &reason);
-    if let Some((port, process)) = fixed.zip(draft.processes.last_mut()) {
+    if let Some(port) = fixed_port
+        && let Some(process) = draft.processes.last_mut()
+    {
         process.keys.insert("port", port.into());
     }
     true
@@ -119,7 +127,7 @@ pub(crate) fn is_portable(source: &Source<'_>) -> bool {
         && !is_for_development(source)
 }
 
-/// The path of the file to build as an image: the chosen one, the one that another platform names, or the usual one.
+/// The path of the file to build as an image: the chosen file, the file that another platform names, or `Dockerfile`.
 pub(crate) fn built_file(source: &Source<'_>) -> String {
     chosen_file(source).unwrap_or_else(|| FILE.to_owned())
 }
@@ -137,21 +145,25 @@ pub(crate) fn declared_file(source: &Source<'_>) -> Option<String> {
     let key = pattern!(r#"(?i)\bdockerfile(?:path)?"?\s*[=:]\s*["']?(?:\./|/)?([\w./-]+)"#);
     let mut files = vec!["fly.toml", "render.yaml", "railway.json", "railway.toml"];
     files.retain(|file| *file != "railway.toml" || source.follows(Rule::WholeDeclarations));
-    let texts = files.iter().filter_map(|file| source.text(file));
-    // With another context, the file is that of a part of the project.
-    let mut texts = texts.filter(|text| !pattern!(r"rootDir|dockerContext: *\S*\w").is_match(text));
-    let named = texts.find_map(|text| capture(key, &text).map(str::to_owned));
-    named.filter(|path| source.follows(Rule::PlatformFiles) && source.has(path))
+
+    files
+        .iter()
+        .filter_map(|file| source.text(file))
+        // With another context, the Dockerfile belongs to a part of the project.
+        .filter(|text| !pattern!(r"rootDir|dockerContext: *\S*\w").is_match(text))
+        .find_map(|text| capture(key, &text).map(str::to_owned))
+        .filter(|path| source.follows(Rule::PlatformFiles) && source.has(path))
 }
 
-/// The text of that file up to the end of the stage to build; empty if there is none.
+/// The text of the built file up to the end of the stage to build; empty if there is none.
 pub(crate) fn built_text(source: &Source<'_>) -> String {
     let file = built_file(source);
-    let mut stages = choice::stages(source, &file).into_iter();
-    stages.find(|(name, ..)| Some(name.as_str()) == source.stage);
-    let next = stages.next().map_or(usize::MAX, |(_, line, _)| line);
+    let next_stage =
+        choice::stages(source, &file).into_iter().skip_while(|stage| Some(stage.name.as_str()) != source.stage).nth(1);
+    let next_line = next_stage.map_or(usize::MAX, |stage| stage.line);
+
     let text = (source.read)(&file).unwrap_or_default();
-    String::from_iter(text.split_inclusive('\n').take(next.saturating_sub(1)))
+    String::from_iter(text.split_inclusive('\n').take(next_line.saturating_sub(1)))
 }
 
 /// The port of the last `EXPOSE`.
@@ -162,17 +174,17 @@ fn exposed_port(instructions: &[Instruction]) -> Option<&str> {
 
 /// The instructions of a Dockerfile's last stage.
 fn last_stage(text: &str) -> Vec<Instruction> {
-    let mut all = read(text);
-    let start = all.iter().rposition(|step| step.name == "FROM");
-    all.split_off(start.unwrap_or_default())
+    let mut instructions = read(text);
+    let start = instructions.iter().rposition(|step| step.name == "FROM");
+    instructions.split_off(start.unwrap_or_default())
 }
 
 /// True if the file's command is a server for development.
 pub(crate) fn is_for_development(source: &Source<'_>) -> bool {
-    last(&last_stage(&built_text(source))).is_some_and(|last| is_development_server(&last.rest))
+    start_command(&last_stage(&built_text(source))).is_some_and(|command| is_development_server(&command.rest))
 }
 
-/// True for a command that starts such a server.
+/// True for a command that starts a server for development.
 pub(crate) fn is_development_server(command: &str) -> bool {
     let servers = pattern!(r"runserver|flask .*run\b|--reload|nodemon|(npm|yarn|pnpm|bun) (run )?(start:)?dev\b");
     servers.is_match(command)
@@ -187,24 +199,29 @@ pub(crate) fn working_directory(source: &Source<'_>) -> Option<String> {
 
 /// The values of the variables that the image's last stage sets.
 pub(crate) fn environment(source: &Source<'_>) -> Vec<String> {
-    let stage = last_stage(&built_text(source));
-    let settings = stage.iter().filter(|instruction| instruction.name == "ENV");
-    settings.flat_map(|instruction| variables(&instruction.rest)).map(|(_, value)| value).collect()
+    last_stage(&built_text(source))
+        .iter()
+        .filter(|instruction| instruction.name == "ENV")
+        .flat_map(|instruction| variables(&instruction.rest))
+        .map(|(_, value)| value)
+        .collect()
 }
 
-/// The arguments of each instruction with a name in a stage, by default the last, and in the stages that it starts from.
+/// The arguments of each instruction called `name` in a stage, by default the last, and in the stages that it starts
+/// from.
 fn inherited(text: &str, target: Option<&str>, name: &str) -> Vec<String> {
-    let mut known = Variables::default();
+    let mut known_variables = Variables::default();
     let mut stages = BTreeMap::<String, Vec<String>>::new();
     let mut stage = String::new();
+
     for instruction in read(text) {
-        let rest = known.expand(&instruction.rest);
+        let rest = known_variables.expand(&instruction.rest);
         match instruction.name.as_str() {
-            "ARG" | "ENV" => known.values.extend(variables(&rest)),
+            "ARG" | "ENV" => known_variables.values.extend(variables(&rest)),
             "FROM" if target.is_some_and(|target| target.eq_ignore_ascii_case(&stage)) => break,
             "FROM" => {
-                let words = rest.split_whitespace().map(str::to_ascii_lowercase);
-                let mut words = words.filter(|word| !word.starts_with("--"));
+                let mut words =
+                    rest.split_whitespace().map(str::to_ascii_lowercase).filter(|word| !word.starts_with("--"));
                 let base = words.next().and_then(|base| stages.get(&base)).cloned();
                 stage = words.nth(1).unwrap_or_default();
                 stages.insert(stage.clone(), base.unwrap_or_default());
@@ -213,23 +230,27 @@ fn inherited(text: &str, target: Option<&str>, name: &str) -> Vec<String> {
             _ => {}
         }
     }
+
     stages.remove(&stage).unwrap_or_default()
 }
 
 /// Adds only the command of the last stage, for a project that is built from its language's files.
 pub(crate) fn add_command(source: &Source<'_>, draft: &mut Draft) {
     let instructions = read(&source.text(FILE).unwrap_or_default());
-    let stage = instructions.rsplit(|one| one.name == "FROM").next();
-    if let Some(command) = stage.and_then(last) {
+    let stage = instructions.rsplit(|instruction| instruction.name == "FROM").next();
+    if let Some(command) = stage.and_then(start_command) {
         let program = command.rest.split_whitespace().next().unwrap_or_default();
-        if program.starts_with('/') && !["/bin/", "/usr/bin/", "/app/"].iter().any(|known| program.starts_with(known)) {
+        if program.starts_with('/')
+            && !["/bin/", "/usr/bin/", "/app/"].iter().any(|directory| program.starts_with(directory))
+        {
             draft.refuse(format!(
                 "{FILE}:{}: `{program}` exists only in the image: write a Procfile with a line such as `web: COMMAND`",
                 command.line
             ));
         }
+
         let port = exposed_port(&instructions);
-        let (text, _) = with_port(&command.rest, port.unwrap_or(DEFAULT_PORT));
+        let text = with_port(&command.rest, port.unwrap_or(DEFAULT_PORT)).text;
         draft.serve(Program::Shell(text), &format!("{FILE}:{}", command.line));
     }
 }
@@ -238,7 +259,7 @@ pub(crate) fn add_command(source: &Source<'_>, draft: &mut Draft) {
 fn translate(
     instruction: &Instruction,
     layout: &mut Layout,
-    known: &mut Variables,
+    known_variables: &mut Variables,
     source: &Source<'_>,
     draft: &mut Draft,
 ) {
@@ -251,22 +272,23 @@ fn translate(
         }
         "ARG" | "ENV" => {
             for (variable, value) in variables(rest) {
-                let value = layout.rewrite_paths(&known.expand(&value));
+                let value = layout.rewrite_paths(&known_variables.expand(&value));
                 if name == "ENV" {
                     draft.set(&variable, value.clone());
                 }
-                known.values.insert(variable, value);
+                known_variables.values.insert(variable, value);
             }
         }
-        "WORKDIR" => layout.change_dir(&known.expand(rest)),
+        "WORKDIR" => layout.change_dir(&known_variables.expand(rest)),
         "RUN" => {
-            let is_python = draft.language.as_ref().is_some_and(|one| one.plugin == runtime::PYTHON);
-            let has_environment = || draft.prepare.iter().any(|known| known.text == ENVIRONMENT);
+            let is_python = draft.language.as_ref().is_some_and(|language| language.plugin == runtime::PYTHON);
+            let has_environment = || draft.prepare.iter().any(|command| command.text == ENVIRONMENT);
             let text = layout.rewrite_paths(&shell(rest));
             if is_python && text.contains("pip") && !has_environment() {
                 draft.prepare(ENVIRONMENT, &reason);
             }
-            let (command, is_complete) = translate_run(&text);
+
+            let TranslatedRun { command, is_complete } = translate_run(&text);
             if !is_complete {
                 draft.is_translated = false;
                 draft.notice(format!(
@@ -281,7 +303,10 @@ fn translate(
         "COPY" | "ADD" => copy::add(rest, layout, source, draft, &reason),
         "VOLUME" => {
             draft.is_translated = false;
-            draft.notice(format!( "{reason}: data written to {rest} is lost at the next deployment: let the program write below its own directory, and run `pm keep APP PATH`" ));
+            draft.notice(format!(
+                "{reason}: data written to {rest} is lost at the next deployment: \
+                 let the program write below its own directory, and run `pm keep APP PATH`"
+            ));
         }
         "HEALTHCHECK" => draft.notice(format!("{reason}: write `health: {{path: …}}` in the manifest")),
         _ => {}
@@ -289,26 +314,27 @@ fn translate(
 }
 
 fn language(image: &str, line: usize) -> Option<Language> {
-    let mut words = image.split_whitespace();
-    let image = words.find(|word| !word.starts_with("--"))?;
+    let image = image.split_whitespace().find(|word| !word.starts_with("--"))?;
     let image = image.split('@').next()?;
     let (name, tag) = image.split_once(':').unwrap_or((image, ""));
     let name = name.strip_prefix("docker.io/").unwrap_or(name);
     let name = name.strip_prefix("library/").unwrap_or(name);
     let (_, plugin, numbers) = IMAGES.iter().find(|(official, _, _)| *official == name)?;
+
     // `alpine3.18` is the system's version, not the language's.
     let is_version = tag.starts_with(|first: char| first.is_ascii_digit());
-    let version = significant_part(tag, *numbers).filter(|_| is_version);
+    let version = if is_version { significant_part(tag, *numbers) } else { None };
     let version = version.unwrap_or_else(|| runtime::LATEST.to_owned());
     Some(Language::new(plugin, version, &format!("{FILE}:{line}")))
 }
 
 /// The command: the entry point, followed by its default arguments.
-fn last(instructions: &[Instruction]) -> Option<Instruction> {
-    let find = |name: &str| instructions.iter().rev().find(|one| one.name == name);
-    let (entry, command) = (find("ENTRYPOINT"), find("CMD"));
-    let words = [entry, command].into_iter().flatten();
-    let text: Vec<String> = words.map(|one| shell(&one.rest)).collect();
+fn start_command(instructions: &[Instruction]) -> Option<Instruction> {
+    let find = |name: &str| instructions.iter().rev().find(|instruction| instruction.name == name);
+    let entry = find("ENTRYPOINT");
+    let command = find("CMD");
+    let text: Vec<String> =
+        [entry, command].into_iter().flatten().map(|instruction| shell(&instruction.rest)).collect();
     let origin = command.or(entry)?;
     Some(Instruction { rest: text.join(" "), ..origin.clone() })
 }
@@ -316,8 +342,7 @@ fn last(instructions: &[Instruction]) -> Option<Instruction> {
 /// The volumes of a stage of a `Dockerfile`, by default the last, including those of the stages that it starts from.
 pub(crate) fn volumes(text: &str, target: Option<&str>) -> Vec<String> {
     let lists = inherited(text, target, "VOLUME").join(" ");
-    let words = lists.split([' ', '\t', ',', '[', ']', '"', '\'']);
-    let mut paths = Vec::from_iter(words.filter_map(absolute_path));
+    let mut paths = Vec::from_iter(lists.split([' ', '\t', ',', '[', ']', '"', '\'']).filter_map(absolute_path));
     paths.retain(|path| !common::application::image::is_disposable(path));
     paths.sort();
     paths.dedup();

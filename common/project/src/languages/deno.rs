@@ -9,12 +9,19 @@ use crate::plan::draft::{Draft, Language, Program};
 const FILES: [&str; 2] = ["deno.json", "deno.jsonc"];
 const PROGRAMS: [&str; 4] = ["main.ts", "server.ts", "main.js", "src/main.ts"];
 
-/// The project's program, and the verb of `deno` that runs it.
-fn detect_program(source: &Source<'_>) -> Option<(&'static str, &'static str)> {
+/// The project's program.
+#[derive(Clone, Copy)]
+struct Entrypoint {
+    path: &'static str,
+    /// The verb of `deno` that runs it.
+    verb: &'static str,
+}
+
+fn detect_program(source: &Source<'_>) -> Option<Entrypoint> {
     let path = PROGRAMS.into_iter().find(|path| source.has(path))?;
     match source.text(path) {
-        Some(text) if !text.contains("export default") => Some((path, "run")),
-        Some(_) | None => Some((path, "serve --port $PORT")),
+        Some(text) if !text.contains("export default") => Some(Entrypoint { path, verb: "run" }),
+        Some(_) | None => Some(Entrypoint { path, verb: "serve --port $PORT" }),
     }
 }
 
@@ -23,16 +30,19 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
     let Some((file, text)) = source.first_text(&FILES) else {
         return false;
     };
+
     let program = detect_program(source);
     let declared = declared::first(source, "deno", &[".deno-version", ".dvmrc"]);
-    if !toolchain::add(source, draft, "deno", (declared, file)) {
+    if !toolchain::add(source, draft, "deno", declared, file) {
         draft.language = Some(Language::latest(runtime::NODE, file));
         draft.prepare("npm install --no-save --prefix . deno@2", file);
     }
-    // Its packages must be part of the version.
+
+    // Deno's packages must be part of the version.
     draft.set("DENO_DIR", "/app/.deno");
-    let entry = program.map_or_else(String::new, |(path, _)| format!(" --entrypoint {path}"));
+    let entry = program.map_or_else(String::new, |Entrypoint { path, .. }| format!(" --entrypoint {path}"));
     draft.prepare(format!("deno install{entry}"), file);
+
     // The file may have comments, so it is not parsed.
     let has_task = |name: &str| text.contains(&format!("\"{name}\":"));
     if has_task("build") {
@@ -40,7 +50,7 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
     }
     if has_task("start") {
         draft.serve(Program::Shell("deno task start".to_owned()), file);
-    } else if let Some((path, verb)) = program {
+    } else if let Some(Entrypoint { path, verb }) = program {
         let command = format!("deno {verb} --allow-all {path}");
         draft.serve(Program::Shell(command), path);
     }

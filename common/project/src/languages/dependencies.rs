@@ -42,13 +42,13 @@ impl Dependencies {
 
     /// The gems of the `Gemfile`.
     pub(crate) fn ruby(source: &Source<'_>) -> Self {
-        let mut all = Self::default();
+        let mut dependencies = Self::default();
         for line in source.text("Gemfile").unwrap_or_default().lines() {
             if let Some(name) = capture(pattern!(r#"^\s*gem\s+['"]([\w-]+)"#), line) {
-                all.insert(name, "Gemfile", "");
+                dependencies.insert(name, "Gemfile", "");
             }
         }
-        all
+        dependencies
     }
 
     /// The packages of the requirements files, `pyproject.toml` and `Pipfile`. An extra, such as the `redis` of
@@ -60,7 +60,7 @@ impl Dependencies {
         )
     }
 
-    /// The same for a build by the project's `Dockerfile`, which may install optional packages too.
+    /// Python's packages for a build by the project's `Dockerfile`, which may install optional packages too.
     pub(crate) fn python_of_dockerfile(source: &Source<'_>) -> Self {
         let extras = pattern!(r"install [^\n]*\.\[|--(all-)?(extras?|groups?)\b|--with\b");
         if extras.is_match(&crate::containers::docker::built_text(source)) {
@@ -70,41 +70,48 @@ impl Dependencies {
         }
     }
 
-    /// `installed` returns the part of a TOML file that counts.
+    /// Reads Python's packages. `installed` returns the part of a TOML file that counts.
     fn of_python(source: &Source<'_>, installed: fn(&str) -> String) -> Self {
-        let mut all = Self::default();
+        let mut dependencies = Self::default();
         let requirement = pattern!(
             r#"(?m)(?:^[ \t]*|["'])([A-Za-z][\w.-]*)(?:\[([\w, -]*)\])?[ \t]*(?:[=~]=[ \t]*([\d.]+)|[<>=!;@#("'\r]|$)"#
         );
         let mut files = requirements_file(source).map_or_else(Vec::new, |top| included(source, top));
         files.extend(["pyproject.toml", "Pipfile"].map(str::to_owned));
+
         for file in files {
             let mut text = source.text(&file).unwrap_or_default();
             if !file.ends_with(".txt") {
                 text = installed(&text);
             }
-            for found in requirement.captures_iter(&text) {
-                let text = |group| found.get(group).map_or("", |text| text.as_str());
-                all.insert(text(1), &file, text(3));
-                if text(1).starts_with("psycopg2") && source.follows(Rule::PostgresClients) {
-                    all.insert("psycopg2", &file, "");
+            for captures in requirement.captures_iter(&text) {
+                let group = |index| captures.get(index).map_or("", |text| text.as_str());
+                let name = group(1);
+                let extras = group(2);
+                let version = group(3);
+                dependencies.insert(name, &file, version);
+                if name.starts_with("psycopg2") && source.follows(Rule::PostgresClients) {
+                    dependencies.insert("psycopg2", &file, "");
                 }
-                for extra in text(2).split(',') {
-                    all.insert(extra.trim(), &file, "");
+                for extra in extras.split(',') {
+                    dependencies.insert(extra.trim(), &file, "");
                 }
             }
         }
-        all
+
+        dependencies
     }
 
     fn from_json(source: &Source<'_>, file: &str, keys: &[&str]) -> Self {
+        // A missing or invalid file has no packages.
         let json: Value = serde_json::from_str(&source.text(file).unwrap_or_default()).unwrap_or_default();
-        let mut all = Self::default();
+
+        let mut dependencies = Self::default();
         let lists = keys.iter().filter_map(|key| json.get(key)?.as_object());
         for name in lists.flat_map(|list| list.keys()) {
-            all.insert(name, file, "");
+            dependencies.insert(name, file, "");
         }
-        all
+        dependencies
     }
 
     fn insert(&mut self, name: &str, file: &str, version: &str) {
@@ -132,13 +139,15 @@ fn without_optional(text: &str) -> String {
         r"^\[(project\.optional-dependencies|dependency-groups|dev-packages|tool\.poetry\.(extras|group|dev-))"
     );
     let mut is_optional = false;
-    let lines = text.split_inclusive('\n').filter(|line| {
-        if line.starts_with('[') {
-            is_optional = optional.is_match(line);
-        }
-        !is_optional && !pattern!(r"optional *= *true").is_match(line)
-    });
-    lines.collect()
+
+    text.split_inclusive('\n')
+        .filter(|line| {
+            if line.starts_with('[') {
+                is_optional = optional.is_match(line);
+            }
+            !is_optional && !pattern!(r"optional *= *true").is_match(line)
+        })
+        .collect()
 }
 
 /// The file with the requirements for production.
@@ -154,11 +163,12 @@ pub(crate) fn included(source: &Source<'_>, top: &str) -> Vec<String> {
         let text = source.text(&file).unwrap_or_default();
         let parent = file.rsplit_once('/').map(|(parent, _)| format!("{parent}/"));
         files.push(file);
+
         let option = pattern!(r"^\s*(?:--requirement|--constraint|-r|-c)[= ]*(?:\./)?(\S+)");
-        for other in text.lines().filter_map(|line| capture(option, line)) {
-            let other = format!("{}{other}", parent.as_deref().unwrap_or_default());
-            if source.has(&other) && !files.contains(&other) && !pending.contains(&other) {
-                pending.push(other);
+        for included_file in text.lines().filter_map(|line| capture(option, line)) {
+            let included_file = format!("{}{included_file}", parent.as_deref().unwrap_or_default());
+            if source.has(&included_file) && !files.contains(&included_file) && !pending.contains(&included_file) {
+                pending.push(included_file);
             }
         }
     }
@@ -167,6 +177,5 @@ pub(crate) fn included(source: &Source<'_>, top: &str) -> Vec<String> {
 
 /// The keys of a section of `package.json` or `composer.json`.
 pub(crate) fn keys<'a>(file: &'a Value, section: &str) -> impl Iterator<Item = &'a str> + use<'a> {
-    let entries = file.get(section).and_then(Value::as_object);
-    entries.into_iter().flatten().map(|(key, _)| key.as_str())
+    file.get(section).and_then(Value::as_object).into_iter().flatten().map(|(key, _)| key.as_str())
 }

@@ -25,13 +25,15 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
     let Some((file, assembly)) = detect(source) else {
         return false;
     };
+
     add_sdk(source, draft, file);
     draft.set("DOTNET_CLI_TELEMETRY_OPTOUT", "1");
     let options = "--configuration Release --output published --disable-build-servers";
     let publish = format!("dotnet publish {} {options}", quoted(file));
     let cache = "NUGET_PACKAGES=$XDG_CACHE_HOME/nuget";
     draft.prepare(format!("{cache} {publish}"), file);
-    // It looks for its settings and static files in the working directory.
+
+    // The application looks for its settings and static files in the working directory.
     let run = format!("cd published && exec dotnet {} --urls http://0.0.0.0:$PORT", quoted(&format!("{assembly}.dll")));
     draft.serve(Program::Shell(run), file);
     true
@@ -42,10 +44,10 @@ fn add_sdk(source: &Source<'_>, draft: &mut Draft, project: &str) {
     let find = |file, pattern| Some((capture(pattern, &source.text(file)?)?.to_owned(), file));
     let pinned = find(GLOBAL, pattern!(r#"(?s)"sdk".*?"version" *: *"([\d.]+)"#));
     let has_pin = pinned.is_some();
-    let declared = pinned.or_else(|| declared::first(source, "dotnet", &[]));
     let framework = pattern!(r"<TargetFrameworks?>\s*net(?:coreapp)?(\d+)\.");
-    let declared = declared.or_else(|| find(project, framework));
-    if !toolchain::add(source, draft, "dotnet", (declared, project)) {
+    let declared = pinned.or_else(|| declared::first(source, "dotnet", &[])).or_else(|| find(project, framework));
+
+    if !toolchain::add(source, draft, "dotnet", declared, project) {
         draft.require("dotnet", "the .NET SDK", project);
     } else if has_pin {
         // Otherwise the SDK refuses the nearest release.

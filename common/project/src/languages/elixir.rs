@@ -13,12 +13,14 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
     let Some(text) = source.text(FILE) else {
         return false;
     };
+
     let range = capture(pattern!(r#"\belixir: *"([^"]+)""#), &text)
         .map(|range| (range.replace(" or ", " || ").replace(" and ", " "), FILE));
     let declared = declared::first(source, "elixir", &[]).or(range);
-    if !toolchain::add(source, draft, "elixir", (declared, FILE)) {
+    if !toolchain::add(source, draft, "elixir", declared, FILE) {
         draft.require("mix", "apt install elixir erlang-dev", FILE);
     }
+
     draft.set("MIX_ENV", "prod");
     if source.has("mix.lock") {
         draft.prepare("mix local.hex --force && mix local.rebar --force && mix deps.get --only prod", "mix.lock");
@@ -27,11 +29,12 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
     if text.contains("\"assets.deploy\"") {
         draft.prepare("mix assets.deploy", FILE);
     }
+
     let task = if text.contains("{:phoenix,") {
         if let Some(existing) = source.existing
             && source.follows(Rule::FrameworkSettings)
         {
-            needs::generate(existing, ("SECRET_KEY_BASE", SECRET_LENGTH), FILE, draft);
+            needs::generate(existing, "SECRET_KEY_BASE", SECRET_LENGTH, FILE, draft);
             draft.set("PHX_HOST", "${{app.hostname}}");
         } else {
             draft.notice(

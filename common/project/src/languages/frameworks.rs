@@ -21,7 +21,7 @@ pub(crate) const SECRET_LENGTH: usize = 64;
 #[derive(Debug)]
 pub(crate) struct Framework {
     pub(crate) name: &'static str,
-    /// Its signs. A project must show all of these.
+    /// The signs that identify the framework. A project must show all of them.
     signs: &'static [Sign],
     /// Its result for production, unless the project has its own command.
     pub(crate) output: Option<Output>,
@@ -31,7 +31,7 @@ pub(crate) struct Framework {
     pub(crate) replaces: Option<&'static str>,
     /// A command that comes before the project's build.
     pub(crate) setup: Option<&'static str>,
-    /// A command that comes after it.
+    /// A command that comes after the project's build.
     pub(crate) finish: Option<&'static str>,
     /// The variables that it reads itself, such as those for hosts and proxies.
     pub(crate) variables: &'static [(&'static str, &'static str)],
@@ -53,7 +53,7 @@ enum Sign {
     NoPath(&'static str),
     /// A file whose path and text match.
     Text(&'static str, &'static str),
-    /// No such file.
+    /// No file whose path and text match.
     NoText(&'static str, &'static str),
     /// The application's generation has this rule.
     Follows(Rule),
@@ -66,7 +66,7 @@ pub(crate) enum Output {
     Server(&'static str),
     /// A single page in the first directory. The second has the files whose names change with their content.
     SinglePage(&'static str, &'static str),
-    /// A page for each path: the same two directories, and the command if there is no script for it.
+    /// A page for each path: the directories as in `SinglePage`, and the build command if no script has it.
     Pages(&'static str, &'static str, &'static str),
 }
 
@@ -76,18 +76,18 @@ pub(crate) struct Migration {
     /// The command, in which `{file}` is the file that identified it.
     pub(crate) command: &'static str,
     /// A pattern for the project's own commands that do the same.
-    pub(crate) same: &'static str,
+    pub(crate) equivalent_pattern: &'static str,
 }
 
 /// A framework of a project.
 #[derive(Debug)]
-pub(crate) struct Used {
+pub(crate) struct UsedFramework {
     pub(crate) framework: &'static Framework,
-    /// The first file that a sign has matched, or else the one that lists its package.
+    /// The first file that a sign has matched, or else the file that lists its package.
     pub(crate) file: String,
 }
 
-impl Used {
+impl UsedFramework {
     /// Fills in a command of its entry.
     pub(crate) fn command(&self, template: &str) -> String {
         template.replace("{file}", &common::launch::quoted(&self.file))
@@ -95,7 +95,7 @@ impl Used {
 }
 
 /// The frameworks of a project in a language.
-pub(crate) fn find(source: &Source<'_>, plugin: &str, packages: &Dependencies) -> Vec<Used> {
+pub(crate) fn find(source: &Source<'_>, plugin: &str, packages: &Dependencies) -> Vec<UsedFramework> {
     let table = match plugin {
         runtime::NODE => table::NODE,
         runtime::PYTHON => table::PYTHON,
@@ -103,34 +103,38 @@ pub(crate) fn find(source: &Source<'_>, plugin: &str, packages: &Dependencies) -
         runtime::PHP => table::PHP,
         _ => &[],
     };
+
     let path_with = |path: &str, text: Option<&str>| {
-        let (path, text) = (compile(path), text.map(compile));
+        let path = compile(path);
+        let text = text.map(compile);
         let has_text =
             |file: &&String| text.as_ref().is_none_or(|text| text.is_match(&source.text(file).unwrap_or_default()));
-        let matching = source.find(|file| path.is_match(file)).filter(has_text);
-        matching.min_by_key(|file| file.matches('/').count())
+        source.find(|file| path.is_match(file)).filter(has_text).min_by_key(|file| file.matches('/').count())
     };
+
     let used = table.iter().filter_map(|framework| {
-        let (mut listed, mut matched) = (None, None);
+        let mut package_file = None;
+        let mut matched_file = None;
         for sign in framework.signs {
             match sign {
-                Sign::Package(names) => listed = Some(&packages.get(names)?.file),
-                Sign::Path(path) => matched = matched.or(Some(path_with(path, None)?)),
-                Sign::Text(path, text) => matched = matched.or(Some(path_with(path, Some(text))?)),
-                Sign::Follows(rule) => source.follows(*rule).then_some(())?,
-                Sign::NoPath(path) => path_with(path, None).is_none().then_some(())?,
-                Sign::NoText(path, text) => path_with(path, Some(text)).is_none().then_some(())?,
+                Sign::Package(names) => package_file = Some(&packages.get(names)?.file),
+                Sign::Path(path) => matched_file = matched_file.or(Some(path_with(path, None)?)),
+                Sign::Text(path, text) => matched_file = matched_file.or(Some(path_with(path, Some(text))?)),
+                Sign::Follows(rule) if !source.follows(*rule) => return None,
+                Sign::NoPath(path) if path_with(path, None).is_some() => return None,
+                Sign::NoText(path, text) if path_with(path, Some(text)).is_some() => return None,
+                Sign::Follows(_) | Sign::NoPath(_) | Sign::NoText(..) => {}
             }
         }
-        let file = matched.or(listed)?.clone();
-        Some(Used { framework, file })
+        let file = matched_file.or(package_file)?.clone();
+        Some(UsedFramework { framework, file })
     });
     used.collect()
 }
 
 /// The command and the file of the first framework that has a server.
-pub(crate) fn server(used: &[Used]) -> Option<(String, &str)> {
-    // An entry for a framework's site replaces the one for its server.
+pub(crate) fn server(used: &[UsedFramework]) -> Option<(String, &str)> {
+    // An entry for a framework's site replaces the entry for its server.
     let has_site = |name| {
         used.iter().any(|used| {
             used.framework.name == name
@@ -138,6 +142,7 @@ pub(crate) fn server(used: &[Used]) -> Option<(String, &str)> {
                 && used.framework.replaces.is_some()
         })
     };
+
     used.iter().find_map(|used| match used.framework.output? {
         Output::Server(_) if has_site(used.framework.name) => None,
         Output::Server(command) => Some((used.command(command), used.file.as_str())),
@@ -148,9 +153,10 @@ pub(crate) fn server(used: &[Used]) -> Option<(String, &str)> {
 /// True for a command that is only for development.
 pub(crate) fn is_for_development(command: &str) -> bool {
     let command = command.trim_start().trim_start_matches("npx ");
-    let all = table::NODE.iter().flat_map(|entry| entry.development);
+    let tools = table::NODE.iter().flat_map(|entry| entry.development);
     // `vite-node` is not `vite`.
-    all.chain(&["hugo"])
+    tools
+        .chain(&["hugo"])
         .filter_map(|tool| command.strip_prefix(tool))
         .any(|rest| rest.is_empty() || rest.starts_with(' '))
 }

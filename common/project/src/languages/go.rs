@@ -8,9 +8,9 @@ use crate::plan::draft::{Draft, Program};
 use crate::{Rule, Source};
 
 const FILE: &str = "go.mod";
-/// `go.mod` names the oldest version that is sufficient, so the newest one is used.
+/// `go.mod` names the oldest version that is sufficient, so the newest version is used.
 const VERSION: VersionSource = VersionSource { plugin: runtime::GO, files: &[".go-version"], numbers: 2 };
-/// From this version on, Go downloads a newer one if a module needs that.
+/// From this version on, Go downloads a newer version if a module needs that.
 const AUTO_TOOLCHAIN_SINCE: &str = "1.21";
 /// The usual names of the server in a project with several programs.
 const SERVERS: [&str; 4] = ["web", "server", "api", "app"];
@@ -32,6 +32,7 @@ fn detect(source: &Source<'_>) -> Option<Facts> {
             server: Some("main".to_owned()),
         });
     };
+
     let min_version = module.lines().find_map(|line| line.strip_prefix("go "));
     Some(Facts {
         file: FILE,
@@ -45,12 +46,13 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
     let Some(facts) = detect(source) else {
         return false;
     };
-    let range = |oldest| (format!(">={oldest} || >={AUTO_TOOLCHAIN_SINCE}"), FILE);
-    let range = facts.min_version.map(range);
+
+    let range = facts.min_version.map(|oldest| (format!(">={oldest} || >={AUTO_TOOLCHAIN_SINCE}"), FILE));
     draft.language = Some(VERSION.language(source, draft, range, facts.file));
     if source.follows(Rule::Assets) {
         node::add_assets(source, draft);
     }
+
     let build = match facts.file {
         FILE => "GOBIN=\"$PWD/bin\" go install ./...",
         _ => "mkdir -p bin && go build -o bin/main *.go",
@@ -70,10 +72,11 @@ fn server<'a>(source: &Source<'a>, module: &'a str) -> Option<&'a str> {
         .filter(|path| path.ends_with(".go") && (source.read)(path).is_some_and(|text| is_program(&text)));
     let mut directories = Vec::from_iter(programs.map(|path| path.rsplit('/').nth(1)));
     directories.dedup();
+
     match directories.as_slice() {
-        all if all.contains(&None) => module_name(module),
+        several if several.contains(&None) => module_name(module),
         [only] => *only,
-        all => SERVERS.into_iter().find(|name| all.contains(&Some(name))),
+        several => SERVERS.into_iter().find(|name| several.contains(&Some(name))),
     }
 }
 
@@ -83,8 +86,7 @@ fn is_program(text: &str) -> bool {
 
 /// The name that `go install` gives to the program of a module: the last part of its path that is not a version.
 fn module_name(module: &str) -> Option<&str> {
-    let mut lines = module.lines();
-    let path = lines.find_map(|line| line.trim().strip_prefix("module "))?;
+    let path = module.lines().find_map(|line| line.trim().strip_prefix("module "))?;
     let path = path.split("//").next()?.trim().trim_matches('"');
     let is_version = |part: &str| {
         let number = part.strip_prefix('v').unwrap_or_default();

@@ -41,10 +41,11 @@ fn detect<'a>(source: &Source<'a>) -> Option<(Build, &'a str)> {
 /// The version of Java that Heroku's file or the build asks for.
 fn requested_version<'a>(source: &Source<'_>, build_file: &'a str) -> Option<Declared<'a>> {
     let properties = source.text(PROPERTIES).unwrap_or_default();
-    let mut lines = properties.lines().map(str::trim);
-    if let Some(value) = lines.find_map(|line| line.strip_prefix("java.runtime.version")) {
+    if let Some(value) = properties.lines().map(str::trim).find_map(|line| line.strip_prefix("java.runtime.version")) {
         return Some((value.trim_start_matches(['=', ' ']).to_owned(), PROPERTIES));
     }
+
+    // The build files and the wrapper count only if there are toolchains.
     source.toolchains?;
     version_of_build(source, build_file).or_else(|| version_of_wrapper(source))
 }
@@ -54,18 +55,20 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
     let Some((kind, reason)) = detect(source) else {
         return false;
     };
+
     let maven = if source.has("mvnw") { "sh mvnw" } else { "mvn" };
-    let (build, run) = match kind {
-        Build::Maven => (
-            format!("{maven} --batch-mode --no-transfer-progress -DskipTests package"),
-            "java $JAVA_OPTS -Dserver.port=$PORT -jar target/*.jar".to_owned(),
-        ),
+    let JavaCommands { build, run } = match kind {
+        Build::Maven => JavaCommands {
+            build: format!("{maven} --batch-mode --no-transfer-progress -DskipTests package"),
+            run: "java $JAVA_OPTS -Dserver.port=$PORT -jar target/*.jar".to_owned(),
+        },
         Build::Gradle => gradle_commands(source, reason),
-        Build::Javac => (
-            "find . -name '*.java' -print0 | xargs -0 javac -d classes".to_owned(),
-            format!("java $JAVA_OPTS -cp classes {}", class(source, reason)),
-        ),
+        Build::Javac => JavaCommands {
+            build: "find . -name '*.java' -print0 | xargs -0 javac -d classes".to_owned(),
+            run: format!("java $JAVA_OPTS -cp classes {}", class(source, reason)),
+        },
     };
+
     let requested = requested_version(source, reason);
     // Gradle 9 needs Java 17.
     let is_old = requested.as_ref().is_some_and(|(version, _)| ["8", "11"].contains(&&**version));
@@ -74,9 +77,10 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
         if build.starts_with(program) {
             let implied = (is_old && tool == "gradle").then(|| ("8".to_owned(), reason));
             let declared = declared::first(source, tool, &[]).or(implied);
-            toolchain::add(source, draft, tool, (declared, reason));
+            toolchain::add(source, draft, tool, declared, reason);
         }
     }
+
     draft.prepare(build, reason);
     draft.serve(Program::Shell(run), reason);
     true
@@ -89,55 +93,63 @@ fn gradle_file<'a>(source: &Source<'a>) -> Option<&'a str> {
     if !has_settings || !source.follows(Rule::Workspaces) || source.has("package.json") {
         return top;
     }
+
     let has_program = |path: &&String| {
         pattern!(r"^([\w-]+/)?build\.gradle(\.kts)?$").is_match(path)
             && source.text(path).is_some_and(|text| {
                 pattern!(r"(?m)springframework\.boot['\x22)]+( version \S+)?\s*$|\bmainClass").is_match(&text)
             })
     };
-    let programs = source.paths.iter().filter(has_program).map(String::as_str);
-    programs.min_by_key(|path| path.contains('/')).or(top)
+    source.paths.iter().filter(has_program).map(String::as_str).min_by_key(|path| path.contains('/')).or(top)
 }
 
-/// The commands that build and run a Gradle project.
-fn gradle_commands(source: &Source<'_>, file: &str) -> (String, String) {
+/// The commands that build and run a project.
+struct JavaCommands {
+    build: String,
+    run: String,
+}
+
+fn gradle_commands(source: &Source<'_>, file: &str) -> JavaCommands {
     let gradle = if source.has("gradlew") { "sh gradlew" } else { "gradle" };
     let text = source.text(file).unwrap_or_default();
     let directory = file.trim_end_matches(|character| character != '/');
     let archive = format!("java $JAVA_OPTS -Dserver.port=$PORT -jar {directory}build/libs/*.jar");
+
     let (task, run) = if text.contains("springframework.boot") {
         // Spring's build creates a second archive that cannot be run.
         ("bootJar", archive)
     } else if source.follows(Rule::Launchers) && pattern!(r"(?m)^\s*application *\{").is_match(&text) {
-        // Its archive has neither a main class nor the libraries.
+        // The archive of the `application` plugin has neither a main class nor the libraries.
         let script = format!("sh $(ls -d {directory}build/install/*/bin/* | head -n 1)");
         ("installDist", script)
     } else {
         ("assemble", archive)
     };
+
     let project = directory.replace('/', ":");
     let build = format!("{gradle} --no-daemon --console=plain {project}{task}");
-    (build, run)
+    JavaCommands { build, run }
 }
 
-/// The version that Maven or Gradle compiles for. A later Java runs that too, if it has no long support.
+/// The version that Maven or Gradle compiles for. If it has no long-term support, a later Java may run it.
 fn version_of_build<'a>(source: &Source<'_>, file: &'a str) -> Option<Declared<'a>> {
     let setting = pattern!(
         r#"(?:<(?:java\.version|maven\.compiler\.(?:release|source|target)|release|source)>\s*|JavaLanguageVersion\.of\(|jvmToolchain\(|Compatibility\W+(?:JavaVersion\.VERSION_)?)(?:1[._])?(\d+)"#
     );
     let text = source.text(file)?;
     let version = capture(setting, &text)?;
-    let is_long_term = Tool::of_runtime(runtime::JAVA)?.support.iter().any(|(series, ..)| *series == version);
+    let is_long_term = Tool::of_runtime(runtime::JAVA)?.support.iter().any(|supported| supported.series == version);
     let operator = if is_long_term { "" } else { ">=" };
     Some((format!("{operator}{version}"), file))
 }
 
-/// The newest Java with long support that runs the project's own Gradle; none if the current one does.
+/// The newest Java with long-term support that runs the project's own Gradle; none if the current Java does.
 fn version_of_wrapper(source: &Source<'_>) -> Option<Declared<'static>> {
     const WRAPPER: &str = "gradle/wrapper/gradle-wrapper.properties";
     let gradle = range::numbers(capture(pattern!(r"/gradle-([\d.]+)-"), &source.text(WRAPPER)?)?);
-    let mut limits = [([7, 3], "11"), ([8, 5], "17"), ([9, 1], "21")].into_iter();
-    let (_, java) = limits.find(|(first_of_next, _)| gradle.as_slice() < first_of_next.as_slice())?;
+    let (_, java) = [([7, 3], "11"), ([8, 5], "17"), ([9, 1], "21")]
+        .into_iter()
+        .find(|(first_of_next, _)| gradle.as_slice() < first_of_next.as_slice())?;
     Some((java.to_owned(), WRAPPER))
 }
 
@@ -146,7 +158,6 @@ fn class(source: &Source<'_>, path: &str) -> String {
     let text = source.text(path).unwrap_or_default();
     let file = path.rsplit('/').next().unwrap_or(path);
     let name = file.strip_suffix(".java").unwrap_or(file);
-    let mut lines = text.lines();
-    let package = lines.find_map(|line| line.trim().strip_prefix("package ")?.strip_suffix(';'));
+    let package = text.lines().find_map(|line| line.trim().strip_prefix("package ")?.strip_suffix(';'));
     package.map_or_else(|| name.to_owned(), |package| format!("{}.{name}", package.trim()))
 }

@@ -24,7 +24,10 @@ pub(crate) fn is_worker(name: &str) -> bool {
 
 /// The name of the type for the application in a directory.
 pub(crate) fn type_name<'a>(source: &Source<'_>, directory: &'a str) -> &'a str {
-    source.member.map_or_else(|| directory.rsplit('/').next().unwrap_or_default(), |_| WEB)
+    if source.member.is_some() {
+        return WEB;
+    }
+    directory.rsplit('/').next().unwrap_or_default()
 }
 
 /// Completes the draft of a workspace whose members have been added. `file` declares them.
@@ -32,8 +35,12 @@ pub(crate) fn finish(source: &Source<'_>, file: &str, applications: &BTreeSet<St
     if let Some(first) = applications.first()
         && applications.len() > APPLICATIONS_MAX
     {
-        draft.refuse(format!("the workspace has more than {APPLICATIONS_MAX} applications: deploy each on its own, as in `pm deploy {first}`"));
+        draft.refuse(format!(
+            "the workspace has more than {APPLICATIONS_MAX} applications: \
+             deploy each on its own, as in `pm deploy {first}`"
+        ));
     }
+
     if let Some(directory) = source.member {
         draft.explain(file, format!("the whole workspace is uploaded, because {directory} needs it"));
     }
@@ -45,36 +52,42 @@ pub(crate) fn finish(source: &Source<'_>, file: &str, applications: &BTreeSet<St
     draft.has_members = true;
 }
 
-/// Gives the variables for a server's address the URL of the member that is the server, instead of that of `web`.
+/// Gives the variables for a server's address the URL of the member that is the server, instead of the URL of `web`.
 fn address_server(draft: &mut Draft) {
     let is_server = |process: &&Process| pattern!(r"^(api|server|backend)$").is_match(&process.name);
     let Some(server) = draft.processes.iter().find(is_server) else {
         return;
     };
+
     let url = format!("${{{{types.{}.url}}}}", server.name);
-    let names = pattern!(r"(^|_)(API|SERVER|BACKEND)_(BASE_)?URL$");
+    let server_variable = pattern!(r"(^|_)(API|SERVER|BACKEND)_(BASE_)?URL$");
     // A site cannot check logins.
     let has_site =
         draft.processes.iter().any(|process| process.name == WEB && matches!(process.program, Program::Files(_)));
+
     let mut changed = Vec::new();
     for (name, value) in &mut draft.env {
-        if value.contains(URL) && (names.is_match(name) || name == "BETTER_AUTH_URL" && has_site) {
+        let is_login_url = name == "BETTER_AUTH_URL" && has_site;
+        if value.contains(URL) && (server_variable.is_match(name) || is_login_url) {
             *value = value.replace(URL, &url);
             changed.push((name.clone(), value.clone()));
         }
     }
+
     for (name, value) in changed {
         draft.correct(&name, &value);
     }
 }
 
-/// Calls `work` with the files of a member. It also sees the workspace's example of variables, unless it has its own.
+/// Calls `work` with the files of a member. They include the workspace's example of variables, unless the member has
+/// its own.
 pub(crate) fn within<T>(source: &Source<'_>, directory: &str, work: impl FnOnce(&Source<'_>) -> T) -> T {
     const EXAMPLE: &str = ".env.example";
     let prefix = format!("{directory}/");
-    let own = source.paths.range(prefix.clone()..).map_while(|path| path.strip_prefix(&prefix));
-    let mut paths: BTreeSet<String> = own.map(str::to_owned).collect();
+    let mut paths: BTreeSet<String> =
+        source.paths.range(prefix.clone()..).map_while(|path| path.strip_prefix(&prefix)).map(str::to_owned).collect();
     let is_shared = source.has(EXAMPLE) && paths.insert(EXAMPLE.to_owned());
+
     work(&Source {
         paths: &paths,
         read: &|path| {
@@ -102,6 +115,7 @@ impl Patterns {
                 .replace(r"\*", "[^/]*");
             Regex::new(&format!("^{glob}$")).ok()
         };
+
         Self {
             included: included.iter().filter_map(|glob| compile(glob.as_ref())).collect(),
             excluded: excluded.iter().filter_map(|glob| compile(glob.as_ref())).collect(),

@@ -13,7 +13,7 @@ use serde_json::Value;
 pub(crate) use self::packages::PackageManager;
 use self::version::VERSION;
 use crate::languages::dependencies::{Dependencies, keys};
-use crate::languages::frameworks::{self, Output, Used};
+use crate::languages::frameworks::{self, Output, UsedFramework};
 use crate::languages::members;
 use crate::pattern::{capture, pattern};
 use crate::plan::draft::{Draft, Program};
@@ -39,17 +39,23 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
         }
         None => return add_program(source, draft),
     };
+
     let manager = add_runtime(source, draft, &package);
     let used = frameworks_of(source);
-    add_own_build(source, draft, (&package, &used), &manager);
+    add_own_build(source, draft, &package, &used, &manager);
+
     if draft.has_no_processes() {
         let has_scripts = ["start", "build"].iter().all(|name| script(&package, name).is_some());
         if source.follows(Rule::Workspaces) && source.has("nx.json") && !has_scripts {
-            draft.refuse(format!("nx.json: the targets of Nx are not read: add the scripts `build` and `start` to {FILE}, such as `nx build web` and the command that runs its result"));
+            draft.refuse(format!(
+                "nx.json: the targets of Nx are not read: add the scripts `build` and `start` to {FILE}, such as \
+                 `nx build web` and the command that runs its result"
+            ));
         }
         add_start(source, draft, &package, &used);
     }
-    add_cleanup(source, draft, (&package, &used), &manager);
+
+    add_cleanup(source, draft, &package, &used, &manager);
     true
 }
 
@@ -58,14 +64,14 @@ pub(crate) fn add_runtime(source: &Source<'_>, draft: &mut Draft, package: &Valu
     draft.language = Some(version::language(source, draft, package));
     draft.set("NODE_ENV", "production");
     if source.follows(Rule::TolerantInstall) {
-        // Its notice would be the last output of every command that fails.
+        // npm's update notice would be the last output of every command that fails.
         draft.set("NPM_CONFIG_UPDATE_NOTIFIER", "false");
     }
     add_install(source, draft, package)
 }
 
 /// The frameworks that decide how a project is built and started.
-pub(crate) fn frameworks_of(source: &Source<'_>) -> Vec<Used> {
+pub(crate) fn frameworks_of(source: &Source<'_>) -> Vec<UsedFramework> {
     let mut used = frameworks::find(source, runtime::NODE, &Dependencies::node(source));
     // An application from before plans keeps its command, and its packages.
     used.retain(|used| {
@@ -89,7 +95,7 @@ enum Start<'a> {
 }
 
 /// Adds the type that gets the requests, if a file shows its program.
-pub(crate) fn add_start(source: &Source<'_>, draft: &mut Draft, package: &Value, used: &[Used]) {
+pub(crate) fn add_start(source: &Source<'_>, draft: &mut Draft, package: &Value, used: &[UsedFramework]) {
     match detect_start(source, package, used) {
         Some(Start::Script(command)) => {
             draft.serve(Program::Shell(draft.with_package_manager(&command)), FILE);
@@ -101,23 +107,30 @@ pub(crate) fn add_start(source: &Source<'_>, draft: &mut Draft, package: &Value,
     }
 }
 
-fn detect_start<'a>(source: &Source<'_>, package: &'a Value, used: &[Used]) -> Option<Start<'a>> {
+fn detect_start<'a>(source: &Source<'_>, package: &'a Value, used: &[UsedFramework]) -> Option<Start<'a>> {
     let is_for_production =
         |name: &&str| script(package, name).is_some_and(|command| !frameworks::is_for_development(command));
     let program =
         package.get("bin").and_then(|bin| bin.as_str().or_else(|| bin.as_object()?.values().next()?.as_str()));
-    let entry = package.get("main").and_then(Value::as_str).into_iter();
-    let entry = entry.chain(["server.js", "index.js", "app.js"]).chain(program);
-    let entry = entry.map(|path| path.trim_start_matches("./")).find(|path| source.has(path));
+    let entry = package
+        .get("main")
+        .and_then(Value::as_str)
+        .into_iter()
+        .chain(["server.js", "index.js", "app.js"])
+        .chain(program)
+        .map(|path| path.trim_start_matches("./"))
+        .find(|path| source.has(path));
+
     let start = script(package, "start").unwrap_or_default().trim();
     // `nest start` compiles the project again at each start.
     let compiles = start.starts_with("nest start") && script(package, "build").is_some();
     let is_replaced = source.follows(Rule::Frameworks)
-        && used.iter().filter_map(|used| used.framework.replaces).any(|own| start.starts_with(own));
+        && used.iter().filter_map(|used| used.framework.replaces).any(|replaced| start.starts_with(replaced));
     // After a crash, nodemon waits for a file to change.
     let watched = capture(pattern!(r"^nodemon ([\w./-]+\.[cm]?js|\./bin/www)$"), start);
     let is_published = netlify::publish_dir(source).is_some();
     let build_may_decide = source.follows(Rule::BuildResults) && script(package, "build").is_some() && !is_published;
+
     if compiles && is_for_production(&"start:prod") {
         Some(Start::Script("npm run start:prod".to_owned()))
     } else if let Some(path) = watched
@@ -145,43 +158,53 @@ fn detect_start<'a>(source: &Source<'_>, package: &'a Value, used: &[Used]) -> O
 }
 
 /// True if the build may make a server as well as a site. Vite needs a page to make a site from.
-fn is_result_unknown(source: &Source<'_>, package: &Value, used: &[Used]) -> bool {
+fn is_result_unknown(source: &Source<'_>, package: &Value, used: &[UsedFramework]) -> bool {
     let has_page = source.paths.iter().any(|path| path.ends_with(".html") && !path.starts_with("public/"));
-    let first = used.iter().find(|used| used.framework.output.is_some());
-    first.is_some_and(|used| {
-        used.framework.name == "Vite" && !has_page
-            || used.framework.name == "Angular" && package.pointer("/dependencies/@angular~1ssr").is_some()
+    used.iter().find(|used| used.framework.output.is_some()).is_some_and(|used| {
+        let is_vite_without_page = used.framework.name == "Vite" && !has_page;
+        let is_angular_with_server =
+            used.framework.name == "Angular" && package.pointer("/dependencies/@angular~1ssr").is_some();
+        is_vite_without_page || is_angular_with_server
     })
 }
 
 /// Removes the packages that only the build needs, and adds the package manager if the application calls it.
-fn add_cleanup(source: &Source<'_>, draft: &mut Draft, (package, used): (&Value, &[Used]), manager: &PackageManager) {
+fn add_cleanup(
+    source: &Source<'_>,
+    draft: &mut Draft,
+    package: &Value,
+    used: &[UsedFramework],
+    manager: &PackageManager,
+) {
     let commands = draft.processes.iter().filter_map(|process| match &process.program {
         Program::Shell(command) => Some(command.as_str()),
         Program::Image(_) | Program::Files(_) | Program::Pages(_) => None,
     });
-    let commands: Vec<&str> = commands.chain(draft.release.iter().map(|command| command.text.as_str())).collect();
+    let commands: Vec<&str> =
+        commands.chain(draft.release_commands.iter().map(|command| command.text.as_str())).collect();
     if commands.is_empty() {
         if !draft.has_no_processes() {
             draft.arrange("rm -rf node_modules", FILE);
         }
         return;
     }
+
     // `pm run` needs the tools of these scripts too.
-    let for_database = keys(package, "scripts").filter(|name| pattern!(r"migrat|seed|^db:").is_match(name));
-    let called = script_words(package, commands.into_iter().chain(for_database).collect());
-    let names = Vec::from_iter(keys(package, "devDependencies"));
-    // Next.js compiles this file at each start.
-    let are_needed = names.iter().chain(&NEED_DEV_PACKAGES).any(|name| called.contains(*name))
+    let database_scripts = keys(package, "scripts").filter(|name| pattern!(r"migrat|seed|^db:").is_match(name));
+    let called_words = script_words(package, commands.into_iter().chain(database_scripts).collect());
+    let dev_packages = Vec::from_iter(keys(package, "devDependencies"));
+    // Next.js compiles next.config.ts at each start.
+    let are_needed = dev_packages.iter().chain(&NEED_DEV_PACKAGES).any(|name| called_words.contains(*name))
         || source.has("next.config.ts")
         || used.iter().any(|used| used.framework.migration.is_some());
+
     if let Some(prune) = manager.prune()
-        && !names.is_empty()
+        && !dev_packages.is_empty()
         && !are_needed
     {
         draft.script(prune, FILE, "the packages for development are removed");
     }
-    if called.contains(manager.name) {
+    if called_words.contains(manager.name) {
         add_manager(draft, manager);
     }
 }
@@ -204,7 +227,7 @@ pub(crate) fn script_words<'a>(package: &'a Value, mut commands: Vec<&'a str>) -
         for word in command.split(is_separator) {
             if words.insert(word.to_owned()) {
                 commands.extend(
-                    ["", "pre", "post"].iter().filter_map(|before| script(package, &format!("{before}{word}"))),
+                    ["", "pre", "post"].iter().filter_map(|prefix| script(package, &format!("{prefix}{word}"))),
                 );
             }
         }
@@ -218,6 +241,7 @@ fn add_program(source: &Source<'_>, draft: &mut Draft) -> bool {
     if !source.has(PROGRAM) {
         return false;
     }
+
     draft.language = Some(VERSION.language(source, draft, None, PROGRAM));
     draft.serve(Program::Shell(format!("node {PROGRAM}")), PROGRAM);
     true
@@ -240,19 +264,23 @@ fn add_site(source: &Source<'_>, draft: &mut Draft, site: &Site) {
     if let Some(build) = &site.build {
         draft.prepare(draft.with_package_manager(build), FILE);
     }
+
     if source.follows(Rule::BuildResults) && netlify::publish_dir(source).is_none() {
         result::check_site(root, draft);
     }
+
     if site.is_spa {
         let rule = format!("[ -e {root}/_redirects ] || echo '/* /index.html 200' > {root}/_redirects");
         draft.arrange(rule, FILE);
     }
     if !assets.is_empty() {
         let rule = format!(
-            "[ -e {root}/_headers ] || printf '/{assets}/*\\n  Cache-Control: public, max-age=31536000, immutable\\n' > {root}/_headers"
+            "[ -e {root}/_headers ] || printf '/{assets}/*\\n  Cache-Control: \
+             public, max-age=31536000, immutable\\n' > {root}/_headers"
         );
         draft.arrange(rule, FILE);
     }
+
     draft.serve(Program::Files(root.clone()), FILE);
 }
 
@@ -264,7 +292,7 @@ pub(crate) fn add_assets(source: &Source<'_>, draft: &mut Draft) {
             let manager = add_install(source, draft, &package);
             // The build commands of another platform's file may need the other language's packages.
             let declared = std::mem::take(&mut draft.declared_build);
-            add_own_build(source, draft, (&package, &[]), &manager);
+            add_own_build(source, draft, &package, &[], &manager);
             draft.declared_build = declared;
         }
         Some(Err(reason)) => draft.notice(format!("{reason}, so the file is left out")),
@@ -275,20 +303,26 @@ pub(crate) fn add_assets(source: &Source<'_>, draft: &mut Draft) {
 /// Adds the assets of a project without a script `build`: the packages for its `postinstall`, and the builds in
 /// subdirectories such as `frontend`. The results of those builds may be committed, so their failure only warns.
 pub(crate) fn add_other_assets(source: &Source<'_>, draft: &mut Draft) {
-    let usual = pattern!(r"^([\w-]+/)?(frontend|client|ui|web|webapp|assets|static_src|theme|vue3?)/package\.json$");
+    let nested_package =
+        pattern!(r"^([\w-]+/)?(frontend|client|ui|web|webapp|assets|static_src|theme|vue3?)/package\.json$");
     let root = package(source).and_then(Result::ok).unwrap_or_default();
-    let has_own = script(&root, "build").is_some();
+    let has_build = script(&root, "build").is_some();
     // Without dependencies, the script only sets up tools for development.
     let installs = script(&root, "postinstall").is_some() && root.get("dependencies").is_some();
-    if installs && !has_own && source.follows(Rule::Postinstall) {
+    if installs && !has_build && source.follows(Rule::Postinstall) {
         add_packages(source, draft);
     }
-    let files = source.paths.iter().filter(|path| !has_own && usual.is_match(path) && !path.starts_with("docs/"));
-    let directories = files.filter_map(|file| file.strip_suffix(FILE)?.strip_suffix('/'));
-    for directory in directories.filter(|directory| !members::is_aside(directory)).take(NESTED_MAX) {
-        let mut own = Draft::new(&draft.name);
-        members::within(source, directory, |source| add_assets(source, &mut own));
-        draft.add_optional_build(directory, own);
+
+    let directories = source
+        .paths
+        .iter()
+        .filter(|path| !has_build && nested_package.is_match(path) && !path.starts_with("docs/"))
+        .filter_map(|file| file.strip_suffix(FILE)?.strip_suffix('/'))
+        .filter(|directory| !members::is_aside(directory));
+    for directory in directories.take(NESTED_MAX) {
+        let mut nested_draft = Draft::new(&draft.name);
+        members::within(source, directory, |source| add_assets(source, &mut nested_draft));
+        draft.add_optional_build(directory, nested_draft);
     }
 }
 
@@ -315,18 +349,20 @@ fn add_install(source: &Source<'_>, draft: &mut Draft, package: &Value) -> Packa
     if script(package, "heroku-prebuild").is_some() {
         draft.prepare(draft.with_package_manager("npm run heroku-prebuild"), FILE);
     }
+
     let ignored = source.text(".gitignore").unwrap_or_default();
     if source.follows(Rule::TolerantInstall)
         && (source.has_entries)("node_modules")
         && !ignored.contains("node_modules")
     {
-        // They may be for another system.
+        // The project's own node_modules may be for another system.
         draft.prepare("rm -rf node_modules", "node_modules");
     }
+
     let has_workspaces = package.get("workspaces").is_some() || source.has("pnpm-workspace.yaml");
     let reason = manager.lock.unwrap_or(FILE);
     if has_workspaces {
-        // Their packages are in several directories.
+        // The packages of workspaces are in several directories.
         manager.add_install(draft, reason);
     } else {
         manager.add_cached_install(source, draft, package, reason);
@@ -338,32 +374,36 @@ fn add_install(source: &Source<'_>, draft: &mut Draft, package: &Value) -> Packa
 pub(crate) fn add_own_build(
     source: &Source<'_>,
     draft: &mut Draft,
-    (package, used): (&Value, &[Used]),
+    package: &Value,
+    used: &[UsedFramework],
     manager: &PackageManager,
 ) {
     let used = if source.follows(Rule::Frameworks) { used } else { &[] };
-    for Used { framework, file } in used {
+    for UsedFramework { framework, file } in used {
         match framework.setup.map(|setup| draft.with_package_manager(setup)) {
-            // The plan has the name of its entry.
+            // The plan shows the name of the framework's entry instead of this script.
             Some(setup) if setup.contains(';') => draft.arrange(setup, file),
             Some(setup) => draft.prepare(setup, file),
             None => {}
         }
     }
-    // These programs refuse to start without the file.
+
+    // Programs that are told to read `.env` refuse to start without it.
     let scripts = package.get("scripts").map(Value::to_string).unwrap_or_default();
     if source.follows(Rule::TolerantInstall) && pattern!(r"--env-file[= ](\./)?\.env[ \x22]|env-cmd").is_match(&scripts)
     {
         draft.prepare("touch .env", FILE);
     }
-    // On Heroku too, one replaces the other.
+
+    // As on Heroku, `heroku-postbuild` replaces `build`.
     let build = ["heroku-postbuild", "build"];
     if !draft.build_as_declared()
         && let Some(name) = build.iter().find(|name| script(package, name).is_some())
     {
         draft.prepare(manager.command(&format!("run {name}")), FILE);
     }
-    for Used { framework, file } in used {
+
+    for UsedFramework { framework, file } in used {
         if let Some(finish) = framework.finish {
             draft.arrange(finish, file);
         }
@@ -371,7 +411,7 @@ pub(crate) fn add_own_build(
 }
 
 /// The site that the build creates, if it creates one.
-fn built_site(source: &Source<'_>, package: &Value, used: &[Used]) -> Option<Site> {
+fn built_site(source: &Source<'_>, package: &Value, used: &[UsedFramework]) -> Option<Site> {
     let published = netlify::publish_dir(source);
     let outputs = || used.iter().filter_map(|used| used.framework.output);
     let spa_tool = outputs().find_map(|output| match output {
@@ -385,14 +425,18 @@ fn built_site(source: &Source<'_>, package: &Value, used: &[Used]) -> Option<Sit
         let program = command.split(' ').next().unwrap_or_default();
         script(package, "build").is_some_and(|build| build.contains(program)) || (spa_tool.is_none() && !has_program)
     };
+
     if let Some(Output::Pages(root, assets, build)) =
         outputs().find(|output| matches!(output, Output::Pages(.., build) if is_main_tool(build)))
     {
         // VitePress is often in a directory, which its command names.
-        let scripts = ["build", "docs:build"].into_iter().filter_map(|name| script(package, name));
-        let mut named = scripts.filter_map(|command| command.split_once("vitepress build ")?.1.split(' ').next());
-        let directory = named.next().filter(|name| build.starts_with("vitepress") && !name.starts_with('-'));
-        let directory = directory.map(|name| format!("{}/", name.trim_end_matches('/'))).unwrap_or_default();
+        let directory = ["build", "docs:build"]
+            .into_iter()
+            .filter_map(|name| script(package, name))
+            .find_map(|command| command.split_once("vitepress build ")?.1.split(' ').next())
+            .filter(|name| build.starts_with("vitepress") && !name.starts_with('-'))
+            .map(|name| format!("{}/", name.trim_end_matches('/')))
+            .unwrap_or_default();
         return Some(Site {
             root: published.unwrap_or_else(|| format!("{directory}{root}")),
             assets,
@@ -400,6 +444,7 @@ fn built_site(source: &Source<'_>, package: &Value, used: &[Used]) -> Option<Sit
             build: script(package, "build").is_none().then(|| format!("npx {build} {directory}").trim_end().to_owned()),
         });
     }
+
     let (root, assets) = spa_tool?;
     let angular = || angular_root(&source.text("angular.json")?);
     Some(Site {
@@ -415,9 +460,12 @@ fn angular_root(text: &str) -> Option<String> {
     let workspace: Value = serde_json::from_str(text).ok()?;
     let (name, project) = workspace.get("projects")?.as_object()?.iter().next()?;
     let build = project.get("architect")?.get("build")?;
-    let path = build.get("options").and_then(|options| options.get("outputPath"));
-    let path = path.and_then(|path| path.as_str().or_else(|| path.get("base")?.as_str()));
-    let path = path.map_or_else(|| format!("dist/{name}"), str::to_owned);
+
+    let path = build
+        .get("options")
+        .and_then(|options| options.get("outputPath"))
+        .and_then(|path| path.as_str().or_else(|| path.get("base")?.as_str()))
+        .map_or_else(|| format!("dist/{name}"), str::to_owned);
     let has_server = build.get("builder")?.as_str()?.ends_with(":application");
     Some(if has_server { format!("{path}/browser") } else { path })
 }

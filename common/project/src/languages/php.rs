@@ -39,15 +39,22 @@ const PACKAGES: [(&str, &[&str]); 4] = [
 ];
 
 /// The extensions that every PHP of Debian has.
-const BUILT_IN: &str = "calendar ctype date exif ffi fileinfo filter ftp gettext hash iconv json libxml openssl pcntl pcre pdo phar posix \
-    random reflection session sockets sodium spl tokenizer zlib";
+const BUILT_IN: &str = "calendar ctype date exif ffi fileinfo filter ftp gettext hash iconv json libxml openssl pcntl \
+     pcre pdo phar posix random reflection session sockets sodium spl tokenizer zlib";
 /// The newest possible releases of the series that toolchains have: those of Debian 12 and 13.
 const FETCHED_SERIES: [[u32; 3]; 2] = [[8, 2, u32::MAX], [8, 4, u32::MAX]];
 
+/// The directory with the public pages.
+#[derive(Clone, Copy)]
+pub(crate) struct DocumentRoot {
+    /// The page that identifies the directory.
+    page: &'static str,
+    pub(crate) directory: &'static str,
+}
+
 /// The facts about a PHP project.
 struct Facts {
-    /// The first page, and the public directory.
-    root: Option<(&'static str, &'static str)>,
+    root: Option<DocumentRoot>,
     composer: Option<serde_json::Result<Value>>,
     has_packages: bool,
 }
@@ -66,7 +73,8 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
     let Some(facts) = detect(source) else {
         return false;
     };
-    let reason = facts.root.map_or(FILE, |(file, _)| file);
+
+    let reason = facts.root.map_or(FILE, |root| root.page);
     let composer = match facts.composer {
         Some(Ok(composer)) => composer,
         Some(Err(error)) => {
@@ -75,10 +83,12 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
         }
         None => Value::Null,
     };
+
     draft.language = Some(language(source, draft, &composer, reason));
     if !draft.tools.contains_key("php") {
         check_extensions(source, draft, &composer);
     }
+
     for used in frameworks::find(source, runtime::PHP, &Dependencies::php(source)) {
         if source.follows(Rule::Frameworks)
             && let Some(setup) = used.framework.setup
@@ -86,10 +96,16 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
             draft.prepare(setup, &used.file);
         }
     }
+
     // With committed packages, nodes need no Composer.
     if composer.get("require").is_some() && facts.has_packages {
-        // Without these lists, Composer would replace all packages.
-        draft.script("[ ! -e composer.lock ] || [ ! -e vendor/composer/installed.json ] || ! type -P composer || composer install --no-dev --no-interaction --no-progress --optimize-autoloader", "vendor/autoload.php", "`composer install` updates the packages, if the node has Composer");
+        // Without `composer.lock` and `installed.json`, Composer would replace all packages.
+        draft.script(
+            "[ ! -e composer.lock ] || [ ! -e vendor/composer/installed.json ] || ! type -P composer || composer \
+             install --no-dev --no-interaction --no-progress --optimize-autoloader",
+            "vendor/autoload.php",
+            "`composer install` updates the packages, if the node has Composer",
+        );
     } else if composer.get("require").is_some() {
         draft.require("composer", "pm runtime add php", FILE);
         let install = "composer install --no-dev --no-interaction --no-progress --no-scripts";
@@ -105,9 +121,10 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
             draft.prepare("composer run-script --no-dev post-install-cmd", FILE);
         }
     }
+
     node::add_assets(source, draft);
-    if let Some((file, root)) = facts.root {
-        draft.serve(Program::Pages(root.to_owned()), file);
+    if let Some(root) = facts.root {
+        draft.serve(Program::Pages(root.directory.to_owned()), root.page);
     }
     wordpress::add(source, draft);
     true
@@ -138,58 +155,67 @@ pub(crate) fn add_single_page(source: &Source<'_>, draft: &mut Draft) {
 /// The versions of PHP that the project declares, the most specific first.
 fn declared_versions(source: &Source<'_>, composer: &Value) -> Vec<Declared<'static>> {
     let range = |pointer| composer.pointer(pointer)?.as_str().map(str::to_owned);
-    // The packages were chosen for this version. Without it, any that the project allows will do.
+    // The packages were chosen for the version under `config.platform`. Without it, any allowed version will do.
     let platform = if source.runtimes.is_empty() { None } else { range("/config/platform/php") };
     let allowed = range("/require/php").or_else(|| Some(format!("^{}", range("/config/platform/php")?)));
     let range = platform.into_iter().chain(allowed).map(|range| (range, FILE));
     VERSION.declared(source, range)
 }
 
-/// The runtime with a toolchain, if one has a version and the extensions that the project needs. Otherwise with the
-/// nodes' PHP, to which Debian's packages can add extensions.
+/// The runtime with a toolchain, if a toolchain has a version and the extensions that the project needs. Otherwise with
+/// the nodes' PHP, to which Debian's packages can add extensions.
 fn language(source: &Source<'_>, draft: &mut Draft, composer: &Value, reason: &str) -> Language {
     let declared = declared_versions(source, composer);
     let with_toolchain = Tool::of_runtime(runtime::PHP).and_then(|tool| {
-        let has_extension =
-            |name: &String| BUILT_IN.split(' ').any(|known| known == name) || tool.packages.contains(&package_of(name));
+        let has_extension = |name: &String| {
+            BUILT_IN.split(' ').any(|built_in| built_in == name) || tool.packages.contains(&package_of(name))
+        };
         let is_available = |(text, _): &&Declared<'_>| {
             let is_range = text.contains(['^', '~', '<', '>']);
             let wanted = if is_range { None } else { significant_part(text, 2) };
             FETCHED_SERIES.iter().any(|series| tool.allows(wanted.as_ref().unwrap_or(text), series))
         };
+
         let first = declared.iter().find(is_available);
         let is_possible = extensions(source, composer).iter().all(has_extension)
             && (first.is_some() || declared.is_empty())
             && !source.has("Aptfile");
-        is_possible.then(|| VERSION.toolchain(source, draft, first.cloned(), reason))?
+        if !is_possible {
+            return None;
+        }
+        VERSION.toolchain(source, draft, first.cloned(), reason)
     });
+
     with_toolchain.unwrap_or_else(|| VERSION.installed(source, draft, declared, reason))
 }
 
 /// The name of Debian's package with an extension, without `php-`.
 fn package_of(extension: &str) -> &str {
-    let package = PACKAGES.iter().find(|(_, extensions)| extensions.contains(&extension));
-    package.map_or(extension, |(package, _)| package)
+    PACKAGES.iter().find(|(_, extensions)| extensions.contains(&extension)).map_or(extension, |(package, _)| package)
 }
 
 /// The extensions that a project needs.
 fn extensions(source: &Source<'_>, composer: &Value) -> Vec<String> {
     let lock = source.text("composer.lock").unwrap_or_default();
-    let names = keys(composer, "require")
+    keys(composer, "require")
         .filter_map(|name| name.strip_prefix("ext-"))
         .chain(wordpress::extension(source))
         .filter(|name| {
             let is_replaced = lock.contains(&format!("polyfill-{name}"))
                 || composer.pointer(&format!("/config/platform/ext-{name}")).is_some();
             !is_replaced && name.chars().all(|character| character.is_ascii_alphanumeric() || character == '_')
-        });
-    names.map(str::to_ascii_lowercase).collect()
+        })
+        .map(str::to_ascii_lowercase)
+        .collect()
 }
 
 /// Makes the build stop at once if PHP lacks extensions, and name their packages on Debian and Ubuntu.
 fn check_extensions(source: &Source<'_>, draft: &mut Draft, composer: &Value) {
-    let pairs = extensions(source, composer).into_iter().map(|name| format!("{name}:php-{}", package_of(&name)));
-    let pairs = pairs.collect::<Vec<_>>().join(" ");
+    let pairs = extensions(source, composer)
+        .into_iter()
+        .map(|name| format!("{name}:php-{}", package_of(&name)))
+        .collect::<Vec<_>>()
+        .join(" ");
     if !pairs.is_empty() {
         let find = format!(
             "for one in {pairs}; do php -m | grep -ix ${{one%:*}} >/dev/null || echo ${{one#*:}}; done | sort -u"
@@ -202,7 +228,8 @@ fn check_extensions(source: &Source<'_>, draft: &mut Draft, composer: &Value) {
     }
 }
 
-/// The directory with the public pages, and the page that identifies it.
-pub(crate) fn root(source: &Source<'_>) -> Option<(&'static str, &'static str)> {
-    ROOTS.iter().copied().find(|(page, _)| source.has(page))
+/// Finds the directory with the public pages.
+pub(crate) fn root(source: &Source<'_>) -> Option<DocumentRoot> {
+    let (page, directory) = ROOTS.into_iter().find(|(page, _)| source.has(page))?;
+    Some(DocumentRoot { page, directory })
 }

@@ -24,20 +24,23 @@ const PACKAGES: [(&str, &str); 6] = [
     ("requirements.txt", ".venv/bin/pip install -r requirements.txt"),
     (
         "Pipfile.lock",
-        "python -m venv /tmp/pipenv && /tmp/pipenv/bin/pip install pipenv && VIRTUAL_ENV=$PWD/.venv /tmp/pipenv/bin/pipenv sync",
+        "python -m venv /tmp/pipenv && /tmp/pipenv/bin/pip install pipenv && VIRTUAL_ENV=$PWD/.venv \
+         /tmp/pipenv/bin/pipenv sync",
     ),
     (
         "poetry.lock",
-        "python -m venv /tmp/poetry && /tmp/poetry/bin/pip install poetry && VIRTUAL_ENV=$PWD/.venv /tmp/poetry/bin/poetry install --only main --no-root",
+        "python -m venv /tmp/poetry && /tmp/poetry/bin/pip install poetry && VIRTUAL_ENV=$PWD/.venv \
+         /tmp/poetry/bin/poetry install --only main --no-root",
     ),
     ("pyproject.toml", ".venv/bin/pip install ."),
     ("setup.py", ".venv/bin/pip install ."),
 ];
 
-/// The same for PDM.
+/// The lock file of PDM, and the command that installs its packages.
 const PDM: (&str, &str) = (
     "pdm.lock",
-    "python -m venv /tmp/pdm && /tmp/pdm/bin/pip install pdm && VIRTUAL_ENV=$PWD/.venv /tmp/pdm/bin/pdm sync --prod --no-self",
+    "python -m venv /tmp/pdm && /tmp/pdm/bin/pip install pdm && VIRTUAL_ENV=$PWD/.venv /tmp/pdm/bin/pdm sync \
+     --prod --no-self",
 );
 
 /// The facts about a Python project. `server` finds its program.
@@ -59,35 +62,40 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
     let Some(facts) = detect(source) else {
         return false;
     };
+
     add_language(source, draft);
-    let server = draft.has_no_processes().then(|| server::find(source)).flatten();
+    let server = if draft.has_no_processes() { server::find(source) } else { None };
+
     if source.has("bin/pre_compile") {
         draft.prepare("bash bin/pre_compile", "bin/pre_compile");
     }
     if let Some((file, install)) = &facts.packages {
-        let missing = server.as_ref().map_or("", |server| server.package);
+        let server_package = server.as_ref().map_or("", |server| server.package);
         let mut commands = format!("python -m venv .venv && {install}");
-        if !missing.is_empty() && !names_package(source, missing) {
-            commands = format!("{commands} && .venv/bin/pip install {missing}");
+        if !server_package.is_empty() && !names_package(source, server_package) {
+            commands = format!("{commands} && .venv/bin/pip install {server_package}");
         }
         draft.prepare(cached_install(source, file, &commands), file);
 
-        // Some server configurations contain it.
+        // Some server configurations refer to this variable.
         draft.set("VIRTUAL_ENV", "/app/.venv");
     }
+
     if source.follows(Rule::Assets) {
         node::add_assets(source, draft);
         node::add_other_assets(source, draft);
     }
     draft.build_as_declared();
-    if facts.is_django && draft.has_no_processes() && draft.release.is_empty() {
+    if facts.is_django && draft.has_no_processes() && draft.release_commands.is_empty() {
         let migrate = "python manage.py migrate --noinput";
-        draft.release.push(Command::new(migrate, "manage.py"));
+        draft.release_commands.push(Command::new(migrate, "manage.py"));
     }
+
     add_django_steps(source, draft);
     if source.has("bin/post_compile") {
         draft.prepare("bash bin/post_compile", "bin/post_compile");
     }
+
     if let Some(server) = server {
         draft.serve(Program::Shell(server.command), &server.reason);
     }
@@ -108,26 +116,31 @@ pub(crate) fn add_language(source: &Source<'_>, draft: &mut Draft) {
 fn add_django_steps(source: &Source<'_>, draft: &mut Draft) {
     if let Some(path) = settings_with(source, "\"DYNO\"") {
         draft.notice(format!(
-            "{path} checks `DYNO`, which only Heroku sets: for the same behavior as there, such as redirects to HTTPS, run `pm env set APP DYNO=web.1`"
+            "{path} checks `DYNO`, which only Heroku sets: for the same behavior as there, such as redirects to \
+             HTTPS, run `pm env set APP DYNO=web.1`"
         ));
     }
+
     if let Some(path) = settings_with(source, "DB_HOST")
         && !source.follows(Rule::Needs)
         && settings_with(source, "DATABASE_URL").is_none()
         && draft.databases.iter().all(|database| !database.env.contains_key("DB_HOST"))
     {
         draft.notice(format!(
-            "{path} reads DB_HOST, not DATABASE_URL: to use a database of the cluster, run `pm init`, and give its service `env: {{DB_HOST: \"{{hostname}}\", …}}`"
+            "{path} reads DB_HOST, not DATABASE_URL: to use a database of the cluster, run `pm init`, and give its \
+             service `env: {{DB_HOST: \"{{hostname}}\", …}}`"
         ));
     }
+
     if source.has("manage.py") && settings_with(source, "STATIC_ROOT").is_some() {
         draft.prepare("python manage.py collectstatic --noinput", "manage.py");
     }
+
     if let Some(path) = settings_with(source, "COMPRESS_OFFLINE = True")
         && source.has("manage.py")
         && !source.has("bin/post_compile")
     {
-        // These may be settings that production does not use.
+        // Production may not use these settings, so a failure does not stop the build.
         draft.script(
             "python manage.py compress --force || echo 'could not compress: pages that need that will fail'",
             path,
@@ -143,30 +156,31 @@ pub(crate) fn is_project(source: &Source<'_>) -> bool {
 
 /// The file with the project's packages, and the command that installs them.
 fn packages(source: &Source<'_>) -> Option<(&'static str, String)> {
-    let usual = PACKAGES.into_iter().find(|(file, _)| source.has(file));
-    let is_locked = usual.is_some_and(|(file, _)| file.ends_with(".lock"));
+    let first_listed = PACKAGES.into_iter().find(|(file, _)| source.has(file));
+    let is_locked = first_listed.is_some_and(|(file, _)| file.ends_with(".lock"));
     let is_application = || {
         source.text("pyproject.toml").is_some_and(|text| text.contains("[project]") && !text.contains("[build-system]"))
     };
+
     match requirements_file(source) {
         // uv would download the exact version in `.python-version`.
         _ if source.has("uv.lock") && source.follows(Rule::TolerantInstall) => {
-            usual.map(|(file, install)| (file, format!("{install} --python .venv")))
+            first_listed.map(|(file, install)| (file, format!("{install} --python .venv")))
         }
         _ if !is_locked && source.has(PDM.0) && source.toolchains.is_some() => Some((PDM.0, PDM.1.to_owned())),
         _ if is_locked || !source.follows(Rule::TolerantInstall) => {
-            usual.map(|(file, install)| (file, install.to_owned()))
+            first_listed.map(|(file, install)| (file, install.to_owned()))
         }
         Some(file) => {
             let limits = wheels::constraints(source, file);
             Some((file, format!(".venv/bin/pip install -r {file}{limits}")))
         }
-        // pip would try to build a package from it.
+        // pip would try to build a package from `pyproject.toml`.
         None if is_application() => Some((
             "pyproject.toml",
             ".venv/bin/pip install uv && .venv/bin/uv pip install --python .venv -r pyproject.toml".to_owned(),
         )),
-        None => usual.map(|(file, install)| (file, install.to_owned())),
+        None => first_listed.map(|(file, install)| (file, install.to_owned())),
     }
 }
 
@@ -174,12 +188,12 @@ fn packages(source: &Source<'_>) -> Option<(&'static str, String)> {
 /// package.
 fn cached_install(source: &Source<'_>, file: &str, commands: &str) -> String {
     let text = source.text(file).unwrap_or_default();
-    let mut lines = text.lines().map(str::trim_start);
     let is_package = ["pyproject.toml", "setup.py"].contains(&file)
-        || lines.any(|line| line.starts_with("-e") || line.starts_with('.'));
+        || text.lines().map(str::trim_start).any(|line| line.starts_with("-e") || line.starts_with('.'));
     if is_package {
         return commands.to_owned();
     }
+
     let files: Vec<String> = included(source, file).iter().map(|file| quoted(file)).collect();
     format!("cached .venv {} -- bash -c '{commands}'", files.join(" "))
 }
@@ -196,8 +210,7 @@ fn declared_version(source: &Source<'_>) -> Option<(String, &'static str)> {
 
 /// The version of Python that a project asks for.
 fn required_version(project: &str) -> Option<String> {
-    let mut lines = project.lines();
-    let range = lines.find_map(|line| {
+    let range = project.lines().find_map(|line| {
         let (name, value) = line.split_once('=')?;
         ["requires-python", "python"].contains(&name.trim()).then_some(value)
     })?;
@@ -207,20 +220,23 @@ fn required_version(project: &str) -> Option<String> {
 
 /// The Django settings file that contains this text outside comments.
 pub(crate) fn settings_with<'a>(source: &Source<'a>, wanted: &str) -> Option<&'a str> {
-    let mut settings = source.paths.iter().filter(|path| path.contains("settings") && path.ends_with(".py"));
-    let found = settings.find(|path| {
-        let text = (source.read)(path).unwrap_or_default();
-        let mut lines = text.lines().map(str::trim_start);
-        lines.any(|line| !line.starts_with('#') && line.contains(wanted))
-    });
-    found.map(String::as_str)
+    source
+        .paths
+        .iter()
+        .filter(|path| path.contains("settings") && path.ends_with(".py"))
+        .find(|path| {
+            let text = (source.read)(path).unwrap_or_default();
+            text.lines().map(str::trim_start).any(|line| !line.starts_with('#') && line.contains(wanted))
+        })
+        .map(String::as_str)
 }
 
 fn names_package(source: &Source<'_>, name: &str) -> bool {
     if source.follows(Rule::TolerantInstall) {
-        let is_installed = |found: &Dependency| found.file != "pyproject.toml" && found.file != "Pipfile";
+        let is_installed =
+            |dependency: &Dependency| dependency.file != "pyproject.toml" && dependency.file != "Pipfile";
         return Dependencies::python(source).get(name).is_some_and(is_installed);
     }
-    let mut files = PACKAGES.iter().filter_map(|(file, _)| source.text(file));
-    files.any(|text| text.to_ascii_lowercase().contains(name))
+
+    PACKAGES.iter().filter_map(|(file, _)| source.text(file)).any(|text| text.to_ascii_lowercase().contains(name))
 }

@@ -36,25 +36,32 @@ struct Facts {
     file: &'static str,
     is_locked: bool,
     has_rails_assets: bool,
-    /// The command of its server, and the file that shows it.
-    server: Option<(String, String)>,
+    server: Option<RubyServer>,
+}
+
+/// The server of a Ruby project.
+struct RubyServer {
+    command: String,
+    /// The file that it comes from.
+    reason: String,
 }
 
 fn detect(source: &Source<'_>) -> Option<Facts> {
     let program = PROGRAMS.into_iter().find(|file| {
         let text = source.text(file).unwrap_or_default();
-        let mut lines = text.lines().map(str::trim);
-        lines.any(|line| line.replace('"', "'").starts_with("require 'sinatra"))
+        text.lines().map(str::trim).any(|line| line.replace('"', "'").starts_with("require 'sinatra"))
     });
-    let file = source.text(FILE).map(|_| FILE).or(program)?;
+    let file = if source.text(FILE).is_some() { FILE } else { program? };
+
     let used = frameworks::find(source, runtime::RUBY, &Dependencies::default());
     let sinatra = program.map(|file| (format!("ruby {file} -o 0.0.0.0 -p $PORT"), file));
     let server = frameworks::server(&used).or(sinatra);
+
     Some(Facts {
         file,
         is_locked: source.has(LOCK),
         has_rails_assets: source.has("bin/rails") && source.has_below("app/assets/"),
-        server: server.map(|(command, file)| (command, file.to_owned())),
+        server: server.map(|(command, file)| RubyServer { command, reason: file.to_owned() }),
     })
 }
 
@@ -68,6 +75,8 @@ fn requested_version(source: &Source<'_>) -> Option<(String, &'static str)> {
             return Some((version.trim().trim_matches(['"', '\'']).to_owned(), FILE));
         }
     }
+
+    // The lock file counts only if there are toolchains.
     source.toolchains?;
     let text = source.text(LOCK)?;
     let series = capture(pattern!(r"RUBY VERSION\s+ruby (\d+\.\d+)"), &text)?;
@@ -79,10 +88,12 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
     let Some(facts) = detect(source) else {
         return false;
     };
+
     draft.language = Some(VERSION.language(source, draft, requested_version(source), facts.file));
     for (name, value) in ENV {
         draft.set(name, value);
     }
+
     let has_gems = facts.file == FILE;
     if has_gems {
         if draft.tools.contains_key("ruby") {
@@ -96,8 +107,9 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
         let command = "SECRET_KEY_BASE_DUMMY=1 bundle exec rails assets:precompile";
         draft.prepare(command, "app/assets");
     }
+
     if draft.has_no_processes()
-        && let Some((command, reason)) = facts.server
+        && let Some(RubyServer { command, reason }) = facts.server
     {
         let bundle = if has_gems { "bundle exec " } else { "" };
         draft.serve(Program::Shell(format!("{bundle}{command}")), &reason);

@@ -26,23 +26,26 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
         ));
         return true;
     };
+
     let channel = TOOLCHAIN_FILES.into_iter().find_map(|file| {
         let channel = toml_text(&source.text(file)?, &["toolchain", "channel"])?;
         Some((channel, file))
     });
     let declared = channel.or_else(|| declared::first(source, "rust", &["rust-toolchain"]));
-    if !toolchain::add(source, draft, "rust", (declared, FILE)) {
+    if !toolchain::add(source, draft, "rust", declared, FILE) {
         draft.require("cargo", "apt install cargo", FILE);
     }
+
     let locked = if source.has("Cargo.lock") { " --locked" } else { "" };
     let build = format!(
         "CARGO_HOME=$XDG_CACHE_HOME/cargo cargo install{locked} --path . --root . --target-dir $XDG_CACHE_HOME/target"
     );
     draft.prepare(build, FILE);
+
     if draft.has_no_processes() {
         draft.serve(Program::Shell(quoted(&format!("bin/{program}"))), FILE);
     } else {
-        // A Procfile names them there.
+        // A Procfile names the programs in `target/release`.
         draft.arrange("mkdir -p target && ln -sfn ../bin target/release", FILE);
     }
     true

@@ -14,7 +14,7 @@ const HUGO: [&str; 4] = ["hugo.toml", "hugo.yaml", "hugo.json", "config/_default
 /// The alternative to the configuration of a web server.
 pub(crate) const SITES: &str = "use `_redirects` and `_headers` for the special rules of a site";
 
-/// The configuration of a Hugo site. Other programs use its older name too.
+/// The configuration of a Hugo site. Other programs use its older name, `config.toml`, too.
 fn detect_hugo(source: &Source<'_>) -> Option<&'static str> {
     HUGO.into_iter().find(|file| source.has(file)).or_else(|| {
         let text = source.text("config.toml")?;
@@ -27,14 +27,19 @@ fn detect_hugo(source: &Source<'_>) -> Option<&'static str> {
 
 /// Adds a Hugo site, which may also have the files of Go and Node.js; returns false for other projects.
 pub(crate) fn add_hugo(source: &Source<'_>, draft: &mut Draft) -> bool {
-    let (true, Some(file)) = (draft.has_no_processes(), detect_hugo(source)) else {
+    if !draft.has_no_processes() {
+        return false;
+    }
+    let Some(file) = detect_hugo(source) else {
         return false;
     };
+
     let declared = declared::first(source, "hugo", &[]);
-    if !toolchain::add(source, draft, "hugo", (declared, file)) {
+    if !toolchain::add(source, draft, "hugo", declared, file) {
         draft.require("hugo", "apt install hugo", file);
     }
     node::add_packages(source, draft);
+
     // The site has several hostnames here.
     draft.prepare("hugo --minify --baseURL /", file);
     let root = publish_dir(source).unwrap_or_else(|| "public".to_owned());
@@ -64,19 +69,21 @@ pub(crate) fn add_built(source: &Source<'_>, draft: &mut Draft) {
         draft.prepare(".venv/bin/mkdocs build --site-dir site && rm -r .venv", file);
         draft.serve(Program::Files("site".to_owned()), file);
     }
+
     if draft.has_no_processes()
         && let Some(root) = publish_dir(source)
     {
         if let Some(text) = &netlify
             && let Some(command) = toml_text(text, &["build", "command"])
-            && draft.prepare.iter().all(|known| known.text != command)
+            && draft.prepare.iter().all(|step| step.text != command)
         {
             draft.prepare(command, NETLIFY);
         }
         draft.serve(Program::Files(root), NETLIFY);
     }
+
     if netlify.is_some() {
-        draft.used.insert(NETLIFY.to_owned());
+        draft.used_declarations.insert(NETLIFY.to_owned());
         draft.notice(format!(
             "{NETLIFY} is not read, except for the directory and the command of a static site: {SITES}"
         ));

@@ -16,13 +16,17 @@ const FILE: &str = "pyproject.toml";
 pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
     // `uv init` leaves a `main.py` at the top, which needs no server's package.
     let has_own_server = || server::find(source).is_some_and(|server| !server.package.is_empty());
-    let is_wanted = source.member.is_some() || draft.has_no_processes() && source.follows(Rule::Workspaces);
-    let Some(workspace) = is_wanted.then(|| Workspace::find(source)).flatten() else {
+    let is_detected = draft.has_no_processes() && source.follows(Rule::Workspaces);
+    if source.member.is_none() && !is_detected {
+        return false;
+    }
+    let Some(workspace) = Workspace::find(source) else {
         return false;
     };
     if source.member.is_none() && has_own_server() {
         return false;
     }
+
     python::add_language(source, draft);
     let mut commands = format!("python -m venv .venv && {UV_SYNC} --all-packages --python .venv");
     for package in workspace.servers.iter().filter(|package| !package.is_empty()) {
@@ -30,11 +34,12 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
     }
     draft.prepare(commands, "uv.lock");
     draft.set("VIRTUAL_ENV", "/app/.venv");
+
     workspace.add(source, draft);
     true
 }
 
-/// True if a member uses others, so that it cannot be installed on its own.
+/// True if a member uses other members, so that it cannot be installed on its own.
 pub(crate) fn uses_members(paths: &BTreeSet<String>, read: &dyn Fn(&str) -> Option<String>, directory: &str) -> bool {
     let text = read(&format!("{directory}/{FILE}")).unwrap_or_default();
     pattern!(r"\bworkspace *= *true").is_match(&text)
@@ -43,12 +48,18 @@ pub(crate) fn uses_members(paths: &BTreeSet<String>, read: &dyn Fn(&str) -> Opti
 
 /// The directories of the members.
 fn directories(paths: &BTreeSet<String>, read: &dyn Fn(&str) -> Option<String>) -> Vec<String> {
-    let text = paths.contains("uv.lock").then(|| read(FILE)).flatten().unwrap_or_default();
+    let text = if paths.contains("uv.lock") { read(FILE).unwrap_or_default() } else { String::new() };
     let list = |key| crate::toml_list(&text, &["tool", "uv", "workspace", key]);
-    let (included, excluded) = (list("members"), list("exclude"));
+    let included = list("members");
+    let excluded = list("exclude");
     let patterns = Patterns::new(&included, &excluded);
-    let all = paths.iter().filter_map(|path| path.strip_suffix(FILE)?.strip_suffix('/'));
-    all.filter(|directory| patterns.matches(directory)).map(str::to_owned).collect()
+
+    paths
+        .iter()
+        .filter_map(|path| path.strip_suffix(FILE)?.strip_suffix('/'))
+        .filter(|directory| patterns.matches(directory))
+        .map(str::to_owned)
+        .collect()
 }
 
 /// The applications of a workspace whose top has no program.
@@ -64,8 +75,7 @@ impl Workspace {
         let mut workspace = Self { applications: BTreeSet::new(), servers: BTreeSet::new() };
         for directory in directories(source.paths, source.read) {
             let is_wanted = source.member.map_or_else(|| !members::is_aside(&directory), |member| member == directory);
-            let found = is_wanted.then(|| within(source, &directory, |source| program(source, &directory)));
-            if let Some(server) = found.flatten() {
+            if is_wanted && let Some(server) = within(source, &directory, |source| program(source, &directory)) {
                 workspace.servers.insert(server.package);
                 workspace.applications.insert(directory);
             }
@@ -73,26 +83,27 @@ impl Workspace {
         (!workspace.applications.is_empty()).then_some(workspace)
     }
 
-    /// Adds their types and their needs.
+    /// Adds the types and the needs of the applications.
     fn add(&self, source: &Source<'_>, draft: &mut Draft) {
         for directory in &self.applications {
-            let mut own = Draft::new(&draft.name);
-            own.prefix = format!("{directory}/");
-            own.language.clone_from(&draft.language);
+            let mut member_draft = Draft::new(&draft.name);
+            member_draft.prefix = format!("{directory}/");
+            member_draft.language.clone_from(&draft.language);
             within(source, directory, |source| {
-                let processes = program(source, directory)
+                let process = program(source, directory)
                     .map(|server| Process::new("web", Program::Shell(server.command), &server.reason));
-                own.processes.extend(processes);
+                member_draft.processes.extend(process);
                 if source.has("manage.py") {
-                    own.release.push(Command::new("python manage.py migrate --noinput", "manage.py"));
+                    member_draft.release_commands.push(Command::new("python manage.py migrate --noinput", "manage.py"));
                 }
-                needs::add(source, &mut own);
+                needs::add(source, &mut member_draft);
             });
-            for process in &mut own.processes {
+
+            for process in &mut member_draft.processes {
                 process.name = label(members::type_name(source, directory));
                 process.is_worker = is_worker(directory);
             }
-            draft.add_member(directory, own);
+            draft.add_member(directory, member_draft);
         }
         members::finish(source, FILE, &self.applications, draft);
     }

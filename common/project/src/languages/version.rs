@@ -1,4 +1,4 @@
-//! The versions of a project's tools: what its files declare, and whether a toolchain or the nodes provide that.
+//! The versions of a project's tools: what its files declare, and whether a toolchain or the nodes provide them.
 //!
 //! `declared` reads the files that all languages have. `toolchain` adds a tool to the draft. This file chooses among
 //! the nodes' versions for applications that have no toolchains.
@@ -34,7 +34,7 @@ pub(crate) struct VersionSource {
 }
 
 impl VersionSource {
-    /// The name of its tool, which is also that of its official image.
+    /// The name of its tool, which is also the name of its official image.
     fn name(&self) -> &'static str {
         self.plugin.rsplit('.').next().unwrap_or_default()
     }
@@ -45,21 +45,22 @@ impl VersionSource {
         source: &Source<'_>,
         range: impl IntoIterator<Item = Declared<'a>>,
     ) -> Vec<Declared<'a>> {
-        let mut all = Vec::from_iter(declared::in_setting(source, self.name()));
-        all.extend(declared::in_variables(source, self.name()));
-        all.extend(declared::in_own_files(source, self.files));
-        all.extend(declared::in_shared_files(source, self.name()));
-        all.extend(range);
+        let mut versions = Vec::from_iter(declared::in_setting(source, self.name()));
+        versions.extend(declared::in_variables(source, self.name()));
+        versions.extend(declared::in_own_files(source, self.files));
+        versions.extend(declared::in_shared_files(source, self.name()));
+        versions.extend(range);
+
         if self.plugin == runtime::JAVA {
             // Java 8 was called 1.8.
-            for (requested, _) in &mut all {
+            for (requested, _) in &mut versions {
                 *requested = requested.strip_prefix("1.").unwrap_or(requested).to_owned();
             }
         }
-        all
+        versions
     }
 
-    /// The runtime, in the version that a file names. Otherwise in that of `range`, or the current one.
+    /// The runtime, in the version that a file names. Otherwise in the version of `range`, or the current version.
     pub(crate) fn language<'a>(
         &self,
         source: &Source<'_>,
@@ -86,7 +87,7 @@ impl VersionSource {
         // The runtime's own version only counts if the toolchain cannot be fetched.
         let fallback = declared.as_ref().and_then(|(requested, _)| self.best_match(requested, &self.offered(source)));
         let version = fallback.unwrap_or_else(|| runtime::LATEST.to_owned());
-        toolchain::add(source, draft, self.name(), (declared, reason))
+        toolchain::add(source, draft, self.name(), declared, reason)
             .then(|| Language::new(self.plugin, version, reason))
     }
 
@@ -102,8 +103,12 @@ impl VersionSource {
 
     /// The complete versions on the nodes, the newest first.
     fn offered(&self, source: &Source<'_>) -> Vec<Vec<u32>> {
-        let offered = source.runtimes.iter().filter(|runtime| runtime.plugin == self.plugin);
-        let offered: BTreeSet<Vec<u32>> = offered.map(|runtime| range::numbers(&runtime.version)).collect();
+        let offered: BTreeSet<Vec<u32>> = source
+            .runtimes
+            .iter()
+            .filter(|runtime| runtime.plugin == self.plugin)
+            .map(|runtime| range::numbers(&runtime.version))
+            .collect();
         // The list also has every abbreviation.
         let is_complete =
             |version: &&Vec<u32>| !offered.iter().any(|other| other.starts_with(version) && other != *version);
@@ -122,12 +127,14 @@ impl VersionSource {
         if !source.runtimes.is_empty() {
             return self.choose_offered(source, draft, &candidates, reason);
         }
+
         let Some((requested, file)) = candidates.into_iter().next() else {
             return Language::latest(self.plugin, reason);
         };
         if let Some(version) = significant_part(&requested, self.numbers) {
             return Language::new(self.plugin, version, file);
         }
+
         if !is_any(&requested) {
             draft.notice(format!(
                 "{file} asks for `{requested}`, which is not a single version, so this manifest says `latest`"
@@ -145,14 +152,16 @@ impl VersionSource {
         reason: &str,
     ) -> Language {
         let installed = self.offered(source);
-        let has = Vec::from_iter(installed.iter().map(|version| dotted(version))).join(", ");
+        let installed_list = Vec::from_iter(installed.iter().map(|version| dotted(version))).join(", ");
         let name = self.name();
+
         let Some((first, first_file)) = candidates.first() else {
-            let tested = self.tested_version(source);
-            let tested = tested.and_then(|version| self.best_match(&version, &installed));
-            let tested = tested.map(|version| Language::new(self.plugin, version, DOCKERFILE));
-            return tested.unwrap_or_else(|| Language::latest(self.plugin, reason));
+            return self.tested_version(source).and_then(|version| self.best_match(&version, &installed)).map_or_else(
+                || Language::latest(self.plugin, reason),
+                |version| Language::new(self.plugin, version, DOCKERFILE),
+            );
         };
+
         for (requested, file) in candidates {
             if let Some(version) = self.best_match(requested, &installed) {
                 if requested != first {
@@ -163,18 +172,23 @@ impl VersionSource {
                 return Language::new(self.plugin, version, file);
             }
         }
+
         if let Some(version) = self.fetchable(source, first) {
             return Language::new(self.plugin, version, first_file);
         }
+
         let wanted = significant_part(first, self.numbers).unwrap_or_else(|| runtime::LATEST.to_owned());
         let command = match common::software::add_command(&[self.plugin]) {
-            Some(command) if has.is_empty() => {
+            Some(command) if installed_list.is_empty() => {
                 format!("{command}, or for another version than the distribution's, ")
             }
             Some(_) | None => String::new(),
         };
-        let has = if has.is_empty() { "none" } else { &has };
-        draft.refuse(format!("{first_file} asks for {name} `{first}`, but the nodes have {has}: run {command}`mise install {name}@{wanted}` there as the agent's user"));
+        let installed_list = if installed_list.is_empty() { "none" } else { &installed_list };
+        draft.refuse(format!(
+            "{first_file} asks for {name} `{first}`, but the nodes have {installed_list}: \
+             run {command}`mise install {name}@{wanted}` there as the agent's user"
+        ));
         Language::latest(self.plugin, reason)
     }
 
@@ -188,14 +202,15 @@ impl VersionSource {
 
     /// The newest version that a range names and allows, if the cluster's builds can fetch it.
     fn fetchable(&self, source: &Source<'_>, requested: &str) -> Option<String> {
-        let parts = requested.split(|character: char| !character.is_ascii_digit() && character != '.');
-        let named = parts.map(|word| range::numbers(word).into_iter().take(self.numbers).collect::<Vec<u32>>());
+        let named = requested
+            .split(|character: char| !character.is_ascii_digit() && character != '.')
+            .map(|word| range::numbers(word).into_iter().take(self.numbers).collect::<Vec<u32>>());
         // A download has the newest patch release.
         let allowed = named.filter(|version| {
             range::allows(requested, Tilde::SameMinor, &[version.as_slice(), &[u32::MAX; 2]].concat())
         });
-        let version = self.series(requested);
-        let version = version.or_else(|| allowed.max().map(|version| dotted(&version)))?;
+        let version = self.series(requested).or_else(|| allowed.max().map(|version| dotted(&version)))?;
+
         if source.supports(Capability::Toolchains) && Tool::of_runtime(self.plugin).is_some() {
             return Some(version);
         }
@@ -214,6 +229,7 @@ impl VersionSource {
             let prefix = range::numbers(&self.series(requested)?);
             return installed.iter().any(|version| version.starts_with(&prefix)).then(|| dotted(&prefix));
         };
+
         let short = allowed.get(..self.numbers).unwrap_or(allowed);
         let is_newest = installed.iter().find(|version| version.starts_with(short)) == Some(allowed);
         Some(dotted(if is_newest { short } else { allowed }))
@@ -222,29 +238,36 @@ impl VersionSource {
 
 /// The significant part of a version, if the text determines one: `^20.1` and `20.x` are `20`.
 pub(crate) fn significant_part(requested: &str, numbers: usize) -> Option<String> {
-    let requested = Some(requested.trim()).filter(|requested| !requested.contains('|'))?;
+    if requested.contains('|') {
+        return None;
+    }
+
     // Ruby puts a space after the operator.
-    let requested = requested.replace("~> ", "~");
+    let requested = requested.trim().replace("~> ", "~");
     let (lower, upper) = requested.split_once([',', ' ']).unwrap_or((&requested, ""));
     // Prefixes of the number: a name as in `temurin-17`, a `v`, or the operator of a range.
     let first_digit = lower.find(|character: char| character.is_ascii_digit())?;
-    let (first_digit, lower) = lower.split_at_checked(first_digit)?;
-    let parts: Vec<&str> = lower.split(['.', '-', '+', '_']).collect();
-    let parts = parts.into_iter().take_while(|part| part.bytes().all(|byte| byte.is_ascii_digit()));
-    let parts: Vec<&str> = parts.filter(|part| !part.is_empty()).collect();
+    let (prefix, lower) = lower.split_at_checked(first_digit)?;
+    let parts: Vec<&str> = lower
+        .split(['.', '-', '+', '_'])
+        .take_while(|part| part.bytes().all(|byte| byte.is_ascii_digit()))
+        .filter(|part| !part.is_empty())
+        .collect();
     let first = parts.first()?;
-    if first_digit.contains('>') {
+
+    if prefix.contains('>') {
         // `>=3.10,<4` means any 3. Without an upper limit, any version will do.
         let end = upper.trim().strip_prefix('<')?.trim_start_matches('=').trim();
         let next = first.parse::<u32>().ok()?.checked_add(1)?.to_string();
         let is_next = end.split('.').next() == Some(&next);
-        let rest = end.split('.').skip(1).all(|part| part.chars().all(|character| character == '0'));
-        return (is_next && rest).then(|| (*first).to_owned());
+        let ends_with_zeros = end.split('.').skip(1).all(|part| part.chars().all(|character| character == '0'));
+        return (is_next && ends_with_zeros).then(|| (*first).to_owned());
     }
-    if !upper.trim().is_empty() || first_digit.contains('<') {
+    if !upper.trim().is_empty() || prefix.contains('<') {
         return None;
     }
-    let numbers = if first_digit.contains('^') { 1 } else { numbers };
+
+    let numbers = if prefix.contains('^') { 1 } else { numbers };
     Some(parts.into_iter().take(numbers).collect::<Vec<_>>().join("."))
 }
 

@@ -30,14 +30,19 @@ type Members = BTreeMap<String, Member>;
 /// Adds a workspace that has applications; returns false for other projects.
 pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
     let package = parse(source.text(FILE));
-    let is_open = source.member.is_some()
+    let is_detected =
         || source.follows(Rule::Workspaces) && draft.has_no_processes() && !is_application_itself(source, &package);
-    if is_open && let Some(Err(fault)) = source.text(PNPM).map(|text| parse_foreign(&text)) {
+    if source.member.is_none() && !is_detected() {
+        return false;
+    }
+
+    if let Some(Err(fault)) = source.text(PNPM).map(|text| parse_foreign(&text)) {
         draft.leave_out(format!("{PNPM}:{}: {}", fault.line, fault.message));
     }
-    let Some(workspace) = is_open.then(|| Workspace::find(source)).flatten() else {
+    let Some(workspace) = Workspace::find(source) else {
         return false;
     };
+
     let manager = add_runtime(source, draft, &package);
     workspace.add(source, &package, &manager, draft);
     add_manager(draft, &manager);
@@ -46,32 +51,36 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
 
 /// True if a directory is a member of the workspace with these files, and cannot be installed without it.
 pub fn needs_workspace(paths: &BTreeSet<String>, read: &dyn Fn(&str) -> Option<String>, directory: &str) -> bool {
-    let all = members(paths, read);
+    let all_members = members(paths, read);
     let is_local = |(name, version): (&String, &Value)| {
         let version = version.as_str().unwrap_or_default();
-        version.starts_with("workspace:") || version.starts_with("catalog:") || version == "*" && all.contains_key(name)
+        let is_any_version_of_member = version == "*" && all_members.contains_key(name);
+        version.starts_with("workspace:") || version.starts_with("catalog:") || is_any_version_of_member
     };
-    let member = all.values().find(|member| member.directory == directory);
-    (member.is_some_and(|member| dependencies(&member.package).any(is_local))
-        || uv_workspace::uses_members(paths, read, directory))
-        && !paths.contains(&format!("{directory}/{}", crate::containers::docker::FILE))
+
+    let member = all_members.values().find(|member| member.directory == directory);
+    let uses_members = member.is_some_and(|member| dependencies(&member.package).any(is_local))
+        || uv_workspace::uses_members(paths, read, directory);
+    uses_members && !paths.contains(&format!("{directory}/{}", crate::containers::docker::FILE))
 }
 
-/// True if the top has a server or a site, or starts one member. The others are its parts then.
+/// True if the top has a server or a site, or starts one member. The other members are then its parts.
 fn is_application_itself(source: &Source<'_>, package: &Value) -> bool {
     let starts_all = pattern!(r"\b(turbo|nx|lerna|concurrently)\b| (-r|--recursive|--workspaces|-ws|workspaces)\b");
     let has_output = frameworks_of(source).iter().any(|used| used.framework.output.is_some());
-    script(package, "start").is_some_and(|start| !starts_all.is_match(start) || start.contains("--filter"))
-        || has_output && !source.has_below("apps/")
+    let has_own_start =
+        script(package, "start").is_some_and(|start| !starts_all.is_match(start) || start.contains("--filter"));
+    let is_built_at_top = has_output && !source.has_below("apps/");
+    has_own_start || is_built_at_top
 }
 
-/// True for a script that runs those of members.
+/// True for a script that runs the scripts of members.
 fn runs_members(command: &str) -> bool {
     pattern!(r"\b(turbo|nx|lerna|concurrently)\b| (-r|--recursive|--filter|-F|--workspaces?|-ws?|workspaces?)\b")
         .is_match(command)
 }
 
-/// The applications of a workspace, and the members that they use. Each comes after those that it uses.
+/// The applications of a workspace, and the members that they use. Each member comes after the members that it uses.
 struct Workspace {
     members: Vec<Member>,
     /// The directories of the applications.
@@ -81,19 +90,23 @@ struct Workspace {
 impl Workspace {
     /// Finds the applications; none if there are none.
     fn find(source: &Source<'_>) -> Option<Self> {
-        let mut all = members(source.paths, source.read);
-        let used: BTreeSet<&str> =
-            all.values().flat_map(|member| dependencies(&member.package)).map(|(name, _)| name.as_str()).collect();
-        let chosen = all.iter().filter(|(_, member)| {
+        let mut remaining = members(source.paths, source.read);
+        let used: BTreeSet<&str> = remaining
+            .values()
+            .flat_map(|member| dependencies(&member.package))
+            .map(|(name, _)| name.as_str())
+            .collect();
+        let chosen = remaining.iter().filter(|(_, member)| {
             source
                 .member
                 .map_or_else(|| member.is_application(source, &used), |directory| member.directory == directory)
         });
         let (names, applications): (Vec<String>, BTreeSet<String>) =
             chosen.map(|(name, member)| (name.clone(), member.directory.clone())).unzip();
+
         let mut members = Vec::new();
         for name in &names {
-            take_with_dependencies(name, &mut all, &mut members);
+            take_with_dependencies(name, &mut remaining, &mut members);
         }
         (!members.is_empty()).then_some(Self { members, applications })
     }
@@ -103,9 +116,10 @@ impl Workspace {
         for member in &self.members {
             let name =
                 self.applications.contains(&member.directory).then(|| members::type_name(source, &member.directory));
-            let own = within(source, &member.directory, |source| member.draft(source, name, manager, draft));
-            draft.add_member(&member.directory, own);
+            let member_draft = within(source, &member.directory, |source| member.draft(source, name, manager, draft));
+            draft.add_member(&member.directory, member_draft);
         }
+
         if source.member.is_none() && script(package, "build").is_some_and(|build| !runs_members(build)) {
             draft.prepare(manager.command("run build"), FILE);
         }
@@ -125,29 +139,33 @@ impl Member {
         let has_start =
             script(&self.package, "start").is_some_and(|start| !is_for_development(start) && !start.contains("watch"));
         let is_used = self.package.get("name").and_then(Value::as_str).is_some_and(|name| used.contains(name));
-        let is_library = is_used
-            || pattern!(r"^(packages|libs)/").is_match(&self.directory) && self.package.get("exports").is_some();
+        let exports_package =
+            pattern!(r"^(packages|libs)/").is_match(&self.directory) && self.package.get("exports").is_some();
+        let is_library = is_used || exports_package;
         let is_among_applications = pattern!(r"^(apps|services)/").is_match(&self.directory);
+
         let has_output = || {
             within(source, &self.directory, |source| {
                 let has_framework = frameworks_of(source).iter().any(|used| used.framework.output.is_some());
                 let mut draft = Draft::new("");
                 add_start(source, &mut draft, &self.package, &frameworks_of(source));
-                !draft.has_no_processes() && (is_among_applications || has_framework && !is_library)
+                let is_framework_application = has_framework && !is_library;
+                !draft.has_no_processes() && (is_among_applications || is_framework_application)
             })
         };
-        !members::is_aside(&self.directory)
-            && !is_for_devices
-            && (has_start && (is_among_applications || !is_library) || has_output())
+
+        let starts_application = has_start && (is_among_applications || !is_library);
+        !members::is_aside(&self.directory) && !is_for_devices && (starts_application || has_output())
     }
 
-    /// Its draft. An application has the name of its type.
+    /// The member's draft. `name` is the name of an application's type; a library has none.
     fn draft(&self, source: &Source<'_>, name: Option<&str>, manager: &PackageManager, whole: &Draft) -> Draft {
         let mut draft = Draft::new(&whole.name);
         draft.language.clone_from(&whole.language);
         draft.package_manager = whole.package_manager;
         let used = frameworks_of(source);
-        add_own_build(source, &mut draft, (&self.package, &used), manager);
+        add_own_build(source, &mut draft, &self.package, &used, manager);
+
         let Some(name) = name else {
             // A library may have the database and its migrations. Its needs are those of a worker.
             draft.processes.push(Process::new("library", Program::Shell(String::new()), FILE));
@@ -155,6 +173,7 @@ impl Member {
             draft.processes.clear();
             return draft;
         };
+
         add_start(source, &mut draft, &self.package, &used);
         if source.has(crate::platforms::procfile::FILE) {
             draft.notice("a member's Procfile is not read: put its command into the script `start`");
@@ -162,6 +181,7 @@ impl Member {
         if draft.has_no_processes() {
             draft.warn("no file says which program to run: add a script `start`".to_owned());
         }
+
         needs::add(source, &mut draft);
         for process in &mut draft.processes {
             process.name = label(name);
@@ -171,42 +191,57 @@ impl Member {
     }
 }
 
-/// Moves a member to `ordered`, after those that it uses. In a cycle, the member that was named first comes last.
-fn take_with_dependencies(name: &str, all: &mut Members, ordered: &mut Vec<Member>) {
-    if let Some(member) = all.remove(name) {
+/// Moves a member to `ordered`, after the members that it uses. In a cycle, the member named first comes last.
+fn take_with_dependencies(name: &str, remaining: &mut Members, ordered: &mut Vec<Member>) {
+    if let Some(member) = remaining.remove(name) {
         for (name, _) in dependencies(&member.package) {
-            take_with_dependencies(name, all, ordered);
+            take_with_dependencies(name, remaining, ordered);
         }
         ordered.push(member);
     }
 }
 
 fn members(paths: &BTreeSet<String>, read: &dyn Fn(&str) -> Option<String>) -> Members {
-    let patterns = patterns(read);
-    let directories = paths.iter().filter_map(|path| path.strip_suffix(FILE)?.strip_suffix('/'));
-    let members = directories.filter(|directory| patterns.matches(directory)).map(|directory| {
-        let package = parse(read(&format!("{directory}/{FILE}")));
-        let name = package.get("name").and_then(Value::as_str).unwrap_or(directory).to_owned();
-        (name, Member { directory: directory.to_owned(), package })
-    });
-    members.collect()
+    member_directories(paths, read)
+        .into_iter()
+        .map(|directory| {
+            let package = parse(read(&format!("{directory}/{FILE}")));
+            let name = package.get("name").and_then(Value::as_str).unwrap_or(directory).to_owned();
+            (name, Member { directory: directory.to_owned(), package })
+        })
+        .collect()
 }
 
+fn member_directories<'a>(paths: &'a BTreeSet<String>, read: &dyn Fn(&str) -> Option<String>) -> Vec<&'a str> {
+    let patterns = patterns(read);
+    paths
+        .iter()
+        .filter_map(|path| path.strip_suffix(FILE)?.strip_suffix('/'))
+        .filter(|directory| patterns.matches(directory))
+        .collect()
+}
+
+/// The content of a `package.json`; null if the file is missing or invalid.
 fn parse(package: Option<String>) -> Value {
     serde_json::from_str(&package.unwrap_or_default()).unwrap_or_default()
 }
 
 fn dependencies(package: &Value) -> impl Iterator<Item = (&String, &Value)> {
-    let lists = ["dependencies", "devDependencies"].into_iter();
-    lists.filter_map(|key| package.get(key)?.as_object()).flatten()
+    ["dependencies", "devDependencies"].into_iter().filter_map(|key| package.get(key)?.as_object()).flatten()
 }
 
 fn patterns(read: &dyn Fn(&str) -> Option<String>) -> Patterns {
     let package = parse(read(FILE));
-    let listed = package.pointer("/workspaces/packages").or_else(|| package.get("workspaces"));
-    let listed = listed.and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_str);
+    let listed = package
+        .pointer("/workspaces/packages")
+        .or_else(|| package.get("workspaces"))
+        .and_then(Value::as_array)
+        .into_iter()
+        .flatten()
+        .filter_map(Value::as_str);
     let pnpm = read(PNPM).and_then(|text| parse_foreign(&text).ok());
-    let of_pnpm = pnpm.iter().flat_map(|(root, _)| root.one_or_more("packages")).filter_map(|node| node.text());
-    let (excluded, included): (Vec<&str>, Vec<&str>) = listed.chain(of_pnpm).partition(|glob| glob.starts_with('!'));
+    let listed_for_pnpm = pnpm.iter().flat_map(|(root, _)| root.one_or_more("packages")).filter_map(|node| node.text());
+    let (excluded, included): (Vec<&str>, Vec<&str>) =
+        listed.chain(listed_for_pnpm).partition(|glob| glob.starts_with('!'));
     Patterns::new(&included, &excluded)
 }

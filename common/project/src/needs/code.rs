@@ -31,7 +31,7 @@ pub(crate) struct File {
     line_ends: Vec<usize>,
 }
 
-/// The files that the application may run, those at the top first.
+/// The files that the application may run, beginning with the files at the top.
 #[derive(Debug, Default)]
 pub(crate) struct Code(pub(crate) Vec<File>);
 
@@ -56,17 +56,22 @@ impl Code {
         let unwanted = pattern!(
             r"(^|/)(tests?|__tests__|e2e|cypress|spec|docs?|examples?|static|staticfiles|assets|dist|build|coverage|site-packages|migrations)/|^(public/.*js$|client/|frontend/)|[._](test|spec|d|min|example|sample)\.\w+$|(^|/)(test_|conftest|playwright|vitest|jest)[^/]*$"
         );
-        let paths = source.paths.iter();
-        let mut paths: Vec<&String> = paths.filter(|path| wanted.is_match(path) && !unwanted.is_match(path)).collect();
+
+        let mut paths: Vec<&String> =
+            source.paths.iter().filter(|path| wanted.is_match(path) && !unwanted.is_match(path)).collect();
         paths.sort_by_key(|path| path.matches('/').count());
-        let mut left = TOTAL_MAX_BYTES;
-        let texts = paths.into_iter().filter_map(|path| Some((path, source.text(path)?)));
-        let texts = texts.map_while(|(path, text)| {
-            left = left.checked_sub(text.len())?;
-            Some((path, text))
-        });
-        let texts = texts.filter(|(_, text)| text.len() <= FILE_MAX_BYTES);
-        Self(texts.map(|(path, text)| File::new(path, &text)).collect())
+
+        let mut bytes_left = TOTAL_MAX_BYTES;
+        let files = paths
+            .into_iter()
+            .filter_map(|path| Some((path, source.text(path)?)))
+            .map_while(|(path, text)| {
+                bytes_left = bytes_left.checked_sub(text.len())?;
+                Some((path, text))
+            })
+            .filter(|(_, text)| text.len() <= FILE_MAX_BYTES)
+            .map(|(path, text)| File::new(path, &text));
+        Self(files.collect())
     }
 
     /// All matches of a pattern.
@@ -82,21 +87,27 @@ impl Code {
 
 impl File {
     pub(crate) fn new(path: &str, text: &str) -> Self {
-        let blocks = if path.ends_with(".py") {
+        let block_comments = if path.ends_with(".py") {
             pattern!(r#"(?ms)^[ \t]*(""".*?"""|'''.*?''')"#)
         } else {
             pattern!(r"(?ms)^[ \t]*/\*.*?\*/")
         };
-        let text = blocks.replace_all(text, |found: &Captures<'_>| "\n".repeat(found[0].matches('\n').count()));
+        let text =
+            block_comments.replace_all(text, |comment: &Captures<'_>| "\n".repeat(comment[0].matches('\n').count()));
+
         let is_code = |line: &&str| {
             let start = line.trim_start();
             line.len() <= LINE_MAX_BYTES && !start.starts_with('#') && !start.starts_with("//")
         };
-        let lines = text.lines().map(|line| Some(line).filter(is_code).unwrap_or_default());
-        let text: String = lines.flat_map(|line| [line, "\n"]).collect();
+        let text: String = text
+            .lines()
+            .map(|line| Some(line).filter(is_code).unwrap_or_default())
+            .flat_map(|line| [line, "\n"])
+            .collect();
+
         Self {
             path: path.to_owned(),
-            line_ends: text.match_indices('\n').map(|(at, _)| at).collect(),
+            line_ends: text.match_indices('\n').map(|(offset, _)| offset).collect(),
             text,
             is_loaded: pattern!(r"^(\w+/){0,2}(settings|config|wsgi|asgi|app|main|database)\.py$").is_match(path),
         }
@@ -104,8 +115,7 @@ impl File {
 
     /// All matches of a pattern.
     pub(crate) fn matches<'a>(&'a self, pattern: &'a Regex) -> impl Iterator<Item = Match<'a>> {
-        let all = pattern.captures_iter(&self.text);
-        all.map(|groups| Match { file: self, groups })
+        pattern.captures_iter(&self.text).map(|groups| Match { file: self, groups })
     }
 }
 
@@ -132,7 +142,7 @@ impl<'a> Match<'a> {
         self.lines_up().next().unwrap_or_default()
     }
 
-    /// That line, and those above it.
+    /// The line in which the match begins, and then the lines above it.
     fn lines_up(&self) -> impl Iterator<Item = &'a str> {
         let start = self.groups.get_match().start();
         let (_, rest) = self.file.text.split_at(start);
@@ -165,11 +175,11 @@ impl<'a> Match<'a> {
 pub(crate) fn expression<'a>(text: &'a str, ends: &[char]) -> &'a str {
     let mut depth = 0_u32;
     let mut characters = text.char_indices().take(LINE_MAX_BYTES).peekable();
-    while let Some((at, character)) = characters.next() {
-        let is_end =
-            (depth == 0 && (ends.contains(&character) || ")]}".contains(character))) || characters.peek().is_none();
+    while let Some((offset, character)) = characters.next() {
+        let ends_expression = depth == 0 && (ends.contains(&character) || ")]}".contains(character));
+        let is_end = ends_expression || characters.peek().is_none();
         match character {
-            _ if is_end => return text.split_at(at).0,
+            _ if is_end => return text.split_at(offset).0,
             '(' | '[' | '{' => depth = depth.saturating_add(1),
             ')' | ']' | '}' => depth = depth.saturating_sub(1),
             _ => {}
@@ -180,6 +190,7 @@ pub(crate) fn expression<'a>(text: &'a str, ends: &[char]) -> &'a str {
 
 /// The contents of the string literals in an expression.
 pub(crate) fn literals(expression: &str) -> impl Iterator<Item = &str> {
-    let all = pattern!(r#""[^"\n]*"|'[^'\n]*'|`[^`\n]*`"#).find_iter(expression);
-    all.map(|literal| literal.as_str().trim_matches(['"', '\'', '`']))
+    pattern!(r#""[^"\n]*"|'[^'\n]*'|`[^`\n]*`"#)
+        .find_iter(expression)
+        .map(|literal| literal.as_str().trim_matches(['"', '\'', '`']))
 }

@@ -33,13 +33,15 @@ const SQL: [Product; 2] = [
     Product {
         plugin: POSTGRES,
         name: "db",
-        drivers: "psycopg2|psycopg2-binary|psycopg|psycopg-binary|psycopg-c|asyncpg|pg8000|django-heroku|django-on-heroku|pg|postgres|pg-promise|@prisma/adapter-pg|@prisma/orm-postgres",
+        drivers: "psycopg2|psycopg2-binary|psycopg|psycopg-binary|psycopg-c|asyncpg|pg8000|django-heroku|\
+            django-on-heroku|pg|postgres|pg-promise|@prisma/adapter-pg|@prisma/orm-postgres",
         words: r"(?i)postg|pgsql|^PG",
     },
     Product {
         plugin: MYSQL,
         name: "db",
-        drivers: "mysqlclient|pymysql|mysql-connector-python|mysql-connector|aiomysql|asyncmy|flask-mysqldb|mysql|mysql2|mariadb|trilogy",
+        drivers: "mysqlclient|pymysql|mysql-connector-python|mysql-connector|aiomysql|asyncmy|flask-mysqldb|mysql|\
+            mysql2|mariadb|trilogy",
         words: r"(?i)mysql|maria|trilogy",
     },
 ];
@@ -58,7 +60,7 @@ const OTHERS: [Product; 2] = [
     },
 ];
 
-/// Adds the databases, and removes their variables from those that are still to be decided.
+/// Adds the databases, and removes their variables from the variables that are still to be decided.
 pub(super) fn add(
     survey: &Survey<'_>,
     variables: &mut Variables,
@@ -68,6 +70,7 @@ pub(super) fn add(
     let sql = sql_product(survey, variables, django);
     let others =
         OTHERS.iter().filter_map(|product| Some((product, survey.packages.get(product.drivers)?.file.clone())));
+
     let mut storage = Storage::Files;
     for (index, (product, reason)) in sql.clone().into_iter().chain(others).enumerate() {
         let is_sql = sql.is_some() && index == 0;
@@ -78,36 +81,40 @@ pub(super) fn add(
             .filter(|(_, template)| pattern!(r"\{(hostname|url)\}").is_match(template))
             .filter_map(|(name, _)| variables.get_key_value(name))
             .collect();
-        if is_external(survey, product, &addresses)
-            || (is_sql && django.is_some_and(|settings| settings.has_remote_host))
-        {
-            storage = if is_sql { Storage::Elsewhere } else { storage };
+        let has_remote_host = is_sql && django.is_some_and(|settings| settings.has_remote_host);
+        if is_external(survey, product, &addresses) || has_remote_host {
+            if is_sql {
+                storage = Storage::Elsewhere;
+            }
             continue;
         }
+
         // An example can be older than the code.
         let has_code = addresses.iter().any(|(_, variable)| !variable.line.is_empty());
         let is_adapted = is_sql && environments::find(survey, draft).is_some();
-        let is_read = has_code || is_adapted || is_sql && add_implicit(survey, django, &mut env);
+        let is_read = has_code || is_adapted || (is_sql && add_implicit(survey, django, &mut env));
         let is_doubtful = addresses.is_empty() || survey.packages.has("sqlite3|better-sqlite3");
         let has_service = survey.existing.services.contains_key(product.plugin);
         let is_declared = draft.databases.iter().any(|database| database.plugin == product.plugin && database.is_used);
-        let is_open = survey.source.follows(Rule::CheckedDatabases) && !has_service && !is_declared;
+        let needs_check = survey.source.follows(Rule::CheckedDatabases) && !has_service && !is_declared;
+
         let gap = if !is_read && !report_fixed_address(survey, product, draft) && is_doubtful {
             Some("no variable is known to lead to it".to_owned())
-        } else if is_open && is_omitted(product, &addresses, draft) {
+        } else if needs_check && is_omitted(product, &addresses, draft) {
             Some("the compose file does not use one".to_owned())
-        } else if is_open && !is_adapted && !django.is_some_and(|settings| is_sql && settings.is_adaptable) {
+        } else if needs_check && !is_adapted && !django.is_some_and(|settings| is_sql && settings.is_adaptable) {
             connection::complete(survey, product, &mut env);
-            connection::gap(survey, product, (variables, &env))
+            connection::gap(survey, product, variables, &env)
         } else {
             None
         };
         if let Some(gap) = gap {
-            if is_open {
+            if needs_check {
                 connection::report(product.plugin, &gap, &reason, draft);
             }
             continue;
         }
+
         if is_sql && (has_service || survey.existing.kept.is_none()) {
             storage = Storage::Service(product.plugin);
         }
@@ -123,28 +130,33 @@ pub(super) fn add(
 
 /// True if a compose file has given a variable its value, or if its default is a constant with a web address.
 fn is_taken(survey: &Survey<'_>, name: &str, variables: &Variables, draft: &mut Draft) -> bool {
-    let fallback = variables.get(name).map_or("", |known| &known.fallback);
+    let fallback = variables.get(name).map_or("", |variable| &variable.fallback);
     let words = Vec::from_iter(fallback.split([' ', '.', '=', ',', '\n']));
-    let lines = survey.code.0.iter().flat_map(|file| file.text.lines());
-    let mut assignments = lines.filter_map(|line| line.split_once('='));
+    let mut assignments =
+        survey.code.0.iter().flat_map(|file| file.text.lines()).filter_map(|line| line.split_once('='));
     let is_default = |(constant, value): (&str, &str)| {
         let value = value.trim_start_matches([' ', '"', '\'', '`']);
-        let mut names = constant.split([' ', ':']);
-        value.starts_with("http") && names.any(|name| !name.is_empty() && words.contains(&name))
+        value.starts_with("http") && constant.split([' ', ':']).any(|name| !name.is_empty() && words.contains(&name))
     };
+
     let is_web = name.contains("_UR") && assignments.any(is_default);
     if is_web && !survey.source.follows(Rule::KeepWebAddresses) {
-        draft.warn(format!("{name} is for a web address, but may get the URL and the password of the database: check it with `pm env get APP {name}`"));
+        draft.warn(format!(
+            "{name} is for a web address, but may get the URL and the password of the database: \
+             check it with `pm env get APP {name}`"
+        ));
         return false;
     }
-    is_web || draft.open_variables.is_some() && draft.env.contains_key(name)
+
+    let is_set_by_compose = draft.variables_without_value.is_some() && draft.env.contains_key(name);
+    is_web || is_set_by_compose
 }
 
 /// True if the project's compose service runs without a kind of database.
 fn is_omitted(product: &Product, addresses: &[(&String, &Variable)], draft: &Draft) -> bool {
-    draft.open_variables.as_ref().is_some_and(|open| {
-        let is_wanted = |(name, read): &(&String, &Variable)| read.is_required || open.contains(name);
-        let is_listed = draft.databases.iter().any(|db| db.plugin == product.plugin);
+    draft.variables_without_value.as_ref().is_some_and(|open| {
+        let is_wanted = |(name, variable): &(&String, &Variable)| variable.is_required || open.contains(name);
+        let is_listed = draft.databases.iter().any(|database| database.plugin == product.plugin);
         !is_listed && !addresses.iter().any(is_wanted)
     })
 }
@@ -155,7 +167,8 @@ fn add_port(product: &Product, env: &mut BTreeMap<String, String>, reason: &str,
     if !has("{hostname}") || has("{port}") || has("{url}") {
         return;
     }
-    // The drivers for PostgreSQL read it themselves.
+
+    // The drivers for PostgreSQL read PGPORT themselves.
     let name = if product.plugin == POSTGRES { "PGPORT" } else { "DB_PORT" };
     if product.plugin == MYSQL {
         draft.warn(format!(
@@ -170,9 +183,11 @@ fn is_external(survey: &Survey<'_>, product: &Product, addresses: &[(&String, &V
     let is_set = |name: &str| survey.existing.variables.contains_key(name);
     let has_server =
         |(name, variable): &(&String, &Variable)| is_set(name) || variable.default.as_deref().is_some_and(is_remote);
-    let own = compile(product.words);
+    let product_words = compile(product.words);
     let mut urls = survey.code.matches(pattern!(r#"['"`](([\w+]+)://[^'"`\s]+)"#));
-    let is_in_code = addresses.is_empty() && urls.any(|url| own.is_match(url.group(2)) && is_remote(url.group(1)));
+    let is_in_code =
+        addresses.is_empty() && urls.any(|url| product_words.is_match(url.group(2)) && is_remote(url.group(1)));
+
     !survey.existing.services.contains_key(product.plugin)
         && (is_in_code || addresses.iter().any(has_server) || default_variables(product.plugin).any(is_set))
 }
@@ -187,41 +202,49 @@ fn sql_product(
     // These tools have one kind of database, which the project states.
     let stated =
         survey.code.find(pattern!(r#"datasource \w+ *\{[^}]*provider *= *"(\w+)"|drizzle-orm/(pg|mysql|sqlite)-core"#));
-    if let Some(found) = stated {
-        return Some((named(&[found.group(1), found.group(2)].concat().to_ascii_uppercase())?, found.place()));
+    if let Some(statement) = stated {
+        return Some((
+            named(&[statement.group(1), statement.group(2)].concat().to_ascii_uppercase())?,
+            statement.place(),
+        ));
     }
-    if let Some(variable) = variables.get("DB_CONNECTION").filter(|_| survey.uses("Laravel").is_some()) {
+
+    if let Some(variable) = variables.get("DB_CONNECTION")
+        && survey.uses("Laravel").is_some()
+    {
         return Some((named(variable.samples().next()?)?, variable.place.clone()));
     }
     if let Some(settings) = django {
-        if let Some((engine, place)) = &settings.engine {
-            let product = named(engine).filter(|one| survey.packages.has(one.drivers));
-            return Some((product?, place.clone()));
+        if let Some(engine) = &settings.engine {
+            let product = named(&engine.name).filter(|product| survey.packages.has(product.drivers));
+            return Some((product?, engine.place.clone()));
         } else if !variables.keys().any(|name| pattern!(r"DATABASE|DB_|SQL_").is_match(name)) {
             return None;
         }
     }
+
     let mentions = |product: &Product| {
         let words = compile(product.words);
         let texts = variables.iter().flat_map(|(name, variable)| variable.samples().chain([name.as_str()]));
-        let files = survey.code.0.iter();
-        let in_code = files.filter(|file| words.is_match(&file.text)).count();
+        let in_code = survey.code.0.iter().filter(|file| words.is_match(&file.text)).count();
         (texts.filter(|text| words.is_match(text)).count(), in_code)
     };
-    let drivers =
-        SQL.iter().rev().filter_map(|product| Some((product, survey.packages.get(product.drivers)?.file.clone())));
-    drivers.max_by_key(|(product, _)| mentions(product))
+    SQL.iter()
+        .rev()
+        .filter_map(|product| Some((product, survey.packages.get(product.drivers)?.file.clone())))
+        .max_by_key(|(product, _)| mentions(product))
 }
 
-/// Adds the variables that a framework or a driver reads without the project naming them. Returns false if there are none.
+/// Adds the variables that a framework or a driver reads without the project naming them. Returns false if there are
+/// none.
 fn add_implicit(survey: &Survey<'_>, django: Option<&Settings>, env: &mut BTreeMap<String, String>) -> bool {
-    // The name can be in a table, where it is not recognized as a variable.
-    let mut texts = survey.code.0.iter().map(|file| &file.text);
+    // The name PGHOST can be in a table, where it is not recognized as a variable.
     let names_host = survey.source.follows(Rule::PostgresClients)
         && !survey.packages.has(SQL[1].drivers)
         && !survey.existing.variables.contains_key("PGHOST")
-        && texts.any(|text| text.contains("PGHOST"));
+        && survey.code.0.iter().any(|file| file.text.contains("PGHOST"));
     let bare_client = pattern!(r"new (pg\.)?(Pool|Client)\((\{\s*\})?\)|\bpostgres\(\)");
+
     if survey.language == runtime::RUBY && survey.packages.has("mysql2|trilogy") {
         env.insert("DATABASE_URL".to_owned(), url_template(survey, &SQL[1], None));
     } else if names_host || survey.code.find(bare_client).is_some() {
@@ -235,56 +258,61 @@ fn add_implicit(survey: &Survey<'_>, django: Option<&Settings>, env: &mut BTreeM
         env.extend(parts.map(|(name, part)| (name.to_owned(), format!("{{{part}}}"))));
         return true;
     }
+
     survey.uses("Rails").is_some() || django.is_some_and(|settings| settings.is_adaptable)
 }
 
 /// Names the line with the address of a developer's own database. Returns false if there is none.
 fn report_fixed_address(survey: &Survey<'_>, product: &Product, draft: &mut Draft) -> bool {
-    let own = compile(product.words);
+    let product_words = compile(product.words);
     let addresses = pattern!(
         r#"['"`]([\w+]+)://[^'"`\s]*?(?:localhost|127\.0\.0\.1)|(?i:host)['"]?\]? *[:=] *['"](?:localhost|127\.0\.0\.1)['"]"#
     );
-    let found = survey.code.matches(addresses).find(|found| match found.group(1) {
+    let is_about_product = |text: &str| {
+        product_words.is_match(text) || (product.plugin == POSTGRES && pattern!(r#"['"]pg['"]|psycopg"#).is_match(text))
+    };
+    let address = survey.code.matches(addresses).find(|address| match address.group(1) {
         "" => {
             product.plugin != REDIS
-                && pattern!(r"(?i)password").is_match(&found.file.text)
-                && (own.is_match(&found.file.text)
-                    || (product.plugin == POSTGRES && pattern!(r#"['"]pg['"]|psycopg"#).is_match(&found.file.text)))
+                && pattern!(r"(?i)password").is_match(&address.file.text)
+                && is_about_product(&address.file.text)
         }
-        scheme => own.is_match(scheme),
+        scheme => product_words.is_match(scheme),
     });
     let variable = default_variables(product.plugin).next();
-    let Some((found, variable)) = found.zip(variable) else {
+    let Some((address, variable)) = address.zip(variable) else {
         return false;
     };
+
     draft.warn(format!(
         "{} connects to localhost, where there is no database: let it read the URL in {variable} instead",
-        found.place()
+        address.place()
     ));
     true
 }
 
-/// Adds a service with its variables. If the application has one already, the variables refer to that.
+/// Adds a service with its variables. If the application has one already, the variables refer to that service.
 fn provide(survey: &Survey<'_>, mut database: Database, draft: &mut Draft) {
     let names: Vec<&str> = database.env.keys().map(String::as_str).collect();
     if !names.is_empty() {
         let title = service::database(database.plugin).map_or("", |kind| kind.title);
         draft.guess(&database.reason, &format!("it finds its {title} by {}", names.join(", ")));
     }
-    let is_default = |name: &str| default_variables(database.plugin).any(|usual| usual == name);
+
+    let is_default = |name: &str| default_variables(database.plugin).any(|default| default == name);
     database.env.retain(|name, template| !is_default(name) || template != "{url}");
     if let Some(service) = survey.existing.services.get(database.plugin) {
         for (name, template) in &database.env {
             let reference = format!("$${{{{services.{service}.$1}}}}");
             draft.replace(name, pattern!(r"\{(\w+)\}").replace_all(template, reference));
         }
-    } else if let Some(named) = draft.databases.iter_mut().find(|other| other.plugin == database.plugin) {
-        named.is_used = true;
+    } else if let Some(declared) = draft.databases.iter_mut().find(|other| other.plugin == database.plugin) {
+        declared.is_used = true;
         // The declared variables win.
-        if draft.open_variables.is_some() {
-            database.env.append(&mut named.env);
+        if draft.variables_without_value.is_some() {
+            database.env.append(&mut declared.env);
         }
-        named.env.extend(database.env);
+        declared.env.extend(database.env);
     } else {
         draft.databases.push(database);
     }

@@ -1,4 +1,4 @@
-//! Django's settings: finds those for production, and wraps them in a module that fits them to the cluster.
+//! Django's settings: finds the settings for production, and wraps them in a module that fits them to the cluster.
 //!
 //! Most projects have their hosts, paths and database in code, where no variable can change them. The build writes the
 //! wrapper (`django.py`) into the package, so the project's own files stay as they are.
@@ -20,16 +20,16 @@ const VARIABLE: &str = "DJANGO_SETTINGS_MODULE";
 const WRAPPER: &str = include_str!("django.py");
 /// The end of the wrapper, for settings that leave the key to a file that is not in the repository.
 const MISSING_KEY: &str = "SECRET_KEY = setting(\"SECRET_KEY\") or os.getenv(\"SECRET_KEY\", \"\")\n";
-/// Another end, for code that joins these settings with `/`.
+/// Another end of the wrapper, for code that joins these settings with `/`.
 const PATH_OBJECTS: &str = r#"import pathlib
 for name in ("STATIC_ROOT", "MEDIA_ROOT"):
     if isinstance(getattr(own, name, None), pathlib.PurePath):
         globals()[name] = pathlib.Path(setting(name))
 "#;
-/// Another end, for a `STATIC_URL` that only the running settings know.
+/// Another end of the wrapper, for a `STATIC_URL` that only the running settings know.
 const COMPUTED_URL: &str = include_str!("django_static.py");
-/// The wrapper's name is that of the settings with this ending. It is in the same package, so that imports happen in
-/// the same order.
+/// The wrapper's name is the name of the settings with this ending. It is in the same package, so that imports happen
+/// in the same order.
 const SUFFIX: &str = "_paasmaker";
 /// The directory in which the wrapper collects static files. `staticfiles` may be one of the project's sources.
 const STATIC_ROOT: &str = "collected-static";
@@ -38,20 +38,28 @@ const STATIC_ROOT: &str = "collected-static";
 pub(super) struct Settings {
     /// The path of `manage.py`.
     manage: String,
-    /// Their module, such as `shop.settings.production`.
+    /// The module of the settings, such as `shop.settings.production`.
     module: String,
-    /// Its file, followed by the files that it imports everything from.
+    /// The module's file, followed by the files that it imports everything from.
     files: Code,
-    /// The backend of a database server, and its place.
-    pub(super) engine: Option<(String, String)>,
-    /// True if they name a database server that exists elsewhere.
+    /// None if the settings name no database server.
+    pub(super) engine: Option<DatabaseEngine>,
+    /// True if the settings name a database server that exists elsewhere.
     pub(super) has_remote_host: bool,
     /// True if the wrapper can be used.
     pub(super) is_adaptable: bool,
 }
 
+/// The kind of database server that the settings name.
+pub(super) struct DatabaseEngine {
+    /// The name of Django's backend, or the scheme of a URL.
+    pub(super) name: String,
+    /// The file and the line.
+    pub(super) place: String,
+}
+
 impl Settings {
-    /// Finds the settings, and removes those for other environments from the project's code.
+    /// Finds the settings, and removes the settings for other environments from the project's code.
     pub(super) fn find(survey: &mut Survey<'_>, draft: &Draft) -> Option<Self> {
         let manage = survey.uses("Django")?.file.clone();
         let top = manage.strip_suffix("manage.py")?;
@@ -61,23 +69,28 @@ impl Settings {
             Some(module) => module,
             None => default_module(survey, top, draft)?,
         };
+
         let files = load(survey, top, &module);
         let is_other =
             |file: &File| pattern!(r"(^|/)settings/|(^|/)(\w+_settings|settings_\w+)\.py$").is_match(&file.path);
-        survey.code.0.retain(|file| !is_other(file) && files.0.iter().all(|own| own.path != file.path));
+        survey.code.0.retain(|file| !is_other(file) && files.0.iter().all(|loaded| loaded.path != file.path));
         survey.code.0.splice(0..0, load(survey, top, &module).0);
+
         let engine = files.find(pattern!(r"\.backends\.(postg\w+|mysql)|['\x22](postgres\w*|mysql)://"));
-        let host = files
+        let has_remote_host = files
             .matches(pattern!(r#"['"]HOST['"] *: *['"]([^'"]*)"#))
-            .any(|found| is_remote(found.group(1)) && found.is_unconditional());
+            .any(|host| is_remote(host.group(1)) && host.is_unconditional());
         // django-configurations has classes in its module.
         let is_adaptable = chosen.is_none()
             && !draft.is_image()
             && !survey.packages.has("django-configurations")
             && !files.0.is_empty();
         Some(Self {
-            engine: engine.map(|found| ([found.group(1), found.group(2)].concat(), found.place())),
-            has_remote_host: host,
+            engine: engine.map(|backend| DatabaseEngine {
+                name: [backend.group(1), backend.group(2)].concat(),
+                place: backend.place(),
+            }),
+            has_remote_host,
             manage,
             module,
             files,
@@ -88,16 +101,16 @@ impl Settings {
     /// The value of a setting, in the most specific file that has one.
     fn value(&self, name: &str) -> Option<(Match<'_>, &str)> {
         let assignments = pattern!(r"(?m)^[ \t]*([A-Z_]+) *= *");
-        let found = self
+        let assignment = self
             .files
             .0
             .iter()
-            .find_map(|file| file.matches(assignments).filter(|found| found.group(1) == name).last())?;
-        let value = expression(found.after(), &['\n']);
-        Some((found, value))
+            .find_map(|file| file.matches(assignments).filter(|assignment| assignment.group(1) == name).last())?;
+        let value = expression(assignment.after(), &['\n']);
+        Some((assignment, value))
     }
 
-    /// The path of the URL in a setting, if it is one on this site.
+    /// The path of the URL in a setting, if the URL is on this site.
     fn prefix(&self, name: &str) -> Option<String> {
         let path =
             capture(pattern!(r#"(?:^|, *(?:default *= *)?)['"]/?([\w-]+(?:/[\w-]+)*)/?['"]"#), self.value(name)?.1)?;
@@ -105,19 +118,17 @@ impl Settings {
     }
 
     fn has_static_files(&self) -> bool {
-        let mut files = self.files.0.iter();
-        files.any(|file| file.text.contains("contrib.staticfiles"))
+        self.files.0.iter().any(|file| file.text.contains("contrib.staticfiles"))
     }
 
     fn has_own_file_server(&self) -> bool {
         let servers = pattern!(r"WhiteNoiseMiddleware|django_(on_)?heroku\.settings");
-        let mut uses = self.files.matches(servers);
-        uses.any(|found| found.is_unconditional())
+        self.files.matches(servers).any(|server| server.is_unconditional())
     }
 
     /// The place of a `STATIC_URL` that is an expression, if the project leaves its static files to the platform.
     fn computed_static_url(&self) -> Option<String> {
-        let (found, value) = self.value("STATIC_URL")?;
+        let (assignment, value) = self.value("STATIC_URL")?;
         let without_comment = value.split('#').next()?.trim();
         let is_fixed = match Vec::from_iter(without_comment.split(['"', '\''])).as_slice() {
             ["", _, ""] => true,
@@ -125,30 +136,43 @@ impl Settings {
             [call, name, _, _, ")"] => name.ends_with("STATIC_URL") && !call.contains('+'),
             _ => false,
         };
-        (!is_fixed && self.has_static_files() && !self.has_own_file_server()).then(|| found.place())
+        (!is_fixed && self.has_static_files() && !self.has_own_file_server()).then(|| assignment.place())
     }
 
     /// Adds the wrapper, and serves the files that Django itself serves only for development.
     pub(super) fn adapt(&self, survey: &Survey<'_>, draft: &mut Draft) {
-        let debug = self.value("DEBUG").filter(|(_, value)| value.starts_with("True")).map(|(found, _)| found.place());
+        let debug = self
+            .value("DEBUG")
+            .filter(|(_, value)| value.starts_with("True"))
+            .map(|(assignment, _)| assignment.place());
         let media = self.media(survey, draft);
-        let (true, Some(file)) = (self.is_adaptable, self.files.0.first()) else {
+        let adaptable_file = if self.is_adaptable { self.files.0.first() } else { None };
+        let Some(file) = adaptable_file else {
             if let Some(place) = debug {
-                draft.warn(format!("{place} turns on debug mode, which shows code and settings to every visitor: set `DEBUG = False` there"));
+                draft.warn(format!(
+                    "{place} turns on debug mode, which shows code and settings to every visitor: \
+                     set `DEBUG = False` there"
+                ));
             }
             return;
         };
+
         // A variable that only other settings read does not replace this key.
-        if let Some((found, value)) = self.value("SECRET_KEY")
+        if let Some((assignment, value)) = self.value("SECRET_KEY")
             && value.starts_with(['"', '\''])
-            && found.is_unconditional()
+            && assignment.is_unconditional()
         {
-            draft.warn(format!("{} {FIXED_KEY}", found.file.path));
+            draft.warn(format!("{} {FIXED_KEY}", assignment.file.path));
         }
         if let Some(place) = debug {
-            draft.notice(format!("{place} turns on debug mode, which would show code and settings to every visitor, so it is turned off here"));
+            draft.notice(format!(
+                "{place} turns on debug mode, which would show code and settings to every visitor, so it is \
+                 turned off here"
+            ));
         }
-        self.serve_files(survey, (file, media.as_deref()), draft);
+
+        self.serve_files(survey, file, media.as_deref(), draft);
+
         let path = format!("{}{SUFFIX}.py", file.path.trim_end_matches(".py").trim_end_matches("/__init__"));
         let mut text = WRAPPER
             .replace("~/", &format!("~/{}", draft.prefix))
@@ -157,19 +181,23 @@ impl Settings {
         if survey.source.follows(Rule::FrameworkSettings) {
             text.extend([MISSING_KEY, PATH_OBJECTS]);
             if self.files.find(pattern!("SECRET_KEY")).is_none() {
-                let key = ("SECRET_KEY", SECRET_LENGTH);
-                generate(survey.existing, key, &file.path, draft);
+                generate(survey.existing, "SECRET_KEY", SECRET_LENGTH, &file.path, draft);
             }
         }
+
         if let Some(place) = self.computed_static_url() {
             if survey.source.follows(Rule::BuiltDjangoSettings) {
                 text.push_str(COMPUTED_URL);
                 let conclusion = "STATIC_URL is computed, so Django serves the static files";
                 draft.explain(&place, conclusion.to_owned());
             } else {
-                draft.warn(format!("{place} computes STATIC_URL, so pages may lack style sheets: write a fixed path there, such as `\"/static/\"`"));
+                draft.warn(format!(
+                    "{place} computes STATIC_URL, so pages may lack style sheets: \
+                     write a fixed path there, such as `\"/static/\"`"
+                ));
             }
         }
+
         let write = format!("cat > {} <<'END'\n{text}END", quoted(&path));
         let summary = "these settings are used, with the cluster's hostnames, database and paths";
         draft.prepare.insert(0, Command::script(write, &file.path, summary));
@@ -177,13 +205,14 @@ impl Settings {
     }
 
     /// Collects the static files, and lets the node serve them and the public uploads.
-    fn serve_files(&self, survey: &Survey<'_>, (file, media): (&File, Option<&str>), draft: &mut Draft) {
+    fn serve_files(&self, survey: &Survey<'_>, file: &File, media: Option<&str>, draft: &mut Draft) {
         let mut served = Map::new();
         if let Some((directory, prefix)) = media.zip(self.prefix("MEDIA_URL"))
             && survey.code.find(pattern!(r"document_root\W+(settings\.)?MEDIA_ROOT")).is_some()
         {
             served.insert(prefix, directory.into());
         }
+
         // The project's own commands come after the wrapper, which decides where the files go.
         draft.prepare.retain(|command| !command.text.starts_with("python manage.py collectstatic"));
         if self.has_static_files() {
@@ -191,17 +220,20 @@ impl Settings {
             let collect = Command::new(format!("python {} collectstatic --noinput", quoted(&self.manage)), &file.path);
             draft.prepare.insert(position.unwrap_or(draft.prepare.len()), collect);
             // A part of an expression may be another path, whose pages the node would hide.
-            let is_left_to_django = self.has_own_file_server()
+            let is_computed =
                 || survey.source.follows(Rule::BuiltDjangoSettings) && self.computed_static_url().is_some();
+            let is_left_to_django = self.has_own_file_server() || is_computed();
             if !is_left_to_django && let Some(prefix) = self.prefix("STATIC_URL") {
                 served.insert(prefix, STATIC_ROOT.into());
             }
         }
+
         for (prefix, directory) in &served {
             let directory = directory.as_str().unwrap_or_default();
             let conclusion = format!("the files in `{directory}` are served at {prefix}");
             draft.explain(&file.path, conclusion);
         }
+
         let web = draft.processes.iter_mut().find(|process| !process.is_worker);
         if let Some(web) = web
             && !served.is_empty()
@@ -218,57 +250,64 @@ impl Settings {
             || self
                 .files
                 .matches(pattern!(r#"storages\.backends|MediaCloudinaryStorage|MEDIA_ROOT *= *['"]/data/"#))
-                .any(|found| found.is_unconditional())
+                .any(|storage| storage.is_unconditional())
         {
             return None;
         }
+
         let root = self.value("MEDIA_ROOT");
-        let path = root.as_ref().and_then(|(found, value)| survey.code.path(found.file, value));
+        let path = root.as_ref().and_then(|(assignment, value)| survey.code.path(assignment.file, value));
         let field = || survey.code.find(pattern!(r"models\.(File|Image)Field\("));
-        let place = root.map(|(found, _)| found).or_else(field)?.place();
+        let place = root.map(|(assignment, _)| assignment).or_else(field)?.place();
         let directory = path.unwrap_or_else(|| "media".to_owned());
+
         draft.keep.retain(|(path, reason)| !path.is_directory() || !reason.contains("settings"));
         draft.keep(&format!("{directory}/"), &place);
         Some(directory)
     }
 }
 
-/// The module for production: one with that name next to the default of `wsgi.py`, or else that default.
+/// The module for production: a module with that name next to the default of `wsgi.py`, or else that default.
 fn default_module(survey: &Survey<'_>, top: &str, draft: &Draft) -> Option<String> {
     let named = survey.code.matches(pattern!(r#"DJANGO_SETTINGS_MODULE['"],\s*['"]([\w.]+)"#));
     let served = managed_wsgi(survey.source);
-    let default = named.min_by_key(|found| {
+    let default = named.min_by_key(|mention| {
         (
-            served.as_ref() != Some(&found.file.path),
-            !found.file.path.ends_with("wsgi.py"),
-            !found.file.path.ends_with("manage.py"),
+            served.as_ref() != Some(&mention.file.path),
+            !mention.file.path.ends_with("wsgi.py"),
+            !mention.file.path.ends_with("manage.py"),
         )
     });
     let guessed = || {
         let wsgi = survey.source.paths.iter().find_map(|path| path.strip_prefix(top)?.strip_suffix("/wsgi.py"))?;
         Some(format!("{}.settings", wsgi.replace('/', ".")))
     };
-    let default = default.map(|found| found.group(1).to_owned()).or_else(guessed)?;
+    let default = default.map(|mention| mention.group(1).to_owned()).or_else(guessed)?;
+
     // A package that has code of its own chooses among its modules itself.
     if file_of(survey, top, &default)
         .is_some_and(|file| file.path.ends_with("__init__.py") && file.text.contains("if "))
     {
         return Some(default);
     }
+
     let parent = default.rsplit_once('.').map_or("", |(parent, _)| parent);
     let names = ["production", "prod", "settings_production", "settings_prod"];
-    let mut others =
+    let mut production_modules =
         [default.as_str(), parent].into_iter().flat_map(|package| names.map(|name| format!("{package}.{name}")));
     // The default can be an empty package. The wrapper makes settings for development safe.
-    let rest = ["", ".local", ".dev", ".development", ".base"].into_iter();
+    let suffixes = ["", ".local", ".dev", ".development", ".base"].into_iter();
     let is_complete = |module: &String| load(survey, top, module).find(pattern!(r"\bDATABASES\b")).is_some();
-    // An image chooses its settings itself. If each installation writes that module, the shared one has the variables.
+    // An image chooses its settings itself. If each installation writes that module, the shared module has the
+    // variables.
     let reads_base = draft.is_image() && survey.source.follows(Rule::SharedSettings);
     let lacks_default = file_of(survey, top, &default).is_none();
-    others
+
+    production_modules
         .find(|module| file_of(survey, top, module).is_some())
         .or_else(|| {
-            rest.map(|name| format!("{default}{name}"))
+            suffixes
+                .map(|name| format!("{default}{name}"))
                 .chain((reads_base && lacks_default).then(|| format!("{parent}.base")))
                 .find(is_complete)
         })
@@ -277,21 +316,24 @@ fn default_module(survey: &Survey<'_>, top: &str, draft: &Draft) -> Option<Strin
 
 fn file_of(survey: &Survey<'_>, top: &str, module: &str) -> Option<File> {
     let stem = format!("{top}{}", module.replace('.', "/"));
-    let mut paths = [format!("{stem}.py"), format!("{stem}/__init__.py")].into_iter();
-    paths.find_map(|path| Some(File::new(&path, &survey.source.text(&path)?)))
+    [format!("{stem}.py"), format!("{stem}/__init__.py")]
+        .into_iter()
+        .find_map(|path| Some(File::new(&path, &survey.source.text(&path)?)))
 }
 
-/// The file of a module, and those from which it imports everything. Those for development are left out if there is a choice.
+/// The file of a module, and the files from which it imports everything. Files for development are left out if there is
+/// a choice.
 fn load(survey: &Survey<'_>, top: &str, module: &str) -> Code {
     let mut files: Vec<File> = Vec::new();
     let mut pending = vec![(module.to_owned(), true)];
     while let Some((module, is_loaded)) = pending.pop() {
         let Some(mut file) =
-            file_of(survey, top, &module).filter(|file| files.iter().all(|known| known.path != file.path))
+            file_of(survey, top, &module).filter(|file| files.iter().all(|loaded| loaded.path != file.path))
         else {
             continue;
         };
         file.is_loaded = is_loaded;
+
         for import in file.matches(pattern!(r"from (\.*)([\w.]+) import \*")) {
             let path = file.path.strip_prefix(top).unwrap_or_default();
             let mut package = Vec::from_iter(path.split('/'));

@@ -3,7 +3,7 @@
 
 use common::manifest::service::{MYSQL, POSTGRES};
 
-use super::Existing;
+use super::ExistingApplication;
 use super::databases::connection::report;
 use crate::Source;
 use crate::pattern::{compile, pattern};
@@ -11,41 +11,56 @@ use crate::plan::draft::database::Database;
 use crate::plan::draft::{Command, Draft};
 
 /// The files that list packages, or that call PHP's own drivers.
-const FILES: &str = r"^(go\.mod|Cargo\.toml|mix\.exs|pom\.xml|([\w-]+/)?build\.gradle(\.kts)?|[^/]+\.csproj|composer\.json|([\w-]+/)?[\w.-]+\.php)$";
-/// The most of those files that are read.
+const FILES: &str = concat!(
+    r"^(go\.mod|Cargo\.toml|mix\.exs|pom\.xml|([\w-]+/)?build\.gradle(\.kts)?|[^/]+\.csproj|composer\.json|",
+    r"([\w-]+/)?[\w.-]+\.php)$",
+);
+/// The most of the [`FILES`] that are read.
 const FILES_MAX: usize = 200;
 /// The drivers of each database.
 const DRIVERS: [(&str, &str); 2] = [
     (
         POSTGRES,
-        r#"lib/pq|jackc/pgx|"postgres"|tokio-postgres|:postgrex|org\.postgresql|Npgsql|ext-(pdo_)?pgsql|pg_connect\(|['"]pgsql:"#,
+        concat!(
+            r#"lib/pq|jackc/pgx|"postgres"|tokio-postgres|:postgrex|org\.postgresql|Npgsql|"#,
+            r#"ext-(pdo_)?pgsql|pg_connect\(|['"]pgsql:"#,
+        ),
     ),
     (
         MYSQL,
-        r#"go-sql-driver/mysql|:myxql|mysql-connector|mariadb-java-client|MySqlConnector|ext-(mysqli|pdo_mysql)|mysqli_connect\(|new mysqli\(|['"]mysql:"#,
+        concat!(
+            r"go-sql-driver/mysql|:myxql|mysql-connector|mariadb-java-client|MySqlConnector|",
+            r#"ext-(mysqli|pdo_mysql)|mysqli_connect\(|new mysqli\(|['"]mysql:"#,
+        ),
     ),
 ];
 
-pub(super) fn add(source: &Source<'_>, existing: &Existing, draft: &mut Draft) {
+pub(super) fn add(source: &Source<'_>, existing: &ExistingApplication, draft: &mut Draft) {
     let is_sql = |plugin: &str| [POSTGRES, MYSQL].contains(&plugin);
     let is_elsewhere =
         ["DATABASE_URL", "SPRING_DATASOURCE_URL"].iter().any(|name| existing.variables.contains_key(*name));
     if is_elsewhere || source.has("artisan") {
         return;
     }
-    let (files, drivers) = (compile(FILES), DRIVERS.map(|(plugin, driver)| (plugin, compile(driver))));
-    let texts = source.find(|path| files.is_match(path)).take(FILES_MAX);
-    let found = texts.filter_map(|file| Some((file, source.text(file)?))).find_map(|(file, text)| {
-        let (plugin, _) = drivers.iter().find(|(_, driver)| driver.is_match(&text))?;
-        Some((*plugin, file, text))
-    });
-    let Some((plugin, file, text)) = found else {
+
+    let files = compile(FILES);
+    let drivers = DRIVERS.map(|(plugin, driver)| (plugin, compile(driver)));
+    let first_driver = source
+        .find(|path| files.is_match(path))
+        .take(FILES_MAX)
+        .filter_map(|file| Some((file, source.text(file)?)))
+        .find_map(|(file, text)| {
+            let (plugin, _) = drivers.iter().find(|(_, driver)| driver.is_match(&text))?;
+            Some((*plugin, file, text))
+        });
+    let Some((plugin, file, text)) = first_driver else {
         return;
     };
+
     let mut database = Database::new("db", plugin, file);
     if text.contains(":ecto_sql") {
-        if draft.release.is_empty() && !draft.is_image() {
-            draft.release.push(Command::new("mix ecto.migrate --no-compile --no-deps-check", file));
+        if draft.release_commands.is_empty() && !draft.is_image() {
+            draft.release_commands.push(Command::new("mix ecto.migrate --no-compile --no-deps-check", file));
         }
     } else if text.contains("springframework.boot") && !pattern!(r"h2database|hsqldb").is_match(&text) {
         let scheme = match plugin {
@@ -59,6 +74,7 @@ pub(super) fn add(source: &Source<'_>, existing: &Existing, draft: &mut Draft) {
     } else {
         database.is_used = plugin == POSTGRES && !text.contains("sqlite") && reads_url(source);
     }
+
     if existing.services.keys().any(|plugin| is_sql(plugin)) {
         return;
     }

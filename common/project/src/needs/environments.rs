@@ -1,7 +1,7 @@
 //! The configuration of Knex or Sequelize, which has an entry for each environment.
 //!
-//! Most projects fill in only `development`, with their own machine's database. In its copy of the file, the build makes
-//! that the entry for production, and points it at the cluster's database.
+//! Most projects fill in only `development`, with their own machine's database. In its copy of the file, the build
+//! makes that the entry for production, and points it at the cluster's database.
 
 use common::launch::quoted;
 
@@ -13,8 +13,12 @@ use crate::plan::draft::{Command, Draft};
 
 /// The file, if it has nothing for production that must be respected.
 pub(super) fn find<'a>(survey: &'a Survey<'_>, draft: &Draft) -> Option<&'a File> {
+    if !survey.packages.has("knex|sequelize") || draft.is_image() {
+        return None;
+    }
+
     let paths = pattern!(r"(^|/)(knexfile\.c?js|config/(config|database)\.(c?js|json))$");
-    let is_open = |file: &&File| {
+    let is_adaptable = |file: &&File| {
         let production = file.text.split_once("production").unwrap_or_default().1;
         paths.is_match(&file.path)
             && pattern!(r"(?s)(^\s*\{|module\.exports\s*=\s*\{).*\bdevelopment\W?:.*\b(dialect|client)\W?:")
@@ -22,8 +26,7 @@ pub(super) fn find<'a>(survey: &'a Survey<'_>, draft: &Draft) -> Option<&'a File
             && !production.contains("env")
             && !literals(&file.text).any(|text| is_remote(text) && !text.contains("sqlite"))
     };
-    let is_used = survey.packages.has("knex|sequelize") && !draft.is_image();
-    survey.code.0.iter().filter(|_| is_used).find(is_open)
+    survey.code.0.iter().find(is_adaptable)
 }
 
 /// Adds the command that completes the file.
@@ -33,6 +36,7 @@ pub(super) fn adapt(file: &File, storage: Storage, draft: &mut Draft) {
         Storage::Files | Storage::Elsewhere if file.text.contains("production") => return,
         Storage::Files | Storage::Elsewhere => "",
     };
+
     let path = quoted(&file.path);
     let command = if file.path.ends_with(".json") {
         // A build must not store the URL.
@@ -42,9 +46,11 @@ pub(super) fn adapt(file: &File, storage: Storage, draft: &mut Draft) {
         )
     } else {
         format!(
-            "printf '\\n;module.exports.production = module.exports.development = {{...module.exports.development, {address}}}' >> {path}"
+            "printf '\\n;module.exports.production = module.exports.development = {{...module.exports.development, \
+             {address}}}' >> {path}"
         )
     };
+
     let summary = "its entry for development is used, with the cluster's database";
     draft.prepare.push(Command::script(command, &file.path, summary));
 }

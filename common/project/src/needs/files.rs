@@ -18,15 +18,17 @@ pub(super) fn add(survey: &Survey<'_>, variables: &Variables, storage: Storage, 
     if draft.is_image() {
         return;
     }
+
     add_sqlite(survey, variables, draft);
     let kept = survey.existing.kept.as_deref().unwrap_or_default();
     draft.keep.retain(|(path, _)| storage == Storage::Files || !path.is_database() || path.is_in(kept));
+
     let uploads = pattern!(
         r#"(?:\bdest(?:ination)?: *|\b(?:cb|callback)\(null, *|(?i:\b\w*uploads?_?(?:folder|dir|directory|path|root|dest))['"\]]*(?:: *\w+)? *= *)"#
     );
-    for found in survey.code.matches(uploads) {
+    for destination in survey.code.matches(uploads) {
         let is_upload = |path: &String| {
-            // A directory with the project's own scripts or style sheets would hide those of later releases.
+            // A directory with the project's own scripts or style sheets would hide the files of later releases.
             let has_code = |file: &String| {
                 file.starts_with(&format!("{path}/")) && pattern!(r"\.([jt]s|css|py|html|php)$").is_match(file)
             };
@@ -34,13 +36,13 @@ pub(super) fn add(survey: &Survey<'_>, variables: &Variables, storage: Storage, 
                 pattern!(r"(?i)(upload|media|image|img|file|photo|picture|avatar|attachment|document|storage)s?(/|$)")
                     .is_match(path);
             is_named
-                && pattern!(r"(?i)upload|multer").is_match(&found.file.text)
+                && pattern!(r"(?i)upload|multer").is_match(&destination.file.text)
                 && !path.contains('.')
                 && !survey.source.paths.iter().any(has_code)
         };
-        let path = survey.code.path(found.file, expression(found.after(), &['\n', ',', ';']));
+        let path = survey.code.path(destination.file, expression(destination.after(), &['\n', ',', ';']));
         if let Some(path) = path.filter(is_upload) {
-            draft.keep(&path, &found.place());
+            draft.keep(&path, &destination.place());
         }
     }
 }
@@ -61,13 +63,13 @@ pub(super) fn are_hidden(source: &crate::Source<'_>, draft: &Draft) -> bool {
 }
 
 /// True if a path is the argument of a function that may put it into any directory, such as `tmpPath("db.sqlite3")`.
-fn has_unknown_base(found: &Match<'_>) -> bool {
-    let known = pattern!(
+fn has_unknown_base(path: &Match<'_>) -> bool {
+    let known_functions = pattern!(
         r"(?i)^(connect|\w*database|open|create_\w*engine|sequelize|drizzle|(get)?env|get|config|parse|sqlite\w*|init\w*)$"
     );
-    let line = found.line();
-    let before = line.split(found.group(0)).next().unwrap_or_default();
-    capture(pattern!(r"(\w+)\( *$"), before).is_some_and(|function| !known.is_match(function))
+    let line = path.line();
+    let before = line.split(path.group(0)).next().unwrap_or_default();
+    capture(pattern!(r"(\w+)\( *$"), before).is_some_and(|function| !known_functions.is_match(function))
 }
 
 /// Gives a value to the variable from which a project takes its SQLite file, if it has none.
@@ -79,11 +81,13 @@ pub(super) fn name_sqlite(survey: &Survey<'_>, variables: &Variables, draft: &mu
     if survey.source.follows(Rule::CheckedPaths) && named.clone().any(has_default) {
         return;
     }
+
     for (name, variable) in named {
-        let is_open = !variable.line.is_empty()
+        let lacks_value = !variable.line.is_empty()
             && variable.default.as_ref().is_none_or(String::is_empty)
             && !draft.has_variable(name)
             && !survey.existing.variables.contains_key(name);
+
         let example = variable.example.as_deref();
         let value = match example.filter(|value| is_database(value)) {
             Some(example) => example,
@@ -91,7 +95,7 @@ pub(super) fn name_sqlite(survey: &Survey<'_>, variables: &Variables, draft: &mu
             None if has("better-sqlite3|sqlite3") => "database.sqlite",
             None => continue,
         };
-        if is_open && !draft.is_image() && !pattern!(r"^/|:////").is_match(value) {
+        if lacks_value && !draft.is_image() && !pattern!(r"^/|:////").is_match(value) {
             draft.guess(&variable.place, &format!("{name} is `{value}`"));
             draft.set(name, value);
         }
@@ -102,53 +106,65 @@ fn add_sqlite(survey: &Survey<'_>, variables: &Variables, draft: &mut Draft) {
     let in_code = pattern!(
         r#"(?:\b(?:[\w.]*(?:join|resolve)\(|str\(|Path\(|\w+ */ *)[^=:\n]*?)?f?['"`][^'"`\n]*(?:\{[^}\n]*)?\w\.(?:sqlite3?|db)['"`][^,;\n]*"#
     );
-    let in_code = survey.code.matches(in_code).filter(|found| {
-        !pattern!(r"(?i)test|backup|\bimport\b|\bfrom ['\x22]|require\(|django\.db").is_match(found.line())
-    });
-    let in_code = in_code.filter(|found| !(survey.source.follows(Rule::CheckedPaths) && has_unknown_base(found)));
+    let in_code = survey
+        .code
+        .matches(in_code)
+        .filter(|mention| {
+            !pattern!(r"(?i)test|backup|\bimport\b|\bfrom ['\x22]|require\(|django\.db").is_match(mention.line())
+        })
+        .filter(|mention| !(survey.source.follows(Rule::CheckedPaths) && has_unknown_base(mention)));
+
     let mut paths: Vec<(String, String)> = Vec::new();
-    for found in in_code.take(DATABASES_MAX) {
+    for mention in in_code.take(DATABASES_MAX) {
         // `tempfile.gettempdir()` or `os.tmpdir()`, or a variable that is named after it.
-        let line = found.line().to_lowercase().replace('_', "");
-        let uses = |name| line.contains(name) && found.file.text.contains(&format!("{name}()"));
+        let line = mention.line().to_lowercase().replace('_', "");
+        let uses = |name| line.contains(name) && mention.file.text.contains(&format!("{name}()"));
         if (uses("tempdir") || uses("tmpdir")) && survey.source.follows(Rule::TemporaryDatabases) {
-            draft.warn(format!("{} puts a database in the temporary directory, where each restart loses it: unless a setting already moves it, give it a path in the project", found.place()));
+            draft.warn(format!(
+                "{} puts a database in the temporary directory, where each restart loses it: \
+                 unless a setting already moves it, give it a path in the project",
+                mention.place()
+            ));
             continue;
         }
+
         // The directory in `join(settings["library"], "books.db")` is only known at run time.
-        let text = found.group(0).replace('"', "'").replace(".get(", "[");
+        let text = mention.group(0).replace('"', "'").replace(".get(", "[");
         let is_key = |name: &str| text.replace(')', "]").contains(&format!("['{name}']"));
         let skips_keys = survey.source.follows(Rule::SkipDictionaryKeys);
-        let path = survey.code.path(found.file, found.group(0));
+        let path = survey.code.path(mention.file, mention.group(0));
         let named = path
             .into_iter()
             .filter(|path| !(skips_keys && path.split('/').any(is_key)))
-            .flat_map(|path| candidates(survey, path, found.group(0)));
+            .flat_map(|path| candidates(survey, path, mention.group(0)));
+
         // A developer's own file shows where the code puts it.
-        let name = capture(pattern!(r"([\w.-]+\.(?:sqlite3?|db))\b"), found.group(0));
-        let own = survey.source.find(|path| path.rsplit('/').next() == name);
-        paths.extend(named.chain(own.cloned()).map(|path| (path, found.place())));
+        let name = capture(pattern!(r"([\w.-]+\.(?:sqlite3?|db))\b"), mention.group(0));
+        let local_files = survey.source.find(|path| path.rsplit('/').next() == name);
+        paths.extend(named.chain(local_files.cloned()).map(|path| (path, mention.place())));
     }
+
     let top = File::new("", "");
     for (name, variable) in variables {
         let value = draft.env.get(name).filter(|value| is_database(value));
         let path = value.and_then(|value| survey.code.path(&top, &format!("'{value}'")));
-        let all = path.map(|path| candidates(survey, path, value.map_or("", String::as_str)));
-        let all = all.into_iter().flatten();
-        paths.extend(all.map(|path| (path, variable.place.clone())));
+        let candidate_paths = path.map(|path| candidates(survey, path, value.map_or("", String::as_str)));
+        paths.extend(candidate_paths.into_iter().flatten().map(|path| (path, variable.place.clone())));
     }
+
     if survey.uses("Laravel").is_some() {
         paths = vec![("database/database.sqlite".to_owned(), "artisan".to_owned())];
     } else if survey.code.find(pattern!(r"(?i)sqlite|libsql")).is_none() {
         return;
     }
-    // These replace what the settings of a few frameworks suggest at first sight.
+
+    // These paths replace what the settings of a few frameworks suggest at first sight.
     if !paths.is_empty() {
         draft.keep.retain(|(path, _)| !path.is_database());
     }
     for (path, place) in paths.into_iter().filter(|(path, _)| is_database(path)) {
         draft.keep(&path, &place);
-        // The build may open it, and repositories have no empty directories.
+        // The build may open the database, and repositories have no empty directories.
         if let Some((directory, _)) = path.rsplit_once('/') {
             draft.prepare_first(format!("mkdir -p -- {}", quoted(directory)), &place);
         }
@@ -163,12 +179,12 @@ fn candidates(survey: &Survey<'_>, path: String, text: &str) -> Vec<String> {
         vec![path]
     } else if let Some(package) = survey.packages.get("flask-sqlalchemy") {
         let is_old = package.version.first().is_some_and(|major| *major < 3);
-        let application = survey.code.find(pattern!(r"\bFlask\(")).filter(|_| is_old);
-        let directory = application.map_or("instance", |found| found.file.path.rsplit_once('/').unwrap_or_default().0);
+        let application = if is_old { survey.code.find(pattern!(r"\bFlask\(")) } else { None };
+        let directory = application.map_or("instance", |call| call.file.path.rsplit_once('/').unwrap_or_default().0);
         let whole = format!("{directory}/{path}");
         vec![whole.trim_start_matches('/').to_owned()]
     } else if let Some((directory, _)) = schema.and_then(|used| used.file.rsplit_once('/')) {
-        // Prisma 7 changed this.
+        // Prisma 7 changed whether the path is relative to the schema, so both files are candidates.
         vec![format!("{directory}/{path}"), path]
     } else {
         vec![path]

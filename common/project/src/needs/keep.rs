@@ -39,9 +39,11 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) {
             draft.keep(path, file);
         }
     }
+
     if source.has("manage.py") {
         add_django(source, draft);
     }
+
     let mut modules = source.paths.iter().filter(|path| {
         let is_package = path.ends_with("/__init__.py") && path.matches('/').count() == 1;
         is_package || *path == "app.py"
@@ -50,24 +52,29 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) {
     if let Some(module) = modules.find(|path| mentions(source, path, "app.instance_path")) {
         draft.keep("instance", module);
     }
+
     let package: Value =
         source.text("package.json").and_then(|text| serde_json::from_str(&text).ok()).unwrap_or_default();
     for (name, path) in PACKAGES {
-        if package.get("name").is_some_and(|own| own == name)
+        if package.get("name").is_some_and(|own_name| own_name == name)
             || package.pointer(&format!("/dependencies/{name}")).is_some()
         {
             draft.keep(path, "package.json");
         }
     }
+
     for file in ["config.py", "app.py"] {
         // `'sqlite:///' + os.path.join(basedir, 'app.db')`
         let text = source.text(file).unwrap_or_default();
-        let mut paths =
-            code(&text).filter(|line| line.contains("sqlite:///")).filter_map(|line| path_under(line, "basedir"));
-        if let Some(path) = paths.find(|path| is_database(path)) {
+        let path = code(&text)
+            .filter(|line| line.contains("sqlite:///"))
+            .filter_map(|line| path_under(line, "basedir"))
+            .find(|path| is_database(path));
+        if let Some(path) = path {
             draft.keep(&path, file);
         }
     }
+
     let rails = "config/database.yml";
     if mentions(source, rails, "storage/production.sqlite3") {
         draft.keep("storage", rails);
@@ -85,18 +92,20 @@ fn add_django(source: &Source<'_>, draft: &mut Draft) {
     if databases.is_empty() {
         return;
     }
+
     for database in databases {
         draft.keep(&database, file);
-        // The build may open it, and repositories have no empty directories.
+        // The build may open the database, and repositories have no empty directories.
         if let Some((directory, _)) = database.rsplit_once('/') {
             let command = format!("mkdir -p -- {}", common::launch::quoted(directory));
-            if draft.prepare.iter().all(|known| known.text != command) {
+            if draft.prepare.iter().all(|step| step.text != command) {
                 draft.arrange(command, file);
             }
         }
     }
-    let mut media = code(&text).filter(|line| line.starts_with("MEDIA_ROOT"));
-    if let Some(media) = media.find_map(|line| path_under(line, "BASE_DIR")) {
+
+    let media = code(&text).filter(|line| line.starts_with("MEDIA_ROOT")).find_map(|line| path_under(line, "BASE_DIR"));
+    if let Some(media) = media {
         draft.keep(&format!("{media}/"), file);
     }
 }
@@ -105,8 +114,8 @@ fn add_django(source: &Source<'_>, draft: &mut Draft) {
 fn path_under(line: &str, base: &str) -> Option<String> {
     let (_, rest) = line.split_once(base)?;
     let expression = rest.split([')', '}', '#']).next()?;
-    let texts = expression.split(['"', '\'']).skip(1).step_by(2);
-    let names: Vec<&str> = texts.map(|text| text.trim_matches('/')).collect();
+    let names: Vec<&str> =
+        expression.split(['"', '\'']).skip(1).step_by(2).map(|text| text.trim_matches('/')).collect();
     (!names.is_empty() && !rest.starts_with('.')).then(|| names.join("/"))
 }
 
@@ -121,6 +130,5 @@ fn mentions(source: &Source<'_>, file: &str, wanted: &str) -> bool {
 
 /// The lines that are not comments.
 fn code(text: &str) -> impl Iterator<Item = &str> {
-    let lines = text.lines().map(str::trim_start);
-    lines.filter(|line| !line.starts_with('#'))
+    text.lines().map(str::trim_start).filter(|line| !line.starts_with('#'))
 }

@@ -13,16 +13,23 @@ const ENDINGS: [&str; 6] = ["", ".js", ".ts", ".jsx", ".tsx", ".json"];
 /// The most links that a build makes.
 const LINKS_MAX: usize = 50;
 
-/// Lets the build link each such name to its file or directory.
+/// Lets the build link each name with the wrong letter case to its file or directory.
 pub(super) fn add(survey: &Survey<'_>, draft: &mut Draft) {
-    let files = survey.source.paths.iter();
-    let entries: BTreeSet<&str> = files
-        .flat_map(|path| path.match_indices('/').map(|(at, _)| path.split_at(at).0).chain([path.as_str()]))
+    if draft.is_image() {
+        return;
+    }
+
+    let entries: BTreeSet<&str> = survey
+        .source
+        .paths
+        .iter()
+        .flat_map(|path| path.match_indices('/').map(|(offset, _)| path.split_at(offset).0).chain([path.as_str()]))
         .collect();
-    let folded: BTreeMap<String, &str> = entries.iter().map(|path| (path.to_lowercase(), *path)).collect();
+    let by_lowercase: BTreeMap<String, &str> = entries.iter().map(|path| (path.to_lowercase(), *path)).collect();
     let imports = pattern!(r#"(?:require\(|import\(?|from) *['"](\.\.?/[\w./-]+)['"]"#);
+
     let mut links = BTreeMap::new();
-    for import in survey.code.matches(imports).filter(|_| !draft.is_image()) {
+    for import in survey.code.matches(imports) {
         let mut names: Vec<&str> = import.file.path.split('/').collect();
         names.pop();
         for name in import.group(1).split('/').filter(|name| !["", "."].contains(name)) {
@@ -30,12 +37,13 @@ pub(super) fn add(survey: &Survey<'_>, draft: &mut Draft) {
                 names.pop();
                 continue;
             }
+
             let written = [names.as_slice(), &[name]].concat().join("/");
             let candidates = ENDINGS.map(|ending| format!("{written}{ending}"));
             if candidates.iter().any(|path| entries.contains(path.as_str())) {
                 names.push(name);
             } else if let Some((link, real)) =
-                candidates.iter().find_map(|path| Some((path, folded.get(&path.to_lowercase())?)))
+                candidates.iter().find_map(|path| Some((path, by_lowercase.get(&path.to_lowercase())?)))
             {
                 let real = real.rsplit('/').next().unwrap_or_default();
                 links.entry(link.clone()).or_insert_with(|| (real, import.place()));
@@ -45,6 +53,7 @@ pub(super) fn add(survey: &Survey<'_>, draft: &mut Draft) {
             }
         }
     }
+
     for (link, (real, place)) in links.iter().take(LINKS_MAX) {
         draft.prepare_first(format!("ln -s -- {} {}", quoted(real), quoted(link)), place);
     }

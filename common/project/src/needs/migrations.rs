@@ -5,7 +5,7 @@ use common::manifest::service::POSTGRES;
 use serde_json::Value;
 
 use super::{Storage, Survey};
-use crate::languages::frameworks::{Migration, Used};
+use crate::languages::frameworks::Migration;
 use crate::languages::node;
 use crate::pattern::{capture, compile, pattern};
 use crate::plan::draft::{Command, Draft, Program};
@@ -14,37 +14,52 @@ use crate::plan::rules::Rule;
 /// The path of a project's own script for migrations.
 const OWN_SCRIPT: &str = r"(?i)migrat\w*(\.[cm]?[jt]s|/\w+\.[jt]s)";
 /// Runs the file in its argument if the database has no tables. Such files often drop tables first.
-const ONCE: &str = r#"node -e '(async file => { const client = new (require("pg").Client)(process.env.DATABASE_URL); await client.connect(); if (!(await client.query("select from pg_tables where schemaname = current_schema")).rowCount) file.endsWith(".sql") ? await client.query(fs.readFileSync(file, "utf8")) : child_process.execFileSync("node", [file], {stdio: "inherit"}); process.exit() })(process.argv[1])'"#;
+const ONCE: &str = concat!(
+    r#"node -e '(async file => { const client = new (require("pg").Client)(process.env.DATABASE_URL); "#,
+    "await client.connect(); ",
+    r#"if (!(await client.query("select from pg_tables where schemaname = current_schema")).rowCount) "#,
+    r#"file.endsWith(".sql") ? await client.query(fs.readFileSync(file, "utf8")) : "#,
+    r#"child_process.execFileSync("node", [file], {stdio: "inherit"}); "#,
+    "process.exit() })(process.argv[1])'",
+);
 
 pub(super) fn add(survey: &Survey<'_>, storage: Storage, draft: &mut Draft) {
-    if !draft.release.is_empty() {
+    if !draft.release_commands.is_empty() {
         return;
     }
+
+    // A missing or invalid package.json has no scripts.
     let package: Value =
         serde_json::from_str(&survey.source.text("package.json").unwrap_or_default()).unwrap_or_default();
     let tool = survey.frameworks.iter().find_map(|used| Some((used, used.framework.migration?)));
-    let same = compile(tool.map_or(OWN_SCRIPT, |(_, migration)| migration.same));
-    let (own, accepts_own) = (compile(OWN_SCRIPT), survey.source.follows(Rule::OwnStart));
-    if start_commands(survey, &package, draft)
-        .iter()
-        .any(|text| same.is_match(text) || accepts_own && own.is_match(text))
-    {
+    let migration_command = compile(tool.map_or(OWN_SCRIPT, |(_, migration)| migration.equivalent_pattern));
+    let own_script = compile(OWN_SCRIPT);
+    let accepts_own_script = survey.source.follows(Rule::OwnStart);
+    let migrates =
+        |text: &String| migration_command.is_match(text) || (accepts_own_script && own_script.is_match(text));
+    if start_commands(survey, &package, draft).iter().any(migrates) {
         return;
     }
-    let scripts = package.get("scripts").and_then(Value::as_object).into_iter().flatten();
-    let scripts = scripts.filter_map(|(name, text)| Some((name, text.as_str()?)));
+
+    let scripts = package
+        .get("scripts")
+        .and_then(Value::as_object)
+        .into_iter()
+        .flatten()
+        .filter_map(|(name, text)| Some((name, text.as_str()?)));
     // A script can do more than its name says.
     let unsafe_words = pattern!(
         r"(?i)undo|down|rollback|revert|reset|fresh|drop|seed|\btest|generate|make|create|force|data-loss|docker|:(dev|local|qa|uat)\b|stag|development|--env[ =]dev"
     );
     let script = scripts
         .filter(|(name, text)| {
-            same.is_match(text)
+            migration_command.is_match(text)
                 && pattern!(r"migrat|^db:").is_match(name)
                 && !unsafe_words.is_match(text)
                 && !node::script_words(&package, vec![name]).iter().any(|word| unsafe_words.is_match(word))
         })
         .min_by_key(|(name, _)| (!name.contains("prod"), name.len()));
+
     let command = match (script, tool) {
         (_, None) if storage == Storage::Files => return,
         (Some((name, _)), _) => {
@@ -55,60 +70,73 @@ pub(super) fn add(survey: &Survey<'_>, storage: Storage, draft: &mut Draft) {
         }
         (None, None) => return add_schema(survey, storage, draft),
     };
-    // Its tables may be those of another application, or of production while this is a preview.
+
+    let needs_release_command = |name: &str| ["Django", "Active Record", "Laravel"].contains(&name);
+    let is_left_to_image = draft.is_image() && tool.is_none_or(|(used, _)| !needs_release_command(used.framework.name));
+    // The tables there may belong to another application, or to production while this is a preview.
     if storage == Storage::Elsewhere {
         draft.notice(format!(
             "{}: the database is not this cluster's, so migrations run only if a Procfile has the line `release: {}`",
             command.reason, command.text
         ));
-    } else if may_migrate(survey, draft)
-        || draft.is_image()
-            && tool.is_none_or(|(Used { framework, .. }, _)| {
-                !["Django", "Active Record", "Laravel"].contains(&framework.name)
-            })
-    {
+    } else if may_migrate(survey, draft) || is_left_to_image {
         draft.notice(format!(
             "{}: unless the image migrates its database itself, run `pm run APP -- {}`",
             command.reason, command.text
         ));
     } else {
-        draft.release.push(command);
+        draft.release_commands.push(command);
     }
 }
 
 /// True if a compose file says how the image starts, and its entrypoint may run the migrations.
 fn may_migrate(survey: &Survey<'_>, draft: &Draft) -> bool {
-    draft.open_variables.is_some() && crate::containers::docker::built_text(survey.source).contains("ENTRYPOINT")
+    draft.variables_without_value.is_some()
+        && crate::containers::docker::built_text(survey.source).contains("ENTRYPOINT")
 }
 
 /// The commands of the processes, with the scripts and shell files that they call.
 fn start_commands(survey: &Survey<'_>, package: &Value, draft: &Draft) -> Vec<String> {
-    let own = draft.processes.iter().filter_map(|process| match &process.program {
-        Program::Shell(command) => Some(command.clone()),
-        Program::Image(_) => Some(crate::containers::docker::built_text(survey.source)),
-        Program::Files(_) | Program::Pages(_) => None,
-    });
-    let mut commands: Vec<String> = own.collect();
+    let mut commands: Vec<String> = draft
+        .processes
+        .iter()
+        .filter_map(|process| match &process.program {
+            Program::Shell(command) => Some(command.clone()),
+            Program::Image(_) => Some(crate::containers::docker::built_text(survey.source)),
+            Program::Files(_) | Program::Pages(_) => None,
+        })
+        .collect();
+
     let words = node::script_words(package, commands.iter().map(String::as_str).collect());
     let scripts = words
         .iter()
-        .flat_map(|word| ["", "pre", "post"].map(|before| node::script(package, &format!("{before}{word}"))));
+        .flat_map(|word| ["", "pre", "post"].map(|prefix| node::script(package, &format!("{prefix}{word}"))));
     let is_called = |path: &&String| {
         pattern!(r"\.sh$|entrypoint$|/start$").is_match(path)
             && path.rsplit('/').next().is_some_and(|name| words.contains(name))
     };
     let files = survey.source.paths.iter().filter(is_called).filter_map(|path| survey.source.text(path));
     commands.extend(scripts.flatten().map(str::to_owned).chain(files));
-    let lines = commands.iter().flat_map(|text| text.lines());
-    lines.filter(|line| !line.trim_start().starts_with('#')).map(str::to_owned).collect()
+
+    commands
+        .iter()
+        .flat_map(|text| text.lines())
+        .filter(|line| !line.trim_start().starts_with('#'))
+        .map(str::to_owned)
+        .collect()
 }
 
 /// Creates the tables of a project without migrations, or names the command that does.
 fn add_schema(survey: &Survey<'_>, storage: Storage, draft: &mut Draft) {
-    let (Storage::Service(plugin), Some(file)) = (storage, schema_file(survey)) else {
+    let Storage::Service(plugin) = storage else {
         return;
     };
-    let (path, is_sql) = (quoted(&format!("./{file}")), file.ends_with(".sql"));
+    let Some(file) = schema_file(survey) else {
+        return;
+    };
+
+    let path = quoted(&format!("./{file}"));
+    let is_sql = file.ends_with(".sql");
     let text = survey.source.text(file).unwrap_or_default();
     let needs_shell = is_sql && pattern!(r"(?im)^\\|create database|from stdin|owner to").is_match(&text);
     // Everyone who can read the project knows the passwords of such accounts.
@@ -116,15 +144,15 @@ fn add_schema(survey: &Survey<'_>, storage: Storage, draft: &mut Draft) {
         pattern!(r"(?i)bcrypt|argon|insert into \W?\w*(user|admin|account)|(user|admin)s?\.\w*create").is_match(&text);
     if plugin == POSTGRES && survey.packages.has("pg") && !needs_shell && !has_accounts && !draft.is_image() {
         let summary = "it creates the tables if the database has none";
-        return draft.release.push(Command::script(format!("{ONCE} {path}"), file, summary));
+        return draft.release_commands.push(Command::script(format!("{ONCE} {path}"), file, summary));
     }
-    let mut suggested = draft.databases.iter().filter(|one| one.plugin == plugin).map(|one| &one.name);
-    let service = survey.existing.services.get(plugin).or_else(|| suggested.next());
-    let command = match service.filter(|_| is_sql) {
-        Some(service) => format!("pm service import APP {service} < {path}"),
-        None => format!("pm run APP -- node {path}"),
+
+    let suggested = draft.databases.iter().find(|database| database.plugin == plugin).map(|database| &database.name);
+    let command = match survey.existing.services.get(plugin).or(suggested) {
+        Some(service) if is_sql => format!("pm service import APP {service} < {path}"),
+        _ => format!("pm run APP -- node {path}"),
     };
-    draft.warn(format!("{file} has the tables, and nothing runs it: if the database is empty, run `{command}`"));
+    draft.warn(format!("{file} creates the tables, but nothing runs it: if the database is empty, run `{command}`"));
 }
 
 /// The one script or SQL file with a project's tables, unless the application creates them itself.
@@ -135,8 +163,10 @@ fn schema_file<'a>(survey: &'a Survey<'_>) -> Option<&'a str> {
         let has_tables =
             |path: &&String| path.ends_with(".sql") && creates.is_match(&survey.source.text(path).unwrap_or_default());
         let mut files = survey.source.paths.iter().filter(has_tables);
-        return files.next().filter(|_| files.next().is_none()).map(String::as_str);
+        let first = files.next()?;
+        return files.next().is_none().then_some(first.as_str());
     };
+
     let name = capture(
         pattern!(r"(?i)(?:^|/)([\w-]*(?:seed|populate|init|setup|create|schema)[\w-]*)\.[cm]?js$"),
         &script.path,

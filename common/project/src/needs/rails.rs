@@ -19,14 +19,18 @@ pub(super) fn add_databases(survey: &Survey<'_>, storage: Storage, draft: &mut D
     {
         return;
     }
-    // The file has Ruby in it, and need not be YAML before that has run.
+
+    // The file has Ruby in it, and need not be YAML before the Ruby has run.
     let text = survey.source.text(FILE).unwrap_or_default().replace('\r', "") + "\n";
     let production = capture(pattern!(r"(?m)^production:.*\n((?:[ \t#].*\n|\n)*)"), &text).unwrap_or_default();
-    let entries = pattern!(r"(?m)^  (\w+): *(?:&\w+ *)?\n((?:    .*\n)*)").captures_iter(production);
-    let entries: Vec<[&str; 2]> = entries.map(|entry| entry.extract().1).collect();
+    let entries: Vec<[&str; 2]> = pattern!(r"(?m)^  (\w+): *(?:&\w+ *)?\n((?:    .*\n)*)")
+        .captures_iter(production)
+        .map(|entry| entry.extract().1)
+        .collect();
     if entries.iter().all(|[name, _]| *name != "primary") {
         return;
     }
+
     let scheme = draft.databases.iter().find_map(|database| database.env.get("DATABASE_URL").cloned());
     for [name, settings] in entries {
         if name == "primary" || pattern!(r"replica: *true|sqlite|url:").is_match(settings) {

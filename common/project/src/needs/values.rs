@@ -1,4 +1,7 @@
-//! Decides on the variables that a project reads: which get a value, which are generated, and which only its user knows.
+//! Decides on the variables that a project reads: which get a value, which are generated, and which only its user
+//! knows.
+
+use std::collections::BTreeMap;
 
 use common::manifest::runtime;
 use common::secret::is_secret_name;
@@ -13,44 +16,49 @@ use crate::plan::rules::Rule;
 /// The most variables that one line names.
 const LISTED_MAX: usize = 12;
 /// The warning that follows the name of a file with settings.
-pub(super) const FIXED_KEY: &str = "has a fixed SECRET_KEY, with which anyone who reads the code can forge a login: unless other settings replace it, read it from the variable SECRET_KEY";
+pub(super) const FIXED_KEY: &str = "has a fixed SECRET_KEY, with which anyone who reads the code can forge a login: \
+     unless other settings replace it, read it from the variable SECRET_KEY";
 
 pub(super) fn add(survey: &Survey<'_>, variables: &Variables, draft: &mut Draft) {
-    let (mut copied, mut unset) = (Vec::new(), Vec::new());
-    let declared = draft.open_variables.as_ref().map(|_| draft.env.clone());
-    let declared = declared.unwrap_or_default();
+    let mut copied = Vec::new();
+    let mut unset = Vec::new();
+    let declared = if draft.variables_without_value.is_some() { draft.env.clone() } else { BTreeMap::new() };
     let is_open = |name: &str| {
-        let of_platform = pattern!(
+        let platform_names = pattern!(
             r"^(PORT|NODE_ENV|HOME|PATH|PWD|USER|TZ|CI|DJANGO_SETTINGS_MODULE|FLASK_APP|PYTHON\w+|RAILS_ENV)$"
         );
-        !declared.contains_key(name) && !of_platform.is_match(name) && !survey.existing.variables.contains_key(name)
+        !declared.contains_key(name) && !platform_names.is_match(name) && !survey.existing.variables.contains_key(name)
     };
+
     for (name, variable) in variables.iter().filter(|(name, _)| is_open(name) && !is_set_by_framework(survey, name)) {
         let has_address = survey.source.follows(Rule::OwnAddresses)
             && matches!(draft.env.get(name), Some(value) if value.starts_with("${{app."));
-        if has_address || draft.databases.iter().any(|db| db.env.contains_key(name)) {
+        if has_address || draft.databases.iter().any(|database| database.env.contains_key(name)) {
             continue;
         }
-        // These replace the values of a Dockerfile or a compose file, which are for a developer's machine.
+
+        let is_generated = survey.source.follows(Rule::DeclaredVariables) && draft.needs.generated.contains_key(name);
+        let lacks_default = variable.default.is_none() && !variable.line.is_empty();
+        // The first two cases replace the values of a Dockerfile or a compose file, which are for a developer's
+        // machine.
         if is_own_secret(name, variable) {
-            let secret = (name.as_str(), SECRET_LENGTH);
-            generate(survey.existing, secret, &variable.place, draft);
+            generate(survey.existing, name, SECRET_LENGTH, &variable.place, draft);
         } else if let Some(value) = for_production(survey, name, variable) {
             draft.guess(&variable.place, &format!("{name} is `{value}`"));
             draft.replace(name, value);
-        } else if draft.has_variable(name)
-            || survey.source.follows(Rule::DeclaredVariables) && draft.needs.generated.contains_key(name)
-        {
+        } else if draft.has_variable(name) || is_generated {
             continue;
         } else if let Some(value) = from_example(name, variable) {
             copied.push(name.as_str());
             draft.replace(name, value);
         } else if let Some(value) = for_tokens(name)
-            .filter(|_| variable.is_required || (variable.default.is_none() && !variable.line.is_empty()))
+            && (variable.is_required || lacks_default)
         {
             draft.guess(&variable.place, &format!("{name} is `{value}`"));
             draft.set(name, value);
-        } else if let Some(value) = without_mail(name).filter(|_| variable.is_required) {
+        } else if variable.is_required
+            && let Some(value) = without_mail(name)
+        {
             draft.set(name, value);
             unset.push(name.as_str());
         } else if variable.is_required {
@@ -64,8 +72,11 @@ pub(super) fn add(survey: &Survey<'_>, variables: &Variables, draft: &mut Draft)
             ));
         }
     }
+
     warn_about_fixed_key(survey, variables, draft);
-    if let Some(file) = examples(survey).next().filter(|_| !copied.is_empty()) {
+    if !copied.is_empty()
+        && let Some(file) = examples(survey).next()
+    {
         draft.explain(file, format!("its values are used for {}", list(&copied)));
     }
     if let Some(first) = unset.first() {
@@ -77,9 +88,9 @@ pub(super) fn add(survey: &Survey<'_>, variables: &Variables, draft: &mut Draft)
 }
 
 fn is_set_by_framework(survey: &Survey<'_>, name: &str) -> bool {
-    let mut frameworks = survey.frameworks.iter().map(|used| used.framework);
-    frameworks.any(|framework| {
-        framework.variables.iter().any(|(own, _)| *own == name) || framework.secrets.iter().any(|(own, _)| *own == name)
+    survey.frameworks.iter().map(|used| used.framework).any(|framework| {
+        framework.variables.iter().any(|(own_name, _)| *own_name == name)
+            || framework.secrets.iter().any(|(own_name, _)| *own_name == name)
     })
 }
 
@@ -87,10 +98,9 @@ fn is_set_by_framework(survey: &Survey<'_>, name: &str) -> bool {
 fn warn_about_fixed_key(survey: &Survey<'_>, variables: &Variables, draft: &mut Draft) {
     let is_fixed = |line: &str| line.trim().replace('"', "'").starts_with("SECRET_KEY = '");
     let mut names = variables.keys().chain(survey.existing.variables.keys());
-    let mut files = survey.code.0.iter();
     if (survey.uses("Flask").is_some() || survey.uses("Django").is_some())
         && !names.any(|name| name.ends_with("SECRET_KEY"))
-        && let Some(file) = files.find(|file| file.text.lines().any(is_fixed))
+        && let Some(file) = survey.code.0.iter().find(|file| file.text.lines().any(is_fixed))
     {
         draft.warn(format!("{} {FIXED_KEY}", file.path));
     }
@@ -125,12 +135,13 @@ fn is_own_secret(name: &str, variable: &Variable) -> bool {
     );
     let is_secret =
         pattern!(r"SECRET|(JWT|SESSION|COOKIE|SIGNING|APP)_(KEY|PASSWORD)$|PASSWORD_(SALT|PEPPER)").is_match(name);
-    // These are Amazon's, and those of an application at Facebook or Pusher.
+    // These secrets belong to Amazon, or to an application at Facebook or Pusher.
     let is_foreign = pattern!(r"ACCESS_KEY|^EMAIL_(SECRET|APP)|^APP_PASSWORD").is_match(name);
     let is_number = variable.samples().any(|value| pattern!(r"^\d{1,2}$").is_match(value));
-    // Stored hashes may depend on it.
+    // Stored hashes may depend on the salt in the code.
     let is_salt =
         pattern!(r"SALT|PEPPER").is_match(name) && variable.default.as_ref().is_some_and(|value| !value.is_empty());
+
     words.is_match(name) && is_secret && !is_foreign && !is_number && !is_salt
 }
 
@@ -141,24 +152,27 @@ fn for_production(survey: &Survey<'_>, name: &str, variable: &Variable) -> Optio
     let listed = |value: &str| {
         if is_list { format!("[\"{value}\"]") } else { value.to_owned() }
     };
-    let local = pattern!(r#"^\[?['"]?https?://(?:localhost|127\.0\.0\.1|0\.0\.0\.0)(?::\d+)?([\w/.-]*)"#);
+    let local_url = pattern!(r#"^\[?['"]?https?://(?:localhost|127\.0\.0\.1|0\.0\.0\.0)(?::\d+)?([\w/.-]*)"#);
     let own_url = pattern!(
         r"^((NEXT|NUXT|VITE|DJANGO|PUBLIC|APP|BASE|SITE|WEB|WEBSITE|SERVER|BACKEND|FRONTEND|CLIENT|AUTH|HOST|ROOT|CORS|CSRF|TRUSTED|ALLOWED|API|DOMAIN)_)+(URL|ORIGINS?)$|^ORIGIN$"
     );
+
     if pattern!(r"(^|_)(ALLOWED|TRUSTED)_HOSTS?$").is_match(name) {
         Some(listed("${{app.hostname}}"))
     } else if name == "URL_HOST" && survey.source.follows(Rule::OwnAddresses) {
-        capture(local, sample).map(|path| format!("{URL}{path}"))
+        capture(local_url, sample).map(|path| format!("{URL}{path}"))
     } else if own_url.is_match(name) || pattern!(r"_(CALLBACK_URL|REDIRECT_UR[IL])$").is_match(name) {
         let needs_origin =
             name.contains("CORS") && variable.is_required && survey.source.follows(Rule::ValuesFromUsage);
-        let is_vague = pattern!(r"API_|CALLBACK|REDIRECT|^BASE_URL$|CORS").is_match(name) && !needs_origin
-            || (variable.default.as_deref().is_some_and(is_remote) && !name.contains("CSRF"));
-        let path = capture(local, sample).or_else(|| (!is_vague && !sample.starts_with('/')).then_some(""))?;
+        let has_vague_name = pattern!(r"API_|CALLBACK|REDIRECT|^BASE_URL$|CORS").is_match(name) && !needs_origin;
+        let has_remote_default = variable.default.as_deref().is_some_and(is_remote) && !name.contains("CSRF");
+        let is_vague = has_vague_name || has_remote_default;
+        let path = capture(local_url, sample).or_else(|| (!is_vague && !sample.starts_with('/')).then_some(""))?;
+
         // Vite has its own `BASE_URL`, and SvelteKit does better with the router's headers.
         let is_builtin =
             variable.line.contains("import.meta.env.BASE_URL") || (name == "ORIGIN" && variable.line.is_empty());
-        // With an empty default, it is the path below which the application is served.
+        // With an empty default, the variable is the path below which the application is served.
         let is_prefix = is_vague
             && survey.source.follows(Rule::ValuesFromUsage)
             && pattern!(r#"(\|\||\?\?|,| or) *(''|"")"#).is_match(&variable.line);
@@ -168,25 +182,36 @@ fn for_production(survey: &Survey<'_>, name: &str, variable: &Variable) -> Optio
     } else if pattern!(r"^((DJANGO|FLASK|APP)_)?DEBUG(_MODE|_VALUE)?$").is_match(name)
         && survey.language != runtime::NODE
     {
-        let has_parser = ["tobool(", "2bool(", "_bool("].map(|end| variable.line.contains(end));
-        // Where any text counts as true, only an empty one turns it off.
-        let is_parsed = pattern!(r"==|!=| in |int\(|bool|cast|lower").is_match(&variable.line)
-            && !variable.line.contains("bool(os.")
-            || survey.source.follows(Rule::SwitchParsers) && has_parser.contains(&true);
-        let is_spelled = survey.source.follows(Rule::ValuesFromUsage) && !variable.line.contains("int(");
-        let usual = match variable.default.as_deref().and_then(switched_off) {
-            _ if !is_parsed => "",
-            Some(off) if is_spelled => off,
-            Some(_) | None => "0",
-        };
-        let off = capture(pattern!(r#"!= *['"](\w+)"#), &variable.line).unwrap_or(usual);
-        (variable.is_required || variable.default.is_some() || is_parsed).then(|| off.to_owned())
+        debug_value(survey, variable)
     } else if pattern!(r"^((DJANGO|FLASK|APP)_)?(ENV|ENVIRONMENT)$|^FLASK_CONFIG$").is_match(name) {
-        let named = survey.code.matches(pattern!(r#"['"](production|prod|PRODUCTION|PROD)['"]"#));
-        named.map(|found| found.group(1).to_owned()).max_by_key(String::len)
+        survey
+            .code
+            .matches(pattern!(r#"['"](production|prod|PRODUCTION|PROD)['"]"#))
+            .map(|spelling| spelling.group(1).to_owned())
+            .max_by_key(String::len)
     } else {
         None
     }
+}
+
+/// The value that turns off a variable such as `DEBUG`; none if the variable can stay unset.
+fn debug_value(survey: &Survey<'_>, variable: &Variable) -> Option<String> {
+    let has_parser = survey.source.follows(Rule::SwitchParsers)
+        && ["tobool(", "2bool(", "_bool("].iter().any(|end| variable.line.contains(*end));
+    let is_compared =
+        pattern!(r"==|!=| in |int\(|bool|cast|lower").is_match(&variable.line) && !variable.line.contains("bool(os.");
+    let is_parsed = is_compared || has_parser;
+
+    let is_spelled = survey.source.follows(Rule::ValuesFromUsage) && !variable.line.contains("int(");
+    let usual_off = match variable.default.as_deref().and_then(switched_off) {
+        // Where any text counts as true, only an empty text turns the switch off.
+        _ if !is_parsed => "",
+        Some(off) if is_spelled => off,
+        Some(_) | None => "0",
+    };
+    let off = capture(pattern!(r#"!= *['"](\w+)"#), &variable.line).unwrap_or(usual_off);
+
+    (variable.is_required || variable.default.is_some() || is_parsed).then(|| off.to_owned())
 }
 
 /// The value that turns a switch off, in the spelling of one of its values.
@@ -201,12 +226,13 @@ fn from_example<'a>(name: &str, variable: &'a Variable) -> Option<&'a str> {
     let placeholder = pattern!(
         r"(?i)your|change|replace|example|xxx|todo|\.\.\.|[<>$\[*]|localhost|127\.0\.0\.1|^(dev|development|local|debug)$"
     );
-    // A switch in an example is set for development, such as one that skips the login.
+    // A switch in an example is set for development, such as a switch that skips the login.
     let is_switch = pattern!(r"(?i)^(true|1|yes|on)$").is_match(value);
     let is_usable = !is_secret_name(name)
         && !placeholder.is_match(value)
         && !value.contains('@')
         && !pattern!(r"(_ID|_SID|_HOST|_USER|_USERNAME|_BUCKET|_NAME_ID)$").is_match(name);
+
     let is_wanted = variable.is_required
         || (variable.default.is_none() && !is_switch && !value.is_empty() && !variable.line.is_empty());
     (is_usable && is_wanted).then_some(value)

@@ -14,10 +14,11 @@ use common::secret::SecretFormat;
 use common::version_checks::INSTANCE_TYPES_MAX;
 use serde_json::Value;
 
-use crate::{ComposeSettings, DetectedProject, Existing, Needs, Unknown};
+use crate::{ComposeSettings, DetectedProject, DetectionError, ExistingApplication, Needs};
 use database::Database;
 
-/// The most notices of a plan. The largest real projects have a few dozen, but a broken file can cause one for each line.
+/// The most notices of a plan. The largest real projects have a few dozen, but a broken file can cause one for each
+/// line.
 const NOTICES_MAX: usize = 200;
 
 /// The draft.
@@ -38,24 +39,24 @@ pub(crate) struct Draft {
     pub(crate) prepare: Vec<Command>,
     /// The build commands of another platform's file, until the language has given them their place.
     pub(crate) declared_build: Vec<Command>,
-    /// That file.
+    /// The other platform's file.
     pub(crate) platform_file: Option<&'static str>,
-    /// The variables to which that file has given a value for all processes.
+    /// The variables to which the other platform's file has given a value for all processes.
     pub(crate) platform_variables: BTreeSet<String>,
     /// The files of other platforms that count, and the places of the restrictions of access that are carried over.
-    pub(crate) used: BTreeSet<String>,
-    /// The key that restricts access to each declared type. Types that are not declared get that of `web`.
+    pub(crate) used_declarations: BTreeSet<String>,
+    /// The key that restricts access to each declared type. Types that are not declared get the key of `web`.
     pub(crate) restrictions: BTreeMap<String, Option<(&'static str, Value)>>,
     /// The key `stop` of all types.
     pub(crate) stop: Option<Value>,
-    /// The absolute paths of the disks that those files declare.
+    /// The absolute paths of the disks that the files of other platforms declare.
     pub(crate) disks: Vec<String>,
     /// The directory of a workspace's member, with a slash at its end; empty for a whole project.
     pub(crate) prefix: String,
     /// True if the needs were worked out for each member of a workspace.
     pub(crate) has_members: bool,
     /// Commands that run once before a version becomes current.
-    pub(crate) release: Vec<Command>,
+    pub(crate) release_commands: Vec<Command>,
     /// The processes.
     pub(crate) processes: Vec<Process>,
     /// The databases.
@@ -70,21 +71,36 @@ pub(crate) struct Draft {
     pub(crate) secrets: BTreeMap<String, SecretFormat>,
     /// The variables that must be generated or asked for.
     pub(crate) needs: Needs,
-    /// Conclusions that no other field shows, each after its place.
-    conclusions: Vec<(String, String)>,
+    /// Conclusions that no other field shows.
+    conclusions: Vec<Conclusion>,
     /// True if a `Dockerfile` was carried over completely.
     pub(crate) is_translated: bool,
     /// The variables for which the project's compose service has no usable value; none if no service declares them all.
-    pub(crate) open_variables: Option<Vec<String>>,
+    pub(crate) variables_without_value: Option<Vec<String>>,
     /// Variables for all processes.
     pub(crate) env: BTreeMap<String, String>,
-    /// Workers that must not run unless a process for requests is found too, and the reason why that is missing.
-    pub(crate) pending_workers: Option<(Vec<Process>, String)>,
+    pub(crate) pending_workers: Option<PendingWorkers>,
     /// Why the project cannot be deployed as it is.
     pub(crate) refusal: Option<String>,
     /// Notices about something that the application probably cannot run without.
     warnings: Vec<String>,
     notices: Vec<String>,
+}
+
+/// A line of the plan.
+#[derive(Debug)]
+struct Conclusion {
+    /// The file that it comes from.
+    place: String,
+    text: String,
+}
+
+/// Workers that must not run unless a process for requests is found too.
+#[derive(Debug)]
+pub(crate) struct PendingWorkers {
+    pub(crate) workers: Vec<Process>,
+    /// Why the process for requests is missing.
+    pub(crate) reason: String,
 }
 
 /// A runtime and its version.
@@ -137,10 +153,17 @@ pub(crate) struct Process {
     /// Variables for this process.
     pub(crate) env: BTreeMap<String, String>,
     pub(crate) crons: Vec<Cron>,
-    /// The signal that stops it, and the seconds until it is killed.
-    pub(crate) stop: Option<(String, u32)>,
+    pub(crate) stop: Option<StopSettings>,
     /// Other keys of the type.
     pub(crate) keys: Keys,
+}
+
+/// How a process is stopped.
+#[derive(Clone, Debug)]
+pub(crate) struct StopSettings {
+    pub(crate) signal: String,
+    /// The time from the signal until the process is killed.
+    pub(crate) grace_seconds: u32,
 }
 
 /// Keys of a manifest with their values.
@@ -273,7 +296,7 @@ impl Draft {
         self.processes.len() > INSTANCE_TYPES_MAX
     }
 
-    /// Adds a notice about something that the application probably cannot run without. These are printed first.
+    /// Adds a notice about something that the application probably cannot run without. Warnings are printed first.
     pub(crate) fn warn(&mut self, text: String) {
         if !self.warnings.contains(&text) {
             self.warnings.push(text);
@@ -283,10 +306,10 @@ impl Draft {
     /// Warns that a file cannot be read. That is also the error if no other file says what to run.
     pub(crate) fn leave_out(&mut self, reason: String) {
         self.warn(format!("{reason}, so the file is left out"));
-        self.pending_workers.get_or_insert((Vec::new(), reason));
+        self.pending_workers.get_or_insert(PendingWorkers { workers: Vec::new(), reason });
     }
 
-    /// Ends the recognition with an error. The first one counts.
+    /// Ends the recognition with an error. The first error counts.
     pub(crate) fn refuse(&mut self, reason: String) {
         self.refusal.get_or_insert(reason);
     }
@@ -297,7 +320,8 @@ impl Draft {
         self.arrange(format!("type -P {program} || {{ echo '{advice}' >&2; exit 1; }}"), reason);
     }
 
-    /// Rewrites a command of ours for the project's package manager. npm refuses to run in projects that name another.
+    /// Rewrites a command of ours for the project's package manager. npm refuses to run in projects that name another
+    /// manager.
     pub(crate) fn with_package_manager(&self, command: &str) -> String {
         let manager = self.package_manager;
         match command.split_once(' ') {
@@ -332,22 +356,23 @@ impl Draft {
         self.prepare.push(Command::script(text.into(), reason, summary));
     }
 
-    /// Adds a build command of ours that a person need not check, such as one that moves files. The plan leaves it out.
+    /// Adds a build command of ours that a person need not check, such as a command that moves files. The plan leaves
+    /// it out.
     pub(crate) fn arrange(&mut self, text: impl Into<String>, reason: &str) {
         self.script(text, reason, "");
     }
 
-    /// Adds such a command before all others, unless there is the same one.
+    /// Like `arrange`, but puts the command before all others, unless the build already has it.
     pub(crate) fn prepare_first(&mut self, text: String, reason: &str) {
-        if self.prepare.iter().all(|known| known.text != text) {
+        if self.prepare.iter().all(|command| command.text != text) {
             self.prepare.insert(0, Command::script(text, reason, ""));
         }
     }
 
     /// Adds a line to the plan.
     pub(crate) fn explain(&mut self, place: &str, conclusion: String) {
-        if self.conclusions.iter().all(|(_, known)| *known != conclusion) {
-            self.conclusions.push((place.to_owned(), conclusion));
+        if self.conclusions.iter().all(|existing| existing.text != conclusion) {
+            self.conclusions.push(Conclusion { place: place.to_owned(), text: conclusion });
         }
     }
 
@@ -359,9 +384,9 @@ impl Draft {
     /// Changes the lines of the plan with a variable's guessed value.
     pub(crate) fn correct(&mut self, name: &str, value: &str) {
         let start = format!("{name} is `");
-        for (_, conclusion) in &mut self.conclusions {
-            if conclusion.starts_with(&start) {
-                *conclusion = format!("{start}{value}`{GUESS}");
+        for conclusion in &mut self.conclusions {
+            if conclusion.text.starts_with(&start) {
+                conclusion.text = format!("{start}{value}`{GUESS}");
             }
         }
     }
@@ -397,14 +422,14 @@ impl Draft {
     /// Keeps a path, unless it is outside of the application's directory.
     pub(crate) fn keep(&mut self, path: &str, reason: &str) {
         if let Ok(path) = KeptPath::try_from(path.to_owned())
-            && self.keep.iter().all(|(known, _)| !known.covers(&path))
+            && self.keep.iter().all(|(kept_path, _)| !kept_path.covers(&path))
         {
             self.keep.push((path, reason.to_owned()));
         }
     }
 
     /// Leaves out the guessed paths that the application has turned out not to use, and records the others.
-    pub(crate) fn check_guessed_paths(&mut self, existing: &Existing) {
+    pub(crate) fn check_guessed_paths(&mut self, existing: &ExistingApplication) {
         self.keep.retain(|(path, place)| !plan::is_guess(place) || !existing.has_replaced(path.path()));
         let guessed = self.keep.iter().filter(|(_, place)| plan::is_guess(place));
         self.needs.guessed_paths.extend(guessed.map(|(path, _)| path.path().display().to_string()));
@@ -442,7 +467,7 @@ impl Draft {
     fn remove_provided(&mut self) {
         let is_of_database = |name: &str| {
             self.databases.iter().any(|database| {
-                database.env.contains_key(name) || default_variables(database.plugin).any(|usual| usual == name)
+                database.env.contains_key(name) || default_variables(database.plugin).any(|default| default == name)
             })
         };
         let Needs { required, generated, .. } = &mut self.needs;
@@ -453,10 +478,14 @@ impl Draft {
     /// Adds the keys that another platform's file has declared before the processes were known.
     fn add_declared_keys(&mut self) {
         for process in &mut self.processes {
-            let (keys, all) = (&mut process.keys, &self.restrictions);
-            keys.extend(self.stop.clone().map(|stop| ("stop", stop)));
-            if !process.is_worker {
-                keys.extend(all.get(&process.name).or_else(|| all.get(WEB)).cloned().flatten());
+            if let Some(stop) = &self.stop {
+                process.keys.insert("stop", stop.clone());
+            }
+            let restriction = self.restrictions.get(&process.name).or_else(|| self.restrictions.get(WEB));
+            if !process.is_worker
+                && let Some(Some((key, value))) = restriction
+            {
+                process.keys.insert(*key, value.clone());
             }
         }
     }
@@ -466,31 +495,39 @@ impl Draft {
         database::finalize(&mut self);
         self.remove_provided();
         self.add_declared_keys();
+
         let processes = self.processes.iter_mut().map(|process| &mut process.env);
-        let mut refused = Vec::new();
+        let mut invalid_names = Vec::new();
         for env in processes.chain([&mut self.env]) {
-            // The platform sets these itself.
+            // The platform sets PORT and the `PM_` variables itself.
             env.retain(|name, _| name != "PORT" && !name.starts_with("PM_"));
             env.retain(|name, _| {
                 let is_valid = variable_name(name).is_ok();
-                refused.extend((!is_valid).then(|| name.clone()));
+                if !is_valid {
+                    invalid_names.push(name.clone());
+                }
                 is_valid
             });
         }
-        for name in refused {
+        for name in invalid_names {
             self.notice(format!("`{name}` is not a valid name for a variable, and is left out"));
         }
-        let sleeping = self.processes.iter();
-        let sleeping = sleeping.filter(|process| {
-            process.is_worker && process.quantity == Some(0) && self.release_type.as_ref() != Some(&process.name)
-        });
-        let sleeping: Vec<String> = sleeping.map(|one| format!("{}=1", one.name)).collect();
-        if !sleeping.is_empty() {
+
+        let scale_arguments: Vec<String> = self
+            .processes
+            .iter()
+            .filter(|process| {
+                process.is_worker && process.quantity == Some(0) && self.release_type.as_ref() != Some(&process.name)
+            })
+            .map(|process| format!("{}=1", process.name))
+            .collect();
+        if !scale_arguments.is_empty() {
             self.notice(format!(
                 "the other processes do not run until you set their number: `pm scale APP {}`",
-                sleeping.join(" ")
+                scale_arguments.join(" ")
             ));
         }
+
         DetectedProject {
             plan: self.plan(),
             manifest: write::manifest(&self),
@@ -501,21 +538,19 @@ impl Draft {
 }
 
 /// Refuses types whose names differed only in case or underscores.
-pub(crate) fn check_names(draft: &Draft) -> Result<(), Unknown> {
-    let mut types = draft.processes.iter().enumerate();
-    let equal = types.find_map(|(index, process)| {
-        let mut others = draft.processes.iter().take(index);
-        Some((others.find(|other| other.name == process.name)?, process))
-    });
-    equal.map_or(Ok(()), |(first, second)| {
-        Err(Unknown(format!(
-            "{} and {} would both be called `{}`, which becomes part of a hostname: rename one of them",
-            first.reason, second.reason, first.name
-        )))
-    })
+pub(crate) fn check_names(draft: &Draft) -> Result<(), DetectionError> {
+    for (index, second) in draft.processes.iter().enumerate() {
+        if let Some(first) = draft.processes.iter().take(index).find(|earlier| earlier.name == second.name) {
+            return Err(DetectionError(format!(
+                "{} and {} would both be called `{}`, which becomes part of a hostname: rename one of them",
+                first.reason, second.reason, first.name
+            )));
+        }
+    }
+    Ok(())
 }
 
-/// Converts a name to one that is valid for an application.
+/// Converts a name to a valid name for an application.
 fn sanitize_name(name: &str) -> String {
     let is_allowed = |character: char| character.is_ascii_alphanumeric() || matches!(character, '-' | '.');
     let name: String = name.chars().map(|character| if is_allowed(character) { character } else { '-' }).collect();
@@ -525,7 +560,7 @@ fn sanitize_name(name: &str) -> String {
     }
 }
 
-/// Converts a name to one that is valid for an instance type, which is part of a hostname.
+/// Converts a name to a valid name for an instance type, which is part of a hostname.
 pub(crate) fn label(name: &str) -> String {
     sanitize_name(&name.to_ascii_lowercase().replace('.', "-"))
 }

@@ -25,7 +25,7 @@ pub(crate) enum Rule {
     Assets,
     /// The result of a JavaScript build decides on the site's directory or the server.
     BuildResults,
-    /// The project's own start script runs: that of Gradle, or the one next to a Python package.
+    /// The project's own start script runs: Gradle's script, or the script next to a Python package.
     Launchers,
     /// `engines.node` overrides a version file that contradicts it.
     EnginesFirst,
@@ -176,7 +176,7 @@ impl Generation {
         Self::parse(value)
     }
 
-    /// The variables that record it in a manifest.
+    /// The variables that record the generation in a manifest.
     pub(crate) const fn variables(self) -> &'static [(&'static str, &'static str)] {
         match self {
             Self::First => &[(PLAN, FIRST_PLAN)],

@@ -22,19 +22,23 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) {
 }
 
 fn read(source: &Source<'_>, root: &Declaration, draft: &mut Draft) {
-    // These only describe the project. React Native has a file of the same name.
+    // These keys only describe the project. React Native has a file of the same name.
     root.ignore("$schema name description keywords website repository logo expo displayName");
     add_variables(source, root, draft);
+
     for process in &mut draft.processes {
-        let mut formation = root.all("formation.*").into_iter();
-        if let Some(declared) = formation.find(|declared| label(&declared.key) == process.name) {
+        if let Some(declared) =
+            root.all("formation.*").into_iter().find(|declared| label(&declared.key) == process.name)
+        {
             let quantity = declared.read("quantity", |number| number.trim().parse().ok());
             process.quantity = quantity.or(process.quantity);
         }
     }
+
     add_crons(root, draft);
     add_addons(root, draft);
-    // Such settings choose SQLite here, whatever the variables say.
+
+    // Django's settings that check DYNO, or that read no URL, choose SQLite here, whatever the variables say.
     let ignores_url = settings_with(source, "\"DYNO\"").is_some()
         || ["DATABASE_URL", "dj_database_url", "django_heroku", "env.db"]
             .iter()
@@ -51,14 +55,16 @@ fn add_variables(source: &Source<'_>, root: &Declaration, draft: &mut Draft) {
     let is_secondary = source.follows(Rule::WholeDeclarations);
     let env = root.get("env").filter(|env| !env.is_item);
     for variable in env.into_iter().flat_map(|env| &env.children) {
-        let (name, place) = (&variable.key, &variable.place);
+        let name = &variable.key;
+        let place = &variable.place;
         variable.ignore("description required generator");
         let declared = variable.get("value").unwrap_or(variable);
         let value = declared.read("", |text| (!declared.is_item).then_some(text));
+
         if let Some(existing) = source.existing
             && variable.text("generator") == Some("secret")
         {
-            needs::generate(existing, (name, SECRET_LENGTH), place, draft);
+            needs::generate(existing, name, SECRET_LENGTH, place, draft);
         } else if is_secondary && draft.platform_variables.contains(name) {
             let file = draft.platform_file.unwrap_or_default();
             draft.notice(format!("{place}: `{name}` has the value from {file}"));
@@ -73,14 +79,18 @@ fn add_variables(source: &Source<'_>, root: &Declaration, draft: &mut Draft) {
         } else if let Some(value) = value {
             add_value(source, variable, value, draft);
         } else {
-            draft.warn(format!("{place}: `{name}` has no value: unless it is already set, run `pm env set APP {name}`, with --generate for a random value"));
+            draft.warn(format!(
+                "{place}: `{name}` has no value: unless it is already set, run `pm env set APP {name}`, with \
+                 --generate for a random value"
+            ));
         }
     }
 }
 
 /// Sets a variable, and corrects or reports a value that only suits Heroku.
 fn add_value(source: &Source<'_>, variable: &Declaration, value: &str, draft: &mut Draft) {
-    let (name, place) = (variable.key.as_str(), &variable.place);
+    let name = variable.key.as_str();
+    let place = &variable.place;
     if TLS_SWITCHES.contains(&name) && value == "0" {
         let risk = format!("{place}: `{name}=0` turns off the checks of TLS certificates");
         if source.follows(Rule::WholeDeclarations) {
@@ -88,8 +98,8 @@ fn add_value(source: &Source<'_>, variable: &Declaration, value: &str, draft: &m
         }
         draft.warn(format!("{risk}: remove it"));
     } else if let Some((start, path)) = value.split_once(".herokuapp.com") {
-        let is_known = |word: &str| ADDRESS_WORDS.split(' ').any(|known| known == word);
-        if source.follows(Rule::OwnAddresses) && name.split('_').all(is_known) {
+        let is_address_word = |word: &str| ADDRESS_WORDS.split(' ').any(|address_word| address_word == word);
+        if source.follows(Rule::OwnAddresses) && name.split('_').all(is_address_word) {
             let is_url = start.contains("://");
             let address = if is_url { URL } else { "${{app.hostname}}" };
             draft.guess(place, &format!("{name} has the application's address"));
@@ -99,6 +109,7 @@ fn add_value(source: &Source<'_>, variable: &Declaration, value: &str, draft: &m
             "{place}: `{name}` has an address at Heroku: if that is a sample, run `pm env set APP {name}`"
         ));
     }
+
     draft.set(name, value);
 }
 
@@ -120,12 +131,14 @@ fn add_addons(root: &Declaration, draft: &mut Draft) {
             ));
             continue;
         };
+
         let default_name = if plugin == REDIS { "cache" } else { "db" };
         let prefix = addon.text("as");
-        let is_taken = draft.databases.iter().any(|db| db.name == default_name);
+        let is_taken = draft.databases.iter().any(|database| database.name == default_name);
         let own_name = prefix.unwrap_or(product);
         let name = if is_taken { own_name } else { default_name };
         let mut database = Database::new(name, plugin, reason);
+
         let addon_prefix = match product {
             "cleardb" => Some("CLEARDB_DATABASE".to_owned()),
             _ if product.starts_with("heroku-") => None,
@@ -135,12 +148,12 @@ fn add_addons(root: &Declaration, draft: &mut Draft) {
             let ending = if product == "mongolab" { "URI" } else { "URL" };
             database.set(&format!("{prefix}_{ending}"), "{url}");
         }
+
         // A compose file may have named the same database.
-        let mut others = draft.databases.iter_mut();
-        match others.find(|other| other.plugin == plugin && !other.reason.starts_with(FILE)) {
-            Some(same) => {
-                same.env.extend(database.env);
-                same.is_used = true;
+        match draft.databases.iter_mut().find(|other| other.plugin == plugin && !other.reason.starts_with(FILE)) {
+            Some(existing) => {
+                existing.env.extend(database.env);
+                existing.is_used = true;
             }
             None => draft.databases.push(database),
         }
@@ -151,7 +164,8 @@ fn add_addons(root: &Declaration, draft: &mut Draft) {
 fn add_crons(root: &Declaration, draft: &mut Draft) {
     for cron in root.all("cron").iter().filter(|cron| cron.is_item) {
         let text = |key| cron.text(key).unwrap_or_default();
-        let (runspec, command) = (text("schedule"), text("command"));
+        let runspec = text("schedule");
+        let command = text("command");
         if command.is_empty() || draft.add_cron(runspec, command, FILE).is_none() {
             draft.notice(format!("{FILE}: `{runspec} {command}` is not a valid cron, and is left out"));
         }

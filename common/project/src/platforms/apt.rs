@@ -11,7 +11,8 @@ const FILE: &str = "Aptfile";
 /// Adds the packages of an `Aptfile`.
 pub(crate) fn add_aptfile(source: &Source<'_>, draft: &mut Draft) {
     for (number, line) in (1..).zip(source.text(FILE).unwrap_or_default().lines()) {
-        let (line, reason) = (line.split('#').next().unwrap_or_default().trim(), format!("{FILE}:{number}"));
+        let line = line.split('#').next().unwrap_or_default().trim();
+        let reason = format!("{FILE}:{number}");
         if line.contains('/') {
             draft.warn(format!("{reason} is left out: packages come only from the nodes' own sources"));
             continue;
@@ -22,7 +23,7 @@ pub(crate) fn add_aptfile(source: &Source<'_>, draft: &mut Draft) {
     }
 }
 
-/// Adds a package. These lists were written for other systems, so a name that this one lacks is skipped in the build.
+/// Adds a package. These lists were written for other systems, so the build skips a name that this system lacks.
 pub(crate) fn add(name: &str, reason: &str, source: &Source<'_>, draft: &mut Draft) {
     let name = name.split(['=', ':']).next().unwrap_or_default().to_ascii_lowercase();
     if !is_debian_package(&name) {

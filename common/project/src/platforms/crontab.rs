@@ -8,27 +8,16 @@ use crate::plan::draft::{Cron, Draft, Process};
 /// Adds the crons that a hook installs with `crontab FILE`. `base` is the directory in which the hook runs, relative
 /// to the source.
 pub(crate) fn add(source: &Source<'_>, draft: &mut Draft, process: &mut Process, hook: &str, base: &str) {
-    let text = source.text(hook).unwrap_or_default();
-    let files = text.lines().filter_map(|line| {
-        let line = line.trim();
-        let (before, after) = line.split_once("crontab ")?;
-        let is_comment = before.trim_start().starts_with('#');
-        (!is_comment).then(|| {
-            after
-                .trim_start()
-                .split([' ', '\t', ';', '&', '|', ')', '>'])
-                .next()
-                .unwrap_or_default()
-                .trim_matches(['"', '\''])
-        })
-    });
-    for file in files {
-        // The usual paths of the source.
+    // A hook that does not exist installs nothing.
+    let script = source.text(hook).unwrap_or_default();
+    for file in script.lines().filter_map(installed_file) {
+        // Hooks usually reach the source through one of these prefixes.
         let name = ["~/current/", "/home/dotcloud/current/", "/app/current/", "./"]
             .iter()
             .find_map(|prefix| file.strip_prefix(prefix))
             .unwrap_or(file);
         let path = format!("{base}{name}");
+
         match source.text(&path) {
             Some(text) => {
                 read(&path, &text, draft, process);
@@ -42,14 +31,27 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft, process: &mut Process,
     }
 }
 
+/// The argument of `crontab` in a line of a shell script, unless the line is a comment.
+fn installed_file(line: &str) -> Option<&str> {
+    let (before, after) = line.trim().split_once("crontab ")?;
+    if before.trim_start().starts_with('#') {
+        return None;
+    }
+
+    let argument = after.trim_start().split([' ', '\t', ';', '&', '|', ')', '>']).next().unwrap_or_default();
+    Some(argument.trim_matches(['"', '\'']))
+}
+
 fn read(file: &str, text: &str, draft: &mut Draft, process: &mut Process) {
     for (number, line) in (1..).zip(text.lines()) {
-        let (line, reason) = (line.trim(), format!("{file}:{number}"));
+        let line = line.trim();
+        let reason = format!("{file}:{number}");
         if line.is_empty() || line.starts_with('#') {
             continue;
         }
-        let fields = if line.starts_with('@') { 1 } else { 5 };
-        let Some((runspec, command)) = split(line, fields) else {
+
+        let field_count = if line.starts_with('@') { 1 } else { 5 };
+        let Some((runspec, command)) = split(line, field_count) else {
             // MAILTO, PATH and the like. Output is kept anyway, and commands get the variables of their type.
             draft.notice(format!("{reason}: `{line}` is not carried over"));
             continue;
@@ -60,17 +62,18 @@ fn read(file: &str, text: &str, draft: &mut Draft, process: &mut Process) {
             ));
             continue;
         }
+
         // An unescaped percent sign ended the command, and began its standard input.
         let command = command.replace(r"\%", "%");
         process.crons.push(Cron { runspec, command, reason });
     }
 }
 
-/// Splits a line into its fields and the rest.
-fn split(line: &str, fields: usize) -> Option<(String, &str)> {
+/// Splits a line into the fields of its schedule and the command.
+fn split(line: &str, field_count: usize) -> Option<(String, &str)> {
     let mut rest = line;
     let mut runspec = Vec::new();
-    for _ in 0..fields {
+    for _ in 0..field_count {
         let (field, after) = rest.split_once([' ', '\t'])?;
         if field.contains('=') {
             return None;
@@ -78,5 +81,6 @@ fn split(line: &str, fields: usize) -> Option<(String, &str)> {
         runspec.push(field);
         rest = after.trim_start();
     }
+
     Some((runspec.join(" "), rest))
 }

@@ -1,6 +1,7 @@
 //! The files in which a project declares its commands, variables, databases and disks for another platform.
 //!
-//! Each platform has a file here, and a line in `PLATFORMS`. They apply to images and to the builds of languages alike.
+//! Each platform has a file here, and a line in `PLATFORMS`. Its declarations apply to images and to the builds of
+//! languages alike.
 
 pub(crate) mod fly;
 mod nixpacks;
@@ -18,62 +19,70 @@ use crate::plan::draft::{Command, Draft, Keys, Program};
 use crate::plan::rules::Rule;
 use crate::platforms::document::{Declaration, Reader};
 
-/// The files in the order in which they count, each with the rule that it needs.
+/// The files in order of precedence, each with the rule that it needs.
 const PLATFORMS: [(&str, Reader, Option<Rule>); 4] = [
     (fly::FILE, fly::add, None),
     (render::FILE, render::add, Some(Rule::PlatformFiles)),
     ("railway.json", railway::add, Some(Rule::PlatformFiles)),
     ("railway.toml", railway::add, Some(Rule::WholeDeclarations)),
 ];
-/// The directories in which these platforms have a project's code.
+/// The directories in which these platforms put a project's code.
 const CODE_DIRECTORIES: [&str; 2] = ["/opt/render/project/src/", "/app/"];
-/// The directory of the package that stands in for a disk outside of it.
+/// The directory of the package that stands in for a disk outside of the package.
 const DISK: &str = "disk";
 
-/// Adds the first of these files that the project has, and then `nixpacks.toml`.
+/// Adds the first file of `PLATFORMS` that the project has, and then `nixpacks.toml`.
 pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) {
     for (file, read, rule) in PLATFORMS {
         if source.has(file) && rule.is_none_or(|rule| source.follows(rule)) {
             draft.platform_file = Some(file);
-            let before = draft.env.clone();
+            let earlier_variables = draft.env.clone();
             Declaration::apply(source, file, read, draft);
+
             let mut declared = draft.env.clone();
-            declared.retain(|name, value| before.get(name) != Some(&*value));
+            declared.retain(|name, value| earlier_variables.get(name) != Some(&*value));
             draft.platform_variables = declared.into_keys().collect();
             break;
         }
     }
+
     if source.follows(Rule::WholeDeclarations) && !draft.is_image() {
         Declaration::apply(source, nixpacks::FILE, nixpacks::add, draft);
     }
 }
 
-/// Adds the variables, databases and disks of such a file. The commands of the Procfile stay.
+/// Adds the variables, databases and disks of a platform's file. The commands of the Procfile stay.
 pub(crate) fn add_to_procfile(source: &Source<'_>, draft: &mut Draft) {
     if !source.follows(Rule::PlatformFiles) {
         return;
     }
-    let (mut processes, release) = (draft.processes.clone(), draft.release.clone());
+
+    let mut processes = draft.processes.clone();
+    let release_commands = draft.release_commands.clone();
     add(source, draft);
-    let mut replaced = Vec::new();
+
+    let mut replaced_places = Vec::new();
     for declared in std::mem::take(&mut draft.processes) {
-        if let Some(own) = processes.iter_mut().find(|own| own.name == declared.name) {
-            own.env.extend(declared.env);
+        if let Some(process) = processes.iter_mut().find(|process| process.name == declared.name) {
+            process.env.extend(declared.env);
             if source.follows(Rule::WholeDeclarations) {
-                (own.keys, own.crons) = (declared.keys, declared.crons);
+                process.keys = declared.keys;
+                process.crons = declared.crons;
             } else {
-                replaced.extend(declared.crons.into_iter().map(|cron| cron.reason));
+                replaced_places.extend(declared.crons.into_iter().map(|cron| cron.reason));
             }
         }
-        replaced.push(declared.reason);
+        replaced_places.push(declared.reason);
     }
     draft.processes = processes;
-    if !release.is_empty() {
-        let declared = std::mem::replace(&mut draft.release, release);
-        replaced.extend(declared.into_iter().map(|command| command.reason));
+
+    if !release_commands.is_empty() {
+        let declared = std::mem::replace(&mut draft.release_commands, release_commands);
+        replaced_places.extend(declared.into_iter().map(|command| command.reason));
     }
-    replaced.retain(|place| !place.starts_with("Procfile"));
-    for place in replaced {
+
+    replaced_places.retain(|place| !place.starts_with("Procfile"));
+    for place in replaced_places {
         draft.notice(format!("{place}: the Procfile replaces this command"));
     }
 }
@@ -81,20 +90,19 @@ pub(crate) fn add_to_procfile(source: &Source<'_>, draft: &mut Draft) {
 /// Counts the key that names a Dockerfile as used if that file is built.
 fn accept_dockerfile(parent: &Declaration, key: &str, draft: &Draft) -> Option<()> {
     let build = image_of(draft)?.remove("build")?;
-    let built = build.get("dockerfile").and_then(Value::as_str);
-    let is_built = |path: &str| path.trim_start_matches(['.', '/']) == built.unwrap_or("Dockerfile");
+    let built_dockerfile = build.get("dockerfile").and_then(Value::as_str);
+    let is_built = |path: &str| path.trim_start_matches(['.', '/']) == built_dockerfile.unwrap_or("Dockerfile");
     parent.read(key, |path| is_built(path).then_some(()))
 }
 
-/// The key of a type for the path of a health check.
+/// The key and value that give an instance type a health check at `path`, if that is absolute.
 fn health(path: &str) -> Option<(&'static str, Value)> {
     path.starts_with('/').then(|| ("health", json!({ "path": path })))
 }
 
 /// The parameters of the project's image, if it is built as one.
 fn image_of(draft: &Draft) -> Option<Keys> {
-    let mut processes = draft.processes.iter();
-    processes.find_map(|process| match &process.program {
+    draft.processes.iter().find_map(|process| match &process.program {
         Program::Image(keys) => Some(keys.clone()),
         Program::Shell(_) | Program::Files(_) | Program::Pages(_) => None,
     })
@@ -105,6 +113,7 @@ fn program(image: Option<&Keys>, command: &str) -> Program {
     let Some(mut keys) = image.cloned() else {
         return Program::Shell(command.to_owned());
     };
+
     let command = if command.contains(['$', '&', ';', '|', '>', '*', '\n']) {
         format!("sh -c {}", quoted(command))
     } else {
@@ -114,30 +123,37 @@ fn program(image: Option<&Keys>, command: &str) -> Program {
     Program::Image(keys)
 }
 
-/// Keeps the files of a disk. Without an image, a disk outside of the project moves into it, with its variables.
+/// Keeps the files of a disk. Without an image, a disk outside of the project moves into the project, and the
+/// variables that name the disk follow.
 fn add_disk(path: &str, reason: &str, draft: &mut Draft) {
     let Some(path) = absolute_path(path) else {
         return draft
             .warn(format!("{reason}: the disk at `{path:.80}` is left out, because that is not an absolute path"));
     };
+
     draft.disks.push(path.clone());
     if draft.is_image() {
         return draft.explain(reason, format!("the application stores data in `{path}`"));
     }
-    if let Some(inside) = CODE_DIRECTORIES.iter().find_map(|top| path.strip_prefix(top)) {
+
+    if let Some(inside) = CODE_DIRECTORIES.iter().find_map(|directory| path.strip_prefix(directory)) {
         draft.keep(&format!("{inside}/"), reason);
         return move_variables(&path, inside, draft);
     }
+
     draft.keep(DISK, reason);
     move_variables(&path, DISK, draft);
-    draft.notice(format!("{reason}: the disk is in `{DISK}` of the application's directory, not in {path}: variables follow it, but paths in the code do not"));
+    draft.notice(format!(
+        "{reason}: the disk is in `{DISK}` of the application's directory, not in {path}: \
+         variables follow it, but paths in the code do not"
+    ));
 }
 
-/// Makes the variables that name a disk name a directory of the package.
+/// Replaces the path of a disk with a directory of the package, in all variables.
 fn move_variables(disk: &str, directory: &str, draft: &mut Draft) {
     let home = draft.home.as_deref().unwrap_or("/app");
-    let of_processes = draft.processes.iter_mut().flat_map(|process| process.env.values_mut());
-    for value in draft.env.values_mut().chain(of_processes) {
+    let process_values = draft.processes.iter_mut().flat_map(|process| process.env.values_mut());
+    for value in draft.env.values_mut().chain(process_values) {
         if let Some((before, after)) = value.split_once(disk)
             && pattern!(r"^([\w+]+:/*)?$").is_match(before)
             && (after.is_empty() || after.starts_with('/'))
@@ -147,28 +163,34 @@ fn move_variables(disk: &str, directory: &str, draft: &mut Draft) {
     }
 }
 
-/// Adds a build command. Its steps that install packages are ours already, and migrations must wait for the release.
+/// Adds a build command. Steps that install packages are left out, because our build does that already. Migrations
+/// become release commands.
 fn add_build(source: &Source<'_>, command: &str, reason: &str, draft: &mut Draft) {
-    let is_ours = pattern!(
+    let builtin_step = pattern!(
         r"^(npm (ci|install|i)|yarn( install)?|pnpm (i|install)|bun install|(python3? -m )?pip3? install (-r \S+|(-U|--upgrade) pip|\.)|poetry install|uv sync|bundle install|corepack .*|python3? manage\.py collectstatic)( --?[\w=-]+)*$"
     );
-    let migrates = pattern!(r"\s(db:)?migrate(\s|:|$)|db:prepare|db (push|upgrade)");
+    let migration = pattern!(r"\s(db:)?migrate(\s|:|$)|db:prepare|db (push|upgrade)");
+
     // Steps can only be taken apart if none depends on the shell's state.
     let is_plain = !pattern!(r#"['"|(]|\b(cd|export|if|for)\b"#).is_match(command);
     let steps: Vec<&str> = if is_plain { pattern!(r"&&|;|\n").split(command).collect() } else { vec![command] };
-    for step in steps.into_iter().map(str::trim).filter(|step| !step.is_empty() && !is_ours.is_match(step)) {
+
+    for step in steps.into_iter().map(str::trim).filter(|step| !step.is_empty() && !builtin_step.is_match(step)) {
         let script = capture(pattern!(r"^(?:(?:ba)?sh )?(?:\./)?([\w/.-]+\.sh)$"), step);
-        let text = script.and_then(|file| source.text(file));
+        let script_text = script.and_then(|file| source.text(file));
         let command = script.map_or_else(|| step.to_owned(), |file| format!("bash {file}"));
+
         // Several services often have the same build.
-        let mut earlier = draft.declared_build.iter().chain(&draft.release);
-        if earlier.any(|known| known.text == command) {
+        if draft.declared_build.iter().chain(&draft.release_commands).any(|earlier| earlier.text == command) {
             continue;
         }
-        if text.is_some_and(|text| migrates.is_match(&text)) || !is_plain && migrates.is_match(step) {
+
+        let script_migrates = script_text.is_some_and(|text| migration.is_match(&text));
+        let compound_step_migrates = !is_plain && migration.is_match(step);
+        if script_migrates || compound_step_migrates {
             draft.notice(format!("{reason}: `{step}` is left out, because a build must not migrate the database"));
-        } else if migrates.is_match(step) {
-            draft.release.push(Command::new(step, reason));
+        } else if migration.is_match(step) {
+            draft.release_commands.push(Command::new(step, reason));
         } else {
             draft.declared_build.push(Command::new(command, reason));
         }

@@ -16,10 +16,12 @@ pub(crate) fn draft(name: &str, source: &Source<'_>) -> Option<Draft> {
     if !source.has(docker::FILE) || !MARKERS.iter().any(|file| source.has_anywhere(file)) {
         return None;
     }
+
     let mut draft = crate::containers::built_image::draft_as_declared(name, source);
     draft.processes.first_mut()?.keys.insert("port", PORT.into());
+
     let mut procfile_draft = Draft::new(name);
     procfile::add(source, &mut procfile_draft);
-    draft.release = procfile_draft.release;
+    draft.release_commands = procfile_draft.release_commands;
     Some(draft)
 }

@@ -1,7 +1,7 @@
 //! A file of another platform as a tree that records which of its values were used, for TOML, YAML and JSON alike.
 //!
 //! A path has dots between its keys, and leads through every item of a list. Finding a value does not use it; taking
-//! its text does. So `unused` also has the values of the wrong type, and those that a reader has rejected.
+//! its text does. So `unused` also has the values of the wrong type, and the values that a reader has rejected.
 
 use std::cell::Cell;
 use std::collections::BTreeSet;
@@ -13,7 +13,7 @@ use serde_json::Value;
 use toml::de::{DeTable, DeValue};
 
 use crate::plan::draft::Draft;
-use crate::{Source, Unknown};
+use crate::{DetectionError, Source};
 
 /// The largest file: twice as much as fits into a manifest.
 const FILE_MAX_BYTES: usize = 512 * 1024;
@@ -26,8 +26,13 @@ const KEY_MAX: usize = 512;
 pub(crate) type Reader = fn(&Source<'_>, &Declaration, &mut Draft);
 /// Gives the place of an offset in a file.
 type Locate<'a> = &'a dyn Fn(usize) -> String;
-/// The name of a JSON file, and the texts between its quotation marks, each with its line.
-type Words<'a> = (&'a str, &'a BTreeSet<(&'a str, u32)>);
+
+/// A JSON file, for finding the lines of its keys.
+struct JsonFile<'a> {
+    name: &'a str,
+    /// The texts between its quotation marks, each with its line.
+    words: BTreeSet<(&'a str, u32)>,
+}
 
 /// A value with its key. A list is one declaration for each item, all with the list's key.
 #[derive(Default)]
@@ -44,49 +49,51 @@ pub(crate) struct Declaration {
 
 impl Declaration {
     /// Reads a file in the format of its extension. The error begins with the place of the fault.
-    pub(crate) fn open(source: &Source<'_>, file: &str) -> Result<Self, Unknown> {
-        let text = source.text(file);
-        let text = text.ok_or_else(|| Unknown(format!("{file} cannot be read")))?;
+    pub(crate) fn open(source: &Source<'_>, file: &str) -> Result<Self, DetectionError> {
+        let text = source.text(file).ok_or_else(|| DetectionError(format!("{file} cannot be read")))?;
         if text.len() > FILE_MAX_BYTES {
-            return Err(Unknown(format!("{file} has over {FILE_MAX_BYTES} bytes")));
+            return Err(DetectionError(format!("{file} has over {FILE_MAX_BYTES} bytes")));
         }
+
         let mut top = Self::default();
         match file.rsplit('.').next() {
             Some("toml") => {
-                let ends = Vec::from_iter(text.match_indices('\n').map(|(end, _)| end));
-                let line = |offset| ends.partition_point(|end| *end < offset).saturating_add(1);
+                let line_ends = Vec::from_iter(text.match_indices('\n').map(|(end, _)| end));
+                let line = |offset| line_ends.partition_point(|end| *end < offset).saturating_add(1);
                 let place = |offset| format!("{file}:{}", line(offset));
                 let root = DeTable::parse(&text).map_err(|error| {
                     let offset = error.span().map_or(0, |span| span.start);
-                    Unknown(format!("{}: {}", place(offset), error.message()))
+                    DetectionError(format!("{}: {}", place(offset), error.message()))
                 })?;
-                top.add_toml(("", 0), &DeValue::Table(root.into_inner()), &place);
+                top.add_toml("", 0, &DeValue::Table(root.into_inner()), &place);
             }
             Some("json") => {
                 let root = serde_json::from_str(&text)
-                    .map_err(|error| Unknown(format!("{file} is not valid JSON: {error}")))?;
+                    .map_err(|error| DetectionError(format!("{file} is not valid JSON: {error}")))?;
                 let lines = text.lines().zip(1..);
                 let words = lines.flat_map(|(line, number)| line.split('"').zip(repeat(number)));
-                top.add_json(("", 1), &Value::Object(root), (file, &words.collect()));
+                top.add_json("", 1, &Value::Object(root), &JsonFile { name: file, words: words.collect() });
             }
             _ => {
                 let (root, _) = parse_foreign(&text)
-                    .map_err(|fault| Unknown(format!("{file}:{}: {}", fault.line, fault.message)))?;
-                top.add_yaml(("", 1), &root, file);
+                    .map_err(|fault| DetectionError(format!("{file}:{}: {}", fault.line, fault.message)))?;
+                top.add_yaml("", 1, &root, file);
             }
         }
+
         let root = top.children.pop().filter(|root| root.scalar.is_none());
-        root.ok_or_else(|| Unknown(format!("{file} has no keys")))
+        root.ok_or_else(|| DetectionError(format!("{file} has no keys")))
     }
 
     /// Lets a reader add a file to a draft, and names the keys that it has not used.
     pub(crate) fn apply(source: &Source<'_>, file: &str, read: Reader, draft: &mut Draft) {
-        draft.used.insert(file.to_owned());
-        // `review` reports a broken file, once it is known which draft counts.
+        draft.used_declarations.insert(file.to_owned());
+        // `review` reports a broken file, once it is known which draft is used.
         let Ok(root) = Self::open(source, file) else {
             return;
         };
         read(source, &root, draft);
+
         let unused = root.unused("");
         for (place, path) in unused.iter().take(NAMED_MAX) {
             let advice = match path.rsplit('.').next().unwrap_or_default() {
@@ -97,7 +104,8 @@ impl Declaration {
             };
             draft.notice(format!("{place}: `{path}` is not carried over{advice}"));
         }
-        if let more @ 1.. = unused.len().saturating_sub(NAMED_MAX) {
+        let more = unused.len().saturating_sub(NAMED_MAX);
+        if more > 0 {
             draft.notice(format!("{file}: {more} more keys are not carried over"));
         }
     }
@@ -112,11 +120,11 @@ impl Declaration {
         }
     }
 
-    fn add_toml(&mut self, (key, end): (&str, usize), value: &DeValue<'_>, place: Locate<'_>) {
+    fn add_toml(&mut self, key: &str, end: usize, value: &DeValue<'_>, place: Locate<'_>) {
         let scalar = match value {
             DeValue::Array(items) if !items.is_empty() => {
                 for item in items {
-                    self.add_toml((key, item.span().end), item.get_ref(), place);
+                    self.add_toml(key, item.span().end, item.get_ref(), place);
                 }
                 return;
             }
@@ -127,21 +135,22 @@ impl Declaration {
             DeValue::Datetime(time) => Some(time.to_string()),
             DeValue::Array(_) | DeValue::Table(_) => None,
         };
+
         let mut child = Self::new(key, place(end), scalar.as_deref());
         let mut entries = Vec::from_iter(value.as_table().into_iter().flatten());
         entries.sort_by_key(|(key, _)| key.span().start);
         for (key, value) in entries {
-            child.add_toml((key.get_ref(), value.span().end), value.get_ref(), place);
+            child.add_toml(key.get_ref(), value.span().end, value.get_ref(), place);
         }
         self.children.push(child);
     }
 
     /// The parser reports no lines, so a key gets the first line that has it, from its parent's line on.
-    fn add_json(&mut self, (key, line): (&str, u32), value: &Value, (file, words): Words<'_>) {
+    fn add_json(&mut self, key: &str, line: u32, value: &Value, file: &JsonFile<'_>) {
         let scalar = match value {
             Value::Array(items) => {
                 for item in items {
-                    self.add_json((key, line), item, (file, words));
+                    self.add_json(key, line, item, file);
                     if let Some(child) = self.children.last_mut() {
                         child.is_item |= child.key == key;
                     }
@@ -152,24 +161,25 @@ impl Declaration {
             Value::Number(_) | Value::Bool(_) => Some(value.to_string()),
             Value::Null | Value::Object(_) => None,
         };
-        let mut child = Self::new(key, format!("{file}:{line}"), scalar.as_deref());
+
+        let mut child = Self::new(key, format!("{}:{line}", file.name), scalar.as_deref());
         for (key, value) in value.as_object().into_iter().flatten() {
-            let mut later = words.range((key.as_str(), line)..(key.as_str(), u32::MAX));
-            let line = later.next().map_or(line, |(_, line)| *line);
-            child.add_json((key, line), value, (file, words));
+            let first_occurrence = file.words.range((key.as_str(), line)..(key.as_str(), u32::MAX)).next();
+            let line = first_occurrence.map_or(line, |(_, line)| *line);
+            child.add_json(key, line, value, file);
         }
         self.children.push(child);
     }
 
     /// An empty list stays as a declaration without a value, because an empty `ipAllowList` has a meaning.
-    fn add_yaml(&mut self, (key, line): (&str, u32), node: &Node, file: &str) {
+    fn add_yaml(&mut self, key: &str, line: u32, node: &Node, file: &str) {
         for item in node.items() {
-            self.add_yaml((key, item.position.line), item, file);
+            self.add_yaml(key, item.position.line, item, file);
         }
         if node.items().is_empty() && !node.is_null() {
             let mut child = Self::new(key, format!("{file}:{line}"), node.text());
             for entry in node.entries() {
-                child.add_yaml((&entry.key, entry.position.line), &entry.value, file);
+                child.add_yaml(&entry.key, entry.position.line, &entry.value, file);
             }
             self.children.push(child);
         }
@@ -177,9 +187,9 @@ impl Declaration {
 
     /// The declarations at a path, in which `*` is any key. The empty path leads to this declaration.
     pub(crate) fn all(&self, path: &str) -> Vec<&Self> {
-        path.split_terminator('.').fold(vec![self], |found, key| {
-            let children = found.into_iter().flat_map(|parent| &parent.children);
-            Vec::from_iter(children.filter(|child| key == "*" || child.key == key))
+        path.split_terminator('.').fold(vec![self], |parents, key| {
+            let children = parents.into_iter().flat_map(|parent| &parent.children);
+            children.filter(|child| key == "*" || child.key == key).collect()
         })
     }
 
@@ -188,10 +198,12 @@ impl Declaration {
         self.all(path).first().copied()
     }
 
-    /// Converts the first text at a path. It counts as used if that succeeds.
+    /// Converts the first text at a path. The text counts as used if the conversion succeeds.
     pub(crate) fn read<'a, T>(&'a self, path: &str, convert: impl FnOnce(&'a str) -> Option<T>) -> Option<T> {
-        let found = self.get(path)?;
-        convert(found.scalar.as_deref()?).inspect(|_| found.is_used.set(true))
+        let declaration = self.get(path)?;
+        let value = convert(declaration.scalar.as_deref()?)?;
+        declaration.is_used.set(true);
+        Some(value)
     }
 
     /// Uses the first text at a path.
@@ -201,14 +213,13 @@ impl Declaration {
 
     /// Uses all texts at a path, and returns each with its declaration.
     pub(crate) fn texts(&self, path: &str) -> impl Iterator<Item = (&Self, &str)> + use<'_> {
-        let all = self.all(path).into_iter();
-        all.filter_map(|found| Some((found, found.text("")?)))
+        self.all(path).into_iter().filter_map(|declaration| Some((declaration, declaration.text("")?)))
     }
 
-    /// Accepts whatever is at these paths, which have spaces between them, as needing no notice.
+    /// Marks whatever is at `paths` as used, so that it needs no notice. Spaces separate the paths.
     pub(crate) fn ignore(&self, paths: &str) {
-        for found in paths.split(' ').flat_map(|path| self.all(path)) {
-            found.is_used.set(true);
+        for declaration in paths.split(' ').flat_map(|path| self.all(path)) {
+            declaration.is_used.set(true);
         }
     }
 
@@ -223,6 +234,7 @@ impl Declaration {
                 unused.push((child.place.as_str(), path));
             }
         }
+
         unused.dedup_by(|next, previous| next.1 == previous.1);
         unused
     }

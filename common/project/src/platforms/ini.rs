@@ -19,26 +19,35 @@ impl Entry {
     }
 }
 
-/// All values in order, and the numbers of invalid lines.
-pub(crate) fn read(text: &str) -> (Vec<Entry>, Vec<usize>) {
+/// The content of a file.
+pub(crate) struct IniFile {
+    /// All values, in order.
+    pub(crate) entries: Vec<Entry>,
+    /// The numbers of the lines that could not be read.
+    pub(crate) invalid_lines: Vec<usize>,
+}
+
+pub(crate) fn read(text: &str) -> IniFile {
     let mut invalid_lines = Vec::new();
     let mut section = String::new();
     let mut entries: Vec<Entry> = Vec::new();
-    for (line, written) in (1..).zip(text.lines()) {
-        let value = written.trim();
+
+    for (line, raw_line) in (1..).zip(text.lines()) {
+        let value = raw_line.trim();
         if value.is_empty() || value.starts_with([';', '#']) {
             continue;
         }
+
         // A semicolon after a space begins a comment.
         let value = value.split(" ;").next().unwrap_or_default().trim_end();
         let name = value.strip_prefix('[').and_then(|name| name.strip_suffix(']'));
         if let Some(name) = name {
             section = name.trim().to_ascii_lowercase();
-        } else if written.starts_with([' ', '\t'])
-            && let Some(before) = entries.last_mut()
+        } else if raw_line.starts_with([' ', '\t'])
+            && let Some(previous) = entries.last_mut()
         {
-            before.value.push('\n');
-            before.value.push_str(value);
+            previous.value.push('\n');
+            previous.value.push_str(value);
         } else if let Some((name, value)) = value.split_once(['=', ':']) {
             entries.push(Entry {
                 section: section.clone(),
@@ -50,7 +59,8 @@ pub(crate) fn read(text: &str) -> (Vec<Entry>, Vec<usize>) {
             invalid_lines.push(line);
         }
     }
-    (entries, invalid_lines)
+
+    IniFile { entries, invalid_lines }
 }
 
 #[cfg(test)]
@@ -60,12 +70,12 @@ mod tests {
     #[test]
     fn values_keep_their_line_numbers() {
         let text = "; remark\n[A:b]\nX = 1 ; remark\n  2\nY:z=3\n[c]\nx=\n";
-        let (read, _) = read(text);
+        let entries = read(text).entries;
 
-        let read: Vec<_> =
-            read.iter().map(|entry| (&*entry.section, &*entry.name, &*entry.value, entry.line)).collect();
-        assert_eq!(read, [("a:b", "X", "1\n2", 3), ("a:b", "Y", "z=3", 5), ("c", "x", "", 7)]);
-        assert_eq!(super::read("[a]\nword\n").1, [2]);
-        assert_eq!(super::read("[a\n").1, [1]);
+        let values: Vec<_> =
+            entries.iter().map(|entry| (&*entry.section, &*entry.name, &*entry.value, entry.line)).collect();
+        assert_eq!(values, [("a:b", "X", "1\n2", 3), ("a:b", "Y", "z=3", 5), ("c", "x", "", 7)]);
+        assert_eq!(read("[a]\nword\n").invalid_lines, [2]);
+        assert_eq!(read("[a\n").invalid_lines, [1]);
     }
 }

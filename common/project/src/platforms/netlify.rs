@@ -4,12 +4,16 @@ use crate::{Source, toml_text};
 
 pub(crate) const NETLIFY: &str = "netlify.toml";
 
-/// The directory that `netlify.toml` publishes, unless that of a server.
+/// The directory that `netlify.toml` publishes, unless it is `.next`, which needs a server.
 pub(crate) fn publish_dir(source: &Source<'_>) -> Option<String> {
     let text = source.text(NETLIFY)?;
     // With another base, the project is in that directory.
     let is_at_root = toml_text(&text, &["build", "base"]).is_none_or(|base| base.trim_matches(['.', '/']).is_empty());
-    let root = toml_text(&text, &["build", "publish"]).filter(|_| is_at_root)?;
+    if !is_at_root {
+        return None;
+    }
+
+    let root = toml_text(&text, &["build", "publish"])?;
     let root = root.trim_start_matches("./").trim_matches('/');
     (root != ".next").then(|| if root.is_empty() { "." } else { root }.to_owned())
 }

@@ -18,37 +18,41 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
     let Some(text) = source.text(FILE) else {
         return false;
     };
+
     let mut names = Vec::new();
     for (number, line) in (1_u32..).zip(text.lines()) {
         let line = line.trim();
         if line.is_empty() || line.starts_with('#') {
             continue;
         }
+
         let location = format!("{FILE}:{number}");
         let Some((name, command)) = read(line) else {
             draft.notice(format!("{location}: `{line}` is not a line such as `web: COMMAND`, and is left out"));
             continue;
         };
+
         if RELEASE.contains(&name) {
-            if let Some(before) = draft.release.pop() {
-                draft.notice(format!("{}: `{}` is replaced by {location}", before.reason, before.text));
+            if let Some(earlier) = draft.release_commands.pop() {
+                draft.notice(format!("{}: `{}` is replaced by {location}", earlier.reason, earlier.text));
             }
-            // On Heroku, the last command of a pipe decides, so `yes | …` may end with a broken pipe.
-            let command = match command.contains('|') {
-                true => format!("set +o pipefail; {command}"),
-                false => command.to_owned(),
-            };
-            draft.release.push(Command::new(command, &location));
+            // On Heroku, only the last command of a pipe decides the exit code, so `yes | …` may end with a broken
+            // pipe.
+            let command =
+                if command.contains('|') { format!("set +o pipefail; {command}") } else { command.to_owned() };
+            draft.release_commands.push(Command::new(command, &location));
             continue;
         }
+
         let mut process = process(source, name, command, &location);
         process.is_worker = process.name != WEB;
         // As on Heroku, processes other than `web` do not run until they are scaled.
         process.quantity = process.is_worker.then_some(0);
+
         // If a name is repeated, the last line is used.
-        if let Some(before) = names.iter().position(|known| *known == name) {
-            names.remove(before);
-            draft.processes.remove(before);
+        if let Some(index) = names.iter().position(|earlier| *earlier == name) {
+            names.remove(index);
+            draft.processes.remove(index);
         }
         names.push(name);
         draft.add_process(process);
@@ -56,48 +60,60 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
             break;
         }
     }
-    !(draft.processes.is_empty() && draft.release.is_empty())
+
+    !(draft.processes.is_empty() && draft.release_commands.is_empty())
 }
 
 fn process(source: &Source<'_>, name: &str, command: &str, reason: &str) -> Process {
-    let (before, last) = command.rsplit_once("&&").unwrap_or(("", command));
-    let last = last.trim();
-    let mut words = last.split_whitespace();
-    let first = words.next().unwrap_or_default();
-    let program = first.rsplit('/').next().unwrap_or(first);
-    let is_page_server = PHP_SERVERS.contains(&program) || last.trim_matches('"').starts_with("php-fpm");
+    let (setup, last_step) = command.rsplit_once("&&").unwrap_or(("", command));
+    let last_step = last_step.trim();
+    let first_word = last_step.split_whitespace().next().unwrap_or_default();
+    let program = first_word.rsplit('/').next().unwrap_or(first_word);
+    let is_page_server = PHP_SERVERS.contains(&program) || last_step.trim_matches('"').starts_with("php-fpm");
+
     if is_page_server {
-        let mut named = None;
-        while let Some(word) = words.next().filter(|_| !last.contains("php-fpm")) {
-            // Options for configuration files of Apache, nginx and PHP, each with a value.
-            if word.starts_with('-') {
-                words.next();
-            } else {
-                named = Some(word);
-            }
-        }
-        let root = named.or_else(|| php::root(source).map(|(_, root)| root)).unwrap_or(".");
+        let root =
+            directory_argument(last_step).or_else(|| php::root(source).map(|root| root.directory)).unwrap_or(".");
         let root = root.trim_end_matches('/');
         let mut process = Process::new(name, Program::Pages(root.to_owned()), reason);
         // The platform replaces a web server that is started in the background.
-        let before = before.trim();
-        if !before.is_empty() && !before.contains("nginx") {
-            process.startup(before, reason);
+        let setup = setup.trim();
+        if !setup.is_empty() && !setup.contains("nginx") {
+            process.startup(setup, reason);
         }
         return process;
     }
-    let command = match source.has(PROFILE) {
-        true => format!(". ./{PROFILE}; {}", with_exec(command)),
-        false => command.to_owned(),
-    };
+
+    let command =
+        if source.has(PROFILE) { format!(". ./{PROFILE}; {}", with_exec(command)) } else { command.to_owned() };
     Process::new(name, Program::Shell(command), reason)
+}
+
+/// The directory that the command of a PHP web server names: its last argument that does not belong to an option.
+fn directory_argument(command: &str) -> Option<&str> {
+    if command.contains("php-fpm") {
+        return None;
+    }
+
+    let mut directory = None;
+    let mut words = command.split_whitespace().skip(1);
+    while let Some(word) = words.next() {
+        // Options for configuration files of Apache, nginx and PHP, each with a value.
+        if word.starts_with('-') {
+            words.next();
+        } else {
+            directory = Some(word);
+        }
+    }
+    directory
 }
 
 /// The name of a process, and its command.
 fn read(line: &str) -> Option<(&str, &str)> {
     let (name, command) = line.split_once(':').or_else(|| line.split_once(' '))?;
     let is_allowed = |character: char| character.is_ascii_alphanumeric() || "-_".contains(character);
-    let (name, command) = (name.trim(), command.trim());
+    let name = name.trim();
+    let command = command.trim();
     if name.is_empty() || command.is_empty() || !name.chars().all(is_allowed) {
         return None;
     }

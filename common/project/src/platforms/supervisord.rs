@@ -4,18 +4,19 @@ use common::launch::quoted;
 use common::version_checks::INSTANCE_TYPES_MAX;
 
 use crate::plan::draft::write::with_exec;
-use crate::plan::draft::{Draft, Process, Program};
-use crate::platforms::ini;
+use crate::plan::draft::{Draft, Process, Program, StopSettings};
+use crate::platforms::ini::{self, IniFile};
 
 /// The default number of seconds until a program is killed.
 const DEFAULT_STOP_SECONDS: u32 = 10;
 
 /// The programs in a file, as instance types.
 pub(crate) fn read(file: &str, text: &str, draft: &mut Draft) -> Vec<Process> {
-    let (entries, invalid_lines) = ini::read(text);
+    let IniFile { entries, invalid_lines } = ini::read(text);
     for line in invalid_lines {
         draft.notice(format!("{file}:{line} is not a line such as `command = …`, and is left out"));
     }
+
     let mut processes: Vec<Process> = Vec::new();
     for entry in &entries {
         let Some(program) = entry.section.strip_prefix("program:") else {
@@ -24,32 +25,36 @@ pub(crate) fn read(file: &str, text: &str, draft: &mut Draft) -> Vec<Process> {
         if !entry.name.eq_ignore_ascii_case("command") {
             continue;
         }
+
         let option = |name: &str| {
-            let mut matching = entries.iter().filter(|one| one.is(&entry.section, name));
-            matching.next().map(|one| one.value.as_str())
+            entries.iter().find(|option| option.is(&entry.section, name)).map(|option| option.value.as_str())
         };
+
         // Percent signs are doubled, as in launch commands.
         let command = entry.value.replace("%%", "%");
         let command = match option("directory") {
             Some(directory) => format!("cd {} && {}", quoted(directory), with_exec(&command)),
             None => command,
         };
+
         let reason = format!("{file}:{}", entry.line);
         let mut process = Process::new(program, Program::Shell(command), &reason);
         process.quantity = match option("autostart") {
             Some(value) if value.eq_ignore_ascii_case("false") => Some(0),
             _ => option("numprocs").and_then(|number| number.parse().ok()),
         };
+
         let signal = option("stopsignal");
         let seconds = option("stopwaitsecs").and_then(|number| number.parse().ok());
         if signal.is_some() || seconds.is_some() {
             let signal = signal.unwrap_or("TERM").to_ascii_uppercase();
-            process.stop = Some((signal, seconds.unwrap_or(DEFAULT_STOP_SECONDS)));
+            process.stop = Some(StopSettings { signal, grace_seconds: seconds.unwrap_or(DEFAULT_STOP_SECONDS) });
         }
+
         let environment = option("environment").unwrap_or_default();
         process.env.extend(variables(environment));
         processes.push(process);
-        // This many are enough for `Draft::add_process` to refuse the project.
+        // This many processes are enough for `Draft::add_process` to refuse the project.
         if processes.len() > INSTANCE_TYPES_MAX {
             break;
         }
@@ -57,19 +62,20 @@ pub(crate) fn read(file: &str, text: &str, draft: &mut Draft) -> Vec<Process> {
     processes
 }
 
-/// `A="b,c", C=d`.
+/// Parses a list of variables such as `A="b,c", C=d`.
 fn variables(text: &str) -> Vec<(String, String)> {
     let mut is_quoted = false;
-    let pairs = text.split(|one: char| {
-        is_quoted ^= one == '"';
-        !is_quoted && [',', '\n'].contains(&one)
+    let pairs = text.split(|character: char| {
+        is_quoted ^= character == '"';
+        !is_quoted && [',', '\n'].contains(&character)
     });
-    let pairs = pairs.filter_map(|pair| {
-        let (name, value) = pair.split_once('=')?;
-        let value = value.trim().trim_matches(['"', '\'']);
-        Some((name.trim().to_owned(), value.to_owned()))
-    });
-    pairs.collect()
+    pairs
+        .filter_map(|pair| {
+            let (name, value) = pair.split_once('=')?;
+            let value = value.trim().trim_matches(['"', '\'']);
+            Some((name.trim().to_owned(), value.to_owned()))
+        })
+        .collect()
 }
 
 #[cfg(test)]

@@ -11,15 +11,15 @@ use crate::plan::draft::{Command, Draft, Language, Process, Program};
 use crate::plan::rules::Rule;
 use crate::platforms::crontab;
 use crate::platforms::dotcloud::move_source;
-use crate::platforms::ini::{self, Entry};
-use crate::{Source, Unknown};
+use crate::platforms::ini::{self, Entry, IniFile};
+use crate::{DetectionError, Source};
 
 pub(crate) const FILE: &str = "thirty.ini";
 /// The files with the variables, in the formats that programs of that time read.
 const VARIABLES: &str = "environment_file conf/environment.conf conf/environment.json";
 const REQUIREMENTS: &str = "requirements.txt";
 
-/// The supported keys. Others are reported.
+/// The supported keys with their sections. An empty key stands for all keys of its section. Other keys are reported.
 const KEYS: [(&str, &str); 13] = [
     ("environment", "root"),
     ("environment", "requirements"),
@@ -49,14 +49,15 @@ struct Configuration {
 ///
 /// # Errors
 /// What 30loops itself would have refused.
-pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> Result<bool, Unknown> {
+pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> Result<bool, DetectionError> {
     let Some(text) = source.text(FILE) else {
         return Ok(false);
     };
-    let (entries, invalid_lines) = ini::read(&text);
+    let IniFile { entries, invalid_lines } = ini::read(&text);
     if let Some(line) = invalid_lines.first() {
-        return Err(Unknown(format!("{FILE}:{line}: expected a line such as `root = .` or `[environment]`")));
+        return Err(DetectionError(format!("{FILE}:{line}: expected a line such as `root = .` or `[environment]`")));
     }
+
     let configuration = Configuration::of(entries);
     configuration.warn_unsupported(source, draft);
     move_source(draft, "current", FILE);
@@ -65,12 +66,13 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> Result<bool, Unknow
     configuration.set_variables(draft);
     configuration.add_processes(draft, server);
     configuration.add_hooks(source, draft);
-    match draft.has_no_processes() {
-        true => Err(Unknown(format!(
+
+    if draft.has_no_processes() {
+        return Err(DetectionError(format!(
             "{FILE} names no program, and no other file does: add a line such as `[wsgi] entrypoint = module:callable`"
-        ))),
-        false => Ok(true),
+        )));
     }
+    Ok(true)
 }
 
 impl Configuration {
@@ -86,8 +88,7 @@ impl Configuration {
 
     /// If a key is repeated, the last value is used.
     fn get(&self, section: &str, name: &str) -> Option<String> {
-        let mut entries = self.entries.iter().rev().filter(|entry| entry.is(section, name));
-        entries.next().map(|entry| entry.value.trim().to_owned())
+        self.entries.iter().rfind(|entry| entry.is(section, name)).map(|entry| entry.value.trim().to_owned())
     }
 
     fn is_off(&self, name: &str) -> bool {
@@ -111,36 +112,37 @@ impl Configuration {
                 if !entry.value.trim().eq_ignore_ascii_case("false") {
                     add_database(&location, draft);
                 }
-            } else if !KEYS
-                .iter()
-                .any(|(section, name)| entry.section == *section && (name.is_empty() || entry.is(section, name)))
-            {
+            } else if !is_supported(entry) {
                 draft.notice(format!("{location}: `{}` is not carried over", entry.name));
             }
         }
     }
 
     /// The web server, which the file does not name.
-    fn server(&self, source: &Source<'_>, draft: &mut Draft) -> Result<Option<Program>, Unknown> {
+    fn server(&self, source: &Source<'_>, draft: &mut Draft) -> Result<Option<Program>, DetectionError> {
         let has = |file: &str| source.has(&format!("{}{file}", self.base));
         let wsgi = self.get("wsgi", "entrypoint");
         let settings = self.get("django", "settings");
         if self.is_off("gunicorn") {
             return Ok(None);
         }
-        if let Some(entry) = wsgi {
+
+        if let Some(entrypoint) = wsgi {
             if settings.is_some() {
                 draft.notice(format!("{FILE} has both [wsgi] and [django]: the entry point is used"));
             }
-            if !entry.contains(':') {
-                return Err(Unknown(format!("{FILE}: `{entry}` is not an entry point such as `module:callable`")));
+            if !entrypoint.contains(':') {
+                return Err(DetectionError(format!(
+                    "{FILE}: `{entrypoint}` is not an entry point such as `module:callable`"
+                )));
             }
-            return Ok(Some(self.gunicorn(&entry)));
+            return Ok(Some(self.gunicorn(&entrypoint)));
         }
         if let Some(settings) = settings {
             draft.set("DJANGO_SETTINGS_MODULE", settings);
             return Ok(Some(self.gunicorn(DJANGO)));
         }
+
         let directory = self.root.trim_start_matches("/app/").to_owned();
         Ok(if has("index.php") || self.get("environment", "variant").as_deref() == Some("php") {
             Some(Program::Pages(directory))
@@ -152,31 +154,40 @@ impl Configuration {
     }
 
     fn gunicorn(&self, application: &str) -> Program {
-        let (root, application) = (quoted(&self.root), quoted(application));
+        let root = quoted(&self.root);
+        let application = quoted(application);
         Program::Shell(format!("cd {root} && exec gunicorn --preload -b 0.0.0.0:$PORT {application}"))
     }
 
-    /// All applications except PHP and static files had a Python environment. Those for Node.js do not need it.
+    /// All applications except PHP and static files had a Python environment. Node.js applications do not need it.
     fn add_python(&self, source: &Source<'_>, draft: &mut Draft, server: Option<&Program>) {
         let runs_php = self.entries.iter().any(|entry| entry.value.contains("php-fpm"));
         let has_node = [self.base.as_str(), ""].iter().any(|base| source.has(&format!("{base}package.json")));
         let has_python =
             server.is_some() || source.has(REQUIREMENTS) || self.get("environment", "requirements").is_some();
-        if runs_php || has_node && !has_python || matches!(server, Some(Program::Pages(_) | Program::Files(_))) {
+        let is_only_node = has_node && !has_python;
+        let is_php_or_static = runs_php || matches!(server, Some(Program::Pages(_) | Program::Files(_)));
+        if is_php_or_static || is_only_node {
             return;
         }
+
         draft.language = Some(Language::latest(runtime::PYTHON, FILE));
         draft.arrange("python3 -m venv .venv && ln -s .venv env", FILE);
-        let default = || source.has(REQUIREMENTS).then(|| REQUIREMENTS.to_owned());
-        let file = self.get("environment", "requirements").or_else(default);
-        let file = file.map(|file| format!(" -r {}", quoted(&format!("current/{file}"))));
-        let server = server.map(|_| " gunicorn".to_owned());
-        let mut packages: String = server.into_iter().chain(file).collect();
-        // The environments of that time included it.
+
+        let default_file = || source.has(REQUIREMENTS).then(|| REQUIREMENTS.to_owned());
+        let mut packages = String::new();
+        if server.is_some() {
+            packages.push_str(" gunicorn");
+        }
+        if let Some(file) = self.get("environment", "requirements").or_else(default_file) {
+            packages += &format!(" -r {}", quoted(&format!("current/{file}")));
+        }
+        // The environments of that time included setuptools.
         let hooks = ["postinstall", "postinstall_all"].map(|hook| source.text(hook));
         if hooks.iter().flatten().any(|hook| hook.contains("setup.py")) {
             packages.push_str(" 'setuptools<81'");
         }
+
         if !packages.is_empty() {
             draft.prepare(format!(".venv/bin/pip install{packages}"), FILE);
         }
@@ -193,40 +204,46 @@ impl Configuration {
         for (name, value) in built_in {
             draft.set(name, value);
         }
+
         for entry in self.entries.iter().filter(|entry| entry.section == "variables") {
             let value = entry.value.trim_matches('"').replace("$HOME", "/app");
             let value =
                 built_in.iter().fold(value, |value, (name, built_in)| value.replace(&format!("${name}"), built_in));
             // Keeps the system's directories in the path.
-            let rest = if entry.name == "PATH" { ":/usr/local/bin:/usr/bin:/bin" } else { "" };
-            draft.set(&entry.name, format!("{value}{rest}"));
+            let system_path = if entry.name == "PATH" { ":/usr/local/bin:/usr/bin:/bin" } else { "" };
+            draft.set(&entry.name, format!("{value}{system_path}"));
         }
     }
 
     fn add_processes(&self, draft: &mut Draft, server: Option<Program>) {
         let sections = ["app:processes", "processes", "worker:processes"];
-        let entries = self.entries.iter();
-        let entries: Vec<&Entry> = entries.filter(|entry| sections.contains(&entry.section.as_str())).collect();
+        let entries: Vec<&Entry> =
+            self.entries.iter().filter(|entry| sections.contains(&entry.section.as_str())).collect();
         let is_worker = |entry: &Entry| entry.section.starts_with("worker");
         let declares_server = |entry: &&&Entry| {
             let command = &entry.value;
             !is_worker(entry)
                 && (command.starts_with("gunicorn") || command.contains("php-fpm") || command.contains("PORT"))
         };
-        // A process that declares itself the server replaces the default one.
-        let declared = entries.iter().find(declares_server);
-        let first = || entries.iter().find(|entry| !is_worker(entry));
-        let chosen = declared.or_else(|| first().filter(|_| server.is_none())).copied();
-        if let Some(server) = server.filter(|_| chosen.is_none()) {
-            draft.serve(server, FILE);
+
+        // A process that declares itself the server replaces the default server. If there is neither, the first process
+        // that is not a worker gets the requests.
+        let mut server_entry = entries.iter().find(declares_server).copied();
+        if server_entry.is_none() {
+            match server {
+                Some(server) => draft.serve(server, FILE),
+                None => server_entry = entries.iter().find(|entry| !is_worker(entry)).copied(),
+            }
         }
+
         for entry in entries {
             let reason = format!("{FILE}:{}", entry.line);
             let program = self.program(entry, draft);
-            if chosen.is_some_and(|chosen| chosen == entry) {
+            if server_entry.is_some_and(|server_entry| server_entry == entry) {
                 draft.serve(program, &reason);
                 continue;
             }
+
             let mut process = Process::new(&entry.name, program, &reason);
             process.is_worker = true;
             // The number of workers was set by command.
@@ -240,7 +257,7 @@ impl Configuration {
     fn program(&self, entry: &Entry, draft: &mut Draft) -> Program {
         let mut words = entry.value.split_whitespace();
         match words.next().unwrap_or_default() {
-            // It no longer exists. The web server that replaces it takes its settings.
+            // This program no longer exists. The web server that replaces it takes its settings.
             "gunicorn_django" => {
                 if let Some(settings) = words.next() {
                     draft.set("DJANGO_SETTINGS_MODULE", settings);
@@ -252,13 +269,15 @@ impl Configuration {
         }
     }
 
-    /// `postinstall` ran for the first new instance, and `postinstall_all` for each one.
+    /// `postinstall` ran for the first new instance, and `postinstall_all` for every instance.
     fn add_hooks(&self, source: &Source<'_>, draft: &mut Draft) {
         let run = |hook: &str| Command::new(format!("[ ! -x current/{hook} ] || (cd current && ./{hook})"), hook);
-        let (first, each) = ("postinstall", "postinstall_all");
-        if source.has(first) {
-            draft.release = vec![Command::new(VARIABLES, FILE), run(first)];
+        let first_instance_hook = "postinstall";
+        let every_instance_hook = "postinstall_all";
+        if source.has(first_instance_hook) {
+            draft.release_commands = vec![Command::new(VARIABLES, FILE), run(first_instance_hook)];
         }
+
         // PHP and static sites had the whole root served instead.
         let has_python = draft.language.is_some();
         let serves_files = has_python && !self.is_off("nginx") && source.is_recent_cluster();
@@ -273,14 +292,17 @@ impl Configuration {
                 process.keys.insert("static", json!({"/static": "static", "/media": MEDIA}));
             }
             process.startup(VARIABLES, FILE);
-            for hook in [first, each].into_iter().filter(|_| index == 0) {
-                crontab::add(source, draft, process, hook, "");
+            if index == 0 {
+                for hook in [first_instance_hook, every_instance_hook] {
+                    crontab::add(source, draft, process, hook, "");
+                }
             }
-            if source.has(each) {
-                process.startup.push(run(each));
+            if source.has(every_instance_hook) {
+                process.startup.push(run(every_instance_hook));
             }
         }
         draft.processes = processes;
+
         if draft.env.contains_key("DJANGO_SETTINGS_MODULE") {
             if !source.is_recent_cluster() {
                 draft.notice(
@@ -294,13 +316,19 @@ impl Configuration {
     }
 }
 
-/// True if the directory of uploads is kept already, or if a new application's code mentions it. Keeping it for all
-/// applications would tie each to one machine.
+/// True if `KEYS` includes the key of this entry.
+fn is_supported(entry: &Entry) -> bool {
+    KEYS.iter().any(|(section, name)| entry.section == *section && (name.is_empty() || entry.is(section, name)))
+}
+
+/// True if the directory of uploads is kept already, or if a new application's code mentions it. Keeping the
+/// directory for all applications would tie each of them to one machine.
 fn has_uploads(source: &Source<'_>) -> bool {
     // These applications do not record their generation.
-    if let Some(kept) = source.compose.existing.and_then(|own| own.kept.as_ref()) {
-        return kept.iter().any(|path| path.path().as_os_str() == MEDIA);
+    if let Some(kept_paths) = source.compose.existing.and_then(|existing| existing.kept.as_ref()) {
+        return kept_paths.iter().any(|path| path.path().as_os_str() == MEDIA);
     }
+
     let code = |path: &String| path.strip_suffix(".py").and_then(|_| source.text(path));
     let mut texts = source.paths.iter().filter_map(code);
     source.follows(Rule::WholeDeclarations) && texts.any(|text| text.contains("MEDIA_ROOT") || text.contains("/media"))

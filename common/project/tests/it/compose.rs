@@ -7,7 +7,7 @@ use common::application::image::{ContainerSpec, ImageSpec, Readiness, RestartPol
 use common::application::{InstanceTypeSpec, VersionSpec};
 use common::id::InstanceTypeName;
 use common::manifest;
-use project::{ComposeOptions, DetectedProject, Existing, ExistingType};
+use project::{ComposeOptions, DetectedProject, ExistingApplication, ExistingType};
 
 use crate::projects::detect_compose;
 
@@ -18,9 +18,9 @@ struct Stack {
 }
 
 impl Stack {
-    fn with(services: &str, others: &[(&str, &str)], options: ComposeOptions<'_>) -> Result<Self, String> {
+    fn with(services: &str, other_files: &[(&str, &str)], options: ComposeOptions<'_>) -> Result<Self, String> {
         let text = format!("services:\n{services}");
-        let files = [&[("compose.yaml", &*text)], others].concat();
+        let files = [&[("compose.yaml", &*text)], other_files].concat();
         let runtimes = [
             ("runtime.image", "compose"),
             ("runtime.image", "network"),
@@ -32,24 +32,28 @@ impl Stack {
             version: version.to_owned(),
             nodes: 1,
         });
+
         let project = detect_compose(&files, &runtimes, options).map_err(|error| error.to_string())?;
-        let checked = manifest::parse(&project.manifest);
-        let spec = checked.unwrap_or_else(|faults| panic!("{faults:?}\n{}", project.manifest)).spec;
+        let spec =
+            manifest::parse(&project.manifest).unwrap_or_else(|faults| panic!("{faults:?}\n{}", project.manifest)).spec;
         Ok(Self { project, spec })
     }
 
-    fn of(services: &str, others: &[(&str, &str)]) -> Self {
-        Self::with(services, others, ComposeOptions::default()).unwrap()
+    fn of(services: &str, other_files: &[(&str, &str)]) -> Self {
+        Self::with(services, other_files, ComposeOptions::default()).unwrap()
     }
 
-    fn again(services: &str, existing: &Existing) -> Self {
+    fn again(services: &str, existing: &ExistingApplication) -> Self {
         let options = ComposeOptions { existing: Some(existing), ..ComposeOptions::default() };
         Self::with(services, &[], options).unwrap()
     }
 
     fn instance_type(&self, name: &str) -> &InstanceTypeSpec {
-        let mut types = self.spec.instance_types.iter();
-        types.find(|one| one.name.as_str() == name).unwrap_or_else(|| panic!("{}", self.project.manifest))
+        self.spec
+            .instance_types
+            .iter()
+            .find(|instance_type| instance_type.name.as_str() == name)
+            .unwrap_or_else(|| panic!("{}", self.project.manifest))
     }
 
     fn image(&self, name: &str) -> &ImageSpec {
@@ -66,19 +70,22 @@ impl Stack {
     }
 
     fn public(&self) -> Vec<String> {
-        let types = self.spec.instance_types.iter().filter(|one| one.is_public());
-        types.map(|one| format!("{}:{}", one.name, one.sandbox.port.unwrap_or_default())).collect()
+        self.spec
+            .instance_types
+            .iter()
+            .filter(|instance_type| instance_type.is_public())
+            .map(|instance_type| format!("{}:{}", instance_type.name, instance_type.sandbox.port.unwrap_or_default()))
+            .collect()
     }
 
     fn volumes(&self) -> Vec<String> {
-        let volumes = self.spec.images().flat_map(|image| &image.volumes);
-        volumes.map(|volume| volume.name.clone()).collect()
+        self.spec.images().flat_map(|image| &image.volumes).map(|volume| volume.name.clone()).collect()
     }
 
     #[track_caller]
     fn assert_says(&self, text: &str) {
-        let all = [self.project.reasons(), self.project.notices()].map(|lines| lines.join("\n"));
-        assert!(all.iter().any(|lines| lines.contains(text)), "{all:#?}");
+        let explanations = [self.project.reasons(), self.project.notices()].map(|lines| lines.join("\n"));
+        assert!(explanations.iter().any(|lines| lines.contains(text)), "{explanations:#?}");
     }
 }
 
@@ -98,9 +105,13 @@ fn each_service_has_its_own_variables_as_they_are_written() {
     assert_eq!(stack.environment("a"), "PORT=5432 PRICE=$$5 URL=https://${URL} discovery.type=single");
     assert_eq!(stack.environment("b"), "UNSET=$UNSET URL=$URL");
     assert_eq!(["a", "b"].map(|name| stack.container(name).inherits), [false, true]);
-    let settings = stack.project.settings.values.keys();
-    let settings: Vec<_> =
-        settings.map(|(owner, name)| (owner.as_ref().map(InstanceTypeName::as_str), name.as_str())).collect();
+    let settings: Vec<_> = stack
+        .project
+        .settings
+        .values
+        .keys()
+        .map(|(owner, name)| (owner.as_ref().map(InstanceTypeName::as_str), name.as_str()))
+        .collect();
     assert_eq!(settings, [(None, "OTHER"), (None, "URL"), (Some("b"), "OWN")]);
 }
 
@@ -132,7 +143,7 @@ fn one_shot_services_run_once_after_what_they_depend_on() {
 
     let stack = Stack::of(services, &[]);
 
-    let found = ["db", "schema", "seed", "web"].map(|name| {
+    let actual = ["db", "schema", "seed", "web"].map(|name| {
         let after = stack.instance_type(name).sandbox.after.first().map(ToString::to_string);
         (after.unwrap_or_default(), stack.container(name).ready, stack.container(name).restart)
     });
@@ -142,7 +153,7 @@ fn one_shot_services_run_once_after_what_they_depend_on() {
         ("schema", Readiness::Completed, RestartPolicy::Never),
         ("seed", Readiness::Started, RestartPolicy::Always),
     ];
-    assert_eq!(found, expected.map(|(after, ready, restart)| (after.to_owned(), ready, restart)));
+    assert_eq!(actual, expected.map(|(after, ready, restart)| (after.to_owned(), ready, restart)));
 }
 
 #[test]
@@ -189,6 +200,7 @@ fn only_one_service_is_public_unless_the_user_asks() {
     ] {
         assert_eq!(Stack::of(&format!("{site}  {other}"), &[]).public(), ["site:3000"], "{other}");
     }
+
     let unclear = "  a: {image: a:1, ports: ['1:80']}\n  b: {image: b:1, ports: ['2:80']}";
     let stack = Stack::of(unclear, &[]);
     assert_eq!((stack.public(), stack.project.settings.site_choices), (vec![], vec!["a".into(), "b".into()]));
@@ -211,7 +223,8 @@ fn managed_database_replaces_only_the_values_of_its_credentials() {
 
     assert_eq!(
         url.environment("web").replace("${{services.db.", "<").replace("}}", ">"),
-        "KEEP_IN_DB=true SOURCE=postgres://<username>:<password>@<hostname>:<port>/<database>?x=1 SQL_DRIVERNAME=postgres"
+        "KEEP_IN_DB=true SOURCE=postgres://<username>:<password>@<hostname>:<port>/<database>?x=1 \
+         SQL_DRIVERNAME=postgres"
     );
     assert!(
         parts
@@ -249,11 +262,11 @@ fn deployed_application_keeps_its_databases_volumes_and_hostnames() {
   admin: {image: b:1, ports: ['2:80']}
   db: {image: 'postgres:17'}";
     let running = ExistingType { is_public: Some(true), port: Some(80), shares_variables: true };
-    let mut existing = Existing {
+    let mut existing = ExistingApplication {
         types: ["web", "admin"].map(|name| (name.to_owned(), running)).into(),
         databases: ["db".to_owned()].into(),
         service_variables: ["DB_PASSWORD".to_owned()].into(),
-        ..Existing::default()
+        ..ExistingApplication::default()
     };
 
     let stack = Stack::again(services, &existing);
@@ -262,11 +275,15 @@ fn deployed_application_keeps_its_databases_volumes_and_hostnames() {
     assert_eq!((stack.spec.instance_types.len(), stack.volumes()), (2, vec!["path+up".to_owned()]));
     assert_eq!(joined(&stack.instance_type("web").env), "A=${B}");
     assert!(stack.container("web").is_usual());
-    existing.types.values_mut().for_each(|one| one.shares_variables = false);
+
+    for existing_type in existing.types.values_mut() {
+        existing_type.shares_variables = false;
+    }
     let url = "URL: 'postgres://me:${PW}@db/chat'";
     let changed = SERVER.replace("postgres:15", "pgvector/pgvector");
     let options = ComposeOptions { existing: Some(&existing), ..ComposeOptions::default() };
     Stack::again(&with_database(&changed, url), &existing).assert_says("`db` stays a managed database");
+
     let refusal = Stack::with(services, &[], options).err().unwrap();
     assert!(refusal.contains("no service would get its credentials"), "{refusal}");
 }
@@ -359,10 +376,10 @@ fn backends_and_tools_never_become_the_site_by_themselves() {
 #[test]
 fn old_application_gets_no_new_site_and_keeps_its_files_after_a_push() {
     let worker = ExistingType { is_public: Some(false), port: None, shares_variables: true };
-    let existing = Existing {
+    let existing = ExistingApplication {
         types: [("bot".to_owned(), worker)].into(),
         variables: [("COMPOSE_FILE".into(), "compose.yaml:more.yml".into())].into(),
-        ..Existing::default()
+        ..ExistingApplication::default()
     };
     let options = ComposeOptions { existing: Some(&existing), ..ComposeOptions::default() };
     let more = ("more.yml", "services: {cache: {image: 'redis:7'}}");
@@ -375,7 +392,7 @@ fn old_application_gets_no_new_site_and_keeps_its_files_after_a_push() {
 
 #[test]
 fn values_that_double_forty_times_stay_small() {
-    let lines = (1..40).map(|one| format!(", 'A{one:02}=${{A{one:02}:-$A{0:02}$A{0:02}}}'", one - 1));
+    let lines = (1..40).map(|number| format!(", 'A{number:02}=${{A{number:02}:-$A{0:02}$A{0:02}}}'", number - 1));
     let text = format!(
         "services: {{a: {{image: a:1, environment: [SERVICE_URL_A, 'A00=${{A00:-x}}'{}]}}}}",
         lines.collect::<String>()
@@ -390,11 +407,11 @@ fn values_that_double_forty_times_stay_small() {
 fn commands_and_images_keep_their_references_whatever_the_env_file_has() {
     let services =
         "  db: {image: 'db:${TAG:-latest}', user: '${OWNER:-1}', command: \"serve ${OPTIONS} -c 'echo ${TITLE}'\"}";
-    let existing = Existing {
+    let existing = ExistingApplication {
         variables: [("TAG", "15"), ("OWNER", "7"), ("OPTIONS", ""), ("TITLE", "")]
             .map(|(name, value)| (name.to_owned(), value.to_owned()))
             .into(),
-        ..Existing::default()
+        ..ExistingApplication::default()
     };
     let public = ["none".to_owned()];
     let options =
@@ -416,8 +433,10 @@ fn commands_and_images_keep_their_references_whatever_the_env_file_has() {
 /// X15
 #[test]
 fn later_file_resets_and_overrides_what_earlier_ones_have() {
-    let services = "  site: {image: a:1, ports: ['80:80'], volumes: ['data:/data'], environment: [A=1, B=2]}\n  debugger: {image: b:1}";
-    let later = "services:\n  site:\n    ports: !override ['81:8081']\n    volumes: !reset []\n    environment: {A: !reset null}\n  debugger: !reset null\n";
+    let services = "  site: {image: a:1, ports: ['80:80'], volumes: ['data:/data'], environment: [A=1, B=2]}\n  \
+         debugger: {image: b:1}";
+    let later = "services:\n  site:\n    ports: !override ['81:8081']\n    volumes: !reset []\n    \
+         environment: {A: !reset null}\n  debugger: !reset null\n";
 
     let stack = Stack::of(services, &[("live.yml", later), (".env", "COMPOSE_FILE=compose.yaml:live.yml")]);
 

@@ -48,6 +48,7 @@ fn variables_that_point_to_a_container_are_redirected_to_its_service() {
             "queue redis BROKER={url}",
         ]
     );
+
     let notices = detect_files(&files).unwrap().notices();
     assert!(notices[0].contains("`LICENSE`") && notices[1].contains("`volumes`"), "{notices:?}");
 }

@@ -51,7 +51,10 @@ fn compiled_languages_run_what_they_build() {
 #[test]
 fn package_managers_follow_their_lock_files() {
     let plain = r#"{"scripts": {"start": "node a.js"}, "devDependencies": {"tsx": "4"}}"#;
-    let pinned = r#"{"packageManager": "pnpm@9.1.0+sha512.ab", "scripts": {"prod": "pnpm go", "go": "tsx a.ts"}, "devDependencies": {"tsx": "4"}}"#;
+    let pinned = concat!(
+        r#"{"packageManager": "pnpm@9.1.0+sha512.ab", "scripts": {"prod": "pnpm go", "go": "tsx a.ts"}, "#,
+        r#""devDependencies": {"tsx": "4"}}"#,
+    );
     for (lock, expected) in [
         (("pnpm-lock.yaml", "lockfileVersion: '6.0'"), "pnpm@8 prune --prod"),
         (("yarn.lock", "#\n__metadata:\n  version: 8\n"), "cli-dist@4 -- yarn install --immutable"),

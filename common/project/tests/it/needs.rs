@@ -12,41 +12,45 @@ mod results;
 mod workspaces;
 
 use common::manifest;
-use project::{Approach, Existing, Generation};
+use project::{Approach, ExistingApplication, Generation};
 
 use crate::projects::{detect_files, detect_with};
 
 type Files<'a> = [(&'a str, &'a str)];
 
 /// The manifest, the reasons, the notices and the needs of a project, as one text.
-fn plan_for(files: &Files<'_>, existing: &Existing) -> String {
-    let found = detect_with(files, &[], Approach::LanguageWithPort, Some(existing)).unwrap();
-    let text = &found.manifest;
+fn plan_for(files: &Files<'_>, existing: &ExistingApplication) -> String {
+    let project = detect_with(files, &[], Approach::LanguageWithPort, Some(existing)).unwrap();
+    let text = &project.manifest;
     manifest::parse(text).unwrap_or_else(|faults| panic!("{faults:?}\n{text}"));
-    let generated = found.needs.generated.keys().map(|name| format!("generate {name}"));
-    let required = found.needs.required.iter().map(|(name, place)| format!("ask {name} {place}"));
-    let lines = found.reasons().into_iter().chain(found.notices());
-    let lines: Vec<String> = lines.chain(generated).chain(required).collect();
+
+    let generated = project.needs.generated.keys().map(|name| format!("generate {name}"));
+    let required = project.needs.required.iter().map(|(name, place)| format!("ask {name} {place}"));
+    let lines: Vec<String> =
+        project.reasons().into_iter().chain(project.notices()).chain(generated).chain(required).collect();
     format!("{text}\n{}", lines.join("\n"))
 }
 
 /// An application that was first deployed with the first rules for plans.
-fn first_plan() -> Existing {
-    Existing { generation: Generation::First, ..Existing::default() }
+fn first_plan() -> ExistingApplication {
+    ExistingApplication { generation: Generation::First, ..ExistingApplication::default() }
 }
 
 /// Checks that the plan has each text, or lacks it if it begins with `!`.
 #[track_caller]
 fn assert_has(plan: &str, expected: &[&str]) {
     for text in expected {
-        let is_met = text.strip_prefix('!').map_or_else(|| plan.contains(text), |text| !plan.contains(text));
+        let is_met = match text.strip_prefix('!') {
+            Some(unwanted) => !plan.contains(unwanted),
+            None => plan.contains(text),
+        };
         assert!(is_met, "expected `{text}` in:\n{plan}");
     }
 }
 
 #[track_caller]
 fn check(files: &Files<'_>, expected: &[&str]) {
-    assert_has(&plan_for(files, &Existing::default()), expected);
+    assert_has(&plan_for(files, &ExistingApplication::default()), expected);
 }
 
 fn django<'a>(requirements: &'a str, settings: &'a str) -> Vec<(&'a str, &'a str)> {
@@ -80,7 +84,8 @@ fn release_records_its_generation_in_a_way_that_older_clusters_know() {
         (Some(Generation::Third), Some("2")),
         (Some(Generation::Fourth), Some("2")),
     ] {
-        let existing = generation.map(|generation| Existing { generation, ..Existing::default() });
+        let existing =
+            generation.map(|generation| ExistingApplication { generation, ..ExistingApplication::default() });
 
         let project = detect_with(&files, &[], Approach::Best, existing.as_ref()).unwrap();
 
@@ -125,7 +130,7 @@ fn django_gets_its_database_secret_files_and_migrations() {
 fn plan_names_the_command_that_installs_packages_without_its_cache() {
     let files = [("requirements.txt", "flask\n"), ("Procfile", "web: python app.py\n")];
 
-    let plan = plan_for(&files, &Existing::default());
+    let plan = plan_for(&files, &ExistingApplication::default());
 
     assert_has(&plan, &["requirements.txt: `.venv/bin/pip install -r requirements.txt`"]);
 }
@@ -133,26 +138,33 @@ fn plan_names_the_command_that_installs_packages_without_its_cache() {
 #[test]
 fn an_application_from_before_plans_gets_none_of_it() {
     let text = detect_files(&django("Django\npsycopg2-binary", SETTINGS)).unwrap().manifest;
+
     assert_has(&text, &["!postgres", "!_paasmaker", "!PAASMAKER_PLAN"]);
 }
 
 #[test]
 fn what_the_user_has_set_is_left_alone() {
     let variables = ["SECRET_KEY", "STRIPE_SECRET_KEY", "DB_HOST"].map(|name| (name.to_owned(), String::new()));
-    let existing = Existing { variables: variables.into(), ..Existing::default() };
+    let existing = ExistingApplication { variables: variables.into(), ..ExistingApplication::default() };
+
     let plan = plan_for(&django("Django\npsycopg2-binary", SETTINGS), &existing);
+
     assert_has(&plan, &["!generate ", "!ask ", "!is a PostgreSQL"]);
 }
 
 #[test]
 fn a_configured_command_counts_only_if_no_file_names_a_program() {
-    let existing = Existing { start_command: Some("python serve.py %(port)d".to_owned()), ..Existing::default() };
+    let existing = ExistingApplication {
+        start_command: Some("python serve.py %(port)d".to_owned()),
+        ..ExistingApplication::default()
+    };
 
     let unclear = plan_for(&[("requirements.txt", "bottle"), ("serve.py", "")], &existing);
     let clear = plan_for(&django("Django", SETTINGS), &existing);
 
     assert_has(&unclear, &["python serve.py $PORT", "requirements.txt"]);
     assert_has(&clear, &["!serve.py"]);
+
     let monorepo = [("README.md", ""), ("backend/requirements.txt", "bottle")];
     assert!(detect_with(&monorepo, &[], Approach::Best, Some(&existing)).is_err());
 }
@@ -160,8 +172,10 @@ fn a_configured_command_counts_only_if_no_file_names_a_program() {
 #[test]
 fn an_existing_service_gets_the_variables() {
     let services = [("paasmaker.service.postgres".to_owned(), "main".to_owned())];
-    let existing = Existing { services: services.into(), ..Existing::default() };
+    let existing = ExistingApplication { services: services.into(), ..ExistingApplication::default() };
+
     let plan = plan_for(&django("Django\npsycopg2-binary", SETTINGS), &existing);
+
     assert_has(&plan, &["${{services.main.hostname}}", "!is a PostgreSQL"]);
 }
 
@@ -175,6 +189,7 @@ fn django_with_separate_settings_uses_those_for_production() {
         ("shop/settings/local.py", "from .base import *\nB = os.environ['ONLY_LOCAL']\n"),
         ("shop/settings/production.py", "from .base import *\n"),
     ]);
+
     check(&files, &["shop.settings.production_paasmaker", "ask FROM_BASE", "!ONLY_LOCAL"]);
 }
 
@@ -182,18 +197,21 @@ fn django_with_separate_settings_uses_those_for_production() {
 fn an_unused_driver_does_not_replace_sqlite() {
     let settings =
         "DATABASES = {'default': {'ENGINE': 'django.db.backends.sqlite3', 'NAME': BASE_DIR / 'db.sqlite3'}}\n";
+
     check(&django("Django\npsycopg2", settings), &["data in `db.sqlite3`", "!PostgreSQL"]);
 }
 
 #[test]
 fn the_sqlite_file_of_flask_is_in_its_instance_directory() {
     let app = format!("{FLASK}app.config['SQLALCHEMY_DATABASE_URI'] = 'sqlite:///shop.db'\ndb = SQLAlchemy(app)\n");
+
     check(&[("requirements.txt", "Flask\nFlask-SQLAlchemy"), ("app.py", &app)], &["`instance/shop.db`", "create_all"]);
 }
 
 #[test]
 fn flask_gets_its_url_and_its_migrations() {
     let app = format!("{FLASK}url = os.environ.get('SQLALCHEMY_DATABASE_URI')\n");
+
     check(
         &[
             ("requirements.txt", "Flask\nFlask-Migrate\npsycopg2"),
@@ -207,7 +225,9 @@ fn flask_gets_its_url_and_its_migrations() {
 
 #[test]
 fn fastapi_gets_the_fields_of_its_settings_and_its_driver() {
-    let config = "class Settings(BaseSettings):\n    database_url: str\n    jwt_secret: str\n    maps_key: str\n    algorithm: str\n    page: int = 20\n";
+    let config = "class Settings(BaseSettings):\n    database_url: str\n    jwt_secret: str\n    maps_key: str\n    \
+         algorithm: str\n    page: int = 20\n";
+
     check(
         &[
             ("requirements.txt", "fastapi\nalembic\nasyncpg\n"),
@@ -273,6 +293,7 @@ fn an_empty_package_of_settings_is_passed_over() {
     let mut files = django("Django", "");
     files.pop();
     files.extend([("shop/settings/__init__.py", ""), ("shop/settings/local.py", "DATABASES = {}\n")]);
+
     check(&files, &["shop.settings.local_paasmaker"]);
 }
 
@@ -294,10 +315,12 @@ fn streamlit_serves_unless_the_project_has_another_server() {
 #[test]
 fn a_running_application_keeps_its_sqlite_file_when_a_driver_is_added() {
     let kept = Some(vec!["shop.db".to_owned().try_into().unwrap()]);
-    let mut existing = Existing { kept, ..Existing::default() };
+    let mut existing = ExistingApplication { kept, ..ExistingApplication::default() };
     let app = format!("{FLASK}url = os.getenv('DATABASE_URL', 'sqlite:///shop.db')\n");
     let files = [("requirements.txt", "Flask\npsycopg2"), ("app.py", &app)];
+
     assert_has(&plan_for(&files, &existing), &["data in `shop.db`"]);
+
     existing.services.insert("paasmaker.service.postgres".to_owned(), "db".to_owned());
     assert_has(&plan_for(&files, &existing), &["data in `shop.db`"]);
 }
@@ -305,6 +328,7 @@ fn a_running_application_keeps_its_sqlite_file_when_a_driver_is_added() {
 #[test]
 fn a_database_elsewhere_is_not_migrated() {
     let app = format!("{FLASK}url = 'postgresql://me@db.acme.com/shop'\n");
+
     check(
         &[
             ("requirements.txt", "Flask\nFlask-Migrate\npsycopg2"),
@@ -320,5 +344,6 @@ fn a_database_elsewhere_is_not_migrated() {
 fn django_keeps_settings_that_work() {
     let settings =
         "DATABASES = {}\nif CLOUD:\n    ENGINE = 'django.db.backends.postgresql'\nMEDIA_ROOT = '/data/uploads'\n";
+
     check(&django("Django", settings), &["!is a PostgreSQL", "!stores data"]);
 }

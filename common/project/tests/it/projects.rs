@@ -1,18 +1,20 @@
-//! What projects are taken for.
+//! Which language, server and commands are detected in a project.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use common::api::runtimes::RuntimeView;
 use common::manifest;
-use project::{Approach, ComposeOptions, DetectedProject, Existing, Source, Toolchains, Unknown, recognise};
+use project::{
+    Approach, ComposeOptions, DetectedProject, DetectionError, ExistingApplication, Source, Toolchains, recognise,
+};
 
 use crate::snapshots;
 
-pub(crate) fn detect_files(files: &[(&str, &str)]) -> Result<DetectedProject, Unknown> {
+pub(crate) fn detect_files(files: &[(&str, &str)]) -> Result<DetectedProject, DetectionError> {
     detect_on(files, &[])
 }
 
-pub(crate) fn detect_on(files: &[(&str, &str)], runtimes: &[RuntimeView]) -> Result<DetectedProject, Unknown> {
+pub(crate) fn detect_on(files: &[(&str, &str)], runtimes: &[RuntimeView]) -> Result<DetectedProject, DetectionError> {
     detect_as(files, runtimes, Approach::Language)
 }
 
@@ -20,7 +22,7 @@ pub(crate) fn detect_as(
     files: &[(&str, &str)],
     runtimes: &[RuntimeView],
     approach: Approach,
-) -> Result<DetectedProject, Unknown> {
+) -> Result<DetectedProject, DetectionError> {
     detect_with(files, runtimes, approach, None)
 }
 
@@ -28,8 +30,8 @@ pub(crate) fn detect_with(
     files: &[(&str, &str)],
     runtimes: &[RuntimeView],
     approach: Approach,
-    existing: Option<&Existing>,
-) -> Result<DetectedProject, Unknown> {
+    existing: Option<&ExistingApplication>,
+) -> Result<DetectedProject, DetectionError> {
     detect_for(files, runtimes, (approach, existing, None), ComposeOptions::default())
 }
 
@@ -38,7 +40,7 @@ pub(crate) fn detect_with_toolchains(
     runtimes: &[RuntimeView],
     toolchains: Toolchains<'_>,
 ) -> DetectedProject {
-    let existing = Existing::default();
+    let existing = ExistingApplication::default();
     let application = (Approach::Language, Some(&existing), Some(toolchains));
     detect_for(files, runtimes, application, ComposeOptions::default()).unwrap()
 }
@@ -47,16 +49,16 @@ pub(crate) fn detect_compose(
     files: &[(&str, &str)],
     runtimes: &[RuntimeView],
     compose: ComposeOptions<'_>,
-) -> Result<DetectedProject, Unknown> {
+) -> Result<DetectedProject, DetectionError> {
     detect_for(files, runtimes, (Approach::Compose, None, None), compose)
 }
 
 fn detect_for(
     files: &[(&str, &str)],
     runtimes: &[RuntimeView],
-    (approach, existing, toolchains): (Approach, Option<&Existing>, Option<Toolchains<'_>>),
+    (approach, existing, toolchains): (Approach, Option<&ExistingApplication>, Option<Toolchains<'_>>),
     compose: ComposeOptions<'_>,
-) -> Result<DetectedProject, Unknown> {
+) -> Result<DetectedProject, DetectionError> {
     let texts: BTreeMap<&str, &str> = files.iter().copied().collect();
     let paths: BTreeSet<String> = texts.keys().map(|path| (*path).to_owned()).collect();
     let read = |path: &str| texts.get(path).map(|text| (*text).to_owned());
@@ -65,10 +67,13 @@ fn detect_for(
         read: &read,
         runtimes,
         toolchains,
-        has_entries: &|path| paths.iter().any(|one| one.starts_with(&format!("{path}/"))),
+        has_entries: &|path| paths.iter().any(|file| file.starts_with(&format!("{path}/"))),
         parse_variables: |text| {
-            let pairs = text.lines().filter_map(|line| line.split_once('='));
-            Ok(pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect())
+            Ok(text
+                .lines()
+                .filter_map(|line| line.split_once('='))
+                .map(|(name, value)| (name.to_owned(), value.to_owned()))
+                .collect())
         },
         approach,
         existing,
@@ -78,18 +83,20 @@ fn detect_for(
         dockerfile: texts.get("--dockerfile").copied(),
         stage: None,
     };
+
     let result = recognise(snapshots::NAME, &source);
     snapshots::check(&source, &result);
     result
 }
 
-/// What runs as the first type, once the manifest has passed every check.
+/// The program of the first type. Also asserts that the manifest has no faults and no notices.
 pub(crate) fn launch_command(files: &[(&str, &str)]) -> String {
     let detected = detect_files(files).unwrap();
-    let checked = manifest::parse(&detected.manifest);
-    let checked = checked.unwrap_or_else(|faults| panic!("{faults:?}\n{}", detected.manifest));
+    let checked =
+        manifest::parse(&detected.manifest).unwrap_or_else(|faults| panic!("{faults:?}\n{}", detected.manifest));
     assert_eq!(checked.notices, [], "{}", detected.manifest);
     assert_eq!(checked.spec.application.as_str(), "My-shop");
+
     format!("{:?}", checked.spec.instance_types[0].runtime.program)
 }
 
@@ -122,6 +129,7 @@ fn each_framework_gets_a_suitable_server() {
             "-cp classes shop.Main",
         ),
     ];
+
     for (files, expected) in cases {
         let program = launch_command(files);
         assert!(program.contains(expected), "{program} is not {expected}");
@@ -130,8 +138,12 @@ fn each_framework_gets_a_suitable_server() {
 
 #[test]
 fn procfile_decides_what_runs_and_the_language_how_it_is_built() {
-    let procfile = "# ours\r\nweb: gunicorn app -w 4 --name 'a%b'\r\nWORKER_A: FOO=1 celery; true\r\nrelease: python migrate.py\r\n???\r\n";
-    let app = r#"{"env": {"LEVEL": "info", "KEY": {"generator": "secret"}, "N": 3}, "formation": {"web": {"quantity": 2}}, "addons": ["sendgrid"]}"#;
+    let procfile = "# ours\r\nweb: gunicorn app -w 4 --name 'a%b'\r\nWORKER_A: FOO=1 celery; true\r\n\
+         release: python migrate.py\r\n???\r\n";
+    let app = concat!(
+        r#"{"env": {"LEVEL": "info", "KEY": {"generator": "secret"}, "N": 3}, "#,
+        r#""formation": {"web": {"quantity": 2}}, "addons": ["sendgrid"]}"#,
+    );
     let files = [
         ("Procfile", procfile),
         ("app.json", app),
@@ -144,14 +156,17 @@ fn procfile_decides_what_runs_and_the_language_how_it_is_built() {
 
     let detected = detect_files(&files).unwrap();
     let spec = manifest::parse(&detected.manifest).unwrap().spec;
-    let types: Vec<(&str, u32, bool)> =
-        spec.instance_types.iter().map(|one| (one.name.as_str(), one.quantity, one.standalone)).collect();
+    let types: Vec<(&str, u32, bool)> = spec
+        .instance_types
+        .iter()
+        .map(|instance_type| (instance_type.name.as_str(), instance_type.quantity, instance_type.standalone))
+        .collect();
     assert_eq!(types, [("web", 2, false), ("worker-a", 0, true)]);
     assert_eq!(spec.instance_types[0].runtime.version, "3.11");
     assert_eq!(spec.instance_types[0].env["N"], "3");
     assert_eq!(spec.release.unwrap().script.commands, ["python migrate.py"]);
-    for output in ["`???`", "pm scale My-shop worker-a=1", "Dockerfile", "`KEY` has no value", "add-on `sendgrid`"] {
-        assert!(detected.notices().iter().any(|notice| notice.contains(output)), "{output}: {detected:?}");
+    for expected in ["`???`", "pm scale My-shop worker-a=1", "Dockerfile", "`KEY` has no value", "add-on `sendgrid`"] {
+        assert!(detected.notices().iter().any(|notice| notice.contains(expected)), "{expected}: {detected:?}");
     }
     assert!(detected.reasons().iter().any(|reason| reason.starts_with("runtime.txt: python, version 3.11")));
 }
@@ -171,7 +186,7 @@ fn unrecognized_project_is_refused_with_what_is_missing() {
     assert!(reason(&[("dotcloud.yml", ""), ("requirements.txt", "")]).contains("dotcloud.yml"));
 }
 
-/// The manifest and what is said beside it.
+/// The manifest, followed by the notices.
 pub(crate) fn render(files: &[(&str, &str)]) -> String {
     launch_command(files);
     let detected = detect_files(files).unwrap();
@@ -187,9 +202,12 @@ pub(crate) fn has_all(text: &str, parts: &[&str]) {
 
 #[test]
 fn dockerfile_of_an_official_image_is_carried_over() {
-    let file = "FROM python:3.11-slim\nWORKDIR /usr/src/app\nENV MODE=live\nRUN apt-get update && apt-get install -y gettext\n\
-                COPY . .\nRUN pip install -r requirements.txt\nEXPOSE 8000\nCMD [\"gunicorn\", \"--bind\", \"0.0.0.0:8000\", \"shop:app\"]\n";
-    let compose = "services:\n  web: {build: ., ports: ['80:8000']}\n  jobs: {build: ., command: python jobs.py, environment: [SPEED=9, KEY]}\n  db: {image: postgres}\n";
+    let file = "FROM python:3.11-slim\nWORKDIR /usr/src/app\nENV MODE=live\n\
+         RUN apt-get update && apt-get install -y gettext\n\
+         COPY . .\nRUN pip install -r requirements.txt\nEXPOSE 8000\n\
+         CMD [\"gunicorn\", \"--bind\", \"0.0.0.0:8000\", \"shop:app\"]\n";
+    let compose = "services:\n  web: {build: ., ports: ['80:8000']}\n  \
+         jobs: {build: ., command: python jobs.py, environment: [SPEED=9, KEY]}\n  db: {image: postgres}\n";
 
     let text = render(&[("Dockerfile", file), ("compose.yaml", compose), ("requirements.txt", "")]);
 
@@ -206,8 +224,9 @@ fn dockerfile_of_an_official_image_is_carried_over() {
             "plugin: paasmaker.service.postgres",
         ],
     );
-    let several = [("Dockerfile", "FROM node AS a\nFROM nginx\n"), ("index.html", "")];
-    has_all(&render(&several), &["Dockerfile:2 is not carried over", "runtime.static"]);
+
+    let multi_stage = [("Dockerfile", "FROM node AS a\nFROM nginx\n"), ("index.html", "")];
+    has_all(&render(&multi_stage), &["Dockerfile:2 is not carried over", "runtime.static"]);
 }
 
 #[test]
@@ -222,13 +241,15 @@ fn here_document_of_a_dockerfile_does_not_become_a_build_command() {
 
 #[test]
 fn fly_processes_and_variables_are_carried_over() {
-    let file = "app = 'shop'\n[env]\nPORT = '8080'\nLEVEL = 3\n[processes]\napp = 'node web.js'\njobs = 'node jobs.js'\n\
-                [deploy]\nrelease_command = 'node migrate.js'\n[mounts]\nsource = 'x'\n";
+    let file = "app = 'shop'\n[env]\nPORT = '8080'\nLEVEL = 3\n\
+         [processes]\napp = 'node web.js'\njobs = 'node jobs.js'\n\
+         [deploy]\nrelease_command = 'node migrate.js'\n[mounts]\nsource = 'x'\n";
 
     let text = render(&[("fly.toml", file), ("package.json", "{}")]);
 
     has_all(&text, &["LEVEL: \"3\"", "name: jobs", "standalone: true", "node migrate.js", "fly.toml:10: `mounts`"]);
     assert!(!text.contains("8080"), "{text}");
+
     has_all(&render(&[("fly.toml", "a = \n"), ("index.html", "")]), &["fly.toml:1: "]);
 }
 
@@ -238,8 +259,8 @@ fn language_versions_are_read_from_tool_files() {
         let spec = manifest::parse(&detect_files(files).unwrap().manifest).unwrap().spec;
         spec.instance_types[0].runtime.version.clone()
     };
-    let node = ("package.json", r#"{"main": "a.js", "engines": {"node": ">=16 <20"}}"#);
-    let node = [node, ("a.js", "")];
+    let package = ("package.json", r#"{"main": "a.js", "engines": {"node": ">=16 <20"}}"#);
+    let node = [package, ("a.js", "")];
 
     assert_eq!(version(&node), "latest");
     assert_eq!(version(&[node[0], node[1], (".tool-versions", "ruby 3.1\nnodejs 20.1.0\n")]), "20");
@@ -252,9 +273,11 @@ fn language_versions_are_read_from_tool_files() {
 
 #[test]
 fn dockerfile_paths_are_mapped_to_the_application_directory() {
-    let file = "ARG V=3.9\nFROM python:${V}-slim\nWORKDIR /src\nARG MODE=prod\nENV PORT=8000 MODE=${MODE} PATH=\"/src/bin:$PATH\"\n\
-                COPY . .\nCOPY deploy/prod.txt ./requirements.txt\nWORKDIR /src/web\nRUN [\"pip\", \"install\", \"x\"]\nEXPOSE\n\
-                CMD python lib/src/main.py /src/x\n";
+    let file = "ARG V=3.9\nFROM python:${V}-slim\nWORKDIR /src\nARG MODE=prod\n\
+         ENV PORT=8000 MODE=${MODE} PATH=\"/src/bin:$PATH\"\n\
+         COPY . .\nCOPY deploy/prod.txt ./requirements.txt\nWORKDIR /src/web\nRUN [\"pip\", \"install\", \"x\"]\n\
+         EXPOSE\n\
+         CMD python lib/src/main.py /src/x\n";
 
     let text = render(&[("Dockerfile", file), ("deploy/prod.txt", "")]);
 
@@ -270,6 +293,7 @@ fn dockerfile_paths_are_mapped_to_the_application_directory() {
         ],
     );
     assert!(!text.contains("PORT:"), "{text}");
+
     let alpine = render(&[("Dockerfile", "FROM node:alpine3.18\nCMD node a.js -p 80\n")]);
     has_all(&alpine, &["version: \"latest\"", "node a.js -p $PORT"]);
 }
@@ -298,10 +322,13 @@ fn fly_toml_decides_which_process_serves_http() {
 
 #[test]
 fn name_collisions_and_invalid_schedules_are_reported() {
-    let reason = detect_files(&[("Procfile", "web: a\nmail_worker: b\nmail-worker: c\n")]);
-    assert!(reason.unwrap_err().to_string().contains("both be called `mail-worker`"));
+    let result = detect_files(&[("Procfile", "web: a\nmail_worker: b\nmail-worker: c\n")]);
+    assert!(result.unwrap_err().to_string().contains("both be called `mail-worker`"));
 
-    let app = r#"{"formation": {"my_worker": {"quantity": 2}}, "healthchecks": {"web": [{"path": "/"}]}, "cron": [{"schedule": "5 25 * * *", "command": "x"}]}"#;
+    let app = concat!(
+        r#"{"formation": {"my_worker": {"quantity": 2}}, "healthchecks": {"web": [{"path": "/"}]}, "#,
+        r#""cron": [{"schedule": "5 25 * * *", "command": "x"}]}"#,
+    );
     let text = render(&[
         ("Procfile", "web: heroku-php-apache2 -F fpm.conf public/\nmy_worker: b\nrelease: c\nmigrate: d\n"),
         ("app.json", app),

@@ -3,7 +3,8 @@
 //! A test has a file in `released`, with the plans that deployed applications rely on. It has a file in `newest` if the
 //! rules for new applications give another plan. One generation is written in full, and the others as differences.
 //!
-//! `UPDATE_SNAPSHOTS=newest` rewrites `newest`, and adds new fixtures to `released`. `UPDATE_SNAPSHOTS=all` rewrites both.
+//! `UPDATE_SNAPSHOTS=newest` rewrites `newest`, and adds new fixtures to `released`. `UPDATE_SNAPSHOTS=all` rewrites
+//! both.
 
 #![expect(clippy::disallowed_methods, reason = "snapshots are files")]
 
@@ -13,7 +14,7 @@ use std::path::{Path, PathBuf};
 use std::{env, fs, thread};
 
 use common::suggestions::{GENERATION, PLAN, RULES};
-use project::{ComposeOptions, DetectedProject, Existing, Generation, Source, Unknown, recognise};
+use project::{ComposeOptions, DetectedProject, DetectionError, ExistingApplication, Generation, Source, recognise};
 
 /// The name of every fixture's directory.
 pub(crate) const NAME: &str = "My shop!";
@@ -35,13 +36,14 @@ thread_local! {
     static RECORDING: RefCell<Recording> = RefCell::default();
 }
 
-/// Checks the plans of the running test's next fixture. `own` is its result in its own generation.
-pub(crate) fn check(source: &Source<'_>, own: &Result<DetectedProject, Unknown>) {
-    let unplanned = plan(source, None, own);
+/// Checks the plans of the running test's next fixture. `own_result` is the fixture's result in its own generation.
+pub(crate) fn check(source: &Source<'_>, own_result: &Result<DetectedProject, DetectionError>) {
+    let unplanned = plan(source, None, own_result);
     let [first, second, third, newest] =
         [Generation::First, Generation::Second, Generation::Third, Generation::default()]
-            .map(|generation| plan(source, Some(generation), own));
+            .map(|generation| plan(source, Some(generation), own_result));
     let paths = Vec::from_iter(source.paths.iter().take(NAMED_MAX).map(String::as_str)).join(" ");
+
     RECORDING.with_borrow_mut(|recording| {
         recording.fixtures += 1;
         let heading = format!("==== {} ({:?}) {paths}", recording.fixtures, source.approach);
@@ -52,25 +54,33 @@ pub(crate) fn check(source: &Source<'_>, own: &Result<DetectedProject, Unknown>)
             section("---- generation 3, compared with 2", &second, &third),
         ]);
         recording.newest += &section(heading.trim_end(), &third, &newest);
+
         compare("released", &recording.released, recording.fixtures);
         compare("newest", &recording.newest, recording.fixtures);
     });
 }
 
 /// The plan or the refusal in one generation.
-fn plan(source: &Source<'_>, generation: Option<Generation>, own: &Result<DetectedProject, Unknown>) -> String {
-    let with_generation =
-        |existing: &Existing| Existing { generation: generation.unwrap_or_default(), ..existing.clone() };
-    let known = source.existing.or(source.compose.existing);
-    let existing = with_generation(&known.cloned().unwrap_or_default());
-    let of_compose = source.compose.existing.map(with_generation);
+fn plan(
+    source: &Source<'_>,
+    generation: Option<Generation>,
+    own_result: &Result<DetectedProject, DetectionError>,
+) -> String {
+    let with_generation = |existing: &ExistingApplication| ExistingApplication {
+        generation: generation.unwrap_or_default(),
+        ..existing.clone()
+    };
+    let original = source.existing.or(source.compose.existing);
+    let existing = with_generation(&original.cloned().unwrap_or_default());
+    let compose_existing = source.compose.existing.map(with_generation);
     let varied = Source {
         existing: generation.and(Some(&existing)),
-        compose: ComposeOptions { existing: of_compose.as_ref(), ..source.compose },
+        compose: ComposeOptions { existing: compose_existing.as_ref(), ..source.compose },
         ..*source
     };
-    let is_own = (varied.existing, varied.compose.existing) == (source.existing, source.compose.existing);
-    let result = if is_own { own.clone() } else { recognise(NAME, &varied) };
+
+    let is_own_generation = (varied.existing, varied.compose.existing) == (source.existing, source.compose.existing);
+    let result = if is_own_generation { own_result.clone() } else { recognise(NAME, &varied) };
     match result {
         Ok(project) => describe(&project),
         Err(reason) => format!("refused: {reason}\n"),
@@ -88,8 +98,10 @@ fn describe(project: &DetectedProject) -> String {
     }));
     lines.extend(fields("Needs", &project.needs));
     lines.extend(fields("Settings", &project.settings));
-    let values = project.settings.values.iter();
-    lines.extend(values.map(|((_, name), value)| format!("[Value] {name}={:?}", value.reveal())));
+    lines.extend(
+        project.settings.values.iter().map(|((_, name), value)| format!("[Value] {name}={:?}", value.reveal())),
+    );
+
     for line in &mut lines {
         if line.len() > LINE_MAX_BYTES {
             let add = |sum: u32, byte: u8| sum.wrapping_mul(31).wrapping_add(byte.into());
@@ -97,12 +109,13 @@ fn describe(project: &DetectedProject) -> String {
             *line = format!("{line:.100}… ({} bytes, checksum {checksum:08x})", line.len());
         }
     }
+
     lines.join("\n") + "\n"
 }
 
 /// A line for each field that does not have its default, so that a new field changes no snapshot.
 fn fields<T: Default + std::fmt::Debug>(label: &str, value: &T) -> Vec<String> {
-    let all = |value: &T| {
+    let describe_fields = |value: &T| {
         let mut fields: Vec<String> = Vec::new();
         for line in format!("{value:#?}").lines().filter_map(|line| line.strip_prefix("    ")) {
             if line.starts_with(char::is_alphabetic) {
@@ -112,7 +125,9 @@ fn fields<T: Default + std::fmt::Debug>(label: &str, value: &T) -> Vec<String> {
         }
         fields
     };
-    let (mut fields, defaults) = (all(value), all(&T::default()));
+
+    let mut fields = describe_fields(value);
+    let defaults = describe_fields(&T::default());
     fields.retain(|field| !defaults.contains(field));
     fields
 }
@@ -127,7 +142,9 @@ fn section(heading: &str, old: &str, new: &str) -> String {
 
 /// The removed and the added lines, each with its position in the old text.
 fn differences(old: &str, new: &str) -> String {
-    let (old, new) = (Vec::from_iter(old.lines()), Vec::from_iter(new.lines()));
+    let old = Vec::from_iter(old.lines());
+    let new = Vec::from_iter(new.lines());
+
     // The number of lines that the rests of both texts have in common.
     let mut shared = vec![vec![0_u32; new.len() + 1]; old.len() + 1];
     for (row, old_line) in old.iter().enumerate().rev() {
@@ -139,10 +156,14 @@ fn differences(old: &str, new: &str) -> String {
             };
         }
     }
-    let (mut row, mut column, mut lines) = (0, 0, Vec::new());
+
+    let mut row = 0;
+    let mut column = 0;
+    let mut lines = Vec::new();
     while row < old.len() || column < new.len() {
         if old.get(row) == new.get(column) {
-            (row, column) = (row + 1, column + 1);
+            row += 1;
+            column += 1;
         } else if row < old.len() && shared[row + 1][column] == shared[row][column] {
             lines.push(format!("{:3} - {}\n", row + 1, old[row]));
             row += 1;
@@ -151,6 +172,7 @@ fn differences(old: &str, new: &str) -> String {
             column += 1;
         }
     }
+
     lines.concat()
 }
 
@@ -167,10 +189,14 @@ fn compare(folder: &str, actual: &str, fixtures: usize) {
         Err(error) if error.kind() == ErrorKind::NotFound => String::new(),
         result => result.unwrap(),
     };
-    let number = |line: &str| line.strip_prefix("==== ")?.split(' ').next()?.parse::<usize>().ok();
-    let expected: String =
-        stored.split_inclusive('\n').take_while(|line| number(line).is_none_or(|number| number <= fixtures)).collect();
-    let is_new_fixture = actual.strip_prefix(&stored).and_then(number).is_some();
+
+    let fixture_number = |line: &str| line.strip_prefix("==== ")?.split(' ').next()?.parse::<usize>().ok();
+    let expected: String = stored
+        .split_inclusive('\n')
+        .take_while(|line| fixture_number(line).is_none_or(|number| number <= fixtures))
+        .collect();
+
+    let is_new_fixture = actual.strip_prefix(&stored).and_then(fixture_number).is_some();
     let scope = if folder == "newest" || is_new_fixture { "newest" } else { "all" };
     if !env::var("UPDATE_SNAPSHOTS").is_ok_and(|value| value == "all" || value == scope) {
         assert!(

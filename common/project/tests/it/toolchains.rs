@@ -17,8 +17,7 @@ fn detect(files: &[(&str, &str)]) -> DetectedProject {
 /// The requests in a project's manifest, as `node 22, pnpm 10`.
 fn tools_of(detected: &DetectedProject) -> String {
     let spec = manifest::parse(&detected.manifest).unwrap().spec;
-    let tools = spec.tools().into_iter().map(|tool| format!("{} {}", tool.name, tool.wanted));
-    tools.collect::<Vec<_>>().join(", ")
+    spec.tools().into_iter().map(|tool| format!("{} {}", tool.name, tool.wanted)).collect::<Vec<_>>().join(", ")
 }
 
 const PACKAGE: (&str, &str) = ("package.json", "{}");
@@ -33,16 +32,25 @@ const DECLARATIONS: &[(&[(&str, &str)], &str)] = &[
     (&[PACKAGE], "node latest"),
     (&[PACKAGE, (".nvmrc", "lts/iron\r\n")], "node 20"),
     (&[PACKAGE, ("mise.toml", "[tools]\nnode = { version = 'lts' }\npython = '3.12'")], "python 3.12, node latest"),
-    (&[PACKAGE, ("mise.toml", "[tools]\nnode = '22'"), ("mise.lock", "[[tools.node]]\nversion = '22.3.0'")], "node 22.3.0"),
+    (
+        &[PACKAGE, ("mise.toml", "[tools]\nnode = '22'"), ("mise.lock", "[[tools.node]]\nversion = '22.3.0'")],
+        "node 22.3.0",
+    ),
     (&[("package.json", r#"{"devEngines": {"runtime": [{"name": "node", "version": "^24"}]}}"#)], "node ^24"),
     (&[("Gemfile", "ruby '~> 3.3.0' # comment")], "ruby ~> 3.3.0"),
     (&[("Gemfile", ""), ("Gemfile.lock", "RUBY VERSION\r\n   ruby 3.2.2p53\r\n")], "ruby 3.2"),
-    (&[("Gemfile", ""), (".nvmrc", "22"), ("package.json", r#"{"scripts": {"build": "vite build"}}"#)], "node 22, ruby latest"),
+    (
+        &[("Gemfile", ""), (".nvmrc", "22"), ("package.json", r#"{"scripts": {"build": "vite build"}}"#)],
+        "node 22, ruby latest",
+    ),
     (&[("pom.xml", "<java.version>1.8</java.version>")], "java 8, maven latest"),
     (&[("pom.xml", "<maven.compiler.release>19</maven.compiler.release>"), ("mvnw", "")], "java >=19"),
     (&[GRADLE], "java 21, gradle latest"),
     (&[GRADLE, (".sdkmanrc", "java=25.0.1-tem\ngradle=9.3.1")], "java 25.0.1, gradle 9.3.1"),
-    (&[("build.gradle", ""), ("gradlew", ""), ("gradle/wrapper/gradle-wrapper.properties", "/gradle-8.2-bin.zip")], "java 17"),
+    (
+        &[("build.gradle", ""), ("gradlew", ""), ("gradle/wrapper/gradle-wrapper.properties", "/gradle-8.2-bin.zip")],
+        "java 17",
+    ),
     (&[("build.gradle", "sourceCompatibility = 1.8")], "java 8, gradle 8"),
     (&[WEB], "dotnet 8"),
     (&[WEB, ("global.json", r#"{"sdk": {"version": "9.0.100"}}"#)], "dotnet 9.0.100"),
@@ -64,8 +72,12 @@ fn every_kind_of_declaration_is_read() {
 
 #[test]
 fn packages_in_the_lock_file_narrow_the_version_of_node() {
-    let npm = r#"{"packages": {"a": {"engines": {"npm": ">=1", "node": "^20.19.0 || >=22.12.0"}}, "b": {"engines": {"node": ">=22"}}}}"#;
+    let npm = concat!(
+        r#"{"packages": {"a": {"engines": {"npm": ">=1", "node": "^20.19.0 || >=22.12.0"}}, "#,
+        r#""b": {"engines": {"node": ">=22"}}}}"#,
+    );
     let pnpm = "lockfileVersion: '9.0'\npackages:\n  a@1:\n    engines: {node: ^22.22.0 || ^24}\n";
+
     for (files, expected) in [
         (&[("package-lock.json", npm)][..], "node ^22.12 || ^24.0 || ^26.0"),
         (&[("pnpm-lock.yaml", pnpm)], "node ^22.22 || ^24.0, pnpm 9"),
@@ -100,6 +112,7 @@ fn package_manager_is_found_without_a_lock_file_and_runs_the_scripts() {
         has_all(&detected.manifest, &[start]);
         assert!(!detected.manifest.contains("npx"), "{}", detected.manifest);
     }
+
     let bun = detect(&[("package.json", r#"{"scripts": {"start": "bun app.js"}}"#)]);
     assert_eq!(tools_of(&bun), "node latest, bun latest");
 }

@@ -77,23 +77,23 @@ struct Healthcheck {
 }
 
 impl ImageConfig {
-    fn field<'a, T: 'a>(&'a self, of: impl Fn(&'a ProcessConfig) -> &'a Option<T>) -> Option<&'a T> {
-        of(self.config.as_ref()?).as_ref()
+    fn field<'a, T: 'a>(&'a self, select: impl Fn(&'a ProcessConfig) -> &'a Option<T>) -> Option<&'a T> {
+        select(self.config.as_ref()?).as_ref()
     }
 
     /// The program and its arguments. As in Docker, another entrypoint drops the image's command too.
     pub fn arguments(&self, entrypoint: Option<Vec<String>>, command: Option<Vec<String>>) -> Vec<String> {
-        let image_command = self.field(|config| &config.cmd).filter(|_| entrypoint.as_ref().is_none_or(Vec::is_empty));
+        let has_other_entrypoint = entrypoint.as_ref().is_some_and(|words| !words.is_empty());
+        let image_command = if has_other_entrypoint { None } else { self.field(|config| &config.cmd) };
         let command = command.or_else(|| image_command.cloned());
         let entrypoint = entrypoint.or_else(|| self.field(|config| &config.entrypoint).cloned());
-        let words = entrypoint.into_iter().chain(command).flatten();
-        words.skip_while(String::is_empty).collect()
+
+        entrypoint.into_iter().chain(command).flatten().skip_while(String::is_empty).collect()
     }
 
     /// The variables.
     pub fn variables(&self) -> impl Iterator<Item = (&str, &str)> {
-        let lines = self.field(|config| &config.env).into_iter().flatten();
-        lines.filter_map(|line| line.split_once('='))
+        self.field(|config| &config.env).into_iter().flatten().filter_map(|line| line.split_once('='))
     }
 
     /// The working directory; empty for the root.
@@ -118,19 +118,26 @@ impl ImageConfig {
 
     /// Its TCP ports.
     pub fn ports(&self) -> impl Iterator<Item = u16> {
-        let exposed = self.field(|config| &config.exposed_ports).into_iter().flat_map(BTreeMap::keys);
-        exposed.filter_map(|port| port.trim_end_matches("/tcp").parse().ok()).filter(|port| *port != 0)
+        self.field(|config| &config.exposed_ports)
+            .into_iter()
+            .flat_map(BTreeMap::keys)
+            .filter_map(|port| port.trim_end_matches("/tcp").parse().ok())
+            .filter(|port| *port != 0)
     }
 
     /// The port for requests: the one in its variable `PORT`, or else the exposed one that most likely serves HTTP.
     pub fn port(&self) -> Option<u16> {
-        let named = self.variables().find(|(name, _)| *name == "PORT");
-        let named = named.and_then(|(_, port)| port.parse().ok()).filter(|port| *port != 0);
+        let from_variable = self
+            .variables()
+            .find(|(name, _)| *name == "PORT")
+            .and_then(|(_, port)| port.parse().ok())
+            .filter(|port| *port != 0);
         let rank = |port: &u16| {
-            let standard = COMMON_PORTS.iter().position(|standard| standard == port);
-            (standard.unwrap_or(usize::MAX), !is_http_port(*port), *port)
+            let position = COMMON_PORTS.iter().position(|common| common == port);
+            (position.unwrap_or(usize::MAX), !is_http_port(*port), *port)
         };
-        named.or_else(|| self.ports().min_by_key(rank))
+
+        from_variable.or_else(|| self.ports().min_by_key(rank))
     }
 
     /// Its health check.
@@ -143,14 +150,15 @@ impl ImageConfig {
             }
             _ => return None,
         };
-        let standard = HealthCommand::default();
+
+        let defaults = HealthCommand::default();
         // More than one check per second would only keep the node busy.
         let span = |nanoseconds: u64| (nanoseconds > 0).then_some(Span((nanoseconds / 1_000_000).max(1000)));
         Some(HealthCommand {
             arguments,
-            interval: span(check.interval).unwrap_or(standard.interval),
-            timeout: span(check.timeout).unwrap_or(standard.timeout),
-            retries: if check.retries == 0 { standard.retries } else { check.retries },
+            interval: span(check.interval).unwrap_or(defaults.interval),
+            timeout: span(check.timeout).unwrap_or(defaults.timeout),
+            retries: if check.retries == 0 { defaults.retries } else { check.retries },
         })
     }
 }
@@ -161,7 +169,7 @@ mod tests {
 
     use super::*;
 
-    fn of(config: &Value) -> ImageConfig {
+    fn image_with(config: &Value) -> ImageConfig {
         serde_json::from_value(json!({ "config": config })).unwrap()
     }
 
@@ -173,13 +181,13 @@ mod tests {
             (json!({"27017/tcp": {}}), Some(27017)),
             (Value::Null, None),
         ] {
-            assert_eq!(of(&json!({ "ExposedPorts": exposed })).port(), expected);
+            assert_eq!(image_with(&json!({ "ExposedPorts": exposed })).port(), expected);
         }
     }
 
     #[test]
     fn another_entrypoint_drops_the_command_of_the_image() {
-        let config = of(&json!({"Entrypoint": ["/init"], "Cmd": ["serve"], "Env": null}));
+        let config = image_with(&json!({"Entrypoint": ["/init"], "Cmd": ["serve"], "Env": null}));
         let words = |text: &str| Some(text.split_whitespace().map(str::to_owned).collect());
 
         assert_eq!(config.arguments(None, None), ["/init", "serve"]);

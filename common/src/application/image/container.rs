@@ -100,10 +100,12 @@ pub fn fill_argument(argument: &str, variables: &BTreeMap<String, String>) -> Ve
     let Some(template) = argument.strip_prefix(ARGUMENT_MARKER) else {
         return vec![argument.to_owned()];
     };
+
     let filled = fill_values(template, variables);
     if !template.contains(WORDS) || filled.len() > RESULT_MAX_BYTES {
         return vec![filled];
     }
+
     let line = parts(template).map(|part| match part {
         Part::Text(text) => quoted(text),
         Part::Reference { name, modifier } => {
@@ -111,7 +113,7 @@ pub fn fill_argument(argument: &str, variables: &BTreeMap<String, String>) -> Ve
             if modifier.starts_with(WORDS) { value } else { quoted(&value) }
         }
     });
-    // A value such as "it's" is one word.
+    // Splitting fails on an unmatched quote, so a value such as "it's" stays one word.
     split(&line.collect::<String>()).unwrap_or_else(|_| vec![filled])
 }
 
@@ -121,32 +123,37 @@ impl ImageSpec {
         let ContainerSpec { environment, contents, .. } = &self.container;
         let health = self.health.iter().flat_map(|health| &health.arguments);
         let commands = self.entrypoint.iter().chain(&self.command).chain(health);
-        let variables = environment.iter().flat_map(BTreeMap::values);
-        variables.chain(commands.filter(|_| environment.is_some())).chain(contents.values())
+        // Commands are templates only if `environment` is set.
+        let command_templates = environment.is_some().then_some(commands).into_iter().flatten();
+
+        environment.iter().flat_map(BTreeMap::values).chain(command_templates).chain(contents.values())
     }
 
     /// The names that its templates refer to, directly or through the variables in `env`.
     pub fn referenced_names(&self, env: &BTreeMap<String, String>) -> BTreeSet<String> {
-        let direct: BTreeSet<String> = self.templates().flat_map(|one| names(one)).collect();
-        let values = direct.iter().filter_map(|name| env.get(name));
-        let indirect: Vec<String> = values.flat_map(|value| names(value)).collect();
+        let direct: BTreeSet<String> = self.templates().flat_map(|template| names(template)).collect();
+        let indirect: Vec<String> =
+            direct.iter().filter_map(|name| env.get(name)).flat_map(|value| names(value)).collect();
         direct.into_iter().chain(indirect).collect()
     }
 
-    /// The templates of the variables that its process needs. `own` has the names of the settings for only its type.
+    /// The templates of the variables that its process needs. `type_settings` has the names of the settings that apply
+    /// only to its type.
     pub(crate) fn own_templates<'a>(
         &self,
         env: &BTreeMap<String, String>,
-        own: impl Iterator<Item = &'a str>,
+        type_settings: impl Iterator<Item = &'a str>,
     ) -> BTreeMap<String, String> {
         let mut templates = self.container.environment.clone().unwrap_or_default();
         if self.container.environment.is_some() {
-            templates.extend(own.map(|name| (name.to_owned(), format!("${name}"))));
+            templates.extend(type_settings.map(|name| (name.to_owned(), format!("${name}"))));
         }
-        // Logs mask these too, even if a variable has only a part of its text from a secret.
+
+        // Logs mask the referenced values too, even if a variable has only a part of its text from a secret.
         for name in self.referenced_names(env) {
             templates.insert(format!("{VALUE_PREFIX}{name}"), format!("${name}"));
         }
+
         templates
     }
 }

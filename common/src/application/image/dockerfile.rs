@@ -38,11 +38,16 @@ pub struct HereDocument {
 /// All instructions, in order.
 pub fn parse(file: &str) -> Vec<Instruction> {
     let file = file.trim_start_matches('\u{feff}');
-    let mut directives = file.lines().take_while(|line| line.starts_with('#'));
-    let has_backtick = directives.any(|line| line.replace(' ', "").eq_ignore_ascii_case("#escape=`"));
+    let has_backtick = file
+        .lines()
+        .take_while(|line| line.starts_with('#'))
+        .any(|line| line.replace(' ', "").eq_ignore_ascii_case("#escape=`"));
     let escape = if has_backtick { '`' } else { '\\' };
+
     let mut lines = (1..).zip(file.split_inclusive('\n'));
-    let (mut instructions, mut current, mut joined) = (Vec::new(), Instruction::default(), String::new());
+    let mut instructions = Vec::new();
+    let mut current = Instruction::default();
+    let mut joined = String::new();
     while let Some((number, line)) = lines.next() {
         let is_comment = line.trim().is_empty() || line.trim_start().starts_with('#');
         if current.original.is_empty() {
@@ -56,18 +61,20 @@ pub fn parse(file: &str) -> Vec<Instruction> {
         if is_comment {
             continue;
         }
+
         let continued = line.trim_end().strip_suffix(escape);
         joined.push_str(continued.unwrap_or_else(|| line.trim_end()));
         if continued.is_some() {
             continue;
         }
+
         current.split(&std::mem::take(&mut joined));
         if ["RUN", "COPY", "ADD"].contains(&current.name.as_str()) {
-            let words = words(&current.arguments);
-            current.documents = words.filter_map(|word| read_document(word, &mut lines)).collect();
+            current.documents = words(&current.arguments).filter_map(|word| read_document(word, &mut lines)).collect();
         }
         instructions.push(std::mem::take(&mut current));
     }
+
     current.split(&joined);
     instructions.push(current);
     instructions
@@ -81,6 +88,7 @@ impl Instruction {
             (name, rest) = split_word(rest);
         }
         self.name = name.to_ascii_uppercase();
+
         while rest.starts_with("--") {
             let (flag, next) = split_word(rest);
             self.flags.push(flag.to_owned());
@@ -92,13 +100,15 @@ impl Instruction {
 
 /// Takes the lines of the here-document that a word announces, if it announces one.
 fn read_document<'a>(word: &str, lines: &mut (impl Iterator<Item = (usize, &'a str)> + Clone)) -> Option<HereDocument> {
-    let (strips_tabs, name) = after_operator(word)?;
+    let AfterOperator { strips_tabs, rest: name } = after_operator(word)?;
     let delimiter = name.trim_start().replace(['"', '\'', '\\'], "");
     let is_spaced = name.starts_with(char::is_whitespace);
     if delimiter.is_empty() || delimiter.contains('<') {
         return None;
     }
-    let (mut ahead, mut text) = (lines.clone(), String::new());
+
+    let mut ahead = lines.clone();
+    let mut text = String::new();
     let has_end = ahead.any(|(_, line)| {
         let line = line.trim_end_matches(['\r', '\n']);
         let line = line.trim_start_matches(|character| strips_tabs && character == '\t');
@@ -107,18 +117,28 @@ fn read_document<'a>(word: &str, lines: &mut (impl Iterator<Item = (usize, &'a s
         }
         line == delimiter
     });
+
     if is_spaced && !has_end {
         // This is a shift, as in `$((1 << 20))`.
         return None;
     }
+
     *lines = ahead;
     Some(HereDocument { word: word.to_owned(), delimiter, text: has_end.then_some(text) })
 }
 
-/// For a word that begins like `<<`, `<<-` or `3<<`: whether it has the dash, and the rest.
-fn after_operator(word: &str) -> Option<(bool, &str)> {
+/// The part of a word that follows the operator of a here-document.
+struct AfterOperator<'a> {
+    /// True if the operator has a dash, as in `<<-`.
+    strips_tabs: bool,
+    rest: &'a str,
+}
+
+/// Reads a word that begins like `<<`, `<<-` or `3<<`.
+fn after_operator(word: &str) -> Option<AfterOperator<'_>> {
     let rest = word.trim_start_matches(|character: char| character.is_ascii_digit()).strip_prefix("<<")?;
-    Some(rest.strip_prefix('-').map_or((false, rest), |rest| (true, rest)))
+    let after_dash = rest.strip_prefix('-');
+    Some(AfterOperator { strips_tabs: after_dash.is_some(), rest: after_dash.unwrap_or(rest) })
 }
 
 /// The words of a text, with their quotes and backslashes.
@@ -133,8 +153,10 @@ pub fn words(mut text: &str) -> impl Iterator<Item = &str> {
 /// The first word and the rest. `<< EOF` is one word.
 pub fn split_word(text: &str) -> (&str, &str) {
     let text = text.trim_start();
-    let name = after_operator(text).map_or(text, |(_, rest)| rest.trim_start());
-    let (mut quote, mut is_escaped) = (None, false);
+    let name = after_operator(text).map_or(text, |after| after.rest.trim_start());
+
+    let mut quote = None;
+    let mut is_escaped = false;
     let end = name.find(|character: char| {
         match (character, quote) {
             _ if is_escaped => is_escaped = false,
@@ -145,6 +167,7 @@ pub fn split_word(text: &str) -> (&str, &str) {
         }
         false
     });
+
     let rest_length = end.map_or(0, |end| name.len().saturating_sub(end));
     let (word, rest) = text.split_at(text.len().saturating_sub(rest_length));
     (word, rest.trim_start())
@@ -152,17 +175,24 @@ pub fn split_word(text: &str) -> (&str, &str) {
 
 /// Translates Docker's backslashes and `quotes` to the syntax of `interpolate`.
 pub fn template(text: &str, quotes: &[char]) -> String {
-    let (mut template, mut quote) = (String::new(), None);
+    let mut template = String::new();
+    let mut quote = None;
     let mut characters = text.chars().peekable();
     while let Some(character) = characters.next() {
         let is_quote = quotes.contains(&character) && quote.is_none_or(|open| open == character);
-        let escapes =
-            |next: &char| character == '\\' && (quote.is_none() || quote == Some('"') && "\"$\\".contains(*next));
-        let escaped = characters.next_if(escapes);
-        if (is_quote || escaped.is_some()) && template.ends_with(|last: char| last.is_alphanumeric() || last == '_') {
-            // This is always empty, and ends the name of a variable, as in `"$NAME"s`.
+        let can_be_escaped = |next: &char| match quote {
+            None => true,
+            Some('"') => "\"$\\".contains(*next),
+            Some(_) => false,
+        };
+        let escaped = characters.next_if(|next| character == '\\' && can_be_escaped(next));
+
+        let is_syntax = is_quote || escaped.is_some();
+        if is_syntax && template.ends_with(|last: char| last.is_alphanumeric() || last == '_') {
+            // This reference is always empty. It ends the name of a variable, as in `"$NAME"s`.
             template.push_str("${_:+}");
         }
+
         match escaped.unwrap_or(character) {
             _ if is_quote => quote = quote.xor(Some(character)),
             '$' if escaped.is_some() || quote == Some('\'') => template.push_str("$$"),

@@ -18,7 +18,7 @@ pub struct Interpolated {
     pub used: Vec<String>,
     /// The variables with neither a value nor a default.
     pub missing: Vec<String>,
-    /// Those of them that are required, as in `${NAME:?reason}`.
+    /// The variables without a value that are required, as in `${NAME:?reason}`.
     pub required: Vec<String>,
 }
 
@@ -53,7 +53,8 @@ pub fn parts(template: &str) -> impl Iterator<Item = Part<'_>> {
             (text, rest) = rest.split_at_checked(rest.find('$').unwrap_or(rest.len()))?;
             return (!text.is_empty()).then_some(Part::Text(text));
         };
-        let (name, modifier, next) = reference(after);
+
+        let SplitReference { name, modifier, rest: next } = split_reference(after);
         if name.is_empty() {
             rest = after.strip_prefix('$').unwrap_or(after);
             return Some(Part::Text("$"));
@@ -65,9 +66,13 @@ pub fn parts(template: &str) -> impl Iterator<Item = Part<'_>> {
 
 /// The names of all variables that a template may use.
 pub fn names(template: &str) -> Vec<String> {
-    let (mut names, mut pending) = (Vec::new(), vec![(template, 0_usize)]);
+    let mut names = Vec::new();
+    let mut pending = vec![(template, 0_usize)];
     while let Some((template, depth)) = pending.pop() {
-        for part in parts(template).filter(|_| depth <= DEPTH_MAX) {
+        if depth > DEPTH_MAX {
+            continue;
+        }
+        for part in parts(template) {
             if let Part::Reference { name, modifier } = part {
                 names.push(name.to_owned());
                 pending.push((modifier, depth.saturating_add(1)));
@@ -90,11 +95,13 @@ impl Interpolated {
                 }
                 Part::Reference { name, modifier } => (name, modifier.trim_start_matches(WORDS)),
             };
+
+            // With a colon, an empty value counts as unset.
             let value = value_of(name).filter(|value| !(value.is_empty() && modifier.starts_with(':')));
             match (value, modifier.trim_start_matches(':').split_at_checked(1)) {
-                (Some(_), Some(("+", other))) => {
+                (Some(_), Some(("+", replacement))) => {
                     self.used.push(name.to_owned());
-                    self.add(other, value_of, depth.saturating_add(1));
+                    self.add(replacement, value_of, depth.saturating_add(1));
                 }
                 (Some(value), _) => {
                     self.used.push(name.to_owned());
@@ -111,35 +118,44 @@ impl Interpolated {
     }
 }
 
-/// Splits the text after a `$` into a name, its modifier, and the rest. The name is empty if there is no reference.
-fn reference(text: &str) -> (&str, &str, &str) {
+/// The text after a `$`, split into a reference and the text that follows it.
+struct SplitReference<'a> {
+    /// Empty if there is no reference.
+    name: &'a str,
+    modifier: &'a str,
+    rest: &'a str,
+}
+
+fn split_reference(text: &str) -> SplitReference<'_> {
     let Some(inner) = text.strip_prefix('{') else {
         let (name, rest) = split_name(text);
-        return (name, "", rest);
+        return SplitReference { name, modifier: "", rest };
     };
     let (name, rest) = split_name(inner);
     if name.is_empty() {
-        return ("", "", text);
+        return SplitReference { name: "", modifier: "", rest: text };
     }
-    let mut open = 1_usize;
-    let end = rest.find(|one| {
-        open = match one {
-            '{' => open.saturating_add(1),
-            '}' => open.saturating_sub(1),
-            _ => open,
+
+    let mut open_braces = 1_usize;
+    let end = rest.find(|character| {
+        open_braces = match character {
+            '{' => open_braces.saturating_add(1),
+            '}' => open_braces.saturating_sub(1),
+            _ => open_braces,
         };
-        open == 0
+        open_braces == 0
     });
+
     // An unclosed brace takes the rest of the text, which keeps the time linear.
     let (modifier, rest) = end.and_then(|end| rest.split_at_checked(end)).unwrap_or((rest, ""));
-    (name, modifier, rest.strip_prefix('}').unwrap_or(rest))
+    SplitReference { name, modifier, rest: rest.strip_prefix('}').unwrap_or(rest) }
 }
 
 fn split_name(text: &str) -> (&str, &str) {
     if text.starts_with(|first: char| first.is_ascii_digit()) {
         return ("", text);
     }
-    let end = text.find(|one: char| !one.is_ascii_alphanumeric() && one != '_');
+    let end = text.find(|character: char| !character.is_ascii_alphanumeric() && character != '_');
     end.and_then(|end| text.split_at_checked(end)).unwrap_or((text, ""))
 }
 
@@ -147,7 +163,7 @@ fn split_name(text: &str) -> (&str, &str) {
 mod tests {
     use super::*;
 
-    fn of(template: &str) -> Interpolated {
+    fn interpolated(template: &str) -> Interpolated {
         interpolate(template, &|name| match name {
             "SET" => Some("$value".to_owned()),
             "EMPTY" => Some(String::new()),
@@ -164,13 +180,13 @@ mod tests {
             ("${SET:+on}${UNSET:+on}", "on"),
             ("$$SET $2y$ é$", "$SET $2y$ é$"),
         ] {
-            assert_eq!(of(template).text, expected, "{template}");
+            assert_eq!(interpolated(template).text, expected, "{template}");
         }
     }
 
     #[test]
     fn variables_without_a_value_are_reported() {
-        let result = of("$A ${B:?set it} ${C:-} $SET");
+        let result = interpolated("$A ${B:?set it} ${C:-} $SET");
 
         assert_eq!((result.missing, result.required), (vec!["A".to_owned()], vec!["B".to_owned()]));
         assert_eq!(result.used, ["SET"]);

@@ -27,7 +27,7 @@ pub struct RegistryAccess {
 }
 
 impl RegistryAccess {
-    /// The variable for a registry, under whose name it is sealed too.
+    /// The name of the variable with the access to a registry. The access is sealed under this name too.
     pub fn variable(registry: &str) -> String {
         format!("{REGISTRY_PREFIX}{}", Digest::of(registry.as_bytes()))
     }
@@ -52,6 +52,7 @@ pub fn registry_name(text: &str) -> Option<String> {
     if ["index.docker.io", "registry-1.docker.io", "hub.docker.com"].contains(&host) {
         return Some(DOCKER_HUB.to_owned());
     }
+
     let (name, port) = host.split_once(':').unwrap_or((host, "443"));
     let is_host = (1..=253).contains(&name.len()) && is_alphanumeric_or(name, "-.") && port.parse::<u16>().is_ok();
     is_host.then(|| host.to_owned())

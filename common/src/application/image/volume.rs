@@ -40,8 +40,7 @@ pub struct Volume {
 
 /// Normalizes a path in an image; none for the root, and for a path that is relative, too long or has `..`.
 pub fn absolute_path(text: &str) -> Option<String> {
-    let names = text.strip_prefix('/')?.split('/').filter(|name| !["", "."].contains(name));
-    let names: Vec<&str> = names.collect();
+    let names: Vec<&str> = text.strip_prefix('/')?.split('/').filter(|name| !["", "."].contains(name)).collect();
     let is_plain = text.len() <= PATH_MAX_BYTES && !text.contains(char::is_control) && !names.contains(&"..");
     (is_plain && !names.is_empty()).then(|| format!("/{}", names.join("/")))
 }
@@ -52,7 +51,7 @@ pub fn is_disposable(path: &str) -> bool {
 }
 
 impl Volume {
-    /// Its path as `pm keep` would name it, if it can.
+    /// Its path as `pm keep` would name it, if that is a valid kept path.
     pub fn kept_path(&self) -> Option<KeptPath> {
         let ending = if self.is_file { "" } else { "/" };
         let path = KeptPath::found_in_image(&format!("{}{ending}", self.path)).ok()?;
@@ -76,31 +75,40 @@ impl Volume {
 
     /// Reads `NAME:/path`, or `/path` for a volume that only this type has.
     pub fn parse(text: &str, owner: &InstanceTypeName) -> Option<Self> {
-        let Some((name, path)) = text.split_once(':').filter(|_| !text.starts_with('/')) else {
+        if text.starts_with('/') {
             let path = absolute_path(text)?;
             let name = format!("{owner}{}", path.replace('+', "%2B").replace('/', "+"));
             return Some(Self { name, path, is_file: false });
-        };
+        }
+
+        let (name, path) = text.split_once(':')?;
         let is_name = name.len() <= PATH_MAX_BYTES
             && name.starts_with(|first: char| first.is_ascii_alphanumeric())
             && is_alphanumeric_or(name, "-_.+");
-        let path = absolute_path(path).filter(|_| is_name)?;
-        Some(Self { name: name.to_owned(), path, is_file: false })
+        if !is_name {
+            return None;
+        }
+
+        Some(Self { name: name.to_owned(), path: absolute_path(path)?, is_file: false })
     }
 }
 
 impl ImageSpec {
     pub(crate) fn has_volume_for(&self, path: &Path) -> bool {
-        self.volumes.iter().any(|one| path.starts_with(&one.path))
+        self.volumes.iter().any(|volume| path.starts_with(&volume.path))
     }
 
     /// The volumes of the image that would lose their data, because the manifest does not mention them.
     pub fn unlisted_volumes(&self, config: &ImageConfig) -> Vec<String> {
-        let listed = self.volumes.iter().map(|volume| &volume.path);
-        let known: Vec<&String> = listed.chain(&self.ephemeral).chain(self.files.keys()).collect();
-        let paths = config.volumes().filter_map(|path| absolute_path(&format!("/{path}")));
-        paths
-            .filter(|path| !is_disposable(path) && !known.iter().any(|known| Path::new(path).starts_with(known)))
+        let listed_paths: Vec<&String> =
+            self.volumes.iter().map(|volume| &volume.path).chain(&self.ephemeral).chain(self.files.keys()).collect();
+
+        config
+            .volumes()
+            .filter_map(|path| absolute_path(&format!("/{path}")))
+            .filter(|path| {
+                !is_disposable(path) && !listed_paths.iter().any(|listed| Path::new(path).starts_with(listed))
+            })
             .collect()
     }
 }
@@ -111,15 +119,19 @@ impl VersionSpec {
     pub fn inherited_paths(&self, earlier: &[KeptPath]) -> Vec<KeptPath> {
         let has_volume = |path: &KeptPath| {
             // Workers start only when the update has ended.
-            let types = self.instance_types.iter().filter(|spec| !spec.standalone);
-            let mut volumes = types.filter_map(|spec| spec.runtime.image()).flat_map(|image| &image.volumes);
-            volumes.any(|volume| volume.is_named_after(path))
+            self.instance_types
+                .iter()
+                .filter(|spec| !spec.standalone)
+                .filter_map(|spec| spec.runtime.image())
+                .flat_map(|image| &image.volumes)
+                .any(|volume| volume.is_named_after(path))
         };
         let is_inherited = |path: &&KeptPath| self.backs_up && !path.is_in(&self.keep) && has_volume(path);
+
         earlier.iter().filter(is_inherited).cloned().collect()
     }
 
-    /// Gives each image its own volume at a kept path, unless it has one for it.
+    /// Gives each image its own volume at a kept path, unless one of its volumes already covers the path.
     pub(crate) fn add_volume(&mut self, path: &KeptPath) -> Result<(), KeepError> {
         for spec in &mut self.instance_types {
             if let Program::Image(image) = &mut spec.runtime.program
@@ -132,7 +144,11 @@ impl VersionSpec {
                 }
             }
         }
-        self.store_volumes().then_some(()).ok_or(KeepError::VolumesNameTaken)
+
+        if !self.store_volumes() {
+            return Err(KeepError::VolumesNameTaken);
+        }
+        Ok(())
     }
 
     /// Adds the service that stores the volumes, if there are any. Returns false if another service has its name.

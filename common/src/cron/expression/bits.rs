@@ -16,22 +16,24 @@ pub(super) fn pattern([minute, hour, day, month, weekday]: [&str; 5], cron: &Cro
         Some(period) => Unit::Every(period),
         None => Unit::Cycle { mask: mask(component, first), cycle },
     };
-    let read = &cron.pattern;
-    let is_open = |field: &str| matches!(field, "*" | "?") || period(field).is_some();
+    let parsed = &cron.pattern;
+
+    let is_unlisted = |field: &str| matches!(field, "*" | "?") || period(field).is_some();
     let every = [period(day), period(weekday)];
     // An unrestricted day field adds no days to a restricted one.
-    let by_month = if !is_open(day) || !is_open(weekday) {
+    let by_month = if !is_unlisted(day) || !is_unlisted(weekday) {
         days_by_month(cron)
     } else if every.iter().any(Option::is_some) {
         [0; MONTH_KINDS]
     } else {
         [u32::MAX; MONTH_KINDS]
     };
+
     Pattern {
-        minutes: unit(minute, &read.minutes, 0, 60),
-        hours: unit(hour, &read.hours, 0, 24),
+        minutes: unit(minute, &parsed.minutes, 0, 60),
+        hours: unit(hour, &parsed.hours, 0, 24),
         days: Days { by_month, every },
-        months: unit(month, &read.months, 1, 12),
+        months: unit(month, &parsed.months, 1, 12),
     }
 }
 
@@ -50,10 +52,11 @@ const LENGTHS: [(i32, u32); 4] = [(2023, 2), (2024, 2), (2023, 4), (2023, 1)];
 /// Asks croner about each day of each kind of month.
 fn days_by_month(cron: &Cron) -> [u32; MONTH_KINDS] {
     let [.., longest] = LENGTHS;
-    let read = &cron.pattern;
+    let parsed = &cron.pattern;
     // Only days counted from the end of a month depend on its length.
-    let depends_on_length = read.days.has_modifiers() || read.days_of_week.has_modifiers();
+    let depends_on_length = parsed.days.has_modifiers() || parsed.days_of_week.has_modifiers();
     let weekdays = || weekdays_from(Weekday::Sunday).take(7);
+
     if depends_on_length {
         let kinds = LENGTHS.into_iter().flat_map(|month| weekdays().map(move |day| (month, day)));
         table(kinds.map(|(month, first)| month_days(cron, month, first)))
@@ -77,8 +80,7 @@ fn month_days(cron: &Cron, (year, month): (i32, u32), first: Weekday) -> u32 {
         .zip(weekdays_from(first))
         .filter(|(day, weekday)| {
             let day = day.saturating_add(1);
-            let matches = cron.pattern.day_match(year, month, day, *weekday);
-            matches.unwrap_or(false)
+            cron.pattern.day_match(year, month, day, *weekday).unwrap_or(false)
         })
         .filter_map(|(day, _)| 1_u32.checked_shl(day))
         .fold(0, |days, bit| days | bit)

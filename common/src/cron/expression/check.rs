@@ -26,25 +26,26 @@ fn entry_error(text: &str) -> Option<&'static str> {
     text.split(',').any(str::is_empty).then_some("a list has an empty entry")
 }
 
-/// croner replaces names wherever they appear.
+/// Refuses names that this field does not have, because croner replaces names wherever they appear.
 fn name_error(text: &str, field: &Field) -> Option<&'static str> {
     if field.is_weekday && text.split(',').any(|entry| entry.eq_ignore_ascii_case("L")) {
         return Some("`L` must follow the number of a day here, such as 5L for the last Friday");
     }
+
     let is_known = |word: &str| {
-        let is = |name: &&str| name.eq_ignore_ascii_case(word);
-        word.is_empty() || field.names.iter().any(is) || field.letters.iter().any(is)
+        let is_word = |name: &&str| name.eq_ignore_ascii_case(word);
+        word.is_empty() || field.names.iter().any(is_word) || field.letters.iter().any(is_word)
     };
-    let mut names = text.split(|character: char| !character.is_ascii_alphabetic());
-    (!names.all(is_known)).then_some(field.names_rule)
+
+    let are_all_known = text.split(|character: char| !character.is_ascii_alphabetic()).all(is_known);
+    (!are_all_known).then_some(field.names_rule)
 }
 
 fn character_error(text: &str, field: &Field) -> Option<&'static str> {
-    let is_allowed = |character: char| {
-        character.is_ascii_alphanumeric()
-            || "*,-/".contains(character)
-            || character == '#' && field.is_weekday
-            || character == '?' && !field.letters.is_empty()
+    let is_allowed = |character: char| match character {
+        '#' => field.is_weekday,
+        '?' => !field.letters.is_empty(),
+        _ => character.is_ascii_alphanumeric() || "*,-/".contains(character),
     };
     (!text.chars().all(is_allowed)).then_some("it has a character that is not allowed here")
 }
@@ -54,11 +55,13 @@ fn number_error(text: &str, field: &Field) -> Option<&'static str> {
         let is_within = |number: u32| (min..=max).contains(&number);
         is_digits(digits) && !digits.parse().is_ok_and(is_within)
     };
+
     text.split(',').find_map(|entry| {
         let (body, step) = entry.split_once('/').unwrap_or((entry, "1"));
         if is_invalid(step, 1, u32::MAX) {
             return Some("a step must be a number from 1 up");
         }
+
         let body = body.split('#').next().unwrap_or_default();
         body.split('-')
             .map(|number| number.trim_end_matches(char::is_alphabetic))

@@ -124,6 +124,7 @@ fn range_past_the_end_wraps_around() {
 proptest! {
     #[test]
     fn parsing_never_panics(text in "[-0-9*,/#?%@LWa-z ]{0,40}") {
+        // The result does not matter, as long as there is no panic.
         drop(Schedule::parse(&text));
     }
 }

@@ -3,7 +3,7 @@
 
 use super::Field;
 
-/// Replaces such ranges in a field with lists. Steps continue across the end.
+/// Replaces the ranges in a field that wrap around with lists. Steps continue across the end.
 pub(super) fn as_lists(text: &str, field: &Field) -> String {
     let entries: Vec<String> =
         text.split(',').map(|entry| wrapped(entry, field).unwrap_or_else(|| entry.to_owned())).collect();
@@ -14,11 +14,13 @@ pub(super) fn as_lists(text: &str, field: &Field) -> String {
 fn wrapped(entry: &str, field: &Field) -> Option<String> {
     let (body, step) = entry.split_once('/').unwrap_or((entry, "1"));
     let (first, last) = body.split_once('-')?;
-    let (first, last) = (field.number(first)?, field.number(last)?);
+    let first = field.number(first)?;
+    let last = field.number(last)?;
     let step = step.parse::<usize>().ok().filter(|step| *step > 0)?;
     if first <= last {
         return None;
     }
+
     // Sunday is both 0 and 7, and is counted only once.
     let max = if field.is_weekday { 6 } else { field.max };
     let values: Vec<String> =

@@ -21,6 +21,7 @@ impl Checker<'_> {
             self.report(located, message);
             return;
         }
+
         for entry in entries {
             let inner = located.entry(entry);
             if let Err(reason) = (rules.name)(&entry.key) {
@@ -88,9 +89,11 @@ pub fn variable_name(name: &str) -> Result<(), &'static str> {
         && is_alphanumeric_or(name, "_");
     if name.is_empty() || !is_name {
         return Err(
-            "is not allowed; a variable's name consists of letters, digits, and underscores, and does not begin with a digit",
+            "is not allowed; a variable's name consists of letters, digits, and underscores, and does not begin \
+             with a digit",
         );
     }
+
     if is_reserved_variable(name) {
         return Err("is reserved: Paasmaker itself sets PORT and all variables that begin with PM_");
     }

@@ -22,12 +22,14 @@ const FORWARDING_KEYS: [&str; 4] = ["access", "sticky", "compress", "protocol"];
 pub(super) fn check(root: &Node, faults: &mut Faults) {
     let instances = root.get("instances").map(Node::items).unwrap_or_default();
     let mut ports = BTreeSet::new();
+
     for (index, instance) in instances.iter().enumerate() {
         let path = Path::root().key("instances").index(index);
         for entry in instance.entries() {
             let key = entry.key.as_str();
             let needs_hostnames = PUBLIC_KEYS.contains(&key);
-            let message = if is_standalone(instance) && (needs_hostnames || FORWARDING_KEYS.contains(&key)) {
+            let needs_requests = needs_hostnames || FORWARDING_KEYS.contains(&key);
+            let message = if is_standalone(instance) && needs_requests {
                 "routers send nothing to a standalone type"
             } else if is_private(instance) && needs_hostnames {
                 "a type with `public: false` has no public address"
@@ -38,33 +40,41 @@ pub(super) fn check(root: &Node, faults: &mut Faults) {
             };
             faults.push(entry.position, &path.key(key), message);
         }
-        let redirects = instance.one_or_more("redirects").filter_map(Node::text);
-        if redirects.flat_map(str::lines).count() > REDIRECTS_MAX {
+
+        let redirect_lines = instance.one_or_more("redirects").filter_map(Node::text).flat_map(str::lines).count();
+        if redirect_lines > REDIRECTS_MAX {
             faults.push(
                 instance.position,
                 &path.key("redirects"),
                 format!("at most {REDIRECTS_MAX} lines are allowed"),
             );
         }
+
         check_routes(instance, instances, &path.key("routes"), faults);
         check_ports(instance, &mut ports, &path.key("tcp"), faults);
     }
 }
 
-fn check_routes(instance: &Node, all: &[Rc<Node>], path: &Path, faults: &mut Faults) {
+fn check_routes(instance: &Node, instances: &[Rc<Node>], path: &Path, faults: &mut Faults) {
     let files = instance.get("static").map(Node::entries).unwrap_or_default();
-    let mut taken: BTreeSet<&str> = files.iter().map(|entry| entry.key.trim_end_matches('/')).collect();
+    let mut used_prefixes: BTreeSet<&str> = files.iter().map(|entry| entry.key.trim_end_matches('/')).collect();
+
     for (index, route) in instance.one_or_more("routes").enumerate() {
         let text = |key| route.get(key).and_then(Node::text);
-        let Some((prefix, to)) = text("path").zip(text("to")) else {
+        let Some(prefix) = text("path") else { continue };
+        let Some(to) = text("to") else { continue };
+
+        if !used_prefixes.insert(prefix.trim_end_matches('/')) {
+            faults.push(route.position, &path.index(index), format!("the path {} is already in use", excerpt(prefix)));
             continue;
-        };
-        let target = all.iter().find(|one| one.get("name").and_then(Node::text) == Some(to));
+        }
+        // The instance types of other applications are not known here.
+        if text("application").is_some() {
+            continue;
+        }
+
+        let target = instances.iter().find(|candidate| candidate.get("name").and_then(Node::text) == Some(to));
         let message = match target {
-            _ if !taken.insert(prefix.trim_end_matches('/')) => {
-                format!("the path {} is already in use", excerpt(prefix))
-            }
-            _ if text("application").is_some() => continue,
             None => format!("there is no instance type {}", excerpt(to)),
             Some(target) if is_standalone(target) => {
                 format!("{} is standalone, so it takes no requests", excerpt(to))
@@ -75,12 +85,13 @@ fn check_routes(instance: &Node, all: &[Rc<Node>], path: &Path, faults: &mut Fau
     }
 }
 
-fn check_ports(instance: &Node, taken: &mut BTreeSet<u16>, path: &Path, faults: &mut Faults) {
+fn check_ports(instance: &Node, used_ports: &mut BTreeSet<u16>, path: &Path, faults: &mut Faults) {
     for node in instance.one_or_more("tcp") {
         let Some(Ok(service)) = node.text().map(TcpService::parse) else {
             continue;
         };
-        if !taken.insert(service.port) {
+
+        if !used_ports.insert(service.port) {
             faults.push(node.position, path, format!("port {} is already in use", service.port));
         }
         if service.to.is_some() && !is_image(instance) && instance.get("port").is_none() {

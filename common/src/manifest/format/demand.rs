@@ -6,7 +6,7 @@ use super::super::rule::{self, Rule, require};
 use super::super::shape::{Key, Shape, Table};
 use crate::application::SLEEP_MIN;
 
-/// The load of one instance: more than any program manages.
+/// The allowed range for the load of one instance. The maximum is more than any program can handle.
 const LOAD: Shape = Shape::Whole(1..=1_000_000);
 
 pub(super) static SCALE: Table = Table(&[

@@ -8,7 +8,11 @@ const DOWNLOADS_MAX: usize = 32;
 
 pub(super) static FILES: Pairs = Pairs {
     name: |path| {
-        (is_inside(path) && !path.ends_with('/')).then_some(()).ok_or("is not the path of a file in the package")
+        if is_inside_package(path) && !path.ends_with('/') {
+            Ok(())
+        } else {
+            Err("is not the path of a file in the package")
+        }
     },
     value: &rule::VARIABLE,
 };
@@ -35,7 +39,8 @@ static DOWNLOAD: Table = Table(&[
 ]);
 
 static URL: Rule = Rule::new("an address that begins with https:// or http://", |text| {
-    require((text.starts_with("https://") || text.starts_with("http://")) && !text.contains(char::is_whitespace))
+    let is_http = text.starts_with("https://") || text.starts_with("http://");
+    require(is_http && !text.contains(char::is_whitespace))
 });
 
 static CHECKSUM: Rule = Rule {
@@ -44,7 +49,7 @@ static CHECKSUM: Rule = Rule {
     pattern: Some("^[0-9A-Fa-f]{64}$"),
 };
 
-static PATH: Rule = Rule::new("a path in the package, without `..`", |text| require(is_inside(text)));
+static PATH: Rule = Rule::new("a path in the package, without `..`", |text| require(is_inside_package(text)));
 
 static ARCHITECTURE: Rule = Rule {
     expected: "x86_64 or aarch64",
@@ -52,7 +57,7 @@ static ARCHITECTURE: Rule = Rule {
     pattern: Some("^(x86_64|aarch64)$"),
 };
 
-fn is_inside(path: &str) -> bool {
+fn is_inside_package(path: &str) -> bool {
     !path.is_empty()
         && !path.starts_with('/')
         && !path.contains(char::is_control)

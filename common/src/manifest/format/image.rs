@@ -10,7 +10,7 @@ use crate::id::InstanceTypeName;
 /// The most Debian packages; a browser with all its libraries and fonts needs about eighty.
 const APT_MAX: usize = 256;
 
-/// The most other names of a type.
+/// The most aliases of an instance type.
 const ALIASES_MAX: usize = 16;
 /// The most applications in `allow_from`: more than a small company has.
 const CALLERS_MAX: usize = 256;
@@ -112,11 +112,13 @@ static HEALTHCHECK: Table = Table(&[
 
 static ENVIRONMENT: Pairs = Pairs {
     name: |name| {
-        let is_name =
-            (1..=LABEL_MAX_BYTES).contains(&name.len()) && !name.contains(|one: char| one == '=' || one.is_control());
-        (is_name && !name.starts_with("PM_"))
-            .then_some(())
-            .ok_or("is not allowed; it must not contain `=`, or begin with PM_")
+        let is_name = (1..=LABEL_MAX_BYTES).contains(&name.len())
+            && !name.contains(|character: char| character == '=' || character.is_control());
+        if is_name && !name.starts_with("PM_") {
+            Ok(())
+        } else {
+            Err("is not allowed; it must not contain `=`, or begin with PM_")
+        }
     },
     value: &rule::VARIABLE,
 };
@@ -157,11 +159,12 @@ static PATH: Rule = Rule {
 
 static VOLUME: Rule =
     Rule::new("an absolute path such as /data, or a name and a path such as uploads:/srv/uploads", |text| {
-        require(InstanceTypeName::parse("web").is_ok_and(|any| Volume::parse(text, &any).is_some()))
+        require(InstanceTypeName::parse("web").is_ok_and(|any_type| Volume::parse(text, &any_type).is_some()))
     });
 
 static FILE: Rule =
     Rule::new("a path in the source and one in the image, such as nginx.conf:/etc/nginx/nginx.conf", |text| {
+        // Without a colon, both paths are empty, which is refused below.
         let (source, target) = text.split_once(':').unwrap_or_default();
         (rule::DOCUMENT_ROOT.check)(source)?;
         (PATH.check)(target)

@@ -26,8 +26,9 @@ const VERSION: Key =
 /// `application.tools`.
 pub(super) static TOOLS: Pairs = Pairs {
     name: |name| {
-        let known = "is not one of python, node, ruby, php, go, java, maven, gradle, rust, elixir, dotnet, deno, hugo, git, mediawiki, wordpress, postgres, postgis, npm, pnpm, yarn, bun";
-        Tool::find(name).map(drop).ok_or(known)
+        let reason = "is not one of python, node, ruby, php, go, java, maven, gradle, rust, elixir, dotnet, deno, \
+             hugo, git, mediawiki, wordpress, postgres, postgis, npm, pnpm, yarn, bun";
+        Tool::find(name).map(drop).ok_or(reason)
     },
     value: &Rule {
         expected: "a version such as 22 or 3.13.1, a range such as >=3.11, or latest",
@@ -103,7 +104,8 @@ static SERVICE_TABLE: Table = Table(&[
     ),
     Key::optional(
         "standby",
-        "Keep a copy of a managed database or a directory on another machine, which can take over if the first one dies.",
+        "Keep a copy of a managed database or a directory on another machine, which can take over if the \
+         first one dies.",
         Shape::Boolean,
     ),
 ]);

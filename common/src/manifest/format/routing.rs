@@ -14,9 +14,9 @@ use crate::text::is_alphanumeric_or;
 const ROUTES_MAX: usize = 64;
 /// The most TCP ports of a type. A mail server has eight.
 const PORTS_MAX: usize = 16;
-/// More requests than a router has in progress.
+/// The highest limit on concurrent requests: more than a router has in progress.
 pub(super) const CONCURRENT_MAX: u64 = 100_000;
-/// A longer queue would take too many of the router's connections from other applications.
+/// The longest queue. A longer one would take too many of the router's connections from other applications.
 pub(super) const QUEUE_MAX: u64 = 1000;
 
 pub(super) static ROUTES: List = List::new(Shape::Map(&ROUTE), 0..=ROUTES_MAX);
@@ -50,8 +50,12 @@ static REDIRECT_LINES: Rule =
     Rule::new("a path, its target, and perhaps a status, such as `/old/* /new/:splat 301`", |text| {
         for (number, line) in (1..).zip(text.lines()) {
             let reason = match Redirect::parse(line) {
-                Ok(Some(one)) if !one.is_redirect() => "serves a file, which only a site's own `_redirects` can do",
-                Ok(Some(one)) if one.is_endless() => "matches its own target, so it would redirect without end",
+                Ok(Some(redirect)) if !redirect.is_redirect() => {
+                    "serves a file, which only a site's own `_redirects` can do"
+                }
+                Ok(Some(redirect)) if redirect.is_endless() => {
+                    "matches its own target, so it would redirect without end"
+                }
                 Ok(_) => continue,
                 Err(reason) => reason,
             };

@@ -23,18 +23,23 @@ pub(super) fn find(line: &Line<'_>, stop: Position, kind: &ErrorKind) -> Option<
     if stop.column < value.column {
         return None;
     }
-    let reason = reason(value.text, kind)?;
-    let message = match reason {
+
+    let message = match reason(value.text, kind)? {
         Reason::Comma => "YAML has no comma at the end of a line; remove it".to_owned(),
         Reason::Anchor(name) => format!(
-            "`*{name}` refers to `&{name}`, which does not appear above; text that begins with `*` must be in quotation marks"
+            "`*{name}` refers to `&{name}`, which does not appear above; \
+             text that begins with `*` must be in quotation marks"
         ),
         Reason::Quotes(cause, text) => {
             let quoted = quoted(text);
-            let corrected = value.key.map_or_else(|| quoted.clone(), |key| format!("{key}: {quoted}"));
+            let corrected = match value.key {
+                Some(key) => format!("{key}: {quoted}"),
+                None => quoted,
+            };
             format!("{cause}; write {}", advice(&corrected))
         }
     };
+
     Some(line.mistake_at(value.column, message))
 }
 
@@ -58,8 +63,9 @@ fn reason<'a>(text: &'a str, kind: &ErrorKind) -> Option<Reason<'a>> {
     {
         return Some(Reason::Anchor(name));
     }
+
     let is_special = SPECIAL.contains(&first) || text.starts_with("- ") || text.starts_with("? ");
-    // A list or a mapping that ends together with the text is probably intended as one.
+    // A list or a mapping that ends together with the text is probably intentional.
     let is_collection = ['[', '{'].contains(&first) && text.ends_with([']', '}']);
     let reason = if is_special && !is_collection {
         format!("text that begins with `{first}` must be in quotation marks")
@@ -97,18 +103,23 @@ fn quoted(text: &str) -> String {
 
 /// The value at a column: the rest of the line, or the part between commas and brackets.
 fn value_at<'a>(line: &Line<'a>, stop: u32) -> Value<'a> {
-    let before = usize::try_from(stop.saturating_sub(line.column)).unwrap_or_default();
-    let nesting = Nesting::of(line.text.chars().take(before));
+    let characters_before = usize::try_from(stop.saturating_sub(line.column)).unwrap_or_default();
+    let nesting = Nesting::of(line.text.chars().take(characters_before));
     let (start, text) = if nesting.open.is_empty() {
         line.entry()
     } else {
-        let part = line.text.char_indices().nth(nesting.part);
-        let part = part.and_then(|(at, _)| line.text.get(at..));
-        let part = part.unwrap_or_default().trim_start();
+        let part = line
+            .text
+            .char_indices()
+            .nth(nesting.part)
+            .and_then(|(offset, _)| line.text.get(offset..))
+            .unwrap_or_default()
+            .trim_start();
         let skipped = line.text.chars().count().saturating_sub(part.chars().count());
         let end = part.find([',', ']', '}']).unwrap_or(part.len());
         (line.column_after(skipped), part.get(..end).unwrap_or(part))
     };
+
     let text = text.split(" #").next().unwrap_or(text).trim_end();
     let (key, value) = match text.split_once(": ") {
         Some((key, value)) => (Some(key), value.trim_start()),
@@ -117,21 +128,28 @@ fn value_at<'a>(line: &Line<'a>, stop: u32) -> Value<'a> {
             None => (None, text),
         },
     };
+
     let skipped = text.chars().count().saturating_sub(value.chars().count());
     let skipped = u32::try_from(skipped).unwrap_or(u32::MAX);
     Value { column: start.saturating_add(skipped), key, text: value }
 }
 
-/// The last quotation mark or bracket that is opened but not closed in a line, with the number of characters before
-/// it.
-pub(super) fn find_unclosed(text: &str) -> Option<(usize, char)> {
+/// A quotation mark or bracket that has been opened.
+pub(super) struct OpenMark {
+    /// The number of characters before the mark.
+    pub(super) offset: usize,
+    pub(super) character: char,
+}
+
+/// The last quotation mark or bracket that is opened but not closed in a line.
+pub(super) fn find_unclosed(text: &str) -> Option<OpenMark> {
     Nesting::of(text.chars()).open.pop()
 }
 
 /// The quotation marks and brackets that are still open at the end of a text.
 #[derive(Default)]
 struct Nesting {
-    open: Vec<(usize, char)>,
+    open: Vec<OpenMark>,
     /// The number of characters before the innermost part between commas.
     part: usize,
 }
@@ -139,10 +157,10 @@ struct Nesting {
 impl Nesting {
     fn of(text: impl Iterator<Item = char>) -> Self {
         let mut nesting = Self::default();
-        // These characters are special only at the beginning of a value.
+        // Quotation marks and opening brackets are special only at the beginning of a value.
         let mut at_start = true;
-        for (at, character) in text.enumerate() {
-            let open_mark = nesting.open.last().map(|(_, mark)| *mark);
+        for (offset, character) in text.enumerate() {
+            let open_mark = nesting.open.last().map(|mark| mark.character);
             if let Some(mark @ ('"' | '\'')) = open_mark {
                 if character == mark {
                     nesting.open.pop();
@@ -150,26 +168,28 @@ impl Nesting {
                 at_start = false;
                 continue;
             }
+
             match character {
                 ' ' | '\t' => {}
-                '"' | '\'' if at_start => nesting.open.push((at, character)),
+                '"' | '\'' if at_start => nesting.open.push(OpenMark { offset, character }),
                 '[' | '{' if at_start => {
-                    nesting.open.push((at, character));
-                    nesting.part = at.saturating_add(1);
+                    nesting.open.push(OpenMark { offset, character });
+                    nesting.part = offset.saturating_add(1);
                 }
                 ']' | '}' => {
                     nesting.open.pop();
                     at_start = false;
                 }
                 ',' if !nesting.open.is_empty() => {
-                    nesting.part = at.saturating_add(1);
+                    nesting.part = offset.saturating_add(1);
                     at_start = true;
                 }
                 ':' => at_start = true,
-                '-' if at == 0 => {}
+                '-' if offset == 0 => {}
                 _ => at_start = false,
             }
         }
+
         nesting
     }
 }

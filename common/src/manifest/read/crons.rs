@@ -16,22 +16,23 @@ const STEM_MAX_BYTES: usize = CRON_NAME_MAX_BYTES - 8;
 
 /// Returns the crons in the order of the manifest, with unique names.
 pub(super) fn crons(instance: &Node) -> Read<Vec<CronSpec>> {
-    // Generated names must not repeat chosen ones.
-    let mut taken: BTreeSet<String> =
+    // A generated name must differ from all names that the user chose.
+    let mut used_names: BTreeSet<String> =
         items(instance, "crons").filter_map(|cron| cron.get("name")?.text().map(str::to_owned)).collect();
-    items(instance, "crons").map(|node| cron(node, &mut taken)).collect()
+    items(instance, "crons").map(|node| cron(node, &mut used_names)).collect()
 }
 
-fn cron(node: &Node, taken: &mut BTreeSet<String>) -> Read<CronSpec> {
+fn cron(node: &Node, used_names: &mut BTreeSet<String>) -> Read<CronSpec> {
     let command = node.get("command");
     let target = match command {
         Some(command) => command,
         None => require(node, "uri")?,
     };
     let name = match node.get("name") {
-        Some(chosen) => name(chosen, CronName::parse)?,
-        None => name_after(target, taken)?,
+        Some(chosen_name) => name(chosen_name, CronName::parse)?,
+        None => generate_name(target, used_names)?,
     };
+
     Ok(CronSpec {
         name,
         runspec: parsed(require(node, "runspec")?, "an expression", |text| Schedule::parse(text).ok())?,
@@ -55,17 +56,20 @@ fn cron(node: &Node, taken: &mut BTreeSet<String>) -> Read<CronSpec> {
 }
 
 /// The uri or command on one line, with a number if another cron already has that name: `/clean`, `/clean#2`.
-fn name_after(target: &Node, taken: &mut BTreeSet<String>) -> Read<CronName> {
+fn generate_name(target: &Node, used_names: &mut BTreeSet<String>) -> Read<CronName> {
     let text = text(target)?;
-    let parts = text.split(|found: char| found.is_whitespace() || found.is_control());
-    let parts: Vec<&str> = parts.filter(|word| !word.is_empty()).collect();
-    let line = parts.join(" ");
-    let fits = |(at, found): &(usize, char)| at.saturating_add(found.len_utf8()) <= STEM_MAX_BYTES;
-    let stem: String = line.char_indices().take_while(fits).map(|(_, found)| found).collect();
-    let candidates = std::iter::once(stem.clone()).chain((2_u32..).map(|number| format!("{stem}#{number}")));
-    candidates
-        .into_iter()
-        .find(|candidate| taken.insert(candidate.clone()))
+    let words: Vec<&str> = text
+        .split(|character: char| character.is_whitespace() || character.is_control())
+        .filter(|word| !word.is_empty())
+        .collect();
+    let line = words.join(" ");
+
+    let fits = |(offset, character): &(usize, char)| offset.saturating_add(character.len_utf8()) <= STEM_MAX_BYTES;
+    let stem: String = line.char_indices().take_while(fits).map(|(_, character)| character).collect();
+
+    std::iter::once(stem.clone())
+        .chain((2_u32..).map(|number| format!("{stem}#{number}")))
+        .find(|candidate| used_names.insert(candidate.clone()))
         .and_then(|name| CronName::parse(&name).ok())
         .ok_or_else(|| unreadable(target, "a uri or a command"))
 }

@@ -6,38 +6,47 @@ use crate::application::image::interpolation::{Part, parts};
 use crate::application::{ShellScript, VersionSpec};
 use crate::launch::quoted;
 
-/// Writes the address in its argument to standard output. A node that can fetch toolchains has Python, but may lack `curl`.
+/// A Python program that downloads the URL in its argument to standard output. A node that can fetch toolchains has
+/// Python, but may lack `curl`.
 const FETCH: &str = "import shutil, sys, urllib.request as web; sys.tracebacklimit = 0; \
-    shutil.copyfileobj(web.urlopen(web.Request(sys.argv[1], headers={\"User-Agent\": \"paasmaker\"}), timeout=60), sys.stdout.buffer)";
-/// The place of a download until it is checked.
+     shutil.copyfileobj(web.urlopen(web.Request(sys.argv[1], headers={\"User-Agent\": \
+     \"paasmaker\"}), timeout=60), sys.stdout.buffer)";
+/// The file that holds a download until its checksum has been verified.
 const PARTIAL: &str = ".pm-download";
 
-/// The script; none if the application has neither key.
+/// The script that creates the application's `downloads` and `files`; none if it has neither.
 pub(super) fn script(application: &Node) -> Read<Option<ShellScript>> {
     let mut commands = items(application, "downloads").map(download).collect::<Read<Vec<_>>>()?;
     for entry in application.get("files").map(Node::entries).unwrap_or_default() {
-        let (path, content) = (quoted(&format!("./{}", entry.key)), text(&entry.value)?);
+        let path = quoted(&format!("./{}", entry.key));
+        let content = text(&entry.value)?;
         let mode = if content.starts_with("#!") { 755 } else { 644 };
         commands.push(format!("printf %s {} | install -D -m {mode} /dev/stdin {path}", quoted(&content)));
     }
+
     Ok((!commands.is_empty()).then_some(ShellScript { commands }))
 }
 
 fn download(node: &Node) -> Read<String> {
     let value = |key| text(require(node, key)?);
-    let (url, checksum, to) = (quoted(&value("url")?), value("sha256")?, value("to")?);
+    let url = quoted(&value("url")?);
+    let checksum = value("sha256")?;
+    let to = value("to")?;
+
     let path = quoted(&format!("./{to}"));
-    let place = if to.ends_with('/') {
+    let install = if to.ends_with('/') {
         format!("mkdir -p {path}\ntar -xf {PARTIAL} --no-same-owner -C {path}")
     } else {
         format!("install -D {PARTIAL} {path}")
     };
     let commands = format!(
         "python3 -c {} {url} > {PARTIAL}\n\
-         sha256sum --status -c <<< '{checksum}  {PARTIAL}' || {{ echo {url} does not have the checksum in the manifest >&2; exit 1; }}\n\
-         {place}\nrm {PARTIAL}",
+         sha256sum --status -c <<< '{checksum}  {PARTIAL}' || {{ echo {url} does not have the checksum in the \
+         manifest >&2; exit 1; }}\n\
+         {install}\nrm {PARTIAL}",
         quoted(FETCH)
     );
+
     Ok(match node.get("architecture") {
         Some(architecture) => {
             format!("if [ \"$(uname -m)\" = {} ]; then\n{commands}\nfi", quoted(&text(architecture)?))
@@ -51,26 +60,32 @@ pub(super) fn add_templates(application: &Node, spec: &mut VersionSpec) -> Read<
     let Some(templates) = application.get("templates") else {
         return Ok(());
     };
+
     let mut commands = Vec::new();
     for entry in templates.entries() {
         commands.push(write_template(&entry.key, &text(&entry.value)?));
     }
-    let types = spec.instance_types.iter_mut();
-    for instance_type in types.filter(|instance_type| instance_type.runtime.image().is_none()) {
+
+    for instance_type in spec.instance_types.iter_mut().filter(|instance_type| instance_type.runtime.image().is_none())
+    {
         let commands = commands.clone();
         instance_type.startup.insert(0, ShellScript { commands });
     }
-    let release = spec.release.iter_mut().map(|release| &mut release.script);
-    for script in release.filter(|script| !script.commands.is_empty()) {
-        script.commands.splice(..0, commands.clone());
+
+    if let Some(release_command) = &mut spec.release
+        && !release_command.script.commands.is_empty()
+    {
+        release_command.script.commands.splice(..0, commands);
     }
+
     Ok(())
 }
 
-/// The shell only joins the texts and the values, so nothing in them is run. The file may have secrets.
+/// The command that writes a template. The shell only joins the texts and the values, so nothing in them is run. Only
+/// its owner can read the file, because it may have secrets.
 fn write_template(path: &str, template: &str) -> String {
     let path = match path.strip_prefix("/tmp/") {
-        Some(below) => format!("\"${{TMPDIR:-/tmp}}\"/{}", quoted(below)),
+        Some(relative) => format!("\"${{TMPDIR:-/tmp}}\"/{}", quoted(relative)),
         None => quoted(&format!("./{path}")),
     };
     let content: String = parts(template).map(shell_word).collect();
@@ -81,9 +96,10 @@ fn shell_word(part: Part<'_>) -> String {
     match part {
         Part::Text(text) => quoted(text),
         Part::Reference { name, modifier } => {
-            let mut operators = [":-", ":+", ":?", "-", "+", "?"].into_iter();
-            let known = operators.find_map(|operator| Some((operator, modifier.strip_prefix(operator)?)));
-            let (operator, text) = known.unwrap_or(("-", ""));
+            let (operator, text) = [":-", ":+", ":?", "-", "+", "?"]
+                .into_iter()
+                .find_map(|operator| Some((operator, modifier.strip_prefix(operator)?)))
+                .unwrap_or(("-", ""));
             format!("${{{name}{operator}{}}}", quoted(text))
         }
     }

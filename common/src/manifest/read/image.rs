@@ -13,10 +13,11 @@ use crate::launch;
 /// Reads the image of a type.
 pub(super) fn image(parameters: &Node, owner: &InstanceTypeName) -> Read<ImageSpec> {
     let optional = |key| parameters.get(key).map(text).transpose();
-    let file = |text: &str| {
+    let parse_file = |text: &str| {
         let (source, target) = text.split_once(':')?;
         Some((absolute_path(target)?, source.to_owned()))
     };
+
     Ok(ImageSpec {
         source: match parameters.get("build") {
             Some(build) => dockerfile(build)?,
@@ -28,7 +29,7 @@ pub(super) fn image(parameters: &Node, owner: &InstanceTypeName) -> Read<ImageSp
         directory: optional("directory")?,
         volumes: parse_list(parameters, "volumes", |text| Volume::parse(text, owner))?,
         ephemeral: parse_list(parameters, "ephemeral", absolute_path)?,
-        files: parse_list(parameters, "files", file)?.into_iter().collect(),
+        files: parse_list(parameters, "files", parse_file)?.into_iter().collect(),
         health: parameters.get("healthcheck").map(health).transpose()?,
         has_init: boolean(parameters, "init")?,
         interpolates: boolean(parameters, "interpolate")?,
@@ -45,11 +46,15 @@ fn container(parameters: &Node) -> Read<ContainerSpec> {
         _ => Readiness::Started,
     };
     let contents = parameters.get("contents").map(texts).transpose()?;
-    let contents = contents.into_iter().flatten();
+
     Ok(ContainerSpec {
         environment: parameters.get("environment").map(texts).transpose()?,
         inherits: boolean(parameters, "inherit")?,
-        contents: contents.filter_map(|(path, text)| Some((absolute_path(&path)?, text))).collect(),
+        contents: contents
+            .into_iter()
+            .flatten()
+            .filter_map(|(path, text)| Some((absolute_path(&path)?, text)))
+            .collect(),
         read_only: parse_list(parameters, "read_only", absolute_path)?,
         restart: match word("restart") {
             Some("never") => RestartPolicy::Never,
@@ -65,6 +70,7 @@ fn dockerfile(build: &Node) -> Read<ImageSource> {
     let text_or = |key, default: &'static str| build.get(key).and_then(Node::text).unwrap_or(default);
     let context = text_or("context", ".").trim_end_matches('/');
     let file = format!("{context}/{}", text_or("dockerfile", "Dockerfile"));
+
     Ok(ImageSource::Dockerfile {
         context: context.to_owned(),
         file: file.trim_start_matches("./").to_owned(),

@@ -8,11 +8,12 @@ use crate::id::ApplicationName;
 use crate::recipe::{Recipe, RecipeQuestion, RecipeVersion, parse_day};
 use crate::secret::SecretFormat;
 
-/// The recipe, if the manifest is one.
+/// Reads the section `recipe`, if the manifest has one.
 pub(in super::super) fn recipe(root: &Node) -> Read<Option<Recipe>> {
     let Some(node) = root.get("recipe") else {
         return Ok(None);
     };
+
     let optional = |node: &Node, key| node.get(key).map(text).transpose();
     let questions = items(node, "questions").map(|question| {
         Ok(RecipeQuestion {
@@ -22,6 +23,7 @@ pub(in super::super) fn recipe(root: &Node) -> Read<Option<Recipe>> {
             is_password: boolean(question, "password")?,
         })
     });
+
     Ok(Some(Recipe {
         id: RecipeVersion {
             name: name(require(node, "name")?, ApplicationName::parse)?,
@@ -39,9 +41,11 @@ pub(in super::super) fn recipe(root: &Node) -> Read<Option<Recipe>> {
 
 /// The formats of the secrets to generate.
 pub(in super::super) fn secrets(root: &Node) -> Read<BTreeMap<String, SecretFormat>> {
-    let all = require(root, "application")?.get("secrets");
-    let entries = all.map(Node::entries).unwrap_or_default().iter();
-    entries
+    require(root, "application")?
+        .get("secrets")
+        .map(Node::entries)
+        .unwrap_or_default()
+        .iter()
         .map(|entry| {
             let format = text(&entry.value)?.parse().map_err(|()| unreadable(&entry.value, SecretFormat::EXPECTED))?;
             Ok((entry.key.clone(), format))

@@ -8,21 +8,23 @@ use crate::rules::tcp::TcpService;
 use crate::rules::{BackendProtocol, Forwarding, PathRoute, RequestLimits, RulesSpec};
 
 /// The default length of the queue: enough for the assets of a page.
-const QUEUE: u32 = 100;
+const DEFAULT_QUEUE: u32 = 100;
 
 pub(super) fn rules(instance: &Node) -> Read<RulesSpec> {
     let access = instance.get("access");
     let networks = access.map(|access| parse_list(access, "networks", |text| text.parse().ok()));
     let redirects = instance.one_or_more("redirects").filter_map(Node::text);
+
     let mut tcp = parse_list(instance, "tcp", |text| TcpService::parse(text).ok())?;
     let own_port = integer(instance, "port", 0)?;
-    let is_tcp = tcp.iter().any(|one| one.to.is_none_or(|to| u32::from(to) == own_port));
-    // If one port needs a preamble, all get one. Otherwise, a client could send its own.
-    if tcp.iter().any(|one| one.to.is_some()) {
+    let is_tcp = tcp.iter().any(|service| service.to.is_none_or(|to| u32::from(to) == own_port));
+    // If one port needs a preamble, all ports get one. Otherwise, a client could send its own preamble.
+    if tcp.iter().any(|service| service.to.is_some()) {
         for service in &mut tcp {
             service.to.get_or_insert(0);
         }
     }
+
     Ok(RulesSpec {
         routes: items(instance, "routes").map(route).collect::<Read<_>>()?,
         redirects: redirects.flat_map(str::lines).map(str::to_owned).collect(),
@@ -58,6 +60,6 @@ fn limits(node: &Node) -> Read<RequestLimits> {
         rate: amount(node, "requests", quantity::rate)?,
         body: amount(node, "body", quantity::memory_bytes)?,
         concurrent,
-        queue: integer(node, "queue", concurrent.map_or(0, |_| QUEUE))?,
+        queue: integer(node, "queue", if concurrent.is_some() { DEFAULT_QUEUE } else { 0 })?,
     })
 }

@@ -12,7 +12,8 @@ use super::{Read, name, require, text, texts};
 pub(super) fn program(node: &Node, owner: &InstanceTypeName) -> Read<RuntimeSpec> {
     let plugin = text(require(node, "plugin")?)?;
     let parameters = node.get("parameters");
-    let parameter = |key| parameters.filter(|_| has_parameter(&plugin, key))?.get(key);
+    let parameter = |key| if has_parameter(&plugin, key) { parameters?.get(key) } else { None };
+
     let program = if plugin == runtime::IMAGE {
         Program::Image(Box::new(super::image::image(require(node, "parameters")?, owner)?))
     } else if let Some(command) = parameter(LAUNCH_COMMAND) {
@@ -22,6 +23,7 @@ pub(super) fn program(node: &Node, owner: &InstanceTypeName) -> Read<RuntimeSpec
     } else {
         Program::Unsupported
     };
+
     runtime(node, program)
 }
 
@@ -38,8 +40,8 @@ fn runtime(node: &Node, program: Program) -> Read<RuntimeSpec> {
 
 /// Reads `application.tools`, in the order in which they are fetched.
 pub(super) fn tools(node: &Node) -> Read<Vec<ToolSpec>> {
-    let all = texts(node)?;
-    let mut tools: Vec<ToolSpec> = all.iter().map(|(name, wanted)| ToolSpec::new(name, wanted)).collect();
+    let versions = texts(node)?;
+    let mut tools: Vec<ToolSpec> = versions.iter().map(|(name, version)| ToolSpec::new(name, version)).collect();
     tools.sort_by_key(|spec| Tool::rank(&spec.name));
     Ok(tools)
 }

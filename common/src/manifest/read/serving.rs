@@ -11,10 +11,10 @@ use crate::time::Span;
 /// The processor use to scale by if the manifest names no load. It leaves room for the time that a start takes.
 const CPU_PERCENT: u32 = 70;
 
-/// Longer than the gaps in ordinary traffic.
+/// The default for `cooldown`: longer than the gaps in ordinary traffic.
 const COOLDOWN: Span = Span::seconds(300);
 
-/// The most servers of a type's files: one is fast enough, and the second survives its machine.
+/// The most servers of a type's files: one is fast enough, and a second keeps serving if the first machine fails.
 const FILE_SERVERS_MAX: u32 = 2;
 
 pub(super) fn scale(node: &Node) -> Read<ScaleSpec> {
@@ -31,20 +31,21 @@ pub(super) fn scale(node: &Node) -> Read<ScaleSpec> {
     })
 }
 
-/// The type that serves the `static` files of another. It has the same startup commands, which may write them.
-pub(super) fn file_server(node: &Node, of: &InstanceTypeSpec) -> Read<InstanceTypeSpec> {
-    let name = InstanceTypeName::parse(&format!("{}-static", of.name))
+/// The type that serves the `static` files of `owner`. It has the same startup commands, which may write the files.
+pub(super) fn file_server(node: &Node, owner: &InstanceTypeSpec) -> Read<InstanceTypeSpec> {
+    let name = InstanceTypeName::parse(&format!("{}-static", owner.name))
         .map_err(|_| unreadable(node, "a shorter name of the instance type, because `-static` is added to it"))?;
     let directories =
         node.entries().iter().map(|entry| Ok((entry.key.trim_end_matches('/').to_owned(), text(&entry.value)?)));
+
     Ok(InstanceTypeSpec {
         name,
-        quantity: of.quantity.clamp(1, FILE_SERVERS_MAX),
-        static_files: Some(StaticFiles { of: of.name.clone(), directories: directories.collect::<Read<_>>()? }),
-        sandbox: SandboxSpec { has_apt: of.sandbox.has_apt, ..SandboxSpec::default() },
+        quantity: owner.quantity.clamp(1, FILE_SERVERS_MAX),
+        static_files: Some(StaticFiles { of: owner.name.clone(), directories: directories.collect::<Read<_>>()? }),
+        sandbox: SandboxSpec { has_apt: owner.sandbox.has_apt, ..SandboxSpec::default() },
         // Only its startup commands could disturb another version.
-        exclusive: of.exclusive && (!of.leased || !of.startup.is_empty()),
-        leased: of.leased && !of.startup.is_empty(),
+        exclusive: owner.exclusive && (!owner.leased || !owner.startup.is_empty()),
+        leased: owner.leased && !owner.startup.is_empty(),
         scale: None,
         directory: None,
         rules: RulesSpec::default(),
@@ -52,6 +53,6 @@ pub(super) fn file_server(node: &Node, of: &InstanceTypeSpec) -> Read<InstanceTy
         stop: StopSpec::default(),
         hostnames: Vec::new(),
         crons: Vec::new(),
-        ..of.clone()
+        ..owner.clone()
     })
 }

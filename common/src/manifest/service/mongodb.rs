@@ -31,7 +31,7 @@ pub(super) const KIND: ServiceKind = ServiceKind {
     }),
 };
 
-/// Nodes have none of its programs: the shell runs in the server's image.
+/// Nodes have none of MongoDB's programs: the shell runs in the server's image.
 const CLIENT: ClientPrograms = ClientPrograms {
     package: "",
     variables: &[],

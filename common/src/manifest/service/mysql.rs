@@ -35,7 +35,7 @@ const CLIENT: ClientPrograms = ClientPrograms {
     variables: &[("MYSQL_HOST", "hostname"), ("MYSQL_PWD", "password")],
     arguments: |credential| {
         vec![
-            // For `localhost`, they would look for a socket in their own sandbox.
+            // For `localhost`, the programs would look for a socket in their own sandbox.
             "--protocol=tcp".to_owned(),
             format!("--port={}", credential("port")),
             format!("--user={}", credential("username")),

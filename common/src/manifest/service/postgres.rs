@@ -6,7 +6,7 @@ use crate::application::StopSignal;
 /// A database on a PostgreSQL server.
 pub const POSTGRES: &str = "paasmaker.service.postgres";
 
-/// The major versions that managed servers can ask for. The end leaves room for those that appear after this release.
+/// The major versions that managed servers can ask for. The upper bound leaves room for future versions.
 pub const POSTGRES_VERSIONS: std::ops::RangeInclusive<u32> = 14..=99;
 
 /// A query for the settings of databases and roles, each with its `name`, its `value`, and the `clause` that sets it.

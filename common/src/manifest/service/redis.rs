@@ -23,7 +23,7 @@ pub(super) const KIND: ServiceKind = ServiceKind {
             runtime: "paasmaker.server.redis",
             title: "Redis",
             package: "redis-server",
-            // Every Redis has it from the start.
+            // Every Redis server has this account from the start.
             administrator: "default",
             stop: StopSignal::Term,
             reads_older: true,
@@ -35,11 +35,13 @@ const CLIENT: ClientPrograms = ClientPrograms {
     package: "redis-tools",
     variables: &[("REDISCLI_AUTH", "password")],
     arguments: |credential| {
-        let options = [("-h", "hostname"), ("-p", "port"), ("--user", "username")];
-        let options = options.map(|(option, name)| [option.to_owned(), credential(name)]);
-        // Servers outside the platform may have no accounts.
-        let non_empty = options.into_iter().filter(|[_, value]| !value.is_empty());
-        non_empty.flatten().collect()
+        [("-h", "hostname"), ("-p", "port"), ("--user", "username")]
+            .map(|(option, name)| [option.to_owned(), credential(name)])
+            .into_iter()
+            // Servers outside the platform may have no accounts.
+            .filter(|[_, value]| !value.is_empty())
+            .flatten()
+            .collect()
     },
     shell: &["redis-cli"],
     query: &[],

@@ -23,12 +23,12 @@ pub(in super::super) fn build(text: &str, faults: &mut Faults) -> Option<Rc<Node
     build_larger(text, 1, faults)
 }
 
-/// Does the same for a document that may be `factor` times as large as a manifest.
+/// Like [`build`], for a document that may be `factor` times as large as a manifest.
 pub(in super::super) fn build_larger(text: &str, factor: usize, faults: &mut Faults) -> Option<Rc<Node>> {
     read(text, Builder::new(faults, factor))
 }
 
-/// Does the same for the file of another program, which may have the tags of compose files.
+/// Like [`build`], for the file of another program, which may have the tags of compose files.
 pub(in super::super) fn build_foreign(text: &str, faults: &mut Faults) -> Option<Rc<Node>> {
     let builder = Builder { allows_merge_tags: true, ..Builder::new(faults, 1) };
     read(text, builder)
@@ -42,21 +42,24 @@ fn read(text: &str, mut builder: Builder<'_>) -> Option<Rc<Node>> {
         block_nesting_limit: DEPTH_MAX.saturating_add(1),
     };
     options.set_emit_comments(false);
+
     for event in Parser::new_from_str_with_options(text, options) {
         let outcome = match event {
             Ok((event, span)) => builder.event(event, position_of(&span.start)),
             Err(error) => Err(syntax_error(&error, text)),
         };
-        if let Err(stop) = outcome {
-            builder.faults.push(stop.position, &Path::root(), stop.message);
+        if let Err(fault) = outcome {
+            builder.faults.push(fault.position, &Path::root(), fault.message);
             return None;
         }
     }
-    for (position, path) in std::mem::take(&mut builder.marked).into_values() {
+
+    for UnusedAnchor { position, path } in std::mem::take(&mut builder.unused_anchors).into_values() {
         let message =
             "`&` defines an anchor that nothing refers to; text that begins with `&` must be in quotation marks";
         builder.faults.notice(position, &path, message);
     }
+
     builder.root
 }
 
@@ -76,6 +79,7 @@ fn syntax_error(error: &ScanError, text: &str) -> FatalFault {
             | ErrorKind::TabInIndentation
             | ErrorKind::TabInPlainScalar
     );
+
     if is_tab && let Some(position) = indenting_tab(text, error.marker().line()) {
         return FatalFault {
             position,
@@ -85,20 +89,20 @@ fn syntax_error(error: &ScanError, text: &str) -> FatalFault {
     if matches!(kind, ErrorKind::RecursionLimitExceeded) {
         return FatalFault { position: position_of(error.marker()), message: too_deep() };
     }
+
     let mistake = mistake::find(text, position_of(error.marker()), kind);
     FatalFault { position: mistake.position, message: format!("this is not YAML: {}", mistake.message) }
 }
 
 /// The first tab that indents a line, starting at `line`: the parser sometimes reports the tab only on the next line.
 fn indenting_tab(text: &str, line: usize) -> Option<Position> {
-    let lines = (1..).zip(text.lines()).skip(line.saturating_sub(1));
-    let mut lines = lines.filter(|(_, text)| !text.trim().is_empty());
-    lines.find_map(|(number, text)| {
-        let indentation = text.chars().take_while(|character| " \t".contains(*character));
-        let mut columns = (1..).zip(indentation);
-        let (column, _) = columns.find(|(_, character)| *character == '\t')?;
-        Some(Position { line: number, column })
-    })
+    (1..).zip(text.lines()).skip(line.saturating_sub(1)).filter(|(_, text)| !text.trim().is_empty()).find_map(
+        |(number, text)| {
+            let indentation = text.chars().take_while(|character| " \t".contains(*character));
+            let (column, _) = (1..).zip(indentation).find(|(_, character)| *character == '\t')?;
+            Some(Position { line: number, column })
+        },
+    )
 }
 
 fn too_deep() -> String {
@@ -133,11 +137,16 @@ enum Key {
     Faulty,
 }
 
+/// A text with an anchor that no alias has referred to so far.
+struct UnusedAnchor {
+    position: Position,
+    path: Path,
+}
+
 struct Builder<'faults> {
     faults: &'faults mut Faults,
     anchors: BTreeMap<usize, Rc<Node>>,
-    /// Texts with an anchor that no alias has referred to so far.
-    marked: BTreeMap<usize, (Position, Path)>,
+    unused_anchors: BTreeMap<usize, UnusedAnchor>,
     open: Vec<Frame>,
     root: Option<Rc<Node>>,
     documents: usize,
@@ -154,7 +163,7 @@ impl<'faults> Builder<'faults> {
             bytes_max: EXPANDED_MAX_BYTES.saturating_mul(factor),
             faults,
             anchors: BTreeMap::new(),
-            marked: BTreeMap::new(),
+            unused_anchors: BTreeMap::new(),
             open: Vec::new(),
             root: None,
             documents: 0,
@@ -169,8 +178,9 @@ impl<'faults> Builder<'faults> {
             Event::Scalar(text, style, anchor, tag) => {
                 let (tag, merge_tag) = self.tags(tag.as_deref(), position);
                 if anchor != 0 {
-                    self.marked.insert(anchor, (position, self.path()));
+                    self.unused_anchors.insert(anchor, UnusedAnchor { position, path: self.path() });
                 }
+
                 let scalar = Scalar { text: text.into_owned(), plain: tag.is_plain(style) };
                 let cost = Cost { nodes: 1, bytes: scalar.text.len(), height: 0 };
                 self.spend(cost, position)?;
@@ -180,17 +190,17 @@ impl<'faults> Builder<'faults> {
             }
             Event::SequenceStart(_, anchor, tag) => {
                 let (_, merge_tag) = self.tags(tag.as_deref(), position);
-                self.push(position, (anchor, merge_tag), OpenCollection::List(Vec::new()))
+                self.push(position, anchor, merge_tag, OpenCollection::List(Vec::new()))
             }
             Event::MappingStart(_, anchor, tag) => {
                 let (_, merge_tag) = self.tags(tag.as_deref(), position);
                 let collection =
                     OpenCollection::Map { entries: Vec::new(), lines: BTreeMap::new(), key: None, merges: Vec::new() };
-                self.push(position, (anchor, merge_tag), collection)
+                self.push(position, anchor, merge_tag, collection)
             }
             Event::SequenceEnd | Event::MappingEnd => self.pop(),
             Event::Alias(anchor) => self.alias(anchor, position),
-            // The last arm is for events that are disabled, and for those that later releases of the parser may add.
+            // The wildcard is for disabled events, and for events that later releases of the parser may add.
             Event::StreamStart | Event::StreamEnd | Event::DocumentEnd | _ => Ok(()),
         }
     }
@@ -210,6 +220,7 @@ impl<'faults> Builder<'faults> {
         if merge_tag.is_some() && self.allows_merge_tags {
             return (CoreTag::None, merge_tag);
         }
+
         let core_tag = CoreTag::read(tag).unwrap_or_else(|message| {
             let path = self.path();
             self.faults.push(position, &path, message);
@@ -234,6 +245,7 @@ impl<'faults> Builder<'faults> {
     fn spend(&mut self, cost: Cost, position: Position) -> Result<(), FatalFault> {
         self.spent = self.spent.with_sibling(cost);
         let stop = |message| Err(FatalFault { position, message });
+
         if self.open.len().saturating_add(cost.height) > DEPTH_MAX {
             return stop(too_deep());
         }
@@ -246,13 +258,15 @@ impl<'faults> Builder<'faults> {
                 self.bytes_max
             ));
         }
+
         Ok(())
     }
 
     fn push(
         &mut self,
         position: Position,
-        (anchor, merge_tag): (usize, Option<MergeTag>),
+        anchor: usize,
+        merge_tag: Option<MergeTag>,
         collection: OpenCollection,
     ) -> Result<(), FatalFault> {
         let cost = Cost { nodes: 1, bytes: 0, height: 1 };
@@ -265,16 +279,18 @@ impl<'faults> Builder<'faults> {
         let Some(frame) = self.open.pop() else {
             return Ok(());
         };
+
         let mut cost = frame.cost;
         let content = match frame.collection {
             OpenCollection::List(items) => Content::List(items),
             OpenCollection::Map { mut entries, mut lines, merges, key: _ } => {
-                for merged in &merges {
-                    cost = cost.with_sibling(self.merge(merged, &mut entries, &mut lines, frame.position)?);
+                for value in &merges {
+                    cost = cost.with_sibling(self.merge(value, &mut entries, &mut lines, frame.position)?);
                 }
                 Content::Map(entries)
             }
         };
+
         let position = frame.position;
         self.insert_new(Node { position, merge_tag: frame.merge_tag, content, cost }, frame.anchor);
         Ok(())
@@ -283,16 +299,17 @@ impl<'faults> Builder<'faults> {
     /// Adds the entries of a mapping, or of each mapping in a list, unless they already exist.
     fn merge(
         &mut self,
-        merged: &Rc<Node>,
+        value: &Rc<Node>,
         entries: &mut Vec<Entry>,
         lines: &mut BTreeMap<String, u32>,
         position: Position,
     ) -> Result<Cost, FatalFault> {
         let mut cost = Cost::default();
-        let sources = match &merged.content {
+        let sources = match &value.content {
             Content::List(items) => items.iter().collect(),
-            Content::Map(_) | Content::Scalar(_) => vec![merged],
+            Content::Map(_) | Content::Scalar(_) => vec![value],
         };
+
         for source in sources {
             let Content::Map(source_entries) = &source.content else {
                 self.faults.push(source.position, &self.path(), "`<<` takes a mapping or a list of mappings");
@@ -301,9 +318,9 @@ impl<'faults> Builder<'faults> {
             for entry in source_entries {
                 if let Slot::Vacant(slot) = lines.entry(entry.key.clone()) {
                     slot.insert(entry.position.line);
-                    let copied = Cost { nodes: 1, bytes: entry.key.len(), height: 0 }.with_child(entry.value.cost);
-                    self.spend(copied, position)?;
-                    cost = cost.with_sibling(copied);
+                    let entry_cost = Cost { nodes: 1, bytes: entry.key.len(), height: 0 }.with_child(entry.value.cost);
+                    self.spend(entry_cost, position)?;
+                    cost = cost.with_sibling(entry_cost);
                     entries.push(Entry {
                         key: entry.key.clone(),
                         position: entry.position,
@@ -312,6 +329,7 @@ impl<'faults> Builder<'faults> {
                 }
             }
         }
+
         Ok(cost)
     }
 
@@ -319,7 +337,8 @@ impl<'faults> Builder<'faults> {
         let Some(node) = self.anchors.get(&anchor).map(Rc::clone) else {
             return Err(FatalFault { position, message: "an alias refers to a value that contains it".to_owned() });
         };
-        self.marked.remove(&anchor);
+
+        self.unused_anchors.remove(&anchor);
         self.spend(node.cost, position)?;
         self.insert_node(node);
         Ok(())
@@ -339,12 +358,13 @@ impl<'faults> Builder<'faults> {
             self.root = Some(node);
             return;
         };
+
         frame.cost = frame.cost.with_child(node.cost);
         match &mut frame.collection {
             OpenCollection::List(items) => items.push(node),
             OpenCollection::Map { entries, lines, key, merges } => match key.take() {
                 None => match new_key(&node, lines) {
-                    Ok(new) => *key = Some(new),
+                    Ok(next_key) => *key = Some(next_key),
                     Err(message) => {
                         *key = Some(Key::Faulty);
                         self.refuse_key(&node, message);
@@ -358,13 +378,15 @@ impl<'faults> Builder<'faults> {
     }
 
     fn refuse_key(&mut self, key: &Node, message: String) {
-        let path = self.path();
-        let path = key.scalar().map_or_else(|| path.clone(), |key| path.key(&key.text));
+        let path = match key.scalar() {
+            Some(scalar) => self.path().key(&scalar.text),
+            None => self.path(),
+        };
         self.faults.push(key.position, &path, message);
     }
 }
 
-/// Returns the text of a key, or why it is not valid.
+/// Reads a node as a key and records its line in `lines`, or returns why it is not a valid key.
 fn new_key(node: &Node, lines: &mut BTreeMap<String, u32>) -> Result<Key, String> {
     let Some(scalar) = node.scalar() else {
         return Err(
@@ -375,6 +397,7 @@ fn new_key(node: &Node, lines: &mut BTreeMap<String, u32>) -> Result<Key, String
     if scalar.plain && scalar.text == "<<" {
         return Ok(Key::Merge);
     }
+
     match lines.entry(scalar.text.clone()) {
         Slot::Vacant(slot) => {
             slot.insert(node.position.line);

@@ -11,7 +11,7 @@ use super::{Content, Entry, Node};
 pub enum MergeTag {
     /// The key is removed.
     Reset,
-    /// The tagged value replaces it, instead of being merged with it.
+    /// The tagged value replaces the earlier value, instead of being merged with it.
     Override,
 }
 
@@ -42,29 +42,29 @@ impl Node {
         if !later.has_merge_tag() {
             return Rc::clone(self);
         }
+
         let is_discarded = |key: &str| later.get(key).is_some_and(discards);
         match &self.content {
             Content::Scalar(_) => Rc::clone(self),
             Content::List(items) => {
                 let name = |item: &Self| item.text()?.split('=').next().map(str::to_owned);
-                let kept = items.iter().filter(|item| !name(item).is_some_and(|name| is_discarded(&name)));
-                self.with(Content::List(kept.cloned().collect()))
+                let remaining = items.iter().filter(|item| !name(item).is_some_and(|name| is_discarded(&name)));
+                self.with(Content::List(remaining.cloned().collect()))
             }
             Content::Map(entries) => {
-                let kept = entries.iter().filter(|entry| !is_discarded(&entry.key));
-                let kept = kept.map(|entry| Entry {
-                    value: later
-                        .get(&entry.key)
-                        .map_or_else(|| Rc::clone(&entry.value), |later| entry.value.without(later, discards)),
-                    ..entry.clone()
+                let remaining = entries.iter().filter(|entry| !is_discarded(&entry.key)).map(|entry| {
+                    let value = match later.get(&entry.key) {
+                        Some(later_value) => entry.value.without(later_value, discards),
+                        None => Rc::clone(&entry.value),
+                    };
+                    Entry { value, ..entry.clone() }
                 });
-                self.with(Content::Map(kept.collect()))
+                self.with(Content::Map(remaining.collect()))
             }
         }
     }
 
     fn has_merge_tag(&self) -> bool {
-        let mut values = self.entries().iter().map(|entry| &entry.value);
-        values.any(|value| value.merge_tag.is_some() || value.has_merge_tag())
+        self.entries().iter().any(|entry| entry.value.merge_tag.is_some() || entry.value.has_merge_tag())
     }
 }

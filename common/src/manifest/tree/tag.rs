@@ -31,7 +31,8 @@ impl CoreTag {
             None if tag.original() == "!" => Ok(Self::Text),
             None if tag.original() == "!!merge" => Ok(Self::Other),
             None => Err(format!(
-                "the tag {} is unknown; only YAML's own tags, such as `!!str`, are allowed, and text that begins with `!` must be in quotation marks",
+                "the tag {} is unknown; only YAML's own tags, such as `!!str`, are allowed, and text that begins with \
+                 `!` must be in quotation marks",
                 excerpt(&tag.original())
             )),
         }

@@ -1,7 +1,7 @@
 //! Installs an application's Debian packages, and adds the files that this changes to its package.
 //!
 //! `apt-get` runs as root of a user namespace, on a writable view of the node's system. It can read all of the node's
-//! `/etc`, so it gets nothing that the application controls but the names: no variables, no files, no cache.
+//! `/etc`, so it gets nothing that the application controls but package names: no variables, no files, no cache.
 
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, symlink};
 use std::path::Path;
@@ -13,7 +13,7 @@ use common::instance::Failure;
 use host::{remove_if_present, set_owner};
 use tokio_util::sync::CancellationToken;
 
-use super::{Scripts, Shared, blocking, contained};
+use super::{Scripts, Shared, blocking, contained_process};
 use crate::instances::execute::own_network::OwnPorts;
 use crate::instances::network::{NAME_SERVERS, mount_text};
 use crate::machine::directories::WorkDirectory;
@@ -45,23 +45,28 @@ impl Shared {
         if assigned.apt.is_empty() {
             return Ok(());
         }
+
         let (mut scripts, _) = self.scripts_of(assigned, directory)?;
         let sandbox = scripts.sandbox.as_mut().ok_or_else(needs_sandbox)?;
-        let (work, user) = (directory.root().join("apt"), sandbox.user);
+        let work = directory.root().join("apt");
+        let user = sandbox.user;
         let relative = work.strip_prefix(&sandbox.heart).unwrap_or(&work);
+
         let servers = fs::read_to_string(NAME_SERVERS).unwrap_or_default();
         let mount = make_root(&work.join("root"), user).and_then(|()| mount_text(directory, NAME_SERVERS, &servers));
         sandbox.mounts = vec![mount.map_err(|error| super::failure_of(super::FailureCode::Disk, &error))?];
-        (sandbox.home, sandbox.files) = ("/".into(), Files::Own(relative.join("root")));
+        sandbox.home = "/".into();
+        sandbox.files = Files::Own(relative.join("root"));
         sandbox.users = Some(UserRange::of(assigned.subject.application_id, user));
         // The scripts of any Debian package run here.
-        self.add_network(sandbox, &contained(assigned, directory), &OwnPorts::default()).await?;
+        self.add_network(sandbox, &contained_process(assigned, directory), &OwnPorts::default()).await?;
         sandbox.image = Some(ImageRoot {
             hostname: "localhost".to_owned(),
             directory: "/".into(),
             system_changes: Some(relative.to_owned()),
             ..ImageRoot::default()
         });
+
         let scripts = Scripts {
             scripts: &[ShellScript::single(include_str!("apt.sh"))],
             arguments: assigned.apt.clone(),
@@ -70,7 +75,8 @@ impl Shared {
             secrets: Secrets::default(),
             ..scripts
         };
-        self.show(assigned, directory, &scripts, cancelled).await?;
+        self.run_with_job_log(assigned, directory, &scripts, cancelled).await?;
+
         let layer = directory.code().join(APT_LAYER);
         blocking(move || keep_changes(&work.join("upper"), &layer, user)).await
     }
@@ -102,14 +108,16 @@ fn keep_changes(changes: &Path, layer: &Path, user: Option<u32>) -> io::Result<(
 /// Removes what is private, such as a changed `/etc/shadow`, and the marks of deleted files.
 fn prune(root: &Path, relative: &Path, user: Option<u32>) -> io::Result<()> {
     for entry in fs::read_dir(root.join(relative))?.collect::<io::Result<Vec<_>>>()? {
-        let (path, metadata) = (relative.join(entry.file_name()), entry.metadata()?);
-        let is_public = metadata.is_symlink()
-            || metadata.is_file() && metadata.mode() & 0o004 != 0
-            || metadata.is_dir() && metadata.mode() & 0o005 == 0o005;
-        if !is_public || EXCLUDED.iter().any(|one| path == Path::new(one)) {
+        let path = relative.join(entry.file_name());
+        let metadata = entry.metadata()?;
+        let is_public_file = metadata.is_file() && metadata.mode() & 0o004 != 0;
+        let is_public_directory = metadata.is_dir() && metadata.mode() & 0o005 == 0o005;
+        let is_public = metadata.is_symlink() || is_public_file || is_public_directory;
+        if !is_public || EXCLUDED.iter().any(|excluded| path == Path::new(excluded)) {
             remove_if_present(&entry.path())?;
             continue;
         }
+
         if metadata.is_dir() {
             prune(root, &path, user)?;
         }

@@ -21,13 +21,13 @@ use crate::machine::directories::WorkDirectory;
 use crate::machine::tools::find_tool;
 use crate::toolchains::OriginScript;
 
-/// The age at which it is fetched again. Debian's fixes do not change its version.
+/// The age at which BuildKit is fetched again. Debian's fixes do not change its version.
 const RENEWAL_AGE: Duration = Duration::from_hours(30 * 24);
 /// The pause after a failed attempt, if the node can build anyway. A firewall may make each attempt take minutes.
 const RETRY_DELAY: Duration = Duration::from_hours(1);
 /// The time for which the replaced copy stays for the builds that use it.
 const REPLACED_AGE: Duration = Duration::from_hours(24);
-/// The file with the version of the copy in use. Its time is that of the download.
+/// The file with the version of the copy in use. Its modification time is the time of the download.
 const VERSION_FILE: &str = "current/version";
 
 /// The copy of BuildKit on this node.
@@ -59,14 +59,15 @@ impl Shared {
     ) -> Result<FetchedBuilder, Failure> {
         let store = self.directories.builder();
         let is_due = || !is_younger(&store.join(VERSION_FILE), RENEWAL_AGE);
-        let has_another = FetchedBuilder::find(&store).is_some()
+        let can_build_anyway = FetchedBuilder::find(&store).is_some()
             || ["dockerd", "buildah"].into_iter().any(|name| find_tool(name).is_some());
+        let may_postpone = || can_build_anyway && is_younger(&store.join("failed"), RETRY_DELAY);
+
         let mut cause = failure(FailureCode::FetchFailed, "the last attempt failed less than an hour ago");
         if self.toolchain_channel == ToolchainChannel::Off {
             "`toolchains` is off".clone_into(&mut cause.message);
-        } else if is_due() && !(has_another && is_younger(&store.join("failed"), RETRY_DELAY)) {
-            let lock = cancelled.run_until_cancelled(self.fetched_toolchains.lock());
-            let _fetching = lock.await.ok_or_else(aborted)?;
+        } else if is_due() && !may_postpone() {
+            let _fetching = cancelled.run_until_cancelled(self.fetched_toolchains.lock()).await.ok_or_else(aborted)?;
             let script = OriginScript {
                 heart: self,
                 tool: &BUILDKIT,
@@ -74,7 +75,7 @@ impl Shared {
                 runtime: None,
                 directory,
             };
-            // Another build may have fetched it in the meantime.
+            // Another build may have fetched BuildKit in the meantime.
             if is_due()
                 && let Err(failure) = fetch(&script, assigned, cancelled).await
             {
@@ -87,10 +88,12 @@ impl Shared {
                 }
             }
         }
+
         if !is_younger(&store.join(VERSION_FILE), REPLACED_AGE) {
             let replaced = store.join("replaced");
             blocking(move || remove_if_present(&replaced)).await?;
         }
+
         cause.message = format!("could not fetch BuildKit ({})", cause.message);
         FetchedBuilder::find(&store).ok_or(cause)
     }
@@ -104,13 +107,17 @@ async fn fetch(
     script.run_for(assigned, None, cancelled).await?;
     let version = script.listed_versions()?.pop().unwrap_or_default();
     script.run_for(assigned, Some(&range::dotted(&version)), cancelled).await?;
-    let (fetched, store) = (script.prefix(), script.heart.directories.builder());
+
+    let fetched = script.prefix();
+    let store = script.heart.directories.builder();
     blocking(move || replace(&fetched, &store)).await
 }
 
 fn replace(fetched: &Path, store: &Path) -> io::Result<()> {
-    let (current, replaced) = (store.join("current"), store.join("replaced"));
+    let current = store.join("current");
+    let replaced = store.join("replaced");
     rustix::fs::syncfs(fs::File::open(fetched)?)?;
+
     fs::create_dir_all(store)?;
     if current.exists() {
         remove_if_present(&replaced)?;

@@ -15,7 +15,7 @@ const LIBRARIES: [(&str, &str); 8] = [
 /// Parts of the sentences with which our own build commands stop.
 const PLATFORM_ERRORS: [&str; 2] = [" on this node: it needs ", "could not fetch "];
 
-/// The reason for a failure, if the output shows a known one.
+/// The reason for a failure, if the output shows a known reason.
 pub(super) fn reason(output: &str) -> Option<String> {
     // The shim quotes the failed command, which contains the sentence too.
     let lines =
@@ -25,30 +25,37 @@ pub(super) fn reason(output: &str) -> Option<String> {
     {
         return Some(platform_error.to_owned());
     }
+
     let is_version_missing =
         output.contains("No matching distribution found") || output.contains("requires a different Python");
-    let wanted = output.split("Requires-Python >=").skip(1).filter_map(|rest| rest.split([';', ',', ' ', '\n']).next());
-    if let Some(version) = wanted.last().filter(|_| is_version_missing) {
+    let required_versions =
+        output.split("Requires-Python >=").skip(1).filter_map(|rest| rest.split([';', ',', ' ', '\n']).next());
+    if is_version_missing && let Some(version) = required_versions.last() {
         let missing = lines().find_map(|line| line.split_once("No matching distribution found for "));
         let package = missing.map_or("a package", |(_, package)| package);
         // pip also lists the versions that it has ignored for other packages.
         return Some(format!(
-            "{package} does not exist, or needs Python {version}: if the build used an older one, write that version to .python-version"
+            "{package} does not exist, or needs Python {version}: \
+             if the build used an older one, write that version to .python-version"
         ));
     }
+
     let markers = ["No matching version found for ", "404 Not Found - GET "];
-    if let Some(package) = lines().find_map(|line| markers.iter().find_map(|marker| line.split_once(marker))) {
+    if let Some((_, package)) = lines().find_map(|line| markers.iter().find_map(|marker| line.split_once(marker))) {
         return Some(format!(
             "the registry does not have {}: check the versions in package.json, and your mirror of the registry",
-            package.1.trim_end_matches('.')
+            package.trim_end_matches('.')
         ));
     }
+
     let library = LIBRARIES.iter().find(|(marker, _)| lines().any(|line| line.contains(marker)));
     if let Some((_, package)) = library {
         return Some(format!("this node seems to lack a library: it needs apt install {package}"));
     }
-    let old_pin = "a package could not be compiled, which is usual if it is older than this Python: update it, or write an older version to .python-version";
-    (output.contains("Failed to build") && output.contains("pip")).then(|| old_pin.to_owned())
+
+    let outdated_package = "a package could not be compiled, which is usual if it is older than this Python: \
+         update it, or write an older version to .python-version";
+    (output.contains("Failed to build") && output.contains("pip")).then(|| outdated_package.to_owned())
 }
 
 #[cfg(test)]
@@ -63,7 +70,8 @@ mod tests {
                 "apt install php-gd",
             ),
             (
-                "6.0 Requires-Python >=3.12; 6.1 Requires-Python >=3.12\nERROR: No matching distribution found for Django",
+                "6.0 Requires-Python >=3.12; 6.1 Requires-Python >=3.12\n\
+                 ERROR: No matching distribution found for Django",
                 "Django does not exist, or needs Python 3.12:",
             ),
             ("npm error notarget No matching version found for left@9.9.9.", "have left@9.9.9:"),
@@ -71,6 +79,7 @@ mod tests {
             ("Failed to build greenlet\nthis command failed: pip install", "older than this Python"),
             ("Error: pg_config executable not found.", "apt install libpq-dev"),
         ];
+
         for (output, expected) in cases {
             assert!(reason(output).is_some_and(|reason| reason.contains(expected)), "{output}");
         }

@@ -28,7 +28,7 @@ use rustix::fs::OFlags;
 use tokio_util::sync::CancellationToken;
 
 use self::buildkit::Engine;
-use super::{Shared, aborted, blocking, contained};
+use super::{Shared, aborted, blocking, contained_process};
 use crate::failure::failure;
 use crate::instances::execute::own_network::OwnPorts;
 use crate::machine::directories::WorkDirectory;
@@ -88,14 +88,16 @@ impl DockerfileBuild<'_> {
         let text = self.read().await?;
         let fetching = self.heart.image_builder(self.assigned, self.directory, self.cancelled);
         let fetched = Box::pin(fetching).await;
-        let engines = fetched.iter().map(Engine::fetched).chain(Engine::installed().await);
-        let (engines, unfetched) = (Vec::from_iter(engines), fetched.err());
-        // The first reason why an engine did not build it.
+        let engines = Vec::from_iter(fetched.iter().map(Engine::fetched).chain(Engine::installed().await));
+        let fetch_failure = fetched.err();
+
+        // The first reason why an engine did not build the Dockerfile.
         let mut obstacle = None;
         let notice = |builder: &str, obstacle: Option<&Failure>| {
-            let reason = &obstacle.or(unfetched.as_ref())?.message;
+            let reason = &obstacle.or(fetch_failure.as_ref())?.message;
             Some(format!("building with this node's {builder}: {reason}"))
         };
+
         for engine in engines {
             let failure = match self.until_cancelled(engine.recipe(self, &text)).await {
                 Ok(recipe) => match self.follow(recipe, notice("Docker", obstacle.as_ref())).await {
@@ -110,8 +112,9 @@ impl DockerfileBuild<'_> {
             };
             obstacle.get_or_insert(failure);
         }
+
         if find_tool("buildah").is_none() {
-            return Err(obstacle.unwrap_or_else(|| without_builder(unfetched)));
+            return Err(obstacle.unwrap_or_else(|| without_builder(fetch_failure)));
         }
         let notice = notice("buildah, whose results can differ from Docker's", obstacle.as_ref());
         let recipe = self.until_cancelled(buildah::recipe(self, &text)).await;
@@ -126,9 +129,9 @@ impl DockerfileBuild<'_> {
     }
 
     async fn read(&self) -> Result<String, Failure> {
-        let (source, file) = (self.directory.code(), self.file.to_owned());
-        let reading = host::blocking(move || read(&source, &file));
-        reading.await.map_err(|error| {
+        let source = self.directory.code();
+        let file = self.file.to_owned();
+        host::blocking(move || read(&source, &file)).await.map_err(|error| {
             let text = if error.kind() == io::ErrorKind::NotFound {
                 format!("the source has no {}", self.file)
             } else {
@@ -140,8 +143,9 @@ impl DockerfileBuild<'_> {
 
     /// True if a path in the context is a file.
     fn has_file(&self, path: &str) -> bool {
-        let opened = open(&self.directory.code(), &format!("{}/{path}", self.context));
-        opened.and_then(|file| file.metadata()).is_ok_and(|metadata| metadata.is_file())
+        open(&self.directory.code(), &format!("{}/{path}", self.context))
+            .and_then(|file| file.metadata())
+            .is_ok_and(|metadata| metadata.is_file())
     }
 
     fn refused(&self, refusal: &Refusal) -> Failure {
@@ -150,7 +154,9 @@ impl DockerfileBuild<'_> {
 
     /// Runs a builder's script.
     async fn follow(&self, mut recipe: Recipe, notice: Option<String>) -> Result<u64, Failure> {
-        let (heart, assigned, directory) = (self.heart, self.assigned, self.directory);
+        let heart = self.heart;
+        let assigned = self.assigned;
+        let directory = self.directory;
         let script =
             [ShellScript { commands: vec![include_str!("dockerfile/setup.sh").to_owned(), recipe.script.to_owned()] }];
         let (mut scripts, _) = heart.scripts_of(assigned, directory)?;
@@ -162,13 +168,13 @@ impl DockerfileBuild<'_> {
         let sandbox = scripts.sandbox.as_mut().ok_or_else(needs_sandbox)?;
         sandbox.users =
             Some(UserRange { may_mount: true, ..UserRange::of(assigned.subject.application_id, sandbox.user) });
-        heart.add_network(sandbox, &contained(assigned, directory), &OwnPorts::default()).await?;
-        let outside = directory.root().join("dockerfile");
-        sandbox.mounts.push(Mount::read(&outside, SANDBOX_PATH));
+        heart.add_network(sandbox, &contained_process(assigned, directory), &OwnPorts::default()).await?;
+        let recipe_directory = directory.root().join("dockerfile");
+        sandbox.mounts.push(Mount::read(&recipe_directory, SANDBOX_PATH));
         sandbox.mounts.extend(recipe.programs);
-        blocking(move || write(&recipe.files, &outside)).await?;
+        blocking(move || write(&recipe.files, &recipe_directory)).await?;
 
-        Box::pin(heart.show(assigned, directory, &scripts, self.cancelled)).await
+        Box::pin(heart.run_with_job_log(assigned, directory, &scripts, self.cancelled)).await
     }
 }
 
@@ -184,6 +190,7 @@ fn read(source: &Path, file: &str) -> io::Result<String> {
     if limited.limit() == 0 {
         return Err(io::ErrorKind::FileTooLarge.into());
     }
+
     if bytes.contains(&0) {
         return common::text::decode(&bytes).map_err(io::Error::other);
     }
@@ -194,8 +201,8 @@ fn read(source: &Path, file: &str) -> io::Result<String> {
     Ok(characters.skip_while(|character| *character == '\u{feff}').collect())
 }
 
-fn without_builder(unfetched: Option<Failure>) -> Failure {
-    let mut failure = unfetched.unwrap_or_else(aborted);
+fn without_builder(fetch_failure: Option<Failure>) -> Failure {
+    let mut failure = fetch_failure.unwrap_or_else(aborted);
     failure
         .message
         .push_str(". `pm runtime add buildah` installs another builder, and `pm deploy --translate` needs none");
@@ -211,6 +218,7 @@ fn write(files: &BTreeMap<String, String>, target: &Path) -> io::Result<()> {
             fs::create_dir_all(directory)?;
             fs::set_permissions(directory, Permissions::from_mode(0o755))?;
         }
+
         let mut file = File::create(&path)?;
         file.write_all(text.as_bytes())?;
         file.set_permissions(Permissions::from_mode(0o644))?;
@@ -227,13 +235,13 @@ fn write(files: &BTreeMap<String, String>, target: &Path) -> io::Result<()> {
 /// its registries, so they are not opened automatically.
 pub(super) fn explain_closed_registry(mut failure: Failure, assigned: &AssignedBuild) -> Failure {
     let is_confined = assigned.network.as_ref().is_some_and(|network| network.is_confined);
-    let mut lines = failure.message.lines().chain(failure.output_tail.lines());
-    let refused = lines.find_map(|line| {
+    let refused_address = failure.message.lines().chain(failure.output_tail.lines()).find_map(|line| {
         let (_, rest) = line.split_once("/v2/")?.1.split_once("dial tcp ")?;
         let (address, _) = rest.split_once(": connect: connection refused")?;
         address.parse::<SocketAddr>().ok()
     });
-    if let Some(address) = refused
+
+    if let Some(address) = refused_address
         && is_confined
     {
         failure.message = format!(

@@ -1,4 +1,4 @@
-//! Adds images to a build's package: pulls those of registries, and builds Dockerfiles.
+//! Adds images to a build's package: pulls images from registries, and builds Dockerfiles.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -25,17 +25,23 @@ impl Shared {
         cancelled: &CancellationToken,
     ) -> Result<u64, Failure> {
         self.planner.home(assigned.home.as_deref()).ok_or_else(needs_sandbox)?;
-        let registry_vars = assigned.env.iter().filter(|(name, _)| name.starts_with(REGISTRY_PREFIX));
-        let registries: Vec<RegistryAccess> =
-            registry_vars.filter_map(|(_, text)| serde_json::from_str(text).ok()).collect();
+        let registries: Vec<RegistryAccess> = assigned
+            .env
+            .iter()
+            .filter(|(name, _)| name.starts_with(REGISTRY_PREFIX))
+            .filter_map(|(_, text)| serde_json::from_str(text).ok())
+            .collect();
+
         // The images are collected where neither the source nor its commands can change them.
-        let collected = directory.root().join("images");
-        let disk = disk_failure("store an image");
-        fs::create_dir(&collected).map_err(disk)?;
+        let staging_directory = directory.root().join("images");
+        let storage_failure = disk_failure("store an image");
+        fs::create_dir(&staging_directory).map_err(storage_failure)?;
+
         let sources: BTreeSet<_> = assigned.images.iter().map(|image| &image.source).collect();
-        let pulling = Box::pin(self.pull(assigned, &sources, &registries, &collected));
+        let pulling = Box::pin(self.pull(assigned, &sources, &registries, &staging_directory));
         cancelled.run_until_cancelled(pulling).await.ok_or_else(aborted)??;
-        let mut logged = 0;
+
+        let mut log_length = 0;
         for source in sources {
             let ImageSource::Dockerfile { context, file, target, arguments } = source else {
                 continue;
@@ -51,15 +57,19 @@ impl Shared {
                 target: target.as_deref().unwrap_or_default(),
                 arguments,
             };
-            let built = Box::pin(build.run()).await;
-            logged = built.map_err(|failure| explain_closed_registry(failure, assigned))?;
-            let target = collected.join(source.key());
-            fs::rename(directory.temporary().join("image"), target).map_err(disk)?;
+            log_length = Box::pin(build.run()).await.map_err(|failure| explain_closed_registry(failure, assigned))?;
+            let target = staging_directory.join(source.key());
+            fs::rename(directory.temporary().join("image"), target).map_err(storage_failure)?;
         }
-        let (code, images_dir) = (directory.code(), directory.code().join(IMAGES));
-        blocking(move || remove_if_present(&images_dir).and_then(|()| fs::rename(collected, images_dir))).await?;
-        assigned.images.iter().try_for_each(|image| check(&code, image).map_err(|error| unusable(image, &error)))?;
-        Ok(logged)
+
+        let code = directory.code();
+        let images_dir = directory.code().join(IMAGES);
+        blocking(move || remove_if_present(&images_dir).and_then(|()| fs::rename(staging_directory, images_dir)))
+            .await?;
+        for image in &assigned.images {
+            check(&code, image).map_err(|error| unusable(image, &error))?;
+        }
+        Ok(log_length)
     }
 }
 
@@ -73,9 +83,12 @@ fn check(package: &Path, image: &ImageSpec) -> io::Result<()> {
             config.architecture
         )));
     }
-    image.unlisted_volumes(&config).first().map_or(Ok(()), |path| {
-        Err(io::Error::other(format!(
-            "its base image has the volume {path}, whose data would be lost: add `VOLUME {path}` to the Dockerfile, or list it under `volumes` or `ephemeral` in the manifest"
-        )))
-    })
+
+    if let Some(path) = image.unlisted_volumes(&config).first() {
+        return Err(io::Error::other(format!(
+            "its base image has the volume {path}, whose data would be lost: \
+             add `VOLUME {path}` to the Dockerfile, or list it under `volumes` or `ephemeral` in the manifest"
+        )));
+    }
+    Ok(())
 }

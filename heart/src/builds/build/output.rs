@@ -42,7 +42,7 @@ pub(super) struct Forwarder {
 #[derive(Debug)]
 struct OutputChunk {
     bytes: Bytes,
-    /// The offset of the output after it.
+    /// The offset of the output that follows this piece.
     next: u64,
 }
 
@@ -73,8 +73,9 @@ impl Forwarder {
             }
             self.send_chunk().await;
         }
+
         let rest = async {
-            while self.send_chunk().await != SendOutcome::Everything {
+            while self.send_chunk().await != SendOutcome::NothingLeft {
                 ticker.tick().await;
             }
         };
@@ -89,19 +90,20 @@ impl Forwarder {
             Some(chunk) => chunk,
             None => match self.next_chunk() {
                 Ok(Some(chunk)) => chunk,
-                Ok(None) => return SendOutcome::Everything,
+                Ok(None) => return SendOutcome::NothingLeft,
                 Err(error) => {
                     tracing::warn!(job = %self.job, %error, "could not read a build's output");
-                    return SendOutcome::Nothing;
+                    return SendOutcome::Failed;
                 }
             },
         };
+
         if self.append(&chunk.bytes).await {
             self.read = chunk.next;
-            SendOutcome::Some
+            SendOutcome::Sent
         } else {
             self.pending = Some(chunk);
-            SendOutcome::Nothing
+            SendOutcome::Failed
         }
     }
 
@@ -110,6 +112,7 @@ impl Forwarder {
         if chunk.bytes.is_empty() {
             return Ok(None);
         }
+
         let start = chunk.next_offset - chunk.bytes.len() as u64;
         let missing = start.saturating_sub(self.read);
         let mut bytes = chunk.bytes;
@@ -130,7 +133,11 @@ impl Forwarder {
                 length == end
             }
             Err(error) => {
-                tracing::debug!(job = %self.job, error = error_chain(&error), "could not send a build's output: retrying");
+                tracing::debug!(
+                    job = %self.job,
+                    error = error_chain(&error),
+                    "could not send a build's output: retrying"
+                );
                 false
             }
         }
@@ -141,11 +148,11 @@ impl Forwarder {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum SendOutcome {
     /// Everything had been sent before.
-    Everything,
+    NothingLeft,
     /// A piece was sent; there may be more.
-    Some,
+    Sent,
     /// The piece could not be read or sent.
-    Nothing,
+    Failed,
 }
 
 #[cfg(test)]

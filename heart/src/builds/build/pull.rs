@@ -6,7 +6,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use common::application::image::{ImageSource, RegistryAccess};
+use common::application::image::{ImageSource, RegistryAccess, RegistryImage};
 use common::assignment::{AssignedBuild, IMAGES_MAX_BYTES};
 use common::instance::{Failure, FailureCode};
 use common::size::ByteSize;
@@ -36,41 +36,51 @@ struct Blob {
 type Blobs = BTreeMap<PathBuf, Blob>;
 
 impl Shared {
-    /// Creates a directory in `collected` for each source that is in a registry.
+    /// Creates a directory in `staging_directory` for each source that is in a registry.
     pub(super) async fn pull(
         &self,
         assigned: &AssignedBuild,
         sources: &BTreeSet<&ImageSource>,
         registries: &[RegistryAccess],
-        collected: &Path,
+        staging_directory: &Path,
     ) -> Result<(), Failure> {
         let mut blobs = Blobs::new();
         for source in sources {
-            let target = collected.join(source.key());
+            let target = staging_directory.join(source.key());
             let listing = within(assigned.timeout, list_blobs(source, registries, &target));
             blobs.extend(listing.await?.map_err(|error| failed(source, &error))?);
         }
+
         let total = total_size(&blobs);
         if total > IMAGES_MAX_BYTES {
-            let (total, limit) = (ByteSize(total), ByteSize(IMAGES_MAX_BYTES));
+            let total = ByteSize(total);
+            let limit = ByteSize(IMAGES_MAX_BYTES);
             let text = format!(
-                "the images have {total} compressed, but the limit for a release is {limit}: deploy some of them as another application"
+                "the images have {total} compressed, but the limit for a release is {limit}: \
+                 deploy some of them as another application"
             );
             return Err(failure(FailureCode::PackageRefused, text));
         }
+
         let cache = LayerCache(self.directories.layers(assigned.subject.application_id));
-        let (restoring, packages) = (cache.clone(), Arc::clone(&self.packages));
-        let directory = collected.to_owned();
-        let missing = host::spawn_blocking(move || {
-            blobs.retain(|path, _| !restoring.restore(path).unwrap_or(false));
+        let task_cache = cache.clone();
+        let packages = Arc::clone(&self.packages);
+        let directory = staging_directory.to_owned();
+        let restoring_layers = host::spawn_blocking(move || {
+            // A blob that cannot be restored from the cache is downloaded.
+            blobs.retain(|path, _| !task_cache.restore(path).unwrap_or(false));
             // The package is a second copy of all layers.
             packages.make_room(&directory, total_size(&blobs) + total).map(|()| blobs)
         });
-        let missing = missing.await.map_err(|error| failure_of(FailureCode::Disk, &error))??;
-        let extra = Span::seconds(total_size(&missing) / SLOW_BYTES_PER_SECOND);
-        let downloads = stream::iter(missing).map(|(path, blob)| download(blob, path, cache.clone()));
-        let downloading = downloads.buffer_unordered(DOWNLOADS_MAX).try_collect::<()>();
-        let outcome = within(Span(assigned.timeout.0 + extra.0), downloading).await;
+        let missing = restoring_layers.await.map_err(|error| failure_of(FailureCode::Disk, &error))??;
+
+        let extra_time = Span::seconds(total_size(&missing) / SLOW_BYTES_PER_SECOND);
+        let downloading = stream::iter(missing)
+            .map(|(path, blob)| download(blob, path, cache.clone()))
+            .buffer_unordered(DOWNLOADS_MAX)
+            .try_collect::<()>();
+        let outcome = within(Span(assigned.timeout.0 + extra_time.0), downloading).await;
+
         let all_layers = self.directories.all_layers();
         blocking(move || {
             layers::prune(&all_layers, 0);
@@ -87,31 +97,36 @@ async fn list_blobs(
     registries: &[RegistryAccess],
     target: &Path,
 ) -> Result<Blobs, RegistryError> {
-    let Some((name, digest)) = source.in_registry() else {
+    let Some(RegistryImage { reference: name, digest }) = source.in_registry() else {
         return Ok(Blobs::new());
     };
+
     let image = Arc::new(RemoteImage::new(name, registries)?);
     let digest = match digest {
         Some(digest) => digest.to_owned(),
         // Only the image of a managed server has not been pinned by a pacemaker.
         None => image.digest().await?,
     };
+
     let manifest = image.manifest(&digest).await?;
     let text = serde_json::json!(manifest).to_string();
-    let written = fs::create_dir(target).and_then(|()| fs::write(target.join(MANIFEST), text));
-    written.map_err(RegistryError::Write)?;
-    let descriptors = manifest.layers.into_iter().chain([manifest.config]);
-    let blobs = descriptors.map(|descriptor| {
-        let file = blob_name(&descriptor.digest).ok_or_else(|| RegistryError::Invalid(name.to_owned()))?;
-        let (image, source) = (Arc::clone(&image), source.clone());
-        Ok((target.join(file), Blob { image, source, descriptor }))
-    });
-    blobs.collect()
+    fs::create_dir(target).and_then(|()| fs::write(target.join(MANIFEST), text)).map_err(RegistryError::Write)?;
+
+    manifest
+        .layers
+        .into_iter()
+        .chain([manifest.config])
+        .map(|descriptor| {
+            let file = blob_name(&descriptor.digest).ok_or_else(|| RegistryError::Invalid(name.to_owned()))?;
+            let image = Arc::clone(&image);
+            let source = source.clone();
+            Ok((target.join(file), Blob { image, source, descriptor }))
+        })
+        .collect()
 }
 
 async fn download(blob: Blob, path: PathBuf, cache: LayerCache) -> Result<(), Failure> {
-    let downloaded = blob.image.download(&blob.descriptor, &path).await;
-    downloaded.map_err(|error| failed(&blob.source, &error))?;
+    blob.image.download(&blob.descriptor, &path).await.map_err(|error| failed(&blob.source, &error))?;
     blocking(move || {
         cache.add(&path);
         Ok(())

@@ -1,7 +1,7 @@
 //! Release commands and detached one-off commands, which run only once even if the heart restarts.
 //!
-//! A file records each run before it starts, and later how it ended. If a heart finds one without an end, the heart or
-//! its machine stopped while the commands ran. They may have done anything, so they do not run again.
+//! A file records each run before it starts, and later how it ended. If a heart finds a record without an end, the
+//! heart or its machine stopped while the commands ran. They may have done anything, so they do not run again.
 
 use std::path::Path;
 use std::time::{Duration, SystemTime};
@@ -22,12 +22,12 @@ const RETENTION: Duration = Duration::from_secs(30 * 24 * 3600);
 
 impl Shared {
     /// Runs the commands in the application's package, unless they have run before.
-    pub(super) async fn release(
+    pub(super) async fn run_release_commands(
         &self,
         assigned: &AssignedBuild,
         cancelled: &CancellationToken,
     ) -> Result<PackageReference, Failure> {
-        let record = self.directories.release(assigned.job);
+        let record = self.directories.release_command_record(assigned.job);
         let path = record.clone();
         match blocking_with(move || previous_state(&path)).await? {
             None => {}
@@ -35,49 +35,57 @@ impl Shared {
             Some(BuildState::Failed { failure }) => return Err(failure),
             Some(BuildState::Running) => return Err(interrupted(assigned)),
         }
+
         let directory = self.directories.build(assigned.job);
         let outcome = async {
             let _toolchains = self.hold_toolchains(assigned.runtime.as_ref(), cancelled).await?;
             self.copy_source(assigned, &directory, cancelled).await?;
-            let (path, copy) = (record.clone(), directory.clone());
+
+            let path = record.clone();
+            let work_directory = directory.clone();
             let started = blocking_with(move || {
-                // Its time tells the package's files from those that the commands create.
-                fs::write(copy.package_size(), "0")?;
+                // The time of the size file separates the package's files from the files that the commands create.
+                fs::write(work_directory.package_size(), "0")?;
                 write(&path, &BuildState::Running)?;
                 fs::metadata(&path)?.modified()
-            });
-            let started = started.await?;
+            })
+            .await?;
+
             tracing::info!(job = %assigned.job, "release or one-off commands started");
             let result = self.run_commands(assigned, &directory, cancelled).await;
             // Commands that fail may have replaced kept files too.
-            let written = directory.clone();
-            keep::blocking(move || keep::save_replaced(&written)).await?;
+            let work_directory = directory.clone();
+            keep::blocking(move || keep::save_replaced(&work_directory)).await?;
             // When the agent shuts down, it ends the commands.
-            result.map_err(|failure| match self.shutdown.is_cancelled() {
-                true => interrupted(assigned),
-                false => failure,
-            })?;
+            result.map_err(|failure| if self.shutdown.is_cancelled() { interrupted(assigned) } else { failure })?;
             check_written(assigned, directory.clone(), started).await
         };
         let outcome = outcome.await.map(|()| assigned.source.clone());
+
         if let Err(failure) = &outcome {
             self.retain_databases(assigned, failure.fields.new_databases.clone()).await;
         }
         remove(assigned.job, directory.root().to_owned()).await;
+
         let state = match &outcome {
             Ok(package) => BuildState::Succeeded { package: package.clone() },
             Err(failure) => BuildState::Failed { failure: failure.clone() },
         };
         // The result is valid even if it cannot be written to disk.
         if let Err(failure) = blocking_with(move || write(&record, &state)).await {
-            tracing::error!(job = %assigned.job, reason = %failure.message, "could not record how release or one-off commands ended");
+            tracing::error!(
+                job = %assigned.job,
+                reason = %failure.message,
+                "could not record how release or one-off commands ended"
+            );
         }
         outcome
     }
 
     /// Retains new databases without an extension, so that their paths become these files when they are kept.
     async fn retain_databases(&self, assigned: &AssignedBuild, paths: Vec<String>) {
-        let (directories, job) = (self.directories.clone(), assigned.job);
+        let directories = self.directories.clone();
+        let job = assigned.job;
         let application = assigned.subject.application_id;
         let retained = keep::blocking(move || {
             if keep::has_file_without_extension(&directories.build(job), &paths) {
@@ -93,33 +101,31 @@ impl Shared {
 
 /// Fails if release commands have written a database that is not kept.
 async fn check_written(assigned: &AssignedBuild, directory: WorkDirectory, started: SystemTime) -> Result<(), Failure> {
-    let subject = assigned.is_release.then(|| assigned.subject.clone());
+    let subject = assigned.is_release_command.then(|| assigned.subject.clone());
     let is_watched = assigned.env.get(PLAN).is_some_and(|plan| is_observed(plan));
-    let checked = keep::blocking(move || {
+    keep::blocking(move || {
         Ok(subject.map_or(Ok(()), |subject| {
             if is_watched {
                 keep::check_no_new_database(&directory, started, &subject)?;
             }
             keep::check_no_lost_database(&directory, started, &subject)
         }))
-    });
-    checked.await?
+    })
+    .await?
 }
 
 fn interrupted(assigned: &AssignedBuild) -> Failure {
     let was_stopped = "the agent or its machine stopped while";
-    match assigned.run {
-        Some(_) => {
-            let text = format!("{was_stopped} the command ran, and it is not repeated automatically");
-            failure(FailureCode::Exited, text)
-        }
-        None => {
-            let text = format!(
-                "{was_stopped} the commands ran, and they are not repeated automatically: check what they did, then deploy again"
-            );
-            failure(FailureCode::ReleaseFailed, text)
-        }
+    if assigned.run.is_some() {
+        let text = format!("{was_stopped} the command ran, and it is not repeated automatically");
+        return failure(FailureCode::Exited, text);
     }
+
+    let text = format!(
+        "{was_stopped} the commands ran, and they are not repeated automatically: \
+         check what they did, then deploy again"
+    );
+    failure(FailureCode::ReleaseFailed, text)
 }
 
 async fn blocking_with<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send + 'static) -> Result<T, Failure> {
@@ -133,6 +139,7 @@ fn previous_state(path: &Path) -> io::Result<Option<BuildState>> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}
         Err(error) => return Err(error),
     }
+
     if let Some(directory) = path.parent() {
         fs::create_dir_all(directory)?;
         remove_expired(directory)?;

@@ -1,4 +1,4 @@
-//! Chooses the versions of a build's tools, and fetches those that the cluster does not have yet.
+//! Chooses the versions of a build's tools, and fetches the versions that the cluster does not have yet.
 
 use std::env::consts::ARCH;
 use std::time::Instant;
@@ -13,7 +13,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{Scripts, aborted, pack};
 use crate::failure::failure;
-use crate::instances::execute::Shared;
+use crate::instances::execute::{FetchedToolchain, Shared};
 use crate::instances::local::Event;
 use crate::machine::directories::WorkDirectory;
 use crate::machine::tools::find_tool;
@@ -43,8 +43,10 @@ impl Shared {
         directory: &WorkDirectory,
         cancelled: &CancellationToken,
     ) -> Result<(AssignedBuild, Vec<Lease>), Failure> {
-        let (mut complete, started) = (assigned.clone(), Instant::now());
-        let mut leases = self.hold_toolchains(complete.runtime.as_ref(), cancelled).await?;
+        let mut pinned_build = assigned.clone();
+        let started = Instant::now();
+        let mut leases = self.hold_toolchains(pinned_build.runtime.as_ref(), cancelled).await?;
+
         for request in &assigned.tools.wanted {
             let tool = Tool::find(&request.name).ok_or_else(|| {
                 failure(
@@ -56,23 +58,25 @@ impl Shared {
                 heart: self,
                 tool,
                 subject: Some(&assigned.subject),
-                runtime: complete.runtime.as_ref(),
+                runtime: pinned_build.runtime.as_ref(),
                 directory,
             };
             let choice = ToolChoice { script, request, assigned, cancelled };
             let chosen = ToolSpec { toolchain: choice.make(started).await?, ..request.clone() };
-            if let Some(runtime) = &mut complete.runtime {
+
+            if let Some(runtime) = &mut pinned_build.runtime {
                 runtime.pin_tools(std::slice::from_ref(&chosen));
             }
             self.send_event(Event::ToolChosen { job: assigned.job, tool: chosen }).await;
-            leases.extend(self.hold_toolchains(complete.runtime.as_ref(), cancelled).await?);
+            leases.extend(self.hold_toolchains(pinned_build.runtime.as_ref(), cancelled).await?);
         }
-        Ok((complete, leases))
+
+        Ok((pinned_build, leases))
     }
 }
 
 impl OriginScript<'_> {
-    /// Lists the versions or installs one, with the output in the log of a build.
+    /// Lists the versions or installs a version, with the output in the log of a build.
     pub(super) async fn run_for(
         &self,
         assigned: &AssignedBuild,
@@ -81,36 +85,47 @@ impl OriginScript<'_> {
     ) -> Result<(), Failure> {
         let commands = self.commands(version);
         let scripts = self.scripts(&commands, version).await?;
-        let shown = self.heart.show(assigned, self.directory, &scripts, cancelled);
-        shown.await.map(drop)
+        self.heart.run_with_job_log(assigned, self.directory, &scripts, cancelled).await.map(drop)
     }
 }
 
 impl ToolChoice<'_> {
     /// The best toolchain; none to use the node's own program. `started` is when the build got its assignment.
     async fn make(&self, started: Instant) -> Result<Option<Toolchain>, Failure> {
-        let (tool, wanted) = (self.script.tool, &self.request.wanted);
-        let lock = self.cancelled.run_until_cancelled(self.script.heart.fetched_toolchains.lock());
-        let mut fetched = lock.await.ok_or_else(aborted)?;
-        // The assignment lacks what other builds have fetched since. Anything older may have been deleted.
-        let recent = fetched.iter().filter(|(time, _)| *time > started).map(|(_, toolchain)| toolchain);
-        let stored = self.assigned.tools.stored.iter().chain(recent);
-        let stored: Vec<&Toolchain> =
-            stored.filter(|found| found.name == tool.name && found.architecture == ARCH).collect();
+        let tool = self.script.tool;
+        let wanted = &self.request.wanted;
+        let mut fetched = self
+            .cancelled
+            .run_until_cancelled(self.script.heart.fetched_toolchains.lock())
+            .await
+            .ok_or_else(aborted)?;
 
-        let versions = stored.iter().map(|found| range::numbers(&found.version));
-        let mut available: Vec<_> = versions.collect();
+        // The assignment lacks what other builds have fetched since. Anything older may have been deleted.
+        let recent = fetched.iter().filter(|entry| entry.fetched_at > started).map(|entry| &entry.toolchain);
+        let stored: Vec<&Toolchain> = self
+            .assigned
+            .tools
+            .stored
+            .iter()
+            .chain(recent)
+            .filter(|toolchain| toolchain.name == tool.name && toolchain.architecture == ARCH)
+            .collect();
+
+        let mut available: Vec<_> = stored.iter().map(|toolchain| range::numbers(&toolchain.version)).collect();
         let is_stored = tool.choose(self.request, &available).is_some();
-        let listed = self.list(is_stored).await?;
+        let listing = self.list(is_stored).await?;
         if self.cancelled.is_cancelled() {
             return Err(aborted());
         }
-        available.extend_from_slice(listed.as_deref().unwrap_or_default());
+
+        available.extend_from_slice(listing.as_deref().unwrap_or_default());
         let Some(numbers) = tool.choose(self.request, &available) else {
-            return self.fall_back(listed.err(), &available).await.map(|()| None);
+            self.fall_back(listing.err(), &available).await?;
+            return Ok(None);
         };
+
         let mut lines = tool.explain(wanted, numbers, wall_clock());
-        if listed.is_err() {
+        if listing.is_err() {
             lines.push(format!(
                 "notice: could not look for a newer {}, so one that the cluster has is used",
                 tool.title
@@ -119,12 +134,12 @@ impl ToolChoice<'_> {
         self.print(lines).await?;
 
         let version = range::dotted(numbers);
-        if let Some(found) = stored.into_iter().find(|toolchain| toolchain.version == version) {
-            return Ok(Some(found.clone()));
+        if let Some(toolchain) = stored.into_iter().find(|toolchain| toolchain.version == version) {
+            return Ok(Some(toolchain.clone()));
         }
         let toolchain = self.install(version).await?;
-        fetched.retain(|(_, old)| old.directory() != toolchain.directory());
-        fetched.push((Instant::now(), toolchain.clone()));
+        fetched.retain(|old| old.toolchain.directory() != toolchain.directory());
+        fetched.push(FetchedToolchain { fetched_at: Instant::now(), toolchain: toolchain.clone() });
         Ok(Some(toolchain))
     }
 
@@ -132,79 +147,88 @@ impl ToolChoice<'_> {
     /// whatever a fallback chooses. A stored toolchain that fits is good enough, though.
     async fn list(&self, is_stored: bool) -> Result<Result<Vec<Vec<u32>>, Failure>, Failure> {
         let title = self.script.tool.title;
-        let slow = format!("could not list the versions of {title} in time");
+        let too_slow = format!("could not list the versions of {title} in time");
         for _ in 0..LIST_ATTEMPTS {
             let started = Instant::now();
             let outcome = self.run(None).await;
             if is_stored || !outcome.as_ref().is_err_and(|error| is_slow(error, started)) {
                 return Ok(outcome.and_then(|()| self.script.listed_versions()));
             }
-            self.print(vec![slow.clone()]).await?;
+            self.print(vec![too_slow.clone()]).await?;
         }
-        let text = format!("{slow}: set `toolchains` in paasmaker.yml to a mirror, or to `off`");
+
+        let text = format!("{too_slow}: set `toolchains` in paasmaker.yml to a mirror, or to `off`");
         Err(failure(FailureCode::PrepareFailed, text))
     }
 
-    /// Accepts the node's own program if it fits, and fails otherwise. `unlisted` says why the origin gave no answer.
-    async fn fall_back(&self, unlisted: Option<Failure>, available: &[Vec<u32>]) -> Result<(), Failure> {
-        let (tool, wanted) = (self.script.tool, &self.request.wanted);
-        let reason = match &unlisted {
+    /// Accepts the node's own program if it fits, and fails otherwise. `list_failure` is why the origin gave no answer.
+    async fn fall_back(&self, list_failure: Option<Failure>, available: &[Vec<u32>]) -> Result<(), Failure> {
+        let tool = self.script.tool;
+        let wanted = &self.request.wanted;
+        let reason = match &list_failure {
             Some(failure) => format!("could not list its versions ({})", failure.message),
             None => format!("there is no such version; there are {}", describe_series(tool, available)),
         };
+
         let is_installed = match tool.runtime {
-            // The request of a new database has the default version, unless the nodes have the one that it names.
+            // The request of a new database has the default version, unless the nodes have the version that it names.
             Some(plugin) if plugin.starts_with(SERVER_PREFIX) => runtimes::newest_program(plugin).is_some(),
             Some(plugin) => runtimes::installed_versions(plugin).any(|version| tool.allows(wanted, &version)),
             None => find_tool(tool.program).is_some() && tool.allows(wanted, &[0]),
         };
+
         let title = tool.title;
         if self.request.is_optional && is_installed {
-            let cause = unlisted.map_or("no toolchain fits", |_| "this node could not list its versions");
+            let cause =
+                if list_failure.is_some() { "this node could not list its versions" } else { "no toolchain fits" };
             let retry = retry_command(tool, self.assigned.subject.application.as_str(), wanted);
             let notice = format!(
                 "notice: using the {title} of the nodes instead of a toolchain, because {cause}; `{retry}` tries again"
             );
             return self.print(vec![notice]).await;
         }
+
         let advice = match tool.origin {
             Origin::Debian if tool.runtime.is_none() => "",
             Origin::Debian => ". `pm runtime add php` installs the PHP of the nodes' system",
-            _ if unlisted.is_none() => "",
+            _ if list_failure.is_none() => "",
             Origin::CondaForge => ". Without a way out, `toolchains` in paasmaker.yml names a mirror",
-            Origin::Npm => ". Without a way out, `registry` in /etc/npmrc names a mirror",
+            Origin::Npm => ". If this node has no internet access, set `registry` in /etc/npmrc to a mirror",
         };
+
         let mut refusal =
             failure(FailureCode::PrepareFailed, format!("could not fetch {title} `{wanted}`: {reason}{advice}"));
-        refusal.output_tail = unlisted.map(|failure| failure.output_tail).unwrap_or_default();
+        refusal.output_tail = list_failure.map(|failure| failure.output_tail).unwrap_or_default();
         Err(refusal)
     }
 
     /// Installs a version, and stores it in the cluster.
     async fn install(&self, version: String) -> Result<Toolchain, Failure> {
-        let (tool, heart) = (self.script.tool, self.script.heart);
+        let tool = self.script.tool;
+        let heart = self.script.heart;
         self.run(Some(&version)).await.map_err(|mut failure| {
             failure.message = format!("could not fetch {} {version}: {}", tool.title, failure.message);
             failure
         })?;
+
         let file = self.script.prefix().with_extension("package");
         let package = pack(self.script.prefix(), file.clone()).await?.reference;
-        let uploaded = self.cancelled.run_until_cancelled(heart.upload(&package, file));
-        uploaded.await.ok_or_else(aborted)??;
+        self.cancelled.run_until_cancelled(heart.upload(&package, file)).await.ok_or_else(aborted)??;
         Ok(Toolchain { name: tool.name.to_owned(), version, architecture: ARCH.to_owned(), package })
     }
 
-    /// Lists the versions, or installs one.
+    /// Lists the versions, or installs a version.
     async fn run(&self, version: Option<&str>) -> Result<(), Failure> {
         self.script.run_for(self.assigned, version, self.cancelled).await
     }
 
     /// Adds lines to the log of the build.
     async fn print(&self, lines: Vec<String>) -> Result<(), Failure> {
-        let (heart, directory) = (self.script.heart, self.script.directory);
+        let heart = self.script.heart;
+        let directory = self.script.directory;
         let commands = ShellScript::single(r#"printf '%s\n' "$@""#);
         let scripts = Scripts { arguments: lines, ..self.script.scripts(&commands, None).await? };
-        heart.show(self.assigned, directory, &scripts, self.cancelled).await.map(drop)
+        heart.run_with_job_log(self.assigned, directory, &scripts, self.cancelled).await.map(drop)
     }
 }
 
@@ -228,8 +252,8 @@ fn retry_command(tool: &Tool, application: &str, wanted: &str) -> String {
 
 /// The newest series among some versions, as a list.
 fn describe_series(tool: &Tool, versions: &[Vec<u32>]) -> String {
-    let all: std::collections::BTreeSet<&[u32]> = versions.iter().map(|version| tool.series(version)).collect();
-    let newest: Vec<String> = all.into_iter().rev().take(NAMED_SERIES_MAX).map(range::dotted).collect();
+    let series: std::collections::BTreeSet<&[u32]> = versions.iter().map(|version| tool.series(version)).collect();
+    let newest: Vec<String> = series.into_iter().rev().take(NAMED_SERIES_MAX).map(range::dotted).collect();
     newest.join(", ")
 }
 
@@ -239,13 +263,13 @@ mod tests {
 
     #[test]
     fn stalled_origin_is_slow_but_an_unreachable_origin_is_not() {
-        let found = ["Read timed out.", "Connection to mirror timed out."].map(|output| {
+        let are_slow = ["Read timed out.", "Connection to mirror timed out."].map(|output| {
             let mut error = failure(FailureCode::PrepareFailed, "pip failed");
             error.output_tail.push_str(output);
             is_slow(&error, Instant::now())
         });
 
-        assert_eq!(found, [true, false]);
+        assert_eq!(are_slow, [true, false]);
     }
 
     /// S8

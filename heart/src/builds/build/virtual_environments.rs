@@ -1,7 +1,7 @@
 //! Makes the virtual environments of Python work outside the directory of their build.
 //!
 //! Their scripts begin with the absolute path of the interpreter. In a sandbox, that path is the same for the build and
-//! the instances. Without one, it is in a directory that is deleted after the build.
+//! the instances. Without a sandbox, it is in a directory that is deleted after the build.
 
 use std::path::Path;
 use std::{fs, io};
@@ -21,6 +21,7 @@ pub(super) fn make_relocatable(code: &Path) -> io::Result<()> {
         if !entry.file_type()?.is_dir() || !has_programs || !entry.path().join("pyvenv.cfg").exists() {
             continue;
         }
+
         let interpreter = format!("/{}/bin/python", entry.file_name().to_string_lossy());
         for program in fs::read_dir(programs)? {
             let program = program?;
@@ -55,7 +56,8 @@ mod tests {
         testing::require(&[testing::need::VENV]);
         for name in ["short".to_owned(), "a long name ".repeat(12)] {
             let root = tempfile::tempdir().unwrap();
-            let (built, moved) = (root.path().join(name), root.path().join("instance"));
+            let built = root.path().join(name);
+            let moved = root.path().join("instance");
             let created = Command::new("python3").args(["-m", "venv"]).arg(built.join(".venv")).status();
             assert!(created.unwrap().success());
 

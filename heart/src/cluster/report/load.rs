@@ -12,8 +12,8 @@ use parking_lot::Mutex;
 use crate::machine::control_groups::ROOT;
 use crate::machine::memory::meminfo_field;
 
-/// The lifetime of a reading of memory and processors. It takes a dozen files, and reports and statistics together
-/// ask three times a second. Just under a second, so that each second of the statistics has its own.
+/// The lifetime of a reading of memory and processors. A reading takes a dozen files, and reports and statistics
+/// together ask three times a second. It is just under a second, so that each second of the statistics gets its own.
 const READING_TTL: Duration = Duration::from_millis(900);
 
 static LAST_READING: Mutex<Option<(Instant, Load)>> = Mutex::new(None);
@@ -21,9 +21,9 @@ static LAST_READING: Mutex<Option<(Instant, Load)>> = Mutex::new(None);
 /// Reads the machine's load. Unreadable values are zero.
 pub fn read(data_directory: &Path) -> Load {
     let disk = rustix::fs::statvfs(data_directory);
-    let mut last = LAST_READING.lock();
-    last.take_if(|(at, _)| at.elapsed() >= READING_TTL);
-    let (_, load) = last.get_or_insert_with(|| (Instant::now(), read_memory_and_processors()));
+    let mut last_reading = LAST_READING.lock();
+    last_reading.take_if(|(at, _)| at.elapsed() >= READING_TTL);
+    let (_, load) = last_reading.get_or_insert_with(|| (Instant::now(), read_memory_and_processors()));
     Load { disk_available: disk.map_or(0, |disk| disk.f_bavail.saturating_mul(disk.f_frsize)), ..*load }
 }
 
@@ -33,6 +33,7 @@ fn read_memory_and_processors() -> Load {
     let memberships = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
     let group = cgroup::Memory::read(&memberships, Path::new(ROOT));
     let bounded = |machine: u64, group: Option<u64>| group.map_or(machine, |group| group.min(machine));
+
     Load {
         memory_total: bounded(meminfo_field(&memory, "MemTotal:"), group.limit),
         memory_available: bounded(meminfo_field(&memory, "MemAvailable:"), group.available),
@@ -44,8 +45,8 @@ fn read_memory_and_processors() -> Load {
 
 /// The one-minute average, `0.42 …`, times 1000.
 fn load_milli(text: &str) -> u64 {
-    let first = text.split_ascii_whitespace().next().unwrap_or("0");
-    let (integer, fraction) = first.split_once('.').unwrap_or((first, "0"));
+    let average = text.split_ascii_whitespace().next().unwrap_or("0");
+    let (integer, fraction) = average.split_once('.').unwrap_or((average, "0"));
     let milli: String = fraction.chars().chain("000".chars()).take(3).collect();
     let integer: u64 = integer.parse().unwrap_or(0);
     integer.saturating_mul(1000).saturating_add(milli.parse().unwrap_or(0))

@@ -1,7 +1,7 @@
 //! Finds instances that are too slow for their load.
 //!
-//! If connections arrive faster than a program accepts them, its queue fills up, and the kernel drops new ones. To a
-//! router, that looks like a dead machine. Only this node can tell the difference.
+//! If connections arrive faster than a program accepts them, its queue fills up, and the kernel drops new connections.
+//! To a router, that looks like a dead machine. Only this node can tell the difference.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -38,7 +38,7 @@ impl Overloads {
             self.last_check = Some(Instant::now());
             match ports_with_full_queues() {
                 Ok(ports) => {
-                    // The forwarder of an own network looks at the queue in there.
+                    // If an instance has its own network, its forwarder looks at the queue there, and leaves a marker.
                     let full = running().filter(|instance| {
                         instance.port.is_some_and(|port| {
                             ports.contains(&port) || directories.instance(instance.id).overload_marker().exists()
@@ -49,6 +49,7 @@ impl Overloads {
                 Err(error) => tracing::debug!(%error, "could not read the queues of sockets"),
             }
         }
+
         self.seen_full.retain(|id, at| at.elapsed() < OVERLOAD_TTL && running().any(|instance| instance.id == *id));
         self.seen_full.keys().copied().collect()
     }

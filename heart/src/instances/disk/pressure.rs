@@ -60,10 +60,10 @@ pub(super) fn can_wait(before: DiskFill, now: DiskFill) -> bool {
     now.free > margin(now) / 4 * 3 || !has_grown(before, now)
 }
 
-/// The index of the `/tmp` to delete, among those with these sizes.
+/// Chooses the `/tmp` to delete, and returns its index in `sizes`.
 ///
-/// It must free half the margin, or double the free space. Otherwise, data or other programs have filled the disk, and
-/// a restart would not help.
+/// Deleting it must free half the margin, or double the free space. Otherwise, data or other programs have filled the
+/// disk, and a restart would not help.
 pub(super) fn choose(sizes: &[u64], fill: DiskFill) -> Option<usize> {
     let worthwhile = fill.free.clamp(margin(fill) / 8, margin(fill) / 2);
     let (index, bytes) = sizes.iter().enumerate().max_by_key(|(_, bytes)| **bytes)?;

@@ -12,17 +12,19 @@ use crate::process::shim::{ProcessRecord, Specification, StoredSpecification};
 use crate::sandbox::Sandbox;
 
 impl Shared {
-    /// Starts the command beside the instance `inputs`. `assigned` describes that instance, but has the command's ID.
+    /// Starts the command beside the running `instance`. `assigned` describes that instance, but has the command's ID.
     pub(crate) async fn start_in_instance(
         &self,
-        inputs: InstanceId,
+        instance: InstanceId,
         assigned: &AssignedInstance,
         one_off: OneOff,
     ) -> Result<ProcessRecord, Failure> {
         let work_dir = self.directories.instance(assigned.id);
-        let Some(instance_spec) = Specification::for_exec(&self.directories.instance(inputs)).await else {
-            return Err(failure(FailureCode::LaunchFailed, format!("instance {inputs} is not running")));
+        let Some(instance_spec) = Specification::for_running_instance(&self.directories.instance(instance)).await
+        else {
+            return Err(failure(FailureCode::LaunchFailed, format!("instance {instance} is not running")));
         };
+
         let specification = Specification {
             instance: assigned.id,
             arguments: one_off.command,
@@ -37,7 +39,7 @@ impl Shared {
 
 impl Specification {
     /// The specification of a running instance, for another process in its sandbox; none if it is not running.
-    pub(crate) async fn for_exec(instance: &WorkDirectory) -> Option<Self> {
+    pub(crate) async fn for_running_instance(instance: &WorkDirectory) -> Option<Self> {
         let run_directory = instance.run();
         let read = move || {
             let instance_spec = StoredSpecification::read(&run_directory).ok()?.specification;

@@ -7,7 +7,7 @@ use std::{fs, io};
 
 use common::application::image::container::fill_values;
 use common::application::image::{ImageConfig, ImageSpec, RestartPolicy, VOLUMES, Volume};
-use common::application::keep::{AssignedKeep, Inheritance, KeptPath};
+use common::application::keep::{AssignedKeep, Inheritance};
 use common::application::{RuntimeSpec, StopSignal};
 use common::assignment::{Subject, service_of_directory};
 use common::id::{InstanceId, InstanceTypeName};
@@ -16,7 +16,7 @@ use common::peers::AssignedNetwork;
 use package::{ImageTree, Limits};
 
 use super::Shared;
-use super::own_network::OwnPorts;
+use super::own_network::{ForwardedPort, OwnPorts};
 use crate::failure::{disk_failure, failure};
 use crate::instances::keep;
 use crate::instances::keep::record::KeepRecord;
@@ -70,12 +70,17 @@ impl Shared {
         if image.is_none() && process.network.is_none() {
             return Ok(None);
         }
+
         let sandbox = sandbox.ok_or_else(needs_sandbox)?;
         let inner_port = own_port(process.network, process.directory).or(process.port);
-        let mut ports = OwnPorts {
-            forwarded: process.port.zip(inner_port),
-            all: process.port.and(inner_port).into_iter().collect(),
-        };
+        let mut ports = OwnPorts::default();
+        if let Some(allocated) = process.port
+            && let Some(inner) = inner_port
+        {
+            ports.forwarded = Some(ForwardedPort { allocated, inner });
+            ports.all.push(inner);
+        }
+
         let mut launch = None;
         if let Some(image) = image {
             let failed = |error| unusable(image, &error);
@@ -86,6 +91,7 @@ impl Shared {
             self.add_volumes(process, image, sandbox).await?;
             launch = Some(program(image, &config, inner_port).map_err(failed)?);
         }
+
         self.add_network(sandbox, process, &ports).await?;
         Ok(launch)
     }
@@ -94,23 +100,28 @@ impl Shared {
     async fn new_volume(&self, process: &ContainedProcess<'_>, volume: &Volume) -> Result<volumes::NewVolume, Failure> {
         let carry_over = process.keep.filter(|keep| keep.carried_volumes.contains(&volume.path));
         let stopping = carry_over.map_or_else(Vec::new, |keep| keep.writers.clone());
-        let (directories, application) = (self.directories.clone(), process.subject.application_id);
+        let directories = self.directories.clone();
+        let application = process.subject.application_id;
         let mut writers = keep::blocking(move || FileWriter::list(&directories, application, &stopping)).await?;
+
         writers.retain(|writer| {
             let is_owner = writer.instance_type.as_ref().is_some_and(|name| {
                 process.instance_type == Some(name)
-                    || Volume::parse(&volume.path, name).is_some_and(|own| own.name == volume.name)
+                    || Volume::parse(&volume.path, name).is_some_and(|parsed| parsed.name == volume.name)
             });
-            let kept = KeepRecord::read(&writer.directory).unwrap_or_default().paths;
-            is_owner && volume.kept_path().is_some_and(|path| !path.is_in(&kept))
+            let kept_paths = KeepRecord::read(&writer.directory).unwrap_or_default().paths;
+            is_owner && volume.kept_path().is_some_and(|path| !path.is_in(&kept_paths))
         });
+
         for writer in writers.iter().filter(|writer| writer.is_current) {
             let record = ProcessRecord::read(&writer.directory.run());
-            if let Some(record) = record.map_err(|error| keep::disk(&error))? {
-                let stopped = self.shutdown.run_until_cancelled(runs::wait(&record.shim)).await;
-                stopped.ok_or_else(|| failure(FailureCode::Aborted, "the start was canceled"))?;
+            if let Some(record) = record.map_err(|error| keep::store_failure(&error))?
+                && self.shutdown.run_until_cancelled(runs::wait(&record.shim)).await.is_none()
+            {
+                return Err(failure(FailureCode::Aborted, "the start was canceled"));
             }
         }
+
         Ok(volumes::NewVolume {
             volume: volume.clone(),
             writers,
@@ -120,11 +131,11 @@ impl Shared {
     }
 
     /// The directory with the kept paths of the previous release, and the path in it that a volume inherits.
-    fn inherited(&self, process: &ContainedProcess<'_>, volume: &Volume) -> Option<(PathBuf, KeptPath)> {
+    fn inherited(&self, process: &ContainedProcess<'_>, volume: &Volume) -> Option<volumes::InheritedFiles> {
         let Inheritance { directory, paths } = process.keep?.inheritance.as_ref()?;
         let path = paths.iter().find(|path| volume.is_named_after(path))?;
         let data = self.directories.data(process.subject.application_id);
-        Some((data.join(directory), path.clone()))
+        Some(volumes::InheritedFiles { store: data.join(directory), path: path.clone() })
     }
 
     async fn add_volumes(
@@ -136,42 +147,55 @@ impl Shared {
         if image.volumes.is_empty() {
             return Ok(());
         }
+
         let application = process.subject.application_id;
-        let name = process.directories.iter().find(|name| service_of_directory(name) == VOLUMES);
-        let name = name.ok_or_else(|| failure(FailureCode::Disk, format!("the service `{VOLUMES}` is missing")))?;
-        let store = self.directories.data(application).join(name);
-        let (mut all, user) = (image.volumes.clone(), sandbox.process_user());
-        all.sort_by(|a, b| Path::new(&a.path).cmp(Path::new(&b.path)));
+        let store_name = process
+            .directories
+            .iter()
+            .find(|name| service_of_directory(name) == VOLUMES)
+            .ok_or_else(|| failure(FailureCode::Disk, format!("the service `{VOLUMES}` is missing")))?;
+        let store = self.directories.data(application).join(store_name);
+        let user = sandbox.process_user();
+
+        let mut sorted_volumes = image.volumes.clone();
+        sorted_volumes.sort_by(|a, b| Path::new(&a.path).cmp(Path::new(&b.path)));
         let is_hidden = |file: &&Volume| {
-            file.is_file && all.iter().any(|other| !other.is_file && Path::new(&file.path).starts_with(&other.path))
+            file.is_file
+                && sorted_volumes.iter().any(|other| !other.is_file && Path::new(&file.path).starts_with(&other.path))
         };
-        if let Some(file) = all.iter().find(is_hidden) {
+        if let Some(file) = sorted_volumes.iter().find(is_hidden) {
             let text = format!("another volume would hide the kept file {}: remove that volume", file.path);
             return Err(failure(FailureCode::Disk, text));
         }
-        let mounts = all.iter().map(|volume| VolumeMount::new(&store, volume));
+
+        let mounts = sorted_volumes.iter().map(|volume| VolumeMount::new(&store, volume));
         sandbox.image.get_or_insert_default().volumes = mounts.collect();
+
         let guard = self.keep_locks.of(application).lock_owned().await;
-        let mut new = Vec::new();
+        let mut new_volumes = Vec::new();
         // Inner volumes come first, so that they get their own files.
-        for volume in all.iter().rev() {
+        for volume in sorted_volumes.iter().rev() {
             if self.inherited(process, volume).is_some() {
-                let (volume, store, release) = (volume.clone(), store.clone(), process.subject.version);
-                keep::blocking(move || volumes::set_aside(&volume, &store, release)).await?;
+                let volume = volume.clone();
+                let store = store.clone();
+                let version = process.subject.version;
+                keep::blocking(move || volumes::set_aside(&volume, &store, version)).await?;
             }
             if store.join(&volume.name).symlink_metadata().is_err() {
-                new.push(self.new_volume(process, volume).await?);
+                new_volumes.push(self.new_volume(process, volume).await?);
             }
         }
-        let (directory, instances) = (process.directory.clone(), self.directories.instances());
+
+        let directory = process.directory.clone();
+        let instances = self.directories.instances();
         let created = host::spawn_blocking(move || {
             let _guard = guard;
             let tree = ImageTree::open(&directory.tree_or_code(), None, Limits::default())?;
-            new.iter().try_for_each(|volume| volumes::create(volume, &store, &tree, user))?;
-            if all.iter().any(|volume| volume.is_file) {
+            new_volumes.iter().try_for_each(|volume| volumes::create(volume, &store, &tree, user))?;
+            if sorted_volumes.iter().any(|volume| volume.is_file) {
                 keep::save_replaced_of_all(&instances, &store)?;
             }
-            keep::record_volumes(&directory, store, &all)
+            keep::record_volumes(&directory, store, &sorted_volumes)
         });
         let created = created.await.map_err(io::Error::other).flatten();
         created.map_err(disk_failure("create the volumes"))
@@ -180,8 +204,7 @@ impl Shared {
 
 impl ContainedProcess<'_> {
     fn hostname(&self) -> String {
-        let first_name = self.network.and_then(|network| network.names.first());
-        first_name.map_or("localhost", String::as_str).to_owned()
+        self.network.and_then(|network| network.names.first()).map_or("localhost", String::as_str).to_owned()
     }
 }
 
@@ -194,6 +217,7 @@ fn set_root(
 ) -> io::Result<String> {
     let tree = ImageTree::open(&process.directory.tree_or_code(), None, Limits::default())?;
     let account = accounts::find(&tree, image, config)?;
+
     sandbox.users = Some(UserRange {
         user: account.user.into(),
         group: account.group.into(),
@@ -208,7 +232,9 @@ fn set_root(
         may_exit: image.container.restart != RestartPolicy::Always,
         ..ImageRoot::default()
     });
-    (sandbox.home, sandbox.kept) = ("/".into(), None);
+    sandbox.home = "/".into();
+    sandbox.kept = None;
+
     let files = [
         (NAME_SERVERS, fs::read_to_string(NAME_SERVERS).unwrap_or_default()),
         (HOSTS, "127.0.0.1 localhost\n".to_owned()),
@@ -216,18 +242,24 @@ fn set_root(
     ];
     let mounts = files.iter().map(|(inside, text)| mount_text(process.directory, inside, text));
     sandbox.mounts = mounts.collect::<io::Result<_>>()?;
+
     Ok(account.home)
 }
 
-/// Writes the files under `contents`. Returns their mounts, and those of the source's files that no volume may cover.
+/// Writes the files under `contents`. Returns their mounts, and the mounts of the source's files that no volume may
+/// cover.
 fn file_mounts(process: &ContainedProcess<'_>, image: &ImageSpec, user: Option<u32>) -> io::Result<Vec<FileMount>> {
     let container = &image.container;
-    let copied = image.files.keys().filter(|path| {
-        (container.environment.is_some() || container.read_only.contains(path))
-            && image.volumes.iter().all(|volume| volume.path != **path)
-    });
-    let copied = copied.map(|path| FileMount { outside: None, inside: path.into() });
-    let mut mounts: Vec<FileMount> = copied.collect();
+    let mut mounts: Vec<FileMount> = image
+        .files
+        .keys()
+        .filter(|path| {
+            let needs_mount = container.environment.is_some() || container.read_only.contains(path);
+            needs_mount && image.volumes.iter().all(|volume| volume.path != **path)
+        })
+        .map(|path| FileMount { outside: None, inside: path.into() })
+        .collect();
+
     for (number, (path, template)) in container.contents.iter().enumerate() {
         let text = fill_values(template, process.env);
         let file = mount_text(process.directory, &format!("contents-{number}"), &text)?.outside;
@@ -237,6 +269,7 @@ fn file_mounts(process: &ContainedProcess<'_>, image: &ImageSpec, user: Option<u
         host::set_owner(&file, user)?;
         mounts.push(FileMount { outside: Some(file), inside: path.into() });
     }
+
     Ok(mounts)
 }
 
@@ -248,12 +281,15 @@ fn set_variables(
     environment: &mut BTreeMap<String, String>,
 ) {
     environment.retain(|name, _| !NODE_VARIABLES.contains(&name.as_str()) || process.env.contains_key(name));
+
     for (name, value) in config.variables() {
-        let is_default = name == "PATH" && !process.env.contains_key(name);
-        if is_default || !environment.contains_key(name) && !name.starts_with("PM_") {
+        let is_default_path = name == "PATH" && !process.env.contains_key(name);
+        let is_missing = !environment.contains_key(name) && !name.starts_with("PM_");
+        if is_default_path || is_missing {
             environment.insert(name.to_owned(), value.to_owned());
         }
     }
+
     for (name, value) in [("HOME", home), ("HOSTNAME", process.hostname())] {
         environment.entry(name.to_owned()).or_insert(value);
     }
@@ -270,6 +306,7 @@ fn program(image: &ImageSpec, config: &ImageConfig, port: Option<u16>) -> io::Re
             .map(|words| image.container.mark_arguments(words))
             .map_err(io::Error::other),
     };
+
     let entrypoint = image.entrypoint.as_ref().map(split).transpose()?;
     Ok(ImageLaunch {
         arguments: config.arguments(entrypoint, image.command.as_ref().map(split).transpose()?),

@@ -26,16 +26,19 @@ impl Executor {
     /// Reports whether the disk is crowded. Applications can fill it while the assignment stays the same.
     pub(crate) fn watch_disk(&self) -> watch::Receiver<bool> {
         let (sender, receiver) = watch::channel(false);
-        let (directories, shutdown) = (self.directories.clone(), self.shutdown.clone());
+        let directories = self.directories.clone();
+        let shutdown = self.shutdown.clone();
+
         self.spawn(async move {
             let mut ticker = host::aligned_ticker(DISK_CHECK_INTERVAL);
             while shutdown.run_until_cancelled(ticker.tick()).await.is_some() {
                 let packages = directories.packages();
                 let fill = host::spawn_blocking(move || disk_fill(&packages)).await;
                 let is_crowded = fill.is_ok_and(|fill| fill.excess() > 0);
-                sender.send_if_modified(|known| std::mem::replace(known, is_crowded) != is_crowded);
+                sender.send_if_modified(|was_crowded| std::mem::replace(was_crowded, is_crowded) != is_crowded);
             }
         });
+
         receiver
     }
 
@@ -45,46 +48,27 @@ impl Executor {
         let executor = self.clone();
         let needed = needed_packages(assignment);
         let deleted = assignment.deleted_applications.clone();
-        let directories = deleted_directories(assignment);
+        let deleted_services = deleted_directories(assignment);
+
         self.spawn(async move {
             let packages = Arc::clone(&executor.packages);
             let shared = executor.clone();
             let is_due = !instances.is_empty();
-            let kept_logs = executor.directories.kept_logs();
-            let result = host::spawn_blocking(move || {
-                if let Err(error) = kept_logs.prune(&deleted) {
-                    tracing::warn!(%error, "could not remove the logs of a deleted application");
-                }
-                retained::prune(&shared.directories, &deleted, 0);
-                for application in &deleted {
-                    let directories = &shared.directories;
-                    let caches = [directories.cache(*application), directories.layers(*application)];
-                    for files in caches.into_iter().chain([directories.data(*application)]) {
-                        if let Err(error) = remove_if_present(&files) {
-                            tracing::warn!(%application, %error, "could not remove the files of a deleted application");
-                        }
-                    }
-                }
-                for (application, name) in &directories {
-                    let all = shared.directories.data(*application);
-                    for files in [all.join(name), all.join(REPLACED_FILES).join(name)] {
-                        if let Err(error) = remove_if_present(&files) {
-                            tracing::warn!(%application, name, %error, "could not remove the files of a deleted service");
-                        }
-                    }
-                }
+            let task = host::spawn_blocking(move || {
+                shared.remove_deleted_applications(&deleted);
+                shared.remove_deleted_services(&deleted_services);
                 if let Err(error) = shared.trees.sweep() {
                     tracing::warn!(%error, "could not remove the files of releases without instances");
                 }
                 shared.planner.sweep();
+
                 if let Err(error) = crate::machine::disk_reserve::fill(shared.directories.root()) {
                     tracing::debug!(%error, "could not set disk space aside for one-off commands");
                 }
                 maintain_packages(&packages, &needed, &deleted, is_due)
             });
-            let outcome = result
-                .await
-                .unwrap_or_else(|error| Err(io::Error::other(error)));
+
+            let outcome = task.await.unwrap_or_else(|error| Err(io::Error::other(error)));
             let synced = match outcome {
                 Ok(true) => instances,
                 Ok(false) => Vec::new(),
@@ -95,6 +79,37 @@ impl Executor {
             };
             executor.send_event(Event::Synced { instances: synced }).await;
         });
+    }
+
+    /// Removes the logs, retained files, caches and data of deleted applications. Blocks.
+    fn remove_deleted_applications(&self, deleted: &[ApplicationId]) {
+        let directories = &self.directories;
+        if let Err(error) = directories.kept_logs().prune(deleted) {
+            tracing::warn!(%error, "could not remove the logs of a deleted application");
+        }
+        retained::prune(directories, deleted, 0);
+
+        for &application in deleted {
+            let paths =
+                [directories.cache(application), directories.layers(application), directories.data(application)];
+            for path in paths {
+                if let Err(error) = remove_if_present(&path) {
+                    tracing::warn!(%application, %error, "could not remove the files of a deleted application");
+                }
+            }
+        }
+    }
+
+    /// Removes the directories of deleted services, each given by its application and its name. Blocks.
+    fn remove_deleted_services(&self, deleted: &[(ApplicationId, String)]) {
+        for (application, name) in deleted {
+            let data = self.directories.data(*application);
+            for path in [data.join(name), data.join(REPLACED_FILES).join(name)] {
+                if let Err(error) = remove_if_present(&path) {
+                    tracing::warn!(%application, name, %error, "could not remove the files of a deleted service");
+                }
+            }
+        }
     }
 }
 
@@ -111,18 +126,21 @@ pub(crate) fn needed_packages(assignment: &Assignment) -> BTreeSet<Digest> {
 
 /// The directories of deleted services. Skips directories that are in use, and names that are not plain file names.
 fn deleted_directories(assignment: &Assignment) -> Vec<(ApplicationId, String)> {
-    let instances = assignment.instances.iter();
-    let instances = instances.map(|instance| (instance.subject.application_id, &instance.directories));
-    let builds = assignment.builds.iter();
-    let builds = builds.map(|build| (build.subject.application_id, &build.directories));
+    let instances =
+        assignment.instances.iter().map(|instance| (instance.subject.application_id, &instance.directories));
+    let builds = assignment.builds.iter().map(|build| (build.subject.application_id, &build.directories));
     let used: Vec<(ApplicationId, &Vec<String>)> = instances.chain(builds).collect();
     let is_used = |application: ApplicationId, name: &String| {
-        let mut used = used.iter();
-        used.any(|(user, names)| *user == application && names.contains(name))
+        used.iter().any(|(owner, names)| *owner == application && names.contains(name))
     };
-    let is_name = |name: &str| Path::new(name).file_name() == Some(OsStr::new(name));
-    let deleted = assignment.deleted_directories.iter();
-    deleted.filter(|(application, name)| is_name(name) && !is_used(*application, name)).cloned().collect()
+    let is_file_name = |name: &str| Path::new(name).file_name() == Some(OsStr::new(name));
+
+    assignment
+        .deleted_directories
+        .iter()
+        .filter(|(application, name)| is_file_name(name) && !is_used(*application, name))
+        .cloned()
+        .collect()
 }
 
 /// Evicts packages, then flushes the disk if that `is_due`, even if a package could not be removed. True if everything
@@ -152,7 +170,7 @@ mod tests {
     use crate::machine::directories::Directories;
     use crate::packages::fetch::PackageMetadata;
     use crate::tests::samples;
-    use package::Summary;
+    use package::UnpackSummary;
 
     #[test]
     fn packages_are_synced_although_none_can_be_evicted() {
@@ -187,28 +205,29 @@ mod tests {
     fn directories_of_deleted_services_are_removed_unless_in_use() {
         let mut instance = samples::instance(1);
         instance.directories = vec!["files@1".to_owned()];
-        let (user, other) = (instance.subject.application_id, ApplicationId(9));
+        let owner = instance.subject.application_id;
+        let other = ApplicationId(9);
         let mut assignment = samples::assignment(vec![instance]);
         let deleted = |application, name: &str| (application, name.to_owned());
         assignment.deleted_directories = vec![
-            deleted(user, "files"),
-            deleted(user, "files@1"),
+            deleted(owner, "files"),
+            deleted(owner, "files@1"),
             deleted(other, "files@1"),
             deleted(other, ".."),
             deleted(other, "."),
             deleted(other, "a/b"),
         ];
 
-        let gone = deleted_directories(&assignment);
+        let removable = deleted_directories(&assignment);
 
-        assert_eq!(gone, [deleted(user, "files"), deleted(other, "files@1")]);
+        assert_eq!(removable, [deleted(owner, "files"), deleted(other, "files@1")]);
     }
 
     /// The directory of a newly unpacked package.
     fn unpacked(directories: &Directories) -> PathBuf {
         let directory = directories.package(&samples::package("content").digest);
         std::fs::create_dir_all(&directory).unwrap();
-        let metadata = PackageMetadata::new(&Summary::default(), "boot".to_owned());
+        let metadata = PackageMetadata::new(&UnpackSummary::default(), "boot".to_owned());
         metadata.write(&directory).unwrap();
         directory
     }

@@ -16,7 +16,7 @@ use super::Shared;
 use crate::failure::failure;
 use crate::instances::keep::record::{KeepRecord, save_replaced_of_all};
 use crate::instances::keep::recover::{FileWriter, Recovery};
-use crate::instances::keep::{blocking, disk};
+use crate::instances::keep::{blocking, store_failure};
 use crate::instances::sandbox_planner::SandboxInputs;
 use crate::machine::directories::WorkDirectory;
 use crate::process::environment::{ProcessPaths, for_own_script};
@@ -34,7 +34,7 @@ pub(crate) struct KeepSetup<'a> {
     pub(crate) heart: &'a Shared,
     pub(crate) keep: &'a AssignedKeep,
     pub(crate) subject: &'a Subject,
-    /// The path at which it sees its package; none without a sandbox.
+    /// The path at which the process sees its package; none without a sandbox.
     pub(crate) home: Option<&'a str>,
     /// The directory of its instance or build.
     pub(crate) directory: &'a WorkDirectory,
@@ -47,67 +47,80 @@ pub(crate) struct KeepSetup<'a> {
 }
 
 impl KeepSetup<'_> {
-    /// Prepares the paths, and returns the mounts for the sandbox. The directory that stores them exists.
+    /// Prepares the paths, and returns the mounts for the sandbox. The directory that stores the paths must exist.
     pub(crate) async fn prepare(&self) -> Result<KeptMounts, Failure> {
         let lock = self.heart.keep_locks.of(self.subject.application_id);
         let _guard = self.unless_cancelled(lock.lock()).await?;
+
         let store = self.data().join(&self.keep.directory);
-        let (instances, saved) = (self.heart.directories.instances(), store.clone());
-        blocking(move || save_replaced_of_all(&instances, &saved)).await?;
+        let instances = self.heart.directories.instances();
+        let store_path = store.clone();
+        blocking(move || save_replaced_of_all(&instances, &store_path)).await?;
         self.carry_over().await?;
+
         let mode = if self.home.is_some() { "mount" } else { "link" };
         self.step(mode, self.directory, &self.keep.paths).await?;
-        let (directory, paths) = (self.directory.clone(), self.keep.paths.clone());
+
+        let directory = self.directory.clone();
+        let paths = self.keep.paths.clone();
         blocking(move || KeepRecord::record_placed(&directory, store, paths)).await
     }
 
     /// Copies what instances wrote before the paths were kept, once they have stopped. Their own files stay.
     async fn carry_over(&self) -> Result<(), Failure> {
-        let mut done = Vec::new();
+        let mut carried = Vec::new();
         for id in &self.keep.writers {
             let writer = self.heart.directories.instance(*id);
-            let record = KeepRecord::read(&writer).map_err(|error| disk(&error))?;
-            let paths = self.keep.carried.iter();
-            let paths = paths.filter(|path| !path.is_in(&record.paths));
-            let paths: Vec<KeptPath> = paths.cloned().collect();
-            let has_layer = self.home.is_some() && self.heart.planner.has_layers();
-            if paths.is_empty() || !(writer.code().is_dir() || has_layer && writer.layer().is_dir()) {
+            let record = KeepRecord::read(&writer).map_err(|error| store_failure(&error))?;
+            let paths: Vec<KeptPath> =
+                self.keep.carried.iter().filter(|path| !path.is_in(&record.paths)).cloned().collect();
+            if paths.is_empty() {
                 continue;
             }
-            if let Some(process) = ProcessRecord::read(&writer.run()).map_err(|error| disk(&error))? {
+            let may_have_layer = self.home.is_some() && self.heart.planner.has_layers();
+            let has_files = writer.code().is_dir() || (may_have_layer && writer.layer().is_dir());
+            if !has_files {
+                continue;
+            }
+
+            if let Some(process) = ProcessRecord::read(&writer.run()).map_err(|error| store_failure(&error))? {
                 self.unless_cancelled(runs::wait(&process.shim)).await?;
             }
-            let step = if done.is_empty() { "first" } else { "collect" };
+
+            let step = if carried.is_empty() { "first" } else { "collect" };
             // With a preferred instance, the recovery copies the files, because it sets the other versions aside.
-            let collected = self.keep.preferred.map_or(&paths[..], |_| &[]);
+            let collected: &[KeptPath] = if self.keep.preferred.is_some() { &[] } else { &paths };
             self.step(step, &writer, collected).await?;
-            done.push((writer, paths));
+            carried.push((writer, paths));
         }
+
         let recovery = self.stage_earlier_files().await?;
         if recovery.is_some() {
-            if done.is_empty() {
+            if carried.is_empty() {
                 self.step("first", self.directory, &[]).await?;
             }
             self.step("recover", self.directory, &self.keep.paths).await?;
-        } else if done.is_empty() {
+        } else if carried.is_empty() {
             return Ok(());
         }
+
         self.step("store", self.directory, &[]).await?;
         tracing::info!(application = %self.subject.application_id, "carried written files over to the kept paths");
         blocking(move || {
             recovery.iter().try_for_each(Recovery::finish)?;
-            let mut done = done.into_iter();
-            done.try_for_each(|(writer, paths)| KeepRecord::record_carried(&writer, paths))
+            carried.into_iter().try_for_each(|(writer, paths)| KeepRecord::record_carried(&writer, paths))
         })
         .await
     }
 
     /// Puts what earlier instances wrote to newly kept paths into [`EARLIER_FILES`]; none if they wrote nothing.
     async fn stage_earlier_files(&self) -> Result<Option<Recovery>, Failure> {
-        let (directories, keep) = (self.heart.directories.clone(), self.keep.clone());
+        let directories = self.heart.directories.clone();
+        let keep = self.keep.clone();
         let application = self.subject.application_id;
         let store = self.data().join(&keep.directory);
         let user = self.heart.owner(self.home, self.subject)?;
+
         blocking(move || {
             let writers = FileWriter::list(&directories, application, &keep.writers)?;
             let mut recovery = Recovery::begin(&store, user)?;
@@ -117,9 +130,11 @@ impl KeepSetup<'_> {
                     recovery.merge(&writers, path)?;
                 }
             }
+
             if !recovery.result().exists() {
                 return Ok(None);
             }
+
             chown_all(&recovery.result(), user)?;
             host::remove_if_present(&store.join(EARLIER_FILES))?;
             fs::rename(recovery.result(), store.join(EARLIER_FILES))?;
@@ -130,10 +145,14 @@ impl KeepSetup<'_> {
 
     /// Runs a step of `pm kept-paths` with the files of an instance or build.
     async fn step(&self, step: &str, files: &WorkDirectory, paths: &[KeptPath]) -> Result<(), Failure> {
-        let (planner, name) = (&self.heart.planner, &self.keep.directory);
+        let planner = &self.heart.planner;
+        let name = &self.keep.directory;
         let user = self.heart.owner(self.home, self.subject)?;
-        let names =
-            planner.make_writable(files, user).and_then(|()| self.directory_names()).map_err(|error| disk(&error))?;
+        let names = planner
+            .make_writable(files, user)
+            .and_then(|()| self.directory_names())
+            .map_err(|error| store_failure(&error))?;
+
         let data = DataDirectories { directory: self.data(), names: &names };
         let sandbox = self.home.map(|home| {
             planner.plan(SandboxInputs {
@@ -148,14 +167,16 @@ impl KeepSetup<'_> {
                 mounts: data.mounts().collect(),
             })
         });
+
         let (pm, store) = match self.home {
             Some(_) => (Path::new(PM), Path::new(DIRECTORIES).join(keep::SERVICE)),
             None => (self.heart.shim_program.as_ref(), self.data().join(name)),
         };
-        let first = [&*pm.to_string_lossy(), "kept-paths", step, &store.to_string_lossy()].map(str::to_owned);
+        let command = [&*pm.to_string_lossy(), "kept-paths", step, &store.to_string_lossy()].map(str::to_owned);
+
         let scripts = Scripts {
             scripts: &[ShellScript::single(EXECUTE)],
-            arguments: first.into_iter().chain(to_arguments(paths)).collect(),
+            arguments: command.into_iter().chain(to_arguments(paths)).collect(),
             instance: self.instance,
             run_directory: self.directory.keep_run(),
             directory: ProcessPaths::of(self.home, files).home,
@@ -169,8 +190,8 @@ impl KeepSetup<'_> {
             // This step is not confined, so a package must not replace its programs.
             sandbox: sandbox.transpose()?.map(|sandbox| Sandbox { ignores_apt_layer: true, ..sandbox }),
         };
-        let outcome = scripts.run(&self.heart.runs, self.cancelled).await;
-        outcome.map_err(|failure| {
+
+        scripts.run(&self.heart.runs, self.cancelled).await.map_err(|failure| {
             // A one-off command shows only the message.
             let reason = failure.output_tail.lines().next().unwrap_or(&failure.message);
             let message = format!("could not prepare the kept paths: {reason}");
@@ -196,12 +217,14 @@ impl KeepSetup<'_> {
     }
 
     async fn unless_cancelled<T>(&self, work: impl Future<Output = T>) -> Result<T, Failure> {
-        let outcome = self.cancelled.run_until_cancelled(work).await;
-        outcome.ok_or_else(|| failure(FailureCode::Aborted, "the start was canceled"))
+        self.cancelled
+            .run_until_cancelled(work)
+            .await
+            .ok_or_else(|| failure(FailureCode::Aborted, "the start was canceled"))
     }
 }
 
-/// The paths as arguments of a step: those that are created as directories end with a slash.
+/// The paths as arguments of a step: paths that are created as directories end with a slash.
 fn to_arguments(paths: &[KeptPath]) -> impl Iterator<Item = String> {
     paths.iter().map(|path| {
         let slash = if path.is_directory() { "/" } else { "" };

@@ -1,4 +1,7 @@
 //! Starts an instance: the startup commands if they are due, then the process.
+//!
+//! [`Executor::launch`] is the task that the main loop spawns, and [`Shared::start`] lists the steps of a start.
+//! A one-off command in its own instance takes the same steps, and runs in place of the application.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -8,7 +11,7 @@ use std::sync::Arc;
 use common::application::image::VOLUMES;
 use common::application::{Program, StopSignal};
 use common::assignment::{AssignedInstance, service_of_directory};
-use common::id::ApplicationId;
+use common::id::{ApplicationId, InstanceId};
 use common::instance::{Failure, FailureCode};
 use tokio_util::sync::CancellationToken;
 
@@ -68,40 +71,39 @@ pub(crate) struct OneOff {
 impl OneOff {
     /// True for the client of a service: `pm service client …`.
     fn is_client(&self) -> bool {
-        let words = self.command.get(usize::from(!self.is_delegated)..);
-        words.is_some_and(|words| words.starts_with(&["service".to_owned(), "client".to_owned()]))
+        // A delegated command lacks the first word, `pm`.
+        let first_argument = if self.is_delegated { 0 } else { 1 };
+        let prefix = ["service".to_owned(), "client".to_owned()];
+        self.command.get(first_argument..).is_some_and(|arguments| arguments.starts_with(&prefix))
     }
 }
 
 impl Launch {
-    /// True if this runs `pm` itself, as a task that the leader delegated.
+    /// True if this launch runs `pm` itself, as a task that the leader delegated.
     fn is_delegated(&self) -> bool {
         matches!(&self.one_off, Some(one_off) if one_off.is_delegated)
     }
 
-    /// True if this runs the client of a service.
+    /// True if this launch runs the client of a service.
     fn is_client(&self) -> bool {
         self.one_off.as_ref().is_some_and(OneOff::is_client)
     }
 
     /// The directory below the package in which the process starts. `pm` itself always starts at the top.
-    fn directory(&self) -> Option<&str> {
-        match &self.one_off {
-            Some(one_off) if one_off.is_delegated || one_off.is_client() => None,
-            None if !matches!(self.assigned.runtime.program, Program::Command { .. }) => None,
-            Some(_) | None => self.assigned.directory.as_deref(),
-        }
+    fn subdirectory(&self) -> Option<&str> {
+        let starts_at_top = match &self.one_off {
+            Some(one_off) => one_off.is_delegated || one_off.is_client(),
+            None => !matches!(self.assigned.runtime.program, Program::Command { .. }),
+        };
+        if starts_at_top { None } else { self.assigned.directory.as_deref() }
     }
 
     const fn priority(&self) -> Priority {
-        match self.one_off {
-            Some(_) => Priority::Background,
-            None => Priority::Serving,
-        }
+        if self.one_off.is_some() { Priority::Background } else { Priority::Serving }
     }
 
     fn rank(&self) -> MemoryRank {
-        // Older pacemakers do not mark servers.
+        // Older pacemakers do not mark servers, so the name of the plugin counts too.
         let plugin = self.assigned.runtime.plugin.as_str();
         if self.assigned.is_server || plugin.starts_with(SERVER_PREFIX) {
             MemoryRank::Server
@@ -113,16 +115,18 @@ impl Launch {
     /// The mounts of the application's directories on shared storage.
     fn shared_mounts(&self) -> impl Iterator<Item = Mount> {
         let directories = &self.assigned.shared_directories;
-        let for_client = if self.is_client() { &directories[..] } else { &[] };
-        let client_mounts = shared_directories::client_mounts(for_client);
+        let client_directories = if self.is_client() { &directories[..] } else { &[] };
+        let client_mounts = shared_directories::client_mounts(client_directories);
         shared_directories::mounts(directories).chain(client_mounts)
     }
 
     /// Creates the application's directories. Returns the mount that only the client of a service sees.
     fn create_data_dirs(&self, data: &DataDirectories<'_>, user: Option<u32>) -> io::Result<Option<Mount>> {
         data.create(user)?;
-        let has_files = self.is_client() && !data.names.is_empty();
-        has_files.then(|| data.mount_for_client(user)).transpose()
+        if !self.is_client() || data.names.is_empty() {
+            return Ok(None);
+        }
+        data.mount_for_client(user).map(Some)
     }
 }
 
@@ -133,27 +137,27 @@ impl Executor {
         self.spawn(async move {
             let instance = launch.assigned.id;
             let run = launch.run;
-            let check = executor.start_check(&launch.assigned, launch.port);
-            let (port, has_served) = (launch.port, launch.has_served);
+            let port = launch.port;
+            let has_served = launch.has_served;
+            let check = executor.start_check(&launch.assigned, port);
+
+            // The firewall closes the port to other machines before a process can listen on it.
             if let Some(port) = port {
                 let firewall = Arc::clone(&executor.firewall);
-                // This fails only while the process ends.
+                // This fails only while the agent is exiting.
                 drop(host::spawn_blocking(move || firewall.close(instance, port)).await);
             }
+
             let outcome = executor.start(launch).await;
             if let Err(failure) = &outcome
                 && failure.code != FailureCode::Aborted
             {
-                tracing::warn!(%instance, reason = %failure.message, "could not start an instance");
-                let directory = executor.directories.instance(instance);
-                let message = failure.message.clone();
-                let log_failure = move || ending::log_failed_start(&directory, &message);
-                drop(host::spawn_blocking(log_failure).await);
-                executor.check_written(instance).await;
+                executor.record_failed_start(instance, failure).await;
             }
-            let started = outcome.as_ref().ok().cloned();
+            let started_process = outcome.as_ref().ok().cloned();
             executor.send_event(Event::Launched { instance, outcome }).await;
-            if let Some(process) = started {
+
+            if let Some(process) = started_process {
                 let supervision = Supervision {
                     instance,
                     run,
@@ -165,6 +169,18 @@ impl Executor {
                 supervision.watch(&executor).await;
             }
         });
+    }
+
+    /// Logs why an instance did not start, also in its own log, and checks whether it has exceeded its disk limit.
+    async fn record_failed_start(&self, instance: InstanceId, failure: &Failure) {
+        tracing::warn!(%instance, reason = %failure.message, "could not start an instance");
+
+        let directory = self.directories.instance(instance);
+        let message = failure.message.clone();
+        // `log_failed_start` logs its own errors.
+        drop(host::spawn_blocking(move || ending::log_failed_start(&directory, &message)).await);
+
+        self.check_disk_limit(instance).await;
     }
 }
 
@@ -186,31 +202,37 @@ impl Shared {
         let assigned = &launch.assigned;
         let user = self.owner(assigned.home.as_deref(), &assigned.subject)?;
         shared_directories::check(&assigned.shared_directories, user).await?;
-        if let Some(network) = assigned
-            .network
-            .as_ref()
-            .filter(|network| !network.after.is_empty() && launch.one_off.is_none() && !launch.has_served)
+
+        // Only the first start waits for the types under `after`: neither a restart nor a one-off command does.
+        if let Some(network) = &assigned.network
+            && !network.after.is_empty()
+            && launch.one_off.is_none()
+            && !launch.has_served
         {
             self.wait_for_peers(assigned.id, network, &launch.cancelled).await?;
         }
         let _toolchains = self.hold_toolchains(Some(&assigned.runtime), &launch.cancelled).await?;
-        let subdirectory = launch.directory().map(str::to_owned);
+
+        let subdirectory = launch.subdirectory().map(str::to_owned);
         let mut prepared = self.prepare(&launch)?;
         self.add_container(&launch, &mut prepared).await?;
         if launch.one_off.is_none() {
             crate::output::instance_logs::describe(&self.directories, assigned);
         }
-        let kept_mounts = self.prepare_kept(&launch, &prepared.directory).await?;
+
+        let kept_mounts = self.prepare_kept_paths(&launch, &prepared.directory).await?;
         if let Some(sandbox) = &mut prepared.sandbox {
             sandbox.kept = kept_mounts;
         }
+
         if launch.needs_startup && !assigned.startup.is_empty() {
-            let scripts = prepared.startup(assigned);
-            scripts.run(&self.runs, &launch.cancelled).await?;
+            prepared.startup_scripts(assigned).run(&self.runs, &launch.cancelled).await?;
             self.crash.at(CrashPoint::AfterStartup);
         }
+
+        // A new port must be in the journal before a process uses it. While the disk is full, the journal cannot be
+        // written, so the start can be canceled during this wait.
         if let Some(journaled) = launch.journaled {
-            // While the disk is full, the journal cannot be written.
             tokio::select! {
                 written = journaled => {
                     written.map_err(|error| failure_of(FailureCode::Disk, &error))?;
@@ -218,14 +240,15 @@ impl Shared {
                 () = launch.cancelled.cancelled() => return Err(aborted()),
             }
         }
-        let permit = self.spawns.acquire().await;
-        let _permit = permit.expect("the semaphore is never closed");
+
+        let _permit = self.spawns.acquire().await.expect("the semaphore is never closed");
         if launch.cancelled.is_cancelled() {
             return Err(aborted());
         }
-        let started = std::time::Instant::now();
+
+        let started_at = std::time::Instant::now();
         let run_directory = prepared.directory.run();
-        let mut specification = prepared.process(assigned);
+        let mut specification = prepared.into_specification(assigned);
         specification.directory.extend(subdirectory);
         if launch.one_off.is_none()
             && let Some(image) = assigned.runtime.image()
@@ -235,27 +258,32 @@ impl Shared {
             root.is_init = !image.has_init;
         }
         specification.streams = launch.one_off.map(|one_off| one_off.streams);
+
         let process = self.runs.launch(specification, run_directory).await?;
-        self.metrics.record_spawn(started.elapsed());
+        self.metrics.record_spawn(started_at.elapsed());
         Ok(process)
     }
 
+    /// Works out the environment, the arguments and the sandbox of a process, and creates its directories.
     fn prepare(&self, launch: &Launch) -> Result<PreparedLaunch, Failure> {
         let assigned = &launch.assigned;
         let directory = self.directories.instance(assigned.id);
         let home = self.planner.home(assigned.home.as_deref());
         let paths = ProcessPaths::of(home, &directory);
+
+        // In its own network, a program may listen on a port that differs from the allocated port.
         let port = launch.port.map(|allocated| own_port(assigned.network.as_ref(), &directory).unwrap_or(allocated));
         let mut environment = environment::for_instance(assigned, port, &self.node_tags, &paths);
         let runtime = NodeRuntime::of(&assigned.runtime)?;
         let arguments = self.arguments(launch, &runtime, port)?;
         runtime.add_to(&mut environment, &directory, home.is_some())?;
+
         let user = self.owner(home, &assigned.subject)?;
         let data = DataDirectories {
             directory: self.directories.data(assigned.subject.application_id),
             names: &assigned.directories,
         };
-        let all_files = self
+        let client_mount = self
             .planner
             .make_writable(&directory, user)
             .and_then(|()| launch.create_data_dirs(&data, user))
@@ -264,18 +292,20 @@ impl Shared {
             data.use_host_paths(&mut environment);
             shared_directories::use_host_paths(&assigned.shared_directories, &mut environment);
         }
-        let cache = self.cache_of_task(launch, user)?;
+
+        let cache = self.delegated_task_cache(launch, user)?;
         if let Some(cache) = &cache {
-            cache.show(&mut environment, home.is_some());
+            cache.set_variables(&mut environment, home.is_some());
         }
-        let others = cache
+
+        let other_mounts = cache
             .iter()
             .map(Cache::mounts)
             .chain(launch.shared_mounts())
             .chain(self.toolchain_mounts(Some(&assigned.runtime)));
         let mut limits = self.planner.limits(assigned.limits);
         if launch.is_client() {
-            // A backup copies databases to `/tmp`.
+            // A backup copies databases to `/tmp`, so the disk limit must not apply.
             limits.disk = None;
         }
         let sandbox = home.map(|home| {
@@ -288,14 +318,15 @@ impl Shared {
                 priority: launch.priority(),
                 rank: launch.rank(),
                 filters_calls: assigned.filters_calls,
-                mounts: data.mounts().chain(all_files).chain(others).collect(),
+                mounts: data.mounts().chain(client_mount).chain(other_mounts).collect(),
             })
         });
         let sandbox = sandbox.transpose()?;
+
         Ok(PreparedLaunch {
             directory,
             paths,
-            secrets: Secrets::part(&mut environment, &assigned.secrets),
+            secrets: Secrets::extract_from(&mut environment, &assigned.secrets),
             environment,
             arguments,
             sandbox,
@@ -317,6 +348,7 @@ impl Shared {
                 sandbox.users = Some(UserRange::of(assigned.subject.application_id, sandbox.user));
             }
         }
+
         let process = ContainedProcess {
             runtime: Some(&assigned.runtime),
             network: assigned.network.as_ref(),
@@ -329,15 +361,17 @@ impl Shared {
             directory: &prepared.directory,
             port: launch.port,
         };
-        let Some(image) = self.containerize(&process, prepared.sandbox.as_mut(), &mut prepared.environment).await?
-        else {
+        let image = self.containerize(&process, prepared.sandbox.as_mut(), &mut prepared.environment).await?;
+        let Some(image) = image else {
             return Ok(());
         };
+
         prepared.environment.retain(|name, _| name == "PATH" || !assigned.secrets.contains(name));
         prepared.paths.home = image.directory;
         if launch.one_off.is_none() {
             prepared.arguments = image.arguments;
         }
+        // SIGTERM gives way to the image's stop signal, if the image has one.
         if prepared.stop_signal == StopSignal::Term {
             prepared.stop_signal = image.stop_signal.unwrap_or(StopSignal::Term);
         }
@@ -352,30 +386,34 @@ impl Shared {
             Some(_) => Path::new(PM),
             None => &self.shim_program,
         };
-        match &launch.one_off {
-            Some(OneOff { command, .. }) => {
-                let program = launch.is_delegated().then(|| pm.to_string_lossy().into_owned());
-                Ok(program.into_iter().chain(command.iter().cloned()).collect())
-            }
-            None if pm != Path::new(PM) && assigned.static_files.values().any(|path| path.starts_with('/')) => {
-                Err(failure(
-                    FailureCode::Unsupported,
-                    "this node has no sandboxes, so `static` cannot name the directory of a service",
-                ))
-            }
-            None if !assigned.static_files.is_empty() => Ok(static_site::mount_arguments(pm, &assigned.static_files)),
-            None => runtime.arguments(&Start {
-                assigned,
-                port,
-                code: directory.tree_or_code(),
-                pm,
-                is_local: self.address.borrow().is_loopback(),
-            }),
+
+        if let Some(one_off) = &launch.one_off {
+            let program = one_off.is_delegated.then(|| pm.to_string_lossy().into_owned());
+            return Ok(program.into_iter().chain(one_off.command.iter().cloned()).collect());
         }
+
+        let has_sandbox = pm == Path::new(PM);
+        let serves_service_directory = assigned.static_files.values().any(|path| path.starts_with('/'));
+        if serves_service_directory && !has_sandbox {
+            return Err(failure(
+                FailureCode::Unsupported,
+                "this node has no sandboxes, so `static` cannot name the directory of a service",
+            ));
+        }
+        if !assigned.static_files.is_empty() {
+            return Ok(static_site::mount_arguments(pm, &assigned.static_files));
+        }
+
+        let is_local = self.address.borrow().is_loopback();
+        runtime.arguments(&Start { assigned, port, code: directory.tree_or_code(), pm, is_local })
     }
 
     /// Prepares the kept paths, if there are any. The client of a service uses only the directory that stores them.
-    async fn prepare_kept(&self, launch: &Launch, directory: &WorkDirectory) -> Result<Option<KeptMounts>, Failure> {
+    async fn prepare_kept_paths(
+        &self,
+        launch: &Launch,
+        directory: &WorkDirectory,
+    ) -> Result<Option<KeptMounts>, Failure> {
         let assigned = &launch.assigned;
         let Some(keep) = &assigned.keep else {
             return Ok(None);
@@ -383,12 +421,14 @@ impl Shared {
         if assigned.runtime.image().is_some() {
             return Ok(None);
         }
+
         if launch.is_delegated() || launch.is_client() {
-            let data = self.directories.data(assigned.subject.application_id);
-            let (instances, store) = (self.directories.instances(), data.join(&keep.directory));
+            let instances = self.directories.instances();
+            let store = self.directories.data(assigned.subject.application_id).join(&keep.directory);
             keep::blocking(move || keep::save_replaced_of_all(&instances, &store)).await?;
             return Ok(None);
         }
+
         let keep_setup = KeepSetup {
             heart: self,
             keep,
@@ -404,11 +444,12 @@ impl Shared {
     }
 
     /// The cache that delegated tasks of an application share; none without an application.
-    fn cache_of_task(&self, launch: &Launch, user: Option<u32>) -> Result<Option<Cache>, Failure> {
+    fn delegated_task_cache(&self, launch: &Launch, user: Option<u32>) -> Result<Option<Cache>, Failure> {
         let application = launch.assigned.subject.application_id;
-        let has_cache = launch.is_delegated() && application != ApplicationId(0);
-        let cache = has_cache.then(|| self.cache(application, user));
-        cache.transpose()
+        if !launch.is_delegated() || application == ApplicationId(0) {
+            return Ok(None);
+        }
+        self.cache(application, user).map(Some)
     }
 
     /// The lease that an exclusive instance needs to run, if another node could start it.
@@ -419,7 +460,8 @@ impl Shared {
 }
 
 impl PreparedLaunch {
-    fn startup<'a>(&self, assigned: &'a AssignedInstance) -> Scripts<'a> {
+    /// The startup commands, with the same environment and sandbox as the process.
+    fn startup_scripts<'a>(&self, assigned: &'a AssignedInstance) -> Scripts<'a> {
         Scripts {
             scripts: &assigned.startup,
             arguments: Vec::new(),
@@ -437,7 +479,8 @@ impl PreparedLaunch {
         }
     }
 
-    fn process(self, assigned: &AssignedInstance) -> Specification {
+    /// What the shim needs to start the process.
+    fn into_specification(self, assigned: &AssignedInstance) -> Specification {
         Specification {
             instance: assigned.id,
             arguments: self.arguments,
@@ -485,8 +528,8 @@ mod tests {
         };
         launch.cancelled.cancel();
 
-        let aborted = tokio::time::timeout(Duration::from_secs(10), executor.start(launch)).await;
+        let result = tokio::time::timeout(Duration::from_secs(10), executor.start(launch)).await;
 
-        assert_eq!(aborted.unwrap().unwrap_err().code, FailureCode::Aborted);
+        assert_eq!(result.unwrap().unwrap_err().code, FailureCode::Aborted);
     }
 }

@@ -49,12 +49,13 @@ impl Executor {
         if assigned.package.is_empty() {
             return self.make_empty_directory(assigned).await;
         }
+
         let lease = self.packages.ensure(&assigned.package, cancelled).await?;
-        let permit = self.copies.acquire().await;
-        let _permit = permit.expect("the semaphore is never closed");
+        let _permit = self.copies.acquire().await.expect("the semaphore is never closed");
         if cancelled.is_cancelled() {
             return Err(failure(FailureCode::Aborted, "the instance was not laid out: canceled"));
         }
+
         let owner = self.owner(assigned.home.as_deref(), &assigned.subject)?;
         let task = LayoutTask {
             executor: self.clone(),
@@ -83,21 +84,21 @@ impl LayoutTask {
             // The files may be damaged, which is why the instance is laid out again.
             tracing::warn!(instance = %self.assigned.id, %error, "could not save the kept files of an instance");
         }
+
         for stale in self.directory.files() {
             remove_if_present(&stale).map_err(disk)?;
         }
+
         self.lease.save_config(self.assigned.runtime.image(), &self.directory)?;
-        let planner = &self.executor.planner;
-        let is_shared = planner.has_layers() && self.assigned.home.is_some();
+        let is_shared = self.executor.planner.has_layers() && self.assigned.home.is_some();
         if is_shared { self.share() } else { self.copy() }
     }
 
     /// Links the shared tree of the instance's version, and creates a layer for its changes.
     fn share(&self) -> Result<(), Failure> {
-        let make = |tree: &Path| self.copy_to(tree);
-        self.executor.trees.link(&self.assigned, &self.directory, self.owner, make, disk)?;
-        let planner = &self.executor.planner;
-        planner.make_layer(&self.directory, self.owner).map_err(disk)?;
+        let make_tree = |tree: &Path| self.copy_to(tree);
+        self.executor.trees.link(&self.assigned, &self.directory, self.owner, make_tree, disk)?;
+        self.executor.planner.make_layer(&self.directory, self.owner).map_err(disk)?;
         self.executor.crash.at(CrashPoint::AfterLayOut);
         Ok(())
     }

@@ -35,10 +35,19 @@ const BOUNDARY_TIMEOUT: Duration = Duration::from_secs(20);
 /// The ports of a process in its own network.
 #[derive(Debug, Default)]
 pub(crate) struct OwnPorts {
-    /// The allocated port, and the program's.
-    pub(crate) forwarded: Option<(u16, u16)>,
+    /// None if the process has no allocated port.
+    pub(crate) forwarded: Option<ForwardedPort>,
     /// All ports on which the program may listen.
     pub(crate) all: Vec<u16>,
+}
+
+/// A port of the machine that leads into an own network.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ForwardedPort {
+    /// The port on the machine.
+    pub(crate) allocated: u16,
+    /// The port on which the program listens.
+    pub(crate) inner: u16,
 }
 
 impl Shared {
@@ -52,8 +61,10 @@ impl Shared {
         let Some(assigned) = process.network else {
             return Ok(());
         };
-        let added = async {
-            let (firewall, is_confined) = (Arc::clone(&self.firewall), assigned.is_confined);
+
+        let setup = async {
+            let firewall = Arc::clone(&self.firewall);
+            let is_confined = assigned.is_confined;
             let has_ipv6 = host::blocking(move || {
                 firewall.masquerade(Family::V4)?;
                 Ok(is_confined && firewall.offer_ipv6())
@@ -64,6 +75,7 @@ impl Shared {
                 offered_servers: assigned.offered_servers.clone(),
                 own_ports: [ports.all.as_slice(), &assigned.tcp_ports].concat(),
             };
+
             if is_confined {
                 self.wait_for_boundary().await?;
             }
@@ -71,7 +83,8 @@ impl Shared {
             sandbox.network = Some(Network { confined: is_confined.then_some(confined), ..network });
             io::Result::Ok(())
         };
-        added.await.map_err(|error| {
+
+        setup.await.map_err(|error| {
             let text = format!("could not set up its network: {error}");
             failure(FailureCode::LaunchFailed, text)
         })
@@ -100,13 +113,15 @@ impl Shared {
         process: &ContainedProcess<'_>,
         ports: &OwnPorts,
     ) -> io::Result<Network> {
-        let (instance, directory) = (process.instance, process.directory);
+        let instance = process.instance;
+        let directory = process.directory;
         let listener = |(address, peer): (Ipv4Addr, &Peer)| PeerListener {
             address,
             is_redirected: ports.all.contains(&peer.port) || assigned.tcp_ports.contains(&peer.port),
             peer: peer.clone(),
         };
         let peers: Vec<PeerListener> = peer_addresses().zip(&assigned.peers).map(listener).collect();
+
         let mut hosts = format!("127.0.0.1 localhost {}\n::1 ip6-localhost\n", assigned.names.join(" "));
         for PeerListener { address, peer, .. } in &peers {
             writeln!(hosts, "{address} {}", peer.names.join(" ")).map_err(io::Error::other)?;
@@ -116,17 +131,19 @@ impl Shared {
         }
         sandbox.mounts.retain(|mount| mount.inside != Path::new(HOSTS));
         sandbox.mounts.push(mount_text(directory, HOSTS, &hosts)?);
+
         let node = *self.address.borrow();
-        let listen = match node {
+        let listen_address = match node {
             _ if node.is_loopback() => node,
             IpAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
             IpAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
         };
         let mut name_servers = name_servers();
         name_servers.retain(IpAddr::is_loopback);
+
         Ok(Network {
             confined: None,
-            incoming: ports.forwarded.map(|(allocated, own)| (SocketAddr::new(listen, allocated), own)),
+            incoming: ports.forwarded.map(|port| (SocketAddr::new(listen_address, port.allocated), port.inner)),
             tcp_ports: assigned.tcp_ports.clone(),
             peers,
             peers_file: self.directories.peers_of(instance),
@@ -149,11 +166,13 @@ impl Shared {
         let deadline = Instant::now() + AFTER_TIMEOUT;
         let mut ticker = tokio::time::interval(PEER_POLL_INTERVAL);
         while cancelled.run_until_cancelled(ticker.tick()).await.is_some() {
+            // While the file is missing or unreadable, the peers in the assignment apply.
             let text = tokio::fs::read(self.directories.peers_of(instance)).await.unwrap_or_default();
             let peers: Vec<Peer> = serde_json::from_slice(&text).unwrap_or_else(|_| network.peers.clone());
+
             let is_awaited = |name: &&String| network.after.iter().any(|awaited| awaited.as_str() == *name);
-            let absent = peers.iter().filter(|peer| peer.targets.is_empty() && peer.instances.is_empty());
-            match absent.filter_map(|peer| peer.names.first()).find(is_awaited) {
+            let unready_peers = peers.iter().filter(|peer| peer.targets.is_empty() && peer.instances.is_empty());
+            match unready_peers.filter_map(|peer| peer.names.first()).find(is_awaited) {
                 None => return Ok(()),
                 Some(name) if Instant::now() > deadline => {
                     let text = format!("`{name}`, which it must start after, was not ready within 15 minutes");
@@ -162,6 +181,7 @@ impl Shared {
                 Some(_) => {}
             }
         }
+
         Err(failure(FailureCode::Aborted, "the start was canceled"))
     }
 }

@@ -24,6 +24,7 @@ impl Executor {
             tracing::warn!(%instance, %reason, "deleting an instance's /tmp");
             let _permit = executor.removals.acquire().await;
             let directory = executor.directories.instance(instance);
+
             let cleared = host::blocking(move || {
                 // The directories stay, because an image may lack them.
                 for temporary in &directory.all_temporary() {
@@ -34,6 +35,7 @@ impl Executor {
                 log_failed_start(&directory, &reason);
                 Ok(())
             });
+
             if let Err(error) = cleared.await {
                 tracing::error!(%instance, %error, "could not delete an instance's /tmp");
             }
@@ -58,11 +60,12 @@ impl Shared {
     async fn delete(&self, application: ApplicationId, instance: InstanceId) -> io::Result<()> {
         // A carry-over must not miss files that are being moved.
         let guard = self.keep_locks.of(application).lock_owned().await;
-        let permit = self.removals.acquire().await;
-        let _permit = permit.expect("the semaphore is never closed");
+        let _permit = self.removals.acquire().await.expect("the semaphore is never closed");
+
         let directory = self.directories.instance(instance);
         let kept_logs = self.directories.kept_logs();
-        let (directories, crash) = (self.directories.clone(), self.crash);
+        let directories = self.directories.clone();
+        let crash = self.crash;
         host::blocking(move || {
             let log = logs::StoredLog::live(directory.log(), &directories.logs());
             let instance_type = log.and_then(|log| log.owner.instance_type);
@@ -70,11 +73,13 @@ impl Shared {
                 // A full disk must not prevent the deletion of the directory.
                 tracing::warn!(%instance, %error, "could not keep the log of a removed instance");
             }
+
             crate::instances::keep::save_replaced(&directory)?;
             if let Err(error) = retained::retain(&directories, application, instance, instance_type) {
                 tracing::warn!(%instance, %error, "could not retain the files that a removed instance had written");
             }
             drop(guard);
+
             remove_if_present(directory.root())?;
             crash.at(CrashPoint::AfterRemove);
             Ok(())

@@ -16,8 +16,8 @@ use crate::process::ending::{End, final_output};
 use crate::process::runs;
 use crate::process::shim::{ExitRecord, ProcessRecord};
 
-/// How often to try to kill a run, up to ten seconds each time. Then give up: broken records stay broken, and the
-/// instance should run again.
+/// How often to try to kill a run, for up to ten seconds each time. Then the heart gives up, because broken records
+/// stay broken, and the instance should run again.
 const KILL_TRIES: usize = 30;
 
 /// A run to supervise.
@@ -60,6 +60,7 @@ impl Executor {
         check.add_container(assigned, &self.directories.instance(assigned.id), &self.runs);
         check
     }
+
     /// The last output of an instance's present run.
     pub(crate) async fn final_output(&self, instance: InstanceId) -> String {
         let run_directory = self.directories.instance(instance).run();
@@ -85,7 +86,8 @@ impl Executor {
     pub(crate) fn supervise_once_assigned(&self, mut supervision: Supervision, mut assignments: Assignments) {
         let executor = self.clone();
         self.spawn(async move {
-            let (instance, port) = (supervision.instance, supervision.port);
+            let instance = supervision.instance;
+            let port = supervision.port;
             let check = tokio::select! {
                 biased;
                 check = check_of(instance, &executor, port, &mut assignments) => check,
@@ -104,19 +106,23 @@ async fn check_of(
     port: Option<u16>,
     assignments: &mut Assignments,
 ) -> Option<StartCheck> {
-    let of = |assignment: &Option<Arc<Assignment>>| {
-        let mut instances = assignment.iter().flat_map(|assignment| &assignment.instances);
-        instances.find(|assigned| assigned.id == instance).map(|assigned| executor.start_check(assigned, port))
+    let find_check = |assignment: &Option<Arc<Assignment>>| {
+        let assigned = assignment.as_ref()?.instances.iter().find(|assigned| assigned.id == instance)?;
+        Some(executor.start_check(assigned, port))
     };
-    let found = assignments.wait_for(|assignment| of(assignment).is_some()).await;
-    found.ok().and_then(|assignment| of(&assignment))
+    let assignment = assignments.wait_for(|assignment| find_check(assignment).is_some()).await.ok()?;
+    find_check(&assignment)
 }
 
 impl Supervision {
     /// Reports the start check, the health and the end of the process. Stops when the heart shuts down.
     pub(crate) async fn watch(&self, executor: &Executor) {
-        let server = self.check.as_ref().and_then(|check| Server::of(check, &self.process.shim, self.run));
-        executor.servers.lock().extend(server.map(|server| (self.instance, server)));
+        if let Some(check) = &self.check
+            && let Some(server) = Server::of(check, &self.process.shim, self.run)
+        {
+            executor.servers.lock().insert(self.instance, server);
+        }
+
         tokio::select! {
             () = self.watch_until_exit(executor) => {}
             () = executor.shutdown.cancelled() => {}
@@ -126,54 +132,63 @@ impl Supervision {
     async fn watch_until_exit(&self, executor: &Executor) {
         let mut end = std::pin::pin!(self.end(executor));
         let address = executor.address.subscribe();
-        let (instance, run) = (self.instance, self.run);
-        let mut passed = Ok(());
+        let instance = self.instance;
+        let run = self.run;
+        let mut outcome = Ok(());
         let mut unready = match &self.stage {
             Stage::Running { unready } => unready.clone(),
             Stage::Starting { .. } => None,
         };
-        if let (Stage::Starting { has_served }, Some(check)) = (&self.stage, &self.check) {
-            passed = tokio::select! {
+
+        if let Stage::Starting { has_served } = &self.stage
+            && let Some(check) = &self.check
+        {
+            outcome = tokio::select! {
                 biased;
                 ended = &mut end => {
                     let port_failure = check.port_failure(&self.process.shim);
                     return self.report_exit(executor, ended, port_failure).await;
                 }
-                passed = check.wait(&self.process.shim) => passed,
+                checked = check.wait(&self.process.shim) => checked,
             };
-            if let Err(failure) = &passed
+
+            // An instance that has served before may run while it is unhealthy.
+            if let Err(failure) = &outcome
                 && *has_served
                 && failure.code == FailureCode::Unhealthy
             {
                 unready = Some(failure.message.clone());
-                passed = Ok(());
+                outcome = Ok(());
             }
-            if passed.is_ok() {
+            if outcome.is_ok() {
                 self.record_passed(executor);
-                let passed = Event::Passed { instance, run, unready: unready.clone() };
-                executor.send_event(passed).await;
+                executor.send_event(Event::Passed { instance, run, unready: unready.clone() }).await;
             }
         }
-        if let (Ok(()), Some(port)) = (&passed, self.port) {
-            passed = tokio::select! {
+
+        if outcome.is_ok()
+            && let Some(port) = self.port
+        {
+            outcome = tokio::select! {
                 biased;
                 ended = &mut end => return self.report_exit(executor, ended, None).await,
-                silent = stops_listening(port, LISTEN_INTERVAL) => Err(silent),
-                left = detect_stale_bind(port, address, &self.process.shim) => Err(left),
-                hopeless = self.watch_health(executor, unready.is_none()) => Err(hopeless),
+                failure = stops_listening(port, LISTEN_INTERVAL) => Err(failure),
+                failure = detect_stale_bind(port, address, &self.process.shim) => Err(failure),
+                failure = self.watch_health(executor, unready.is_none()) => Err(failure),
             };
         }
+
         let mut fault = None;
         // A server that is draining closes its listener, as it should.
         let must_serve = !executor.stopping().contains(&instance);
-        if let Err(mut failure) = passed
+        if let Err(mut failure) = outcome
             && must_serve
         {
             fault = Some(failure.clone());
             failure.output_tail = executor.final_output(instance).await;
-            let failed = Event::CheckFailed { instance, run, failure };
-            executor.send_event(failed).await;
+            executor.send_event(Event::CheckFailed { instance, run, failure }).await;
         }
+
         let ended = end.await;
         self.report_exit(executor, ended, fault).await;
     }
@@ -183,6 +198,7 @@ impl Supervision {
         let Some(check) = &self.check else {
             return std::future::pending().await;
         };
+
         let mut state = HealthState::begin(is_ready);
         let mut local_ip = None;
         loop {
@@ -191,19 +207,22 @@ impl Supervision {
                 Verdict::Same => continue,
                 Verdict::Ready => None,
                 Verdict::Unready(reason) => Some(reason),
-                Verdict::Hopeless(reason) => return failure(FailureCode::Unhealthy, reason),
+                Verdict::MustRestart(reason) => return failure(FailureCode::Unhealthy, reason),
             };
+
             tracing::info!(instance = %self.instance, ?unready, "the health of an instance changed");
-            let (instance, run) = (self.instance, self.run);
-            let changed = Event::HealthChanged { instance, run, unready };
-            executor.send_event(changed).await;
+            executor.send_event(Event::HealthChanged { instance: self.instance, run: self.run, unready }).await;
         }
     }
 
     fn record_passed(&self, executor: &Executor) {
         let run_directory = executor.directories.instance(self.instance).run();
         if let Err(error) = runs::record_passed(&run_directory) {
-            tracing::warn!(instance = %self.instance, %error, "could not record that an instance passed its start check");
+            tracing::warn!(
+                instance = %self.instance,
+                %error,
+                "could not record that an instance passed its start check"
+            );
         }
     }
 
@@ -214,36 +233,38 @@ impl Supervision {
         if !matches!(ExitRecord::read(&run_directory), Ok(Some(_))) {
             runs::ensure_killed(&run_directory, self.instance, KILL_TRIES).await;
         }
-        let end = host::spawn_blocking(move || End::read(&run_directory));
+
         // This fails only when the runtime is shutting down.
-        end.await.ok()
+        host::spawn_blocking(move || End::read(&run_directory)).await.ok()
     }
 
     /// Adds the end to the instance's log, then reports it. `fault` is an earlier failure, or the cause of the end.
     async fn report_exit(&self, executor: &Executor, end: Option<End>, fault: Option<Failure>) {
         executor.servers.lock().remove(&self.instance);
         let Some(end) = end else { return };
+
         let ended = format!("the process {}", end.description);
         tracing::info!(instance = %self.instance, pid = self.process.application.pid, %ended, "process ended");
         let message = match &fault {
             Some(fault) => format!("{}; {ended}", fault.message),
             None => ended.clone(),
         };
+
         let has_crashed = !end.was_lost;
-        let failure = fault.or_else(|| has_crashed.then(|| failure(FailureCode::Exited, ended)));
-        let failure = failure.map(|mut failure| {
+        let mut failure = fault.or_else(|| has_crashed.then(|| failure(FailureCode::Exited, ended)));
+        if let Some(failure) = &mut failure {
             failure.output_tail.clone_from(&end.output_tail);
             failure.fields.used_most_memory = end.was_evicted;
-            failure
-        });
+        }
+
         let was_cut_off = end.was_cut_off;
         if end.has_succeeded {
-            let (instance, run) = (self.instance, self.run);
-            executor.send_event(Event::Succeeded { instance, run }).await;
+            executor.send_event(Event::Succeeded { instance: self.instance, run: self.run }).await;
         }
+
         // This must finish before anything restarts, because the log has one writer at a time.
         drop(host::spawn_blocking(move || end.append_to_log(&message)).await);
-        executor.check_written(self.instance).await;
+        executor.check_disk_limit(self.instance).await;
         executor.send_event(Event::Ended { instance: self.instance, run: self.run, failure, was_cut_off }).await;
     }
 }

@@ -23,11 +23,11 @@ pub(super) fn of(program: &Program) -> Option<&'static str> {
     let Program::Command { launch_command } = program else {
         return None;
     };
-    let mut words = launch_command.split_ascii_whitespace().map(|word| word.rsplit('/').next().unwrap_or(word));
-    words.find_map(|word| {
-        let found = OPTIONS.iter().find(|(name, _)| *name == word);
-        found.map(|(_, option)| *option)
-    })
+    launch_command
+        .split_ascii_whitespace()
+        .map(|word| word.rsplit('/').next().unwrap_or(word))
+        .find_map(|word| OPTIONS.iter().find(|(name, _)| *name == word))
+        .map(|(_, option)| *option)
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use common::application::HealthSpec;
 use common::application::image::HealthCommand;
 use common::assignment::AssignedInstance;
 
-use super::command::CommandProbe;
+use super::command::{CommandFailure, CommandProbe};
 use super::probe::Probe;
 use crate::machine::directories::WorkDirectory;
 use crate::packages::image::saved_config;
@@ -57,6 +57,7 @@ impl HealthCheck {
         let check = configured
             .or_else(|| saved_config(directory).ok()?.health())
             .filter(|check| !check.arguments.is_empty())?;
+
         Some(Self {
             spec: HealthSpec {
                 path: String::new(),
@@ -79,21 +80,22 @@ impl HealthCheck {
     /// Sends one request. An error is a sentence that says what is wrong.
     pub(super) async fn run(&self, address: SocketAddr, timeout: Duration) -> Result<(), String> {
         if let Some(command) = &self.command {
-            return command.run(&self.secrets, timeout).await.map_err(|(ending, output)| {
+            return command.run(&self.secrets, timeout).await.map_err(|CommandFailure { ending, output }| {
                 let excerpt = self.summarize(&output);
                 let colon = if excerpt.is_empty() { "" } else { ": " };
                 format!("the image's health check {ending}{colon}{excerpt}")
             });
         }
+
         let probe = Probe { address, hostname: self.hostname.as_deref(), path: &self.spec.path };
         let problem = match tokio::time::timeout(timeout, probe.send()).await {
-            Ok(Ok(answer)) if answer.status < 400 => return Ok(()),
-            Ok(Ok(answer)) => {
+            Ok(Ok(response)) if response.status < 400 => return Ok(()),
+            Ok(Ok(response)) => {
                 let check = self.clone();
-                let summarize = move || check.summarize(&answer.prefix);
+                let summarize = move || check.summarize(&response.prefix);
                 let excerpt = host::spawn_blocking(summarize).await.unwrap_or_default();
                 let colon = if excerpt.is_empty() { "" } else { ": " };
-                format!("answered with status {}{colon}{excerpt}", answer.status)
+                format!("answered with status {}{colon}{excerpt}", response.status)
             }
             Ok(Err(error)) => format!("did not answer: {error}"),
             Err(_) => format!("did not answer within {}", self.spec.timeout),
@@ -117,9 +119,10 @@ pub(super) fn excerpt(masks: Option<Arc<Masks>>, prefix: &[u8]) -> String {
         }
         None => bytes.extend_from_slice(prefix),
     }
+
     let text = String::from_utf8_lossy(&bytes).replace(char::is_control, " ");
-    let parts: Vec<&str> = text.split_whitespace().collect();
-    parts.join(" ").chars().take(SHOWN_MAX).collect()
+    let words: Vec<&str> = text.split_whitespace().collect();
+    words.join(" ").chars().take(SHOWN_MAX).collect()
 }
 
 #[cfg(test)]

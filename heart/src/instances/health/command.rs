@@ -27,12 +27,21 @@ pub(super) struct CommandProbe {
     pub(super) runs: Runs,
 }
 
+/// A command that did not succeed.
+pub(super) struct CommandFailure {
+    /// How the command ended, such as "did not end in time".
+    pub(super) ending: String,
+    /// The beginning of its output.
+    pub(super) output: Vec<u8>,
+}
+
 impl CommandProbe {
-    /// Runs the command once. An error says how it ended, and has the beginning of its output.
-    pub(super) async fn run(&self, secrets: &Secrets, timeout: Duration) -> Result<(), (String, Vec<u8>)> {
-        let not_started = |reason: String| (format!("could not run: {reason}"), Vec::new());
+    /// Runs the command once.
+    pub(super) async fn run(&self, secrets: &Secrets, timeout: Duration) -> Result<(), CommandFailure> {
+        let not_started =
+            |reason: String| CommandFailure { ending: format!("could not run: {reason}"), output: Vec::new() };
         let (streams, output) = streams().map_err(|error| not_started(error.to_string()))?;
-        let instance_spec = Specification::for_exec(&self.directory).await;
+        let instance_spec = Specification::for_running_instance(&self.directory).await;
         let specification = Specification {
             arguments: self.arguments.clone(),
             secrets: secrets.clone(),
@@ -40,21 +49,27 @@ impl CommandProbe {
             stop_signal: StopSignal::Kill,
             ..instance_spec.ok_or_else(|| not_started("the instance has ended".to_owned()))?
         };
-        let launched = self.runs.launch(specification, self.directory.health_run()).await;
-        let process = launched.map_err(|failure| not_started(failure.message))?;
+
+        let process = self
+            .runs
+            .launch(specification, self.directory.health_run())
+            .await
+            .map_err(|failure| not_started(failure.message))?;
         if tokio::time::timeout(timeout, runs::wait(&process.shim)).await.is_err() {
             runs::request_stop(&process);
             runs::wait(&process.shim).await;
-            return Err(("did not end in time".to_owned(), Vec::new()));
+            return Err(CommandFailure { ending: "did not end in time".to_owned(), output: Vec::new() });
         }
+
         let ending = ExitRecord::read(&self.directory.health_run()).ok().flatten().map(|record| record.ending);
         if ending == Some(Ending::Exited { code: 0 }) {
             return Ok(());
         }
+
         let mut prefix = Vec::new();
         // The pipe does not block, so this also ends if a process has kept it open.
         output.take(READ_BYTES).read_to_end(&mut prefix).ok();
-        Err((describe(ending.as_ref()), prefix))
+        Err(CommandFailure { ending: describe(ending.as_ref()), output: prefix })
     }
 }
 

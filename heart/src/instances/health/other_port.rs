@@ -18,14 +18,15 @@ use crate::failure::failure;
 use crate::machine::listening::ports_of;
 use crate::machine::processes::ProcessIdentity;
 
-/// The time between two looks at the instance's ports, and the most that one may take to respond.
+/// The time between two checks of the instance's ports, and the longest time that a port may take to respond.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// The looks in a row that must find the same port. A program may open one for its metrics just before the right one.
-const LOOKS: u32 = 4;
-/// The `start_timeout` of a recognized project. A longer one says that the right port opens late.
+/// The checks in a row that must find the same port. A program may open a port for its metrics just before the right
+/// port.
+const CHECKS_IN_A_ROW: u32 = 4;
+/// The `start_timeout` of a recognized project. A longer timeout says that the right port opens late.
 const USUAL_TIMEOUT: Span = Span::seconds(60);
 
-/// True if an instance fails as soon as it is found on another port. Others have their whole `start_timeout`.
+/// True if an instance fails as soon as it is found on another port. Other instances get their whole `start_timeout`.
 pub(super) fn is_watched(assigned: &AssignedInstance) -> bool {
     assigned.env.contains_key(PLAN)
         && assigned.start_timeout <= USUAL_TIMEOUT
@@ -34,28 +35,43 @@ pub(super) fn is_watched(assigned: &AssignedInstance) -> bool {
 
 /// Returns once the instance has kept serving HTTP on exactly one port that is not `assigned`.
 pub(super) async fn detect(shim: &ProcessIdentity, assigned: u16) -> Failure {
-    let (mut last, mut looks) = (None, 0);
+    let mut previous_port = None;
+    let mut checks = 0;
     loop {
         host::delay(INTERVAL).await;
-        let ports = ports_of(shim);
-        let mut serving = Vec::new();
-        for port in ports.iter().filter(|_| !ports.contains(&assigned)) {
-            if serves_http_beside(shim, *port).await {
-                serving.push(*port);
-            }
-        }
-        let only = serving.pop().filter(|_| serving.is_empty());
-        looks = if only == last { looks + 1 } else { 1 };
-        last = only;
-        if let Some(port) = only.filter(|_| looks >= LOOKS) {
+        let other_port = only_other_http_port(shim, assigned).await;
+        checks = if other_port == previous_port { checks + 1 } else { 1 };
+        previous_port = other_port;
+
+        if let Some(port) = other_port
+            && checks >= CHECKS_IN_A_ROW
+        {
             let text = format!(
-                "the process did not listen on port {assigned}, and serves HTTP on port {port} instead: read the port from the variable PORT, or set `port: {port}`. If it opens the right one later, set a `start_timeout` above {USUAL_TIMEOUT}"
+                "the process did not listen on port {assigned}, and serves HTTP on port {port} instead: read the port \
+                 from the variable PORT, or set `port: {port}`. If it opens the right one later, set a \
+                 `start_timeout` above {USUAL_TIMEOUT}"
             );
             let mut failure = failure(FailureCode::NotListening, text);
             failure.fields.other_port = Some(port);
             return failure;
         }
     }
+}
+
+/// The only port on which the instance serves HTTP; none if there are several, or if it listens on `assigned`.
+async fn only_other_http_port(shim: &ProcessIdentity, assigned: u16) -> Option<u16> {
+    let ports = ports_of(shim);
+    if ports.contains(&assigned) {
+        return None;
+    }
+
+    let mut http_ports = Vec::new();
+    for port in ports {
+        if serves_http_beside(shim, port).await {
+            http_ports.push(port);
+        }
+    }
+    if http_ports.len() == 1 { http_ports.pop() } else { None }
 }
 
 /// Runs [`serves_http`] in the network of a shim, on a thread that ends afterwards.
@@ -70,6 +86,7 @@ async fn serves_http_beside(shim: &ProcessIdentity, port: u16) -> bool {
         let runtime = host::single_threaded_runtime()?;
         Ok(runtime.block_on(serves_http(port)))
     };
+
     // If the probe fails, the start check continues until its timeout.
     std::thread::Builder::new().spawn(move || sender.send(probe())).is_ok() && matches!(receiver.await, Ok(Ok(true)))
 }

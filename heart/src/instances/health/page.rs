@@ -45,15 +45,19 @@ impl Server {
             Ok(Listener::Instance { local_ip }) => SocketAddr::new(local_ip, self.at.port()),
             _ => self.at,
         };
+
         let probe = Probe { address, hostname: Some(&request.host), path: &request.path };
         let result = tokio::time::timeout(request.timeout.duration(), probe.send()).await;
         let has_timed_out = result.is_err();
+
         let (status, description) = match result {
-            Ok(Ok(answer)) if answer.prefix.is_empty() => (Some(answer.status), format!("status {}", answer.status)),
-            Ok(Ok(answer)) => {
-                let summarize = move || excerpt(Masks::of(self.secrets.masked()).map(Arc::new), &answer.prefix);
+            Ok(Ok(response)) if response.prefix.is_empty() => {
+                (Some(response.status), format!("status {}", response.status))
+            }
+            Ok(Ok(response)) => {
+                let summarize = move || excerpt(Masks::of(self.secrets.masked()).map(Arc::new), &response.prefix);
                 let text = host::spawn_blocking(summarize).await.unwrap_or_default();
-                (Some(answer.status), format!("status {} ({text})", answer.status))
+                (Some(response.status), format!("status {} ({text})", response.status))
             }
             Ok(Err(error)) => (None, format!("no response ({error})")),
             Err(_) => (None, format!("no response within {}", request.timeout)),

@@ -32,7 +32,7 @@ pub(super) struct ProbeResponse {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Probe<'a> {
     pub(super) address: SocketAddr,
-    /// The application's hostname, because frameworks refuse unknown ones; none if it has none.
+    /// The application's hostname, because frameworks refuse unknown hostnames; none if it has no hostname.
     pub(super) hostname: Option<&'a str>,
     pub(super) path: &'a str,
 }
@@ -42,6 +42,7 @@ impl Probe<'_> {
     pub(super) async fn send(&self) -> Result<ProbeResponse, Box<dyn Error + Send + Sync>> {
         let stream = TcpStream::connect(self.address).await?;
         let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
+
         let address = self.address.to_string();
         let request = Request::get(self.path)
             .header(HOST, self.hostname.unwrap_or(&address))
@@ -50,6 +51,7 @@ impl Probe<'_> {
             .header(FORWARDED_PROTO, HeaderValue::from_static("https"))
             .header(CONNECTION, HeaderValue::from_static("close"))
             .body(Empty::<bytes::Bytes>::new())?;
+
         let exchange = async {
             let response = sender.send_request(request).await?;
             let status = response.status().as_u16();
@@ -59,10 +61,11 @@ impl Probe<'_> {
             };
             Ok(ProbeResponse { status, prefix })
         };
+
         let exchange = std::pin::pin!(exchange);
         let connection = std::pin::pin!(connection);
         match select(exchange, connection).await {
-            Either::Left((answer, _)) => answer,
+            Either::Left((response, _)) => response,
             // The response and the end of the connection may arrive together.
             Either::Right((_, exchange)) => exchange.await,
         }

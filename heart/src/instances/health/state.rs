@@ -6,7 +6,7 @@
 //!    ▲                                    │
 //!    └────────── one good answer ─────────┘
 //! ```
-//! An instance that has not been healthy since its start is not restarted for it: it probably lacks a database, or
+//! An instance that has not been healthy since its start is not restarted for that: it probably lacks a database, or
 //! something else that a restart does not bring back.
 
 use common::application::HealthSpec;
@@ -29,7 +29,7 @@ pub(crate) enum Verdict {
     /// The instance receives no requests, for this reason.
     Unready(String),
     /// The instance must be restarted, for this reason.
-    Hopeless(String),
+    MustRestart(String),
 }
 
 impl HealthState {
@@ -43,15 +43,14 @@ impl HealthState {
         let Err(reason) = answer else {
             self.failures = 0;
             self.was_healthy = true;
-            return match std::mem::replace(&mut self.is_ready, true) {
-                true => Verdict::Same,
-                false => Verdict::Ready,
-            };
+            let was_ready = std::mem::replace(&mut self.is_ready, true);
+            return if was_ready { Verdict::Same } else { Verdict::Ready };
         };
+
         self.failures = self.failures.saturating_add(1);
         if self.was_healthy && spec.restart_after > 0 && self.failures >= spec.restart_after {
             let times = self.failures;
-            return Verdict::Hopeless(format!("{reason}; it has failed {times} times in a row"));
+            return Verdict::MustRestart(format!("{reason}; it has failed {times} times in a row"));
         }
         if self.is_ready && self.failures >= spec.unhealthy_after {
             self.is_ready = false;
@@ -77,22 +76,22 @@ mod tests {
                 Verdict::Same => '.',
                 Verdict::Ready => 'r',
                 Verdict::Unready(_) => 'u',
-                Verdict::Hopeless(_) => 'h',
+                Verdict::MustRestart(_) => 'h',
             })
             .collect()
     }
 
     #[test]
     fn consecutive_failures_stop_traffic_and_then_restart_the_process() {
-        let seen = verdicts(HealthState::begin(true), "-+--+-+----");
+        let changes = verdicts(HealthState::begin(true), "-+--+-+----");
 
-        assert_eq!(String::from_iter(seen), "...ur...u.h");
+        assert_eq!(String::from_iter(changes), "...ur...u.h");
     }
 
     #[test]
     fn instance_that_was_never_healthy_is_not_restarted() {
-        let seen = verdicts(HealthState::begin(false), "--------+----");
+        let changes = verdicts(HealthState::begin(false), "--------+----");
 
-        assert_eq!(String::from_iter(seen), "........r.u.h");
+        assert_eq!(String::from_iter(changes), "........r.u.h");
     }
 }

@@ -30,7 +30,7 @@ const SQLITE: &[u8; 16] = b"SQLite format 3\0";
 /// The most new databases that are reported: half of the paths that can be kept. Rails has four.
 const DATABASES_MAX: usize = PATHS_MAX / 2;
 
-/// The largest file that counts as a key. An RSA key with its certificates has half of this.
+/// The largest file that counts as a key. An RSA key with its certificates has half this size.
 const KEY_MAX_BYTES: u64 = 16 << 10;
 /// The words that mark the name of a key, also in the plural.
 const KEY_WORDS: [&str; 7] = ["key", "secret", "privkey", "private", "salt", "jwt", "rsa"];
@@ -40,15 +40,16 @@ const KEY_FORMATS: [&str; 8] = ["txt", "pem", "pub", "json", "xml", "bin", "dat"
 /// The kept paths that are still empty, each with a path of the same name that a running instance has created. Blocks.
 pub(crate) fn misplaced_paths(directory: &WorkDirectory) -> BTreeMap<String, String> {
     let record = KeepRecord::read(directory).unwrap_or_default();
-    let empty = record.empty_paths();
-    if empty.is_empty() {
+    let empty_paths = record.empty_paths();
+    if empty_paths.is_empty() {
         return BTreeMap::new();
     }
+
     let mut created = searched_entries(directory);
     // The directories above a kept path are created for its mount.
-    let kept = || record.paths.iter().map(KeptPath::relative);
-    created.retain(|(path, _)| kept().all(|kept| !kept.starts_with(path)));
-    let pairs = empty.into_iter().filter_map(|kept| {
+    created.retain(|(path, _)| record.paths.iter().all(|kept| !kept.relative().starts_with(path)));
+
+    let pairs = empty_paths.into_iter().filter_map(|kept| {
         let (path, _) = created.iter().find(|(path, metadata)| {
             path.file_name() == kept.path().file_name()
                 && metadata.is_dir() == kept.is_directory()
@@ -84,13 +85,14 @@ pub(crate) fn data_paths(directory: &WorkDirectory) -> Vec<KeptPath> {
         let file = strip_sidecar_suffix(path);
         let is_new = is_new(directory, &file);
         let is_database = (is_new || is_changed) && is_database(directory, &file, metadata);
-        (is_database || is_new && is_key(path, metadata)).then_some(file)
+        let is_new_key = is_new && is_key(path, metadata);
+        (is_database || is_new_key).then_some(file)
     });
     let mut paths = covering_paths(directory, &Vec::from_iter(files));
+
     // No instance could start while the copy of the files does not fit.
-    let sizes = entries.iter().map(|(_, metadata)| metadata.len());
-    let needed = sizes.fold(DISK_RESERVE_BYTES, u64::saturating_add);
-    // Without either of these, the files of the release would look new.
+    let needed = entries.iter().map(|(_, metadata)| metadata.len()).fold(DISK_RESERVE_BYTES, u64::saturating_add);
+    // Without its tree or the size of its package, the files of the release would look new.
     let knows_release = directory.tree().is_dir() || directory.package_size().exists();
     if !knows_release || host::free_bytes(directory.root()).is_some_and(|free| free < needed) {
         paths.clear();
@@ -109,6 +111,7 @@ pub(crate) fn check_no_new_database(
     let Some(file) = files.first() else {
         return Ok(());
     };
+
     let mut failure = lost_database(directory, file, subject);
     failure.fields.new_databases = paths_for(directory, &files);
     Err(failure)
@@ -116,8 +119,10 @@ pub(crate) fn check_no_new_database(
 
 /// True if one of these paths is a file that would be taken for a directory once it is gone. Blocks.
 pub(crate) fn has_file_without_extension(directory: &WorkDirectory, paths: &[String]) -> bool {
-    let mut paths = paths.iter().map(Path::new);
-    paths.any(|path| path.is_relative() && path.extension().is_none() && has_header(directory, path))
+    paths
+        .iter()
+        .map(Path::new)
+        .any(|path| path.is_relative() && path.extension().is_none() && has_header(directory, path))
 }
 
 /// Fails if release commands have written to a database that would be deleted with their directory. Blocks.
@@ -126,9 +131,13 @@ pub(crate) fn check_no_lost_database(
     since: SystemTime,
     subject: &Subject,
 ) -> Result<(), Failure> {
-    let mut files = written_since(directory, since).into_iter();
-    let lost = files.find(|(path, _)| !is_temporary(path) && has_header(directory, path));
-    lost.map_or(Ok(()), |(path, _)| Err(lost_database(directory, &path, subject)))
+    let lost = written_since(directory, since)
+        .into_iter()
+        .find(|(path, _)| !is_temporary(path) && has_header(directory, path));
+    match lost {
+        Some((path, _)) => Err(lost_database(directory, &path, subject)),
+        None => Ok(()),
+    }
 }
 
 fn lost_database(directory: &WorkDirectory, path: &Path, subject: &Subject) -> Failure {
@@ -138,14 +147,17 @@ fn lost_database(directory: &WorkDirectory, path: &Path, subject: &Subject) -> F
         DEFAULT_WORKSPACE => subject.application.to_string(),
         workspace => format!("{} --workspace {workspace}", subject.application),
     };
+
     let text = format!(
-        "they wrote to the SQLite database `{path}`, which no instance would see. Keep it with `pm keep {application} {}` or `keep` in the manifest, or use a database service, and deploy again. If it is not needed, let the last command delete it",
+        "they wrote to the SQLite database `{path}`, which no instance would see. Keep it with \
+         `pm keep {application} {}` or `keep` in the manifest, or use a database service, and deploy again. \
+         If it is not needed, let the last command delete it",
         common::launch::quoted(&to_keep.map_or_else(|| path.to_string(), |kept| kept.to_string()))
     );
     failure(FailureCode::ReleaseFailed, text)
 }
 
-/// The entries that may be databases or keys. Some images have theirs next to their configuration.
+/// The entries that may be databases or keys. Some images store these next to their configuration.
 fn searched_entries(directory: &WorkDirectory) -> Vec<(PathBuf, Metadata)> {
     let enters = |path: &Path| path == "etc" || !is_disposable(directory, path);
     list_entries(directory, ENTRIES_MAX, enters)
@@ -157,34 +169,35 @@ fn is_temporary(path: &Path) -> bool {
 
 fn is_key(path: &Path, metadata: &Metadata) -> bool {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
-    let mut words = name.split(['.', '_', '-']);
-    let is_word = |word: &str| is_one_of(Some(word.trim_end_matches('s').as_ref()), &KEY_WORDS);
-    let format = path.extension();
-    metadata.is_file()
-        && (1..=KEY_MAX_BYTES).contains(&metadata.len())
-        && (words.any(is_word) || name.to_ascii_lowercase().contains("secretkey"))
-        && (format.is_none() || is_one_of(format, &KEY_WORDS) || is_one_of(format, &KEY_FORMATS))
+    let is_key_word = |word: &str| is_one_of(Some(word.trim_end_matches('s').as_ref()), &KEY_WORDS);
+    let has_key_name = name.split(['.', '_', '-']).any(is_key_word) || name.to_ascii_lowercase().contains("secretkey");
+    let extension = path.extension();
+    let has_key_format = extension.is_none() || is_one_of(extension, &KEY_WORDS) || is_one_of(extension, &KEY_FORMATS);
+
+    metadata.is_file() && (1..=KEY_MAX_BYTES).contains(&metadata.len()) && has_key_name && has_key_format
 }
 
 /// True for a database that is not a cache. SQLite leaves a file empty until its first table.
 fn is_database(directory: &WorkDirectory, path: &Path, metadata: &Metadata) -> bool {
-    let name = path.file_name().unwrap_or_default();
-    let name = name.to_string_lossy().to_ascii_lowercase();
-    let is_named = SQLITE_EXTENSIONS.iter().any(|end| name.ends_with(end));
-    metadata.is_file() && !name.contains("cache") && (is_named && metadata.len() == 0 || has_header(directory, path))
+    let name = path.file_name().unwrap_or_default().to_string_lossy().to_ascii_lowercase();
+    let has_extension = SQLITE_EXTENSIONS.iter().any(|extension| name.ends_with(extension));
+    let is_empty_database = has_extension && metadata.len() == 0;
+    metadata.is_file() && !name.contains("cache") && (is_empty_database || has_header(directory, path))
 }
 
 /// The databases that were created after a time.
 fn created_since(directory: &WorkDirectory, since: SystemTime) -> Vec<PathBuf> {
-    let entries = searched_entries(directory);
-    let databases = entries.into_iter().filter(|(path, metadata)| {
-        // A build that only connects to the database leaves an empty file in the release.
-        let shipped = || directory.tree().join(path).symlink_metadata();
-        metadata.modified().is_ok_and(|time| time > since)
-            && (is_new(directory, path) || shipped().is_ok_and(|file| file.len() == 0))
-            && is_database(directory, path, metadata)
-    });
-    databases.map(|(path, _)| path).collect()
+    searched_entries(directory)
+        .into_iter()
+        .filter(|(path, metadata)| {
+            // A build that only connects to the database leaves an empty file in the release.
+            let was_shipped_empty = || directory.tree().join(path).symlink_metadata().is_ok_and(|file| file.len() == 0);
+            metadata.modified().is_ok_and(|time| time > since)
+                && (is_new(directory, path) || was_shipped_empty())
+                && is_database(directory, path, metadata)
+        })
+        .map(|(path, _)| path)
+        .collect()
 }
 
 fn has_header(directory: &WorkDirectory, path: &Path) -> bool {
@@ -207,14 +220,14 @@ fn covering_paths(directory: &WorkDirectory, files: &[PathBuf]) -> Vec<KeptPath>
     for file in files {
         if paths.len() < DATABASES_MAX && !file.ancestors().any(|path| paths.contains(path)) {
             // The neighbors of a database in a project's `tmp`, such as PID files, must not persist.
-            let is_alone = !directory.has_image() && is_temporary(file) && file.extension().is_some();
+            let is_kept_alone = !directory.has_image() && is_temporary(file) && file.extension().is_some();
             let parents = file.ancestors().skip(1).take_while(|path| {
-                let is_own = file.parent() == Some(path) || is_new(directory, path);
-                is_own && !is_alone && has_only_data(directory, path)
+                let is_candidate = file.parent() == Some(path) || is_new(directory, path);
+                is_candidate && !is_kept_alone && has_only_data(directory, path)
             });
             paths.insert(parents.last().unwrap_or(file));
         }
     }
-    let paths = paths.iter().filter_map(|path| kept_path(directory, path));
-    paths.collect()
+
+    paths.iter().filter_map(|path| kept_path(directory, path)).collect()
 }

@@ -27,7 +27,7 @@ pub(crate) const SIDECAR_SUFFIXES: [&str; 3] = ["-wal", "-shm", "-journal"];
 /// The name of a copy until it is complete.
 const PARTIAL: &str = ".pm-saving";
 
-/// Identifies a state of a file: its inode, its size, and the time of its last change.
+/// Identifies a state of a file: its inode, its size, and the seconds and nanoseconds of its last change.
 type Stamp = (u64, u64, i64, i64);
 
 /// The kept paths of an instance or build.
@@ -41,7 +41,7 @@ pub(crate) struct KeepRecord {
     links: BTreeMap<KeptPath, Vec<Stamp>>,
     /// The paths that are directories, each with its inode in the store.
     directories: BTreeMap<PathBuf, u64>,
-    /// The places in the store of the paths of an image. Those of a package are stored under their own names.
+    /// The places in the store of the paths of an image. A package's paths are stored under their own names.
     #[serde(default)]
     volumes: BTreeMap<KeptPath, PathBuf>,
 }
@@ -72,8 +72,7 @@ impl KeepRecord {
 
     /// The place of a kept path in the store.
     pub(super) fn stored_path<'a>(&'a self, path: &'a KeptPath) -> &'a Path {
-        let volume = self.volumes.get(path);
-        volume.map_or_else(|| path.path(), PathBuf::as_path)
+        self.volumes.get(path).map_or_else(|| path.path(), PathBuf::as_path)
     }
 
     /// The paths for which the store has no file, or an empty directory. Blocks.
@@ -81,6 +80,7 @@ impl KeepRecord {
         let Ok(store) = File::open(&self.store) else {
             return Vec::new();
         };
+
         let is_empty = |path: &&KeptPath| {
             let stored = self.stored_path(path);
             match open_below(&store, stored, OFlags::PATH | OFlags::DIRECTORY) {
@@ -88,6 +88,7 @@ impl KeepRecord {
                 Err(errno) => errno == Errno::NOENT,
             }
         };
+
         self.paths.iter().filter(is_empty).collect()
     }
 
@@ -99,24 +100,27 @@ impl KeepRecord {
         record.write(directory)
     }
 
-    /// Records that the script has placed these paths, and returns the mounts for those that are not links.
+    /// Records that the script has placed these paths, and returns the mounts for the paths that are not links.
     pub(crate) fn record_placed(
         directory: &WorkDirectory,
         store: PathBuf,
         paths: Vec<KeptPath>,
     ) -> io::Result<KeptMounts> {
         let _guard = lock_records();
-        let opened = File::open(&store)?;
+        let store_directory = File::open(&store)?;
+
         let mut record = Self::default();
         for path in &paths {
-            if let Some(inode) = inode_of_directory(&opened, path.path()) {
+            if let Some(inode) = inode_of_directory(&store_directory, path.path()) {
                 record.directories.insert(path.path().into(), inode);
             } else {
                 record.links.insert(path.clone(), Vec::new());
             }
         }
+
         let mounts = KeptMounts { store: store.clone(), directories: record.directories.keys().cloned().collect() };
-        (record.paths, record.store) = (paths, store);
+        record.paths = paths;
+        record.store = store;
         record.write(directory)?;
         Ok(mounts)
     }
@@ -138,13 +142,14 @@ fn inode_of_directory(store: &File, path: &Path) -> Option<u64> {
 /// Records the volumes of an image, which a restore replaces like kept directories. Blocks.
 pub(crate) fn record_volumes(directory: &WorkDirectory, store: PathBuf, volumes: &[Volume]) -> io::Result<()> {
     let _guard = lock_records();
-    let opened = File::open(&store)?;
+    let store_directory = File::open(&store)?;
     let directories = volumes
         .iter()
         .map(|volume| Path::new(&volume.name))
-        .filter_map(|name| Some((name.to_owned(), inode_of_directory(&opened, name)?)))
+        .filter_map(|name| Some((name.to_owned(), inode_of_directory(&store_directory, name)?)))
         .collect();
     let mut record = KeepRecord { store, directories, ..KeepRecord::default() };
+
     for (path, volume) in volumes.iter().filter_map(|volume| Some((volume.kept_path()?, volume))) {
         if volume.is_file {
             // Until the sandbox makes the link, the file may be the image's own, which must never be saved.
@@ -157,6 +162,7 @@ pub(crate) fn record_volumes(directory: &WorkDirectory, store: PathBuf, volumes:
         record.volumes.insert(path.clone(), volume.stored_path());
         record.paths.push(path);
     }
+
     record.write(directory)
 }
 
@@ -164,8 +170,7 @@ pub(crate) fn record_volumes(directory: &WorkDirectory, store: PathBuf, volumes:
 pub(crate) fn has_stale_mounts(directory: &WorkDirectory) -> bool {
     let record = KeepRecord::read(directory).unwrap_or_default();
     File::open(&record.store).is_ok_and(|store| {
-        let mut mounted = record.directories.iter();
-        mounted.any(|(path, inode)| inode_of_directory(&store, path) != Some(*inode))
+        record.directories.iter().any(|(path, inode)| inode_of_directory(&store, path) != Some(*inode))
     })
 }
 
@@ -176,7 +181,7 @@ pub(crate) fn save_replaced_of_all(instances: &Path, store: &Path) -> io::Result
     }
     for entry in fs::read_dir(instances)? {
         let directory = WorkDirectory::at(entry?.path());
-        // The damaged record of another application must not stop this one.
+        // The damaged record of another application must not stop this application.
         if KeepRecord::read(&directory).is_ok_and(|record| record.store == store) {
             save_replaced(&directory)?;
         }
@@ -189,26 +194,32 @@ pub(crate) fn save_replaced(directory: &WorkDirectory) -> io::Result<()> {
     if !directory.keep_record().exists() {
         return Ok(());
     }
+
     let _guard = lock_records();
     let mut record = KeepRecord::read(directory)?;
     // The store is gone if its service or application was deleted.
     if record.links.is_empty() || !record.store.is_dir() || !directory.written().is_dir() {
         return Ok(());
     }
-    let (written, store) = (File::open(directory.written())?, File::open(&record.store)?);
+
+    let written = File::open(directory.written())?;
+    let store = File::open(&record.store)?;
     let mut has_saved = false;
-    for (kept, saved) in record.links.clone() {
+    for (kept, saved_stamps) in record.links.clone() {
         let files = replacements(&written, &kept)?;
-        let (stamps, path) = (stamps(&files)?, record.stored_path(&kept));
-        if files.is_empty() || stamps == saved || inode_of_directory(&store, path).is_some() {
+        let stamps = stamps(&files)?;
+        let path = record.stored_path(&kept);
+        if files.is_empty() || stamps == saved_stamps || inode_of_directory(&store, path).is_some() {
             continue;
         }
+
         let parent = Path::new(".").join(path.parent().unwrap_or(path));
         let parent = match open_below(&store, &parent, OFlags::DIRECTORY) {
             // A backup without this file was restored.
             Err(Errno::NOENT | Errno::NOTDIR | Errno::LOOP) => continue,
             opened => opened?,
         };
+
         for (path, file) in files {
             replace(&parent, path.file_name().unwrap_or_default(), file)?;
         }
@@ -216,6 +227,7 @@ pub(crate) fn save_replaced(directory: &WorkDirectory) -> io::Result<()> {
         record.links.insert(kept, stamps);
         has_saved = true;
     }
+
     if has_saved {
         record.write(directory)?;
     }
@@ -228,6 +240,7 @@ fn replacements(written: &File, path: &KeptPath) -> io::Result<Vec<(PathBuf, Opt
     let Some(file) = regular_file(written, path)? else {
         return Ok(Vec::new());
     };
+
     let mut files = vec![(path.to_owned(), Some(file))];
     for suffix in SIDECAR_SUFFIXES {
         let mut sidecar = OsString::from(path);
@@ -245,22 +258,24 @@ fn stamps(files: &[(PathBuf, Option<File>)]) -> io::Result<Vec<Stamp>> {
 /// Opens a file of the instance; none if something else is there, such as the link.
 pub(super) fn regular_file(written: &File, path: &Path) -> io::Result<Option<File>> {
     // Opening a device or a pipe could block, so only its name is opened first.
-    let found = match open_below(written, path, OFlags::PATH | OFlags::NOFOLLOW) {
-        Ok(found) => found,
+    let entry = match open_below(written, path, OFlags::PATH | OFlags::NOFOLLOW) {
+        Ok(entry) => entry,
         Err(Errno::NOENT | Errno::NOTDIR | Errno::LOOP) => return Ok(None),
         Err(errno) => return Err(errno.into()),
     };
-    let is_file = found.metadata()?.is_file();
-    let opened = is_file.then(|| open_below(written, path, OFlags::NONBLOCK));
-    Ok(opened.transpose()?)
+    if !entry.metadata()?.is_file() {
+        return Ok(None);
+    }
+
+    Ok(Some(open_below(written, path, OFlags::NONBLOCK)?))
 }
 
 fn stamp(file: &File) -> io::Result<Stamp> {
-    let found = file.metadata()?;
-    Ok((found.ino(), found.len(), found.ctime(), found.ctime_nsec()))
+    let metadata = file.metadata()?;
+    Ok((metadata.ino(), metadata.len(), metadata.ctime(), metadata.ctime_nsec()))
 }
 
-/// Replaces a file of the store with a copy of another, or removes it if there is no other.
+/// Replaces a file of the store with a copy of `original`, or removes it if there is no original.
 fn replace(parent: &File, name: &OsStr, original: Option<File>) -> io::Result<()> {
     let remove = |name: &OsStr| match unlinkat(parent, name, AtFlags::empty()) {
         Err(Errno::NOENT) => Ok(()),
@@ -269,14 +284,17 @@ fn replace(parent: &File, name: &OsStr, original: Option<File>) -> io::Result<()
     let Some(mut original) = original else {
         return Ok(remove(name)?);
     };
+
     remove(PARTIAL.as_ref())?;
     let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
     let mut copy = File::from(openat(parent, PARTIAL, flags, Mode::RUSR | Mode::WUSR)?);
     io::copy(&mut original, &mut copy)?;
-    let found = original.metadata()?;
-    fchown(&copy, Some(found.uid()), Some(found.gid()))?;
-    copy.set_permissions(Permissions::from_mode(found.mode() & 0o777))?;
-    copy.set_times(FileTimes::new().set_modified(found.modified()?))?;
+
+    let metadata = original.metadata()?;
+    fchown(&copy, Some(metadata.uid()), Some(metadata.gid()))?;
+    copy.set_permissions(Permissions::from_mode(metadata.mode() & 0o777))?;
+    copy.set_times(FileTimes::new().set_modified(metadata.modified()?))?;
+
     copy.sync_all()?;
     Ok(renameat(parent, PARTIAL, parent, name)?)
 }

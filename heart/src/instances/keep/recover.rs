@@ -76,14 +76,15 @@ impl FileWriter {
         if self.directory.has_image() != path.is_in_image() {
             return Vec::new();
         }
-        let mut found = changes(&self.directory, path.relative());
+
+        let mut entries = changes(&self.directory, path.relative());
         // The path itself cannot become a link, and an image's directory cannot become a file.
-        found.retain(|(entry, metadata)| {
+        entries.retain(|(entry, metadata)| {
             let is_below = entry.parent().is_some_and(|parent| parent.starts_with(path.relative()));
             let may_be_file = !(path.is_in_image() && path.is_directory());
-            is_below || metadata.is_dir() || metadata.is_file() && may_be_file
+            is_below || metadata.is_dir() || (metadata.is_file() && may_be_file)
         });
-        found
+        entries
     }
 }
 
@@ -107,7 +108,7 @@ impl Recovery {
         Ok(Self { preferred: None, root, user, copied: BTreeSet::new(), carried: Vec::new() })
     }
 
-    /// The directory with the files to use, and those that were set aside.
+    /// The directory with the files to use, and the files that were set aside.
     pub(crate) fn result(&self) -> PathBuf {
         self.root.join("result")
     }
@@ -124,41 +125,46 @@ impl Recovery {
 
     /// Copies what was written to a path. Blocks.
     pub(crate) fn merge(&mut self, writers: &[FileWriter], path: &KeptPath) -> io::Result<()> {
-        let mut all: Vec<_> = writers.iter().map(|one| (one, one.changes_at(path))).collect();
-        all.retain(|(_, entries)| !entries.is_empty());
-        all.sort_by_cached_key(|(writer, entries)| {
-            let times = entries.iter().map(|(_, one)| one.modified().ok());
+        let mut changes_by_writer: Vec<_> = writers.iter().map(|writer| (writer, writer.changes_at(path))).collect();
+        changes_by_writer.retain(|(_, entries)| !entries.is_empty());
+        changes_by_writer.sort_by_cached_key(|(writer, entries)| {
+            let times = entries.iter().map(|(_, metadata)| metadata.modified().ok());
             let is_preferred = self.preferred.is_some() && writer.instance() == self.preferred;
             Reverse((is_preferred, writer.is_current, times.max()))
         });
-        let entries = all.iter().flat_map(|(_, entries)| entries);
-        self.check_space(entries.fold(0, |sum, (_, one)| one.len().saturating_add(sum)))?;
+
+        let entries = changes_by_writer.iter().flat_map(|(_, entries)| entries);
+        self.check_space(entries.fold(0, |sum, (_, metadata)| metadata.len().saturating_add(sum)))?;
+
         let mut taken: BTreeSet<PathBuf> = BTreeSet::new();
-        for (writer, entries) in all {
-            let markers = entries
+        for (writer, entries) in changes_by_writer {
+            let databases: Vec<&Path> = entries
                 .iter()
-                .filter(|(entry, metadata)| metadata.is_file() && is_one_of(entry.file_name(), &DATABASE_MARKERS));
-            let databases: Vec<&Path> = markers.filter_map(|(entry, _)| entry.parent()).collect();
+                .filter(|(entry, metadata)| metadata.is_file() && is_one_of(entry.file_name(), &DATABASE_MARKERS))
+                .filter_map(|(entry, _)| entry.parent())
+                .collect();
             // The files of a database stay together.
-            let unit_of = |entry: &Path| match databases.iter().find(|one| entry.starts_with(one)) {
+            let unit_of = |entry: &Path| match databases.iter().find(|database| entry.starts_with(database)) {
                 Some(database) => database.to_path_buf(),
                 None => strip_sidecar_suffix(entry),
             };
+
             // Without an image or a choice, `pm kept-paths` copies the files of the current instances.
             if path.is_in_image() || !writer.is_current || self.preferred.is_some() {
                 let source = File::open(writer.directory.written())?;
                 let id = writer.directory.root().file_name().unwrap_or_default();
                 for (entry, metadata) in &entries {
-                    let is_taken = unit_of(entry).ancestors().any(|one| taken.contains(one))
-                        || !metadata.is_dir() && self.copied.contains(&self.files().join(entry));
-                    let target = if is_taken { self.set_aside().join(id) } else { self.files() };
+                    let is_taken = unit_of(entry).ancestors().any(|ancestor| taken.contains(ancestor));
+                    let is_copied = !metadata.is_dir() && self.copied.contains(&self.files().join(entry));
+                    let target = if is_taken || is_copied { self.set_aside().join(id) } else { self.files() };
                     self.copy(&source, entry, &target)?;
                 }
-                // The files of one that may still write stay, in case this copy is torn.
+                // The files of an instance that may still write stay, in case this copy is torn.
                 if writer.is_current || !writer.may_write() {
                     self.carried.push((writer.directory.clone(), path.clone()));
                 }
             }
+
             let files = entries.iter().filter(|(_, metadata)| !metadata.is_dir());
             taken.extend(files.map(|(entry, _)| unit_of(entry)));
         }
@@ -172,7 +178,9 @@ impl Recovery {
             Err(Errno::NOENT) => return Ok(()),
             opened => opened?,
         };
-        let (owner, mut pending) = (target.metadata()?, vec![PathBuf::from(".")]);
+        let owner = target.metadata()?;
+
+        let mut pending = vec![PathBuf::from(".")];
         while let Some(parent) = pending.pop() {
             let opened = open_below(&directory, &parent, OFlags::DIRECTORY)?;
             for entry in fs::read_dir(descriptor_path(&opened))? {
@@ -181,6 +189,7 @@ impl Recovery {
                 let entry = parent.join(entry.file_name());
                 let copy = target.join(&entry);
                 copy_entry(&directory, &entry, &copy)?;
+
                 // A socket has no copy.
                 let Ok(copied) = copy.symlink_metadata() else {
                     continue;
@@ -209,6 +218,7 @@ impl Recovery {
             create_private_directory(target)?;
             set_owner(target, self.user)?;
         }
+
         let mut path = PathBuf::new();
         for name in entry {
             path.push(name);
@@ -216,7 +226,7 @@ impl Recovery {
             if self.copied.insert(copy.clone()) {
                 copy_entry(source, &path, &copy)?;
             }
-            if !copy.symlink_metadata().is_ok_and(|found| found.is_dir()) {
+            if !copy.symlink_metadata().is_ok_and(|metadata| metadata.is_dir()) {
                 break;
             }
         }
@@ -225,8 +235,7 @@ impl Recovery {
 
     /// Records that the files are in the service, so that they do not return after the application has deleted them.
     pub(crate) fn finish(&self) -> io::Result<()> {
-        let mut carried = self.carried.iter();
-        carried.try_for_each(|(writer, path)| KeepRecord::record_carried(writer, vec![path.clone()]))
+        self.carried.iter().try_for_each(|(writer, path)| KeepRecord::record_carried(writer, vec![path.clone()]))
     }
 }
 
@@ -246,9 +255,12 @@ fn copy_entry(source: &File, path: &Path, copy: &Path) -> io::Result<()> {
         opened => opened?,
     };
     let metadata = original.metadata()?;
-    if !(metadata.is_dir() && copy.symlink_metadata().is_ok_and(|found| found.is_dir())) {
+
+    let is_existing_directory = metadata.is_dir() && copy.symlink_metadata().is_ok_and(|existing| existing.is_dir());
+    if !is_existing_directory {
         remove_if_present(copy)?;
     }
+
     if metadata.is_dir() {
         fs::create_dir_all(copy)?;
         fs::set_permissions(copy, Permissions::from_mode(metadata.mode() | 0o700))?;
@@ -264,6 +276,7 @@ fn copy_entry(source: &File, path: &Path, copy: &Path) -> io::Result<()> {
         // A socket, or the mark of a file that the instance has deleted.
         return Ok(());
     }
+
     lchown(copy, Some(metadata.uid()), Some(metadata.gid()))
 }
 
@@ -290,7 +303,8 @@ mod tests {
 
         recovery.merge(&[old, new], &KeptPath::in_image("/srv").unwrap()).unwrap();
 
-        let (used, aside) = (recovery.files().join("srv"), recovery.set_aside().join("1/srv"));
+        let used = recovery.files().join("srv");
+        let aside = recovery.set_aside().join("1/srv");
         assert_eq!(fs::read(used.join("a.db")).unwrap(), b"2");
         assert_eq!(fs::read(aside.join("a.db")).unwrap(), b"1");
         assert!(used.join("photo").exists() && used.join("link").is_symlink());

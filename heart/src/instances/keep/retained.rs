@@ -52,11 +52,10 @@ impl RetainedInstance {
 
 /// The paths that would keep the databases and keys of an instance, which may have been removed. Blocks.
 pub(crate) fn search(directories: &Directories, id: InstanceId) -> Vec<KeptPath> {
-    let found = data_paths(&directories.instance(id));
+    let current_paths = data_paths(&directories.instance(id));
     let retained = WorkDirectory::at(directories.retained().join(id.to_string()));
-    let record = RetainedInstance::read(&directories.instance(id));
-    let record = record.or_else(|_| RetainedInstance::read(&retained));
-    record.map_or(found, |record| record.data_paths)
+    let record = RetainedInstance::read(&directories.instance(id)).or_else(|_| RetainedInstance::read(&retained));
+    record.map_or(current_paths, |record| record.data_paths)
 }
 
 /// Moves the directory of an instance that is being removed, if it has written data. Blocks.
@@ -70,19 +69,27 @@ pub(crate) fn retain(
     if !has_data(&directory) {
         return Ok(());
     }
-    move_to_retained(directories, &directory, &instance.to_string(), (application, instance_type))
+    move_to_retained(directories, &directory, &instance.to_string(), FileOwner { application, instance_type })
 }
 
 /// Moves the directory of release commands. Blocks.
 pub(crate) fn retain_release(directories: &Directories, application: ApplicationId, job: JobId) -> io::Result<()> {
-    move_to_retained(directories, &directories.build(job), &format!("release-{job}"), (application, None))
+    let owner = FileOwner { application, instance_type: None };
+    move_to_retained(directories, &directories.build(job), &format!("release-{job}"), owner)
+}
+
+/// What retained files belong to.
+struct FileOwner {
+    application: ApplicationId,
+    /// Release commands have no type.
+    instance_type: Option<InstanceTypeName>,
 }
 
 fn move_to_retained(
     directories: &Directories,
     directory: &WorkDirectory,
     name: &str,
-    (application, instance_type): (ApplicationId, Option<InstanceTypeName>),
+    FileOwner { application, instance_type }: FileOwner,
 ) -> io::Result<()> {
     let mut record = RetainedInstance {
         application,
@@ -91,8 +98,9 @@ fn move_to_retained(
         bytes: 0,
         data_paths: data_paths(directory),
     };
-    // A search during the removal reads this. A full disk may only have room for the second attempt below.
+    // A search during the removal reads the record. A full disk may only have room for the second attempt below.
     host::write_private(&directory.retention_record(), &serde_json::to_vec(&record)?).ok();
+
     let needed = [
         directory.retention_record(),
         directory.code(),
@@ -107,8 +115,10 @@ fn move_to_retained(
         }
     }
     remove_unchanged(directory)?;
+
     record.bytes = host::directory_size(directory.root());
     host::write_private(&directory.retention_record(), &serde_json::to_vec(&record)?)?;
+
     create_private_directory(&directories.retained())?;
     let target = directories.retained().join(name);
     remove_if_present(&target)?;
@@ -120,7 +130,7 @@ pub(crate) async fn enforce_limits(directories: Directories, shutdown: Cancellat
     let mut interval = host::ticker(CHECK_INTERVAL);
     while shutdown.run_until_cancelled(interval.tick()).await.is_some() {
         let directories = directories.clone();
-        // This fails only while the process ends.
+        // This fails only while the agent is exiting.
         drop(host::spawn_blocking(move || prune(&directories, &[], 0)).await);
     }
 }
@@ -134,28 +144,40 @@ pub(crate) fn prune(directories: &Directories, deleted: &[ApplicationId], missin
         let removed =
             remove_if_present(&directory.retention_record()).and_then(|()| remove_if_present(directory.root()));
         if let Err(error) = removed {
-            tracing::warn!(path = %directory.root().display(), %error, "could not delete the files of a removed instance");
+            tracing::warn!(
+                path = %directory.root().display(),
+                %error,
+                "could not delete the files of a removed instance"
+            );
         }
     };
-    let mut all = Vec::new();
+
+    let mut instances = Vec::new();
     for path in logs::list(&directories.retained()).unwrap_or_default() {
         let directory = WorkDirectory::at(path);
         match RetainedInstance::read(&directory) {
-            Ok(record) if !deleted.contains(&record.application) => all.push((directory, record)),
-            // The system may be able to read it the next time.
+            Ok(record) if !deleted.contains(&record.application) => instances.push((directory, record)),
+            // The system may be able to read the record the next time.
             Err(error) if error.raw_os_error().is_some_and(|code| code != libc::ENOENT) => {}
             Ok(_) | Err(_) => remove(&directory),
         }
     }
+
     if *recoveries > 0 {
         return;
     }
-    let retained = all.iter().map(|(_, record)| record.bytes).sum();
+
+    let retained_bytes = instances.iter().map(|(_, record)| record.bytes).sum();
     let disk = host::used_bytes(directories.root()).zip(host::free_bytes(directories.root()));
-    let budget = disk.map_or(retained, |(used, free)| budget(used, free));
-    let budget = budget.min(retained.checked_sub(missing_bytes).unwrap_or(retained));
-    for (directory, record) in beyond_limits(all, SystemTime::now(), budget) {
-        tracing::info!(application = %record.application, bytes = record.bytes, "deleting the files that a removed instance had written");
+    let budget = disk.map_or(retained_bytes, |(used, free)| budget(used, free));
+    let budget = budget.min(retained_bytes.checked_sub(missing_bytes).unwrap_or(retained_bytes));
+
+    for (directory, record) in beyond_limits(instances, SystemTime::now(), budget) {
+        tracing::info!(
+            application = %record.application,
+            bytes = record.bytes,
+            "deleting the files that a removed instance had written"
+        );
         remove(&directory);
     }
 }
@@ -167,13 +189,15 @@ fn budget(used: u64, free: u64) -> u64 {
 
 /// The instances to give up: expired ones, those that exceed the budget alone, and then the oldest.
 fn beyond_limits(
-    mut all: Vec<(WorkDirectory, RetainedInstance)>,
+    mut instances: Vec<(WorkDirectory, RetainedInstance)>,
     now: SystemTime,
     budget: u64,
 ) -> Vec<(WorkDirectory, RetainedInstance)> {
-    all.sort_by_key(|(_, record)| Reverse(record.removed));
-    let (mut bytes, mut count) = (0_u64, 0_usize);
-    all.retain(|(_, record)| {
+    instances.sort_by_key(|(_, record)| Reverse(record.removed));
+
+    let mut bytes = 0_u64;
+    let mut count = 0_usize;
+    instances.retain(|(_, record)| {
         if record.removed + RETENTION < now || record.bytes > budget {
             return true;
         }
@@ -181,7 +205,7 @@ fn beyond_limits(
         count += 1;
         bytes > budget || count > INSTANCES_MAX
     });
-    all
+    instances
 }
 
 #[cfg(test)]
@@ -191,7 +215,7 @@ mod tests {
     /// The sizes of the instances that are given up, among some with these ages in days and sizes.
     fn given_up(instances: &[(u64, u64)], budget: u64) -> Vec<u64> {
         let now = SystemTime::now();
-        let all = instances.iter().map(|&(days, bytes)| {
+        let records = instances.iter().map(|&(days, bytes)| {
             let record = RetainedInstance {
                 data_paths: Vec::new(),
                 application: ApplicationId(1),
@@ -201,8 +225,7 @@ mod tests {
             };
             (WorkDirectory::at("unused".into()), record)
         });
-        let surplus = beyond_limits(all.collect(), now, budget);
-        surplus.iter().map(|(_, record)| record.bytes).collect()
+        beyond_limits(records.collect(), now, budget).iter().map(|(_, record)| record.bytes).collect()
     }
 
     #[test]

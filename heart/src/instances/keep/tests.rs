@@ -29,8 +29,7 @@ fn instance(root: &Path, shipped: &[(&str, &str)], written: &[(&str, &str)]) -> 
 }
 
 fn advice(directory: &WorkDirectory) -> Vec<String> {
-    let found = unkept_files(directory, &[]);
-    found.into_iter().map(|files| files.path).collect()
+    unkept_files(directory, &[]).into_iter().map(|files| files.path).collect()
 }
 
 /// D1
@@ -68,8 +67,10 @@ fn database_is_new_if_the_build_left_only_an_empty_file() {
 #[test]
 fn removed_instance_still_names_its_database_and_not_the_code_around_it() {
     let root = tempfile::tempdir().unwrap();
-    let (directories, id) = (Directories::new(root.path().to_owned()), InstanceId(7));
-    let (shipped, written) = ([("shop/main.py", "x")], [("shop/main.db", DATABASE)]);
+    let directories = Directories::new(root.path().to_owned());
+    let id = InstanceId(7);
+    let shipped = [("shop/main.py", "x")];
+    let written = [("shop/main.db", DATABASE)];
     instance(directories.instance(id).root(), &shipped, &written);
     assert_eq!(describe(&search(&directories, id)), "`shop/main.db`");
 
@@ -115,7 +116,8 @@ fn only_files_that_the_release_has_changed_count_as_hidden() {
         let files = [("site/a.py", code), ("site/b.txt", "x"), ("c.py", code)];
         instance(&root.path().join(id), &files, &[])
     };
-    let (old, new) = (release("1", "old"), release("2", "new"));
+    let old = release("1", "old");
+    let new = release("2", "new");
     let store = root.path().join("store");
     write(&store, &[("site/a.py", "old"), ("site/b.txt", "edited")]);
     let site = KeptPath::try_from("site".to_owned()).unwrap();

@@ -22,7 +22,9 @@ const COMPARED_BYTES: u64 = 256 << 10;
 
 /// The files that an instance has most recently written at a path that it does not keep. Blocks.
 pub(crate) fn written_versions(writer: &FileWriter, path: &KeptPath) -> Vec<FileVersion> {
-    let (root, has_image) = (writer.directory.written(), writer.directory.has_image());
+    let root = writer.directory.written();
+    let has_image = writer.directory.has_image();
+
     let mut files = BTreeMap::<_, (i64, u64)>::new();
     for (file, metadata) in changes(&writer.directory, path.relative()) {
         if metadata.is_file() && has_image == path.is_in_image() {
@@ -31,8 +33,10 @@ pub(crate) fn written_versions(writer: &FileWriter, path: &KeptPath) -> Vec<File
             *bytes = bytes.saturating_add(metadata.len());
         }
     }
+
     let mut files = Vec::from_iter(files);
     files.sort_by_key(|(_, (time, _))| std::cmp::Reverse(*time));
+
     let versions = files.into_iter().filter_map(|(file, (time, bytes))| {
         Some(FileVersion {
             path: file.display().to_string(),
@@ -48,18 +52,22 @@ pub(crate) fn written_versions(writer: &FileWriter, path: &KeptPath) -> Vec<File
 
 /// The files at kept paths that the release of `new` has added or changed, and that differ from the kept ones. Blocks.
 pub(crate) fn hidden_files(old: &[WorkDirectory], new: &WorkDirectory) -> BTreeSet<String> {
-    let mut earlier = Vec::from_iter(old.iter().map(WorkDirectory::tree_or_code));
-    earlier.retain(|tree| tree.is_dir());
-    let (tree, mut hidden) = (new.tree_or_code(), BTreeSet::new());
+    let mut earlier_trees = Vec::from_iter(old.iter().map(WorkDirectory::tree_or_code));
+    earlier_trees.retain(|tree| tree.is_dir());
+    let tree = new.tree_or_code();
     let record = KeepRecord::read(new).unwrap_or_default();
+
+    let mut hidden = BTreeSet::new();
     for kept in &record.paths {
         let top = kept.relative();
         let is_near = |path: &Path| path.starts_with(top) || top.starts_with(path);
         for (file, _) in walk(&tree, FILES_MAX, is_near, |_| true) {
-            if let (Ok(rest), own @ Some(_)) = (file.strip_prefix(top), fingerprint(&tree, &file))
-                && !earlier.is_empty()
-                && earlier.iter().all(|tree| fingerprint(tree, &file) != own)
-                && fingerprint(&record.store, &record.stored_path(kept).join(rest)) != own
+            let shipped = fingerprint(&tree, &file);
+            if let Ok(rest) = file.strip_prefix(top)
+                && shipped.is_some()
+                && !earlier_trees.is_empty()
+                && earlier_trees.iter().all(|earlier_tree| fingerprint(earlier_tree, &file) != shipped)
+                && fingerprint(&record.store, &record.stored_path(kept).join(rest)) != shipped
             {
                 hidden.insert(file.display().to_string());
             }
@@ -70,9 +78,11 @@ pub(crate) fn hidden_files(old: &[WorkDirectory], new: &WorkDirectory) -> BTreeS
 
 /// A digest of the size and the start of a file and its log; none unless it is a readable, regular file.
 fn fingerprint(root: &Path, path: &Path) -> Option<Digest> {
+    let root = File::open(root).ok()?;
     // A joined path may end with a slash.
-    let (root, path) = (File::open(root).ok()?, path.components().as_path());
+    let path = path.components().as_path();
     let log = regular_file(&root, format!("{}-wal", path.display()).as_ref());
+
     let mut bytes = Vec::new();
     for file in std::iter::once(regular_file(&root, path).ok()??).chain(log.ok()?) {
         bytes.extend(file.metadata().ok()?.len().to_le_bytes());

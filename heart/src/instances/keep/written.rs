@@ -35,7 +35,7 @@ const DISPOSABLE: [&str; 15] = [
     ".venv",
 ];
 
-/// Extensions of such files.
+/// Extensions of files that programs can make again.
 const DISPOSABLE_FILES: [&str; 6] = ["pyc", "log", "pid", "lock", "tmp", "cache"];
 
 /// Indexes of static files that frameworks write at each start.
@@ -57,7 +57,7 @@ const BUILD_OUTPUT: [&str; 11] = [
     ".output",
 ];
 
-/// Extensions of the files that they generate.
+/// Extensions of the files that compilers and bundlers generate.
 const GENERATED_FILES: [&str; 7] = ["js", "cjs", "mjs", "ts", "css", "map", "tsbuildinfo"];
 
 /// Extensions of files that no build generates.
@@ -107,29 +107,34 @@ pub(super) const ENTRIES_MAX: usize = 100_000;
 /// The paths to which a running instance has written, the largest first. Its `data_paths` are listed separately,
 /// because a job may keep only these. Blocks.
 pub(crate) fn unkept_files(directory: &WorkDirectory, data_paths: &[KeptPath]) -> Vec<UnkeptFiles> {
-    let (mut sizes, mut checked) = (BTreeMap::<PathBuf, u64>::new(), BTreeMap::new());
+    let mut sizes = BTreeMap::<PathBuf, u64>::new();
+    let mut checked = BTreeMap::new();
     for (file, bytes) in written_since(directory, start_of(directory)) {
-        let mut found = data_paths.iter().map(KeptPath::relative);
-        let found = found.find(|path| file.starts_with(path)).map(PathBuf::from);
-        let path = found.unwrap_or_else(|| path_to_keep(directory, &file, &mut checked));
+        let path = data_paths
+            .iter()
+            .map(KeptPath::relative)
+            .find(|path| file.starts_with(path))
+            .map_or_else(|| path_to_keep(directory, &file, &mut checked), PathBuf::from);
         *sizes.entry(path).or_default() += bytes;
     }
-    let found = sizes.into_iter().filter_map(|(path, bytes)| {
-        let path = kept_path(directory, &path)?.to_string();
-        Some(UnkeptFiles { path, bytes })
-    });
-    let mut found: Vec<UnkeptFiles> = found.collect();
-    found.sort_by_key(|one| std::cmp::Reverse(one.bytes));
-    found.truncate(REPORTED_MAX);
-    found
+
+    let mut unkept: Vec<UnkeptFiles> = sizes
+        .into_iter()
+        .filter_map(|(path, bytes)| {
+            let path = kept_path(directory, &path)?.to_string();
+            Some(UnkeptFiles { path, bytes })
+        })
+        .collect();
+    unkept.sort_by_key(|files| std::cmp::Reverse(files.bytes));
+    unkept.truncate(REPORTED_MAX);
+    unkept
 }
 
 /// The time from which an instance's files count. The files of startup commands are made again for each instance, and a
-/// copy of the package is older than its size.
+/// copy of the package is older than the file with its size.
 pub(super) fn start_of(directory: &WorkDirectory) -> SystemTime {
     let markers = [directory.startup(), directory.package_size()];
-    let times = markers.iter().filter_map(|mark| modified(mark).ok());
-    times.max().unwrap_or(SystemTime::UNIX_EPOCH)
+    markers.iter().filter_map(|marker| modified(marker).ok()).max().unwrap_or(SystemTime::UNIX_EPOCH)
 }
 
 /// A path as `pm keep` takes it; none if it cannot be kept.
@@ -139,8 +144,8 @@ pub(super) fn kept_path(directory: &WorkDirectory, path: &Path) -> Option<KeptPa
     } else {
         KeptPath::try_from(format!("{}/", path.display())).ok()?
     };
-    let found = directory.written().join(path).symlink_metadata().ok()?;
-    Some(if found.is_dir() { kept } else { kept.to_file() })
+    let metadata = directory.written().join(path).symlink_metadata().ok()?;
+    Some(if metadata.is_dir() { kept } else { kept.to_file() })
 }
 
 fn modified(path: &Path) -> io::Result<SystemTime> {
@@ -170,45 +175,47 @@ pub(super) fn walk(
     let Ok(root) = File::open(root) else {
         return Vec::new();
     };
-    let (mut open, mut found) = (vec![PathBuf::new()], Vec::new());
-    while let Some(parent) = open.pop() {
+
+    let mut pending = vec![PathBuf::new()];
+    let mut entries = Vec::new();
+    while let Some(parent) = pending.pop() {
         let opened = open_below(&root, &Path::new(".").join(&parent), OFlags::DIRECTORY);
-        let entries = opened.and_then(Dir::new).into_iter().flatten();
-        for entry in entries.map_while(Result::ok) {
-            if found.len() >= limit {
-                return found;
+        for entry in opened.and_then(Dir::new).into_iter().flatten().map_while(Result::ok) {
+            if entries.len() >= limit {
+                return entries;
             }
             let name = OsStr::from_bytes(entry.file_name().to_bytes());
             let path = parent.join(name);
             if name == "." || name == ".." || !lists(&path) {
                 continue;
             }
+
             let opened = open_below(&root, &path, OFlags::PATH | OFlags::NOFOLLOW);
             let Some(metadata) = opened.ok().and_then(|file| file.metadata().ok()) else {
                 continue;
             };
             if metadata.is_dir() && enters(&path) {
-                open.push(path.clone());
+                pending.push(path.clone());
             }
-            found.push((path, metadata));
+            entries.push((path, metadata));
         }
     }
-    found
+    entries
 }
 
 /// True for a directory of an image's system, or one whose files programs can make again.
 pub(super) fn is_disposable(directory: &WorkDirectory, path: &Path) -> bool {
     let name = path.file_name().unwrap_or_default().to_ascii_lowercase();
-    is_one_of(path.file_name(), &DISPOSABLE)
-        || name.as_bytes().starts_with(b".") && name.as_bytes().ends_with(b"cache")
-        || directory.has_image() && is_one_of(Some(path.as_os_str()), &SYSTEM_DIRECTORIES)
+    let is_hidden_cache = name.as_bytes().starts_with(b".") && name.as_bytes().ends_with(b"cache");
+    let is_system_directory = || directory.has_image() && is_one_of(Some(path.as_os_str()), &SYSTEM_DIRECTORIES);
+    is_one_of(path.file_name(), &DISPOSABLE) || is_hidden_cache || is_system_directory()
 }
 
 /// The files that may be data, among up to `limit` entries.
 fn data_files(directory: &WorkDirectory, limit: usize) -> Vec<(PathBuf, Metadata)> {
-    let mut found = list_entries(directory, limit, |path| !is_disposable(directory, path));
-    found.retain(|(path, metadata)| metadata.is_file() && metadata.len() > 0 && !is_generated(path));
-    found
+    let mut files = list_entries(directory, limit, |path| !is_disposable(directory, path));
+    files.retain(|(path, metadata)| metadata.is_file() && metadata.len() > 0 && !is_generated(path));
+    files
 }
 
 /// The files that were written after a time and may be data, with their sizes.
@@ -222,10 +229,9 @@ pub(super) fn written_since(directory: &WorkDirectory, since: SystemTime) -> Vec
 
 /// True if the content of a file has changed after a time. A `chown` also copies a file of the release to the layer.
 pub(super) fn is_written(directory: &WorkDirectory, path: &Path, metadata: &Metadata, since: SystemTime) -> bool {
-    let shipped = directory.tree().join(path).symlink_metadata().ok();
-    let shipped = shipped.and_then(|file| Some((file.modified().ok()?, file.len())));
-    let modified = metadata.modified();
-    modified.is_ok_and(|time| time > since && shipped != Some((time, metadata.len())))
+    let shipped =
+        directory.tree().join(path).symlink_metadata().ok().and_then(|file| Some((file.modified().ok()?, file.len())));
+    metadata.modified().is_ok_and(|time| time > since && shipped != Some((time, metadata.len())))
 }
 
 /// Removes the entries that are still those of the package from a list, and returns them. A layer has none. A database
@@ -234,11 +240,13 @@ fn take_unchanged(directory: &WorkDirectory, entries: &mut Vec<(PathBuf, Metadat
     if !directory.code().is_dir() {
         return Vec::new();
     }
-    let copied = fs::metadata(directory.package_size()).ok();
-    let copied = copied.map(|marker| (marker.mtime(), marker.mtime_nsec()));
+
+    let copied_at = fs::metadata(directory.package_size()).ok().map(|marker| (marker.mtime(), marker.mtime_nsec()));
     let changed: BTreeSet<PathBuf> = entries
         .iter()
-        .filter(|(_, one)| copied.is_some_and(|copied| (one.ctime(), one.ctime_nsec()) > copied))
+        .filter(|(_, metadata)| {
+            copied_at.is_some_and(|copied_at| (metadata.ctime(), metadata.ctime_nsec()) > copied_at)
+        })
         .map(|(path, _)| strip_sidecar_suffix(path))
         .collect();
     entries.extract_if(.., |(path, _)| !changed.contains(&strip_sidecar_suffix(path))).collect()
@@ -253,9 +261,9 @@ pub(super) fn has_data(directory: &WorkDirectory) -> bool {
 
 /// Everything that an instance has changed at or below a path that it does not keep. Blocks.
 pub(super) fn changes(directory: &WorkDirectory, path: &Path) -> Vec<(PathBuf, Metadata)> {
-    let enters = |one: &Path| one.starts_with(path) || path.starts_with(one);
+    let enters = |entry: &Path| entry.starts_with(path) || path.starts_with(entry);
     let mut entries = list_entries(directory, usize::MAX, enters);
-    entries.retain(|(one, _)| one == path || strip_sidecar_suffix(one).starts_with(path));
+    entries.retain(|(entry, _)| entry == path || strip_sidecar_suffix(entry).starts_with(path));
     take_unchanged(directory, &mut entries);
     entries
 }
@@ -268,6 +276,7 @@ pub(super) fn remove_unchanged(directory: &WorkDirectory) -> io::Result<()> {
         let parent = Path::new(".").join(path.with_file_name(""));
         let parent = open_below(&root, &parent, OFlags::PATH | OFlags::DIRECTORY)?;
         let entry = descriptor_path(&parent).join(path.file_name().unwrap_or_default());
+
         // Directories with changes stay, and so do the files of read-only ones.
         if metadata.is_dir() {
             fs::remove_dir(entry).ok();
@@ -285,62 +294,83 @@ fn is_build_output(directory: &Path) -> bool {
 /// True for a file that a program can make again. Some store uploads or a database next to their compiled code.
 fn is_generated(file: &Path) -> bool {
     let is_below = |names: &[&str]| file.iter().any(|name| is_one_of(Some(name), names));
-    let is_code = is_one_of(file.extension(), &GENERATED_FILES);
-    if is_one_of(file.extension(), &DISPOSABLE_FILES)
-        || is_one_of(file.file_name(), &["pid"])
-        // A rotated log.
-        || is_one_of(file.with_extension("").extension(), &["log"])
-        || is_one_of(file.file_name(), &GENERATED_INDEXES)
-    {
-        true
-    } else if file.ancestors().any(is_build_output) && !is_one_of(file.extension(), &DOCUMENTS) {
-        is_code || !(is_database(file) || is_below(&["data", "files", "upload", "uploads"]))
-    } else {
-        is_code && !is_below(&DATA_DIRECTORIES)
+    let is_disposable_file = is_one_of(file.extension(), &DISPOSABLE_FILES) || is_one_of(file.file_name(), &["pid"]);
+    let is_rotated_log = is_one_of(file.with_extension("").extension(), &["log"]);
+    if is_disposable_file || is_rotated_log || is_one_of(file.file_name(), &GENERATED_INDEXES) {
+        return true;
     }
+
+    let is_code = is_one_of(file.extension(), &GENERATED_FILES);
+    if file.ancestors().any(is_build_output) && !is_one_of(file.extension(), &DOCUMENTS) {
+        let is_data = is_database(file) || is_below(&["data", "files", "upload", "uploads"]);
+        return is_code || !is_data;
+    }
+
+    is_code && !is_below(&DATA_DIRECTORIES)
 }
 
 /// True for the name of a SQLite database, or of its journal.
 fn is_database(file: &Path) -> bool {
-    let owner = strip_sidecar_suffix(file);
-    let mut extensions = SQLITE_EXTENSIONS.iter();
-    extensions.any(|extension| owner.to_string_lossy().ends_with(extension))
+    let database = strip_sidecar_suffix(file);
+    SQLITE_EXTENSIONS.iter().any(|extension| database.to_string_lossy().ends_with(extension))
 }
 
 pub(super) fn is_one_of(name: Option<&OsStr>, names: &[&str]) -> bool {
-    name.is_some_and(|name| names.iter().any(|one| name.eq_ignore_ascii_case(one)))
+    name.is_some_and(|name| names.iter().any(|candidate| name.eq_ignore_ascii_case(candidate)))
 }
 
 /// The database that a journal belongs to; any other path is returned unchanged.
 pub(super) fn strip_sidecar_suffix(path: &Path) -> PathBuf {
     let text = path.to_str().unwrap_or_default();
-    let database = SIDECAR_SUFFIXES.iter().find_map(|one| text.strip_suffix(one));
+    let database = SIDECAR_SUFFIXES.iter().find_map(|suffix| text.strip_suffix(suffix));
     database.map_or_else(|| path.to_owned(), PathBuf::from)
 }
 
 /// True if neither the package nor the image has a path.
 pub(super) fn is_new(directory: &WorkDirectory, path: &Path) -> bool {
     match modified(&directory.package_size()) {
-        Ok(copied) if directory.code().is_dir() => {
-            let found = directory.code().join(path).symlink_metadata();
-            let created = found.and_then(|found| found.created());
-            created.is_ok_and(|created| created > copied)
-        }
+        Ok(copied_at) if directory.code().is_dir() => directory
+            .code()
+            .join(path)
+            .symlink_metadata()
+            .and_then(|metadata| metadata.created())
+            .is_ok_and(|created_at| created_at > copied_at),
         _ => directory.tree().join(path).symlink_metadata().is_err(),
+    }
+}
+
+/// A directory above a written file.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Ancestor {
+    path: PathBuf,
+    /// True if the file is directly in this directory.
+    is_parent: bool,
+}
+
+impl Ancestor {
+    /// True if the whole directory can be kept, because it has no code.
+    fn can_be_kept(&self, directory: &WorkDirectory) -> bool {
+        if is_meant_for_data(directory, &self.path) {
+            return true;
+        }
+
+        let is_candidate = self.is_parent || is_new(directory, &self.path);
+        is_candidate && has_only_data(directory, &self.path)
     }
 }
 
 /// The outermost directory of a file that has no code, or else the file itself. `checked` remembers the result for
 /// each directory, separately for its own files and for those further down.
-fn path_to_keep(directory: &WorkDirectory, file: &Path, checked: &mut BTreeMap<(PathBuf, bool), bool>) -> PathBuf {
-    let parents = file.ancestors().skip(1).filter(|path| {
-        let is_parent = file.parent() == Some(path);
-        *checked.entry((path.into(), is_parent)).or_insert_with(|| {
-            is_meant_for_data(directory, path)
-                || (is_parent || is_new(directory, path)) && has_only_data(directory, path)
-        })
-    });
-    parents.last().unwrap_or(file).to_owned()
+fn path_to_keep(directory: &WorkDirectory, file: &Path, checked: &mut BTreeMap<Ancestor, bool>) -> PathBuf {
+    let mut outermost = file;
+    for path in file.ancestors().skip(1) {
+        let ancestor = Ancestor { path: path.to_owned(), is_parent: file.parent() == Some(path) };
+        let can_be_kept = *checked.entry(ancestor).or_insert_with_key(|ancestor| ancestor.can_be_kept(directory));
+        if can_be_kept {
+            outermost = path;
+        }
+    }
+    outermost.to_owned()
 }
 
 /// True for a directory that has a name such as `uploads` and ships without code, or that ships with only a database.
@@ -350,9 +380,11 @@ fn is_meant_for_data(directory: &WorkDirectory, path: &Path) -> bool {
         let is_shipped = |file: &Path| matches(file) && !is_new(directory, file);
         has_file(&tree, path, CODE_DEPTH_MAX, &is_shipped)
     };
+
     if is_one_of(path.file_name(), &DATA_DIRECTORIES) {
         return !ships(is_code);
     }
+
     path.file_name().is_some()
         && has_file(&tree, path, 0, &is_database)
         && !ships(|file| !is_database(file))
@@ -375,8 +407,7 @@ fn is_code(file: &Path) -> bool {
 
 /// True if a directory below `root` has a file that `matches`.
 fn has_file(root: &Path, path: &Path, depth: u32, matches: &dyn Fn(&Path) -> bool) -> bool {
-    let entries = fs::read_dir(root.join(path));
-    entries.into_iter().flatten().flatten().any(|entry| {
+    fs::read_dir(root.join(path)).into_iter().flatten().flatten().any(|entry| {
         let path = path.join(entry.file_name());
         match entry.file_type() {
             Ok(kind) if kind.is_dir() && depth > 0 => has_file(root, &path, depth - 1, matches),

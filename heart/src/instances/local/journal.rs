@@ -21,13 +21,13 @@ use tokio::sync::oneshot;
 
 use super::Entry;
 
-/// Entries in JSON, by instance. An entry of a later release may have fields that this one ignores.
+/// Entries in JSON, by instance. An entry of a later version may have fields that this version ignores.
 const INSTANCES: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("instances");
 
 /// How many changes may wait for the disk: more than a node has instances, so the main loop never blocks.
 const QUEUE_LENGTH: usize = 8192;
 
-/// The pause after a failed write.
+/// The delay after a failed write.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
 /// The size of redb's cache, which is small because the journal is.
@@ -80,10 +80,12 @@ impl Journal {
             pending: unreadable.into_iter().map(|id| (id, None)).collect(),
             callers: Vec::new(),
         };
+
         let thread = std::thread::Builder::new()
             .name("heart-journal".to_owned())
             .spawn(move || writer.run(&receiver))
             .map_err(Error::Thread)?;
+
         let journal = Self { changes: Some(changes), latest: entries.clone(), thread: Some(thread) };
         Ok((journal, entries))
     }
@@ -96,6 +98,7 @@ impl Journal {
             written.send(()).ok();
             return receiver;
         }
+
         match entry {
             Some(entry) => self.latest.insert(instance, entry.clone()),
             None => self.latest.remove(&instance),
@@ -142,6 +145,7 @@ fn open(path: &Path) -> Result<Database, redb::Error> {
 fn load(path: &Path) -> Result<(Database, JournalContent), Error> {
     let open_error = |source: redb::Error| Error::Open { path: path.to_owned(), source: Box::new(source) };
     let database = open(path).map_err(open_error)?;
+
     let mut stored = JournalContent { entries: BTreeMap::new(), unreadable: Vec::new() };
     for (instance, bytes) in read_all(&database).map_err(open_error)? {
         match serde_json::from_slice(&bytes) {
@@ -163,9 +167,10 @@ fn read_all(database: &Database) -> Result<Vec<(InstanceId, Vec<u8>)>, redb::Err
         Err(redb::TableError::TableDoesNotExist(_)) => return Ok(Vec::new()),
         table => table?,
     };
+
     let mut stored = Vec::new();
-    for item in table.iter()? {
-        let (key, value) = item?;
+    for row in table.iter()? {
+        let (key, value) = row?;
         stored.push((InstanceId(key.value()), value.value().to_vec()));
     }
     Ok(stored)
@@ -197,6 +202,7 @@ impl Writer {
                 Err(RecvTimeoutError::Timeout) => false,
                 Err(RecvTimeoutError::Disconnected) => true,
             };
+
             if !self.pending.is_empty() {
                 self.write_waiting();
             }

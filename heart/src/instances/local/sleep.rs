@@ -35,18 +35,25 @@ impl Local {
         let Some(local) = self.instances.get_mut(&assigned.id) else {
             return;
         };
-        let sleep = assigned.sleep.filter(|_| assigned.goal == InstanceGoal::Running && may_start);
         local.awake.until = None;
-        match (sleep, &local.condition) {
-            (Some(sleep), Condition::Running { since, .. }) => {
-                let last = local.awake.last_request.map_or(*since, |last_request| last_request.max(*since));
-                let until = last.after(sleep).after(renewal(sleep));
-                local.entry.is_asleep = until <= now;
-                local.awake =
-                    WakeState { last_request: local.awake.last_request.filter(|_| until > now), until: Some(until) };
+
+        let may_sleep = assigned.goal == InstanceGoal::Running && may_start;
+        let sleep = if may_sleep { assigned.sleep } else { None };
+        let Some(sleep) = sleep else {
+            local.entry.is_asleep = false;
+            return;
+        };
+
+        if let Condition::Running { since, .. } = &local.condition {
+            let last_active = local.awake.last_request.map_or(*since, |last_request| last_request.max(*since));
+            let until = last_active.after(sleep).after(renewal(sleep));
+            local.awake.until = Some(until);
+            local.entry.is_asleep = until <= now;
+            if local.entry.is_asleep {
+                local.awake.last_request = None;
             }
-            (Some(_), _) => local.entry.is_asleep &= local.failure().is_none(),
-            (None, _) => local.entry.is_asleep = false,
+        } else if local.failure().is_some() {
+            local.entry.is_asleep = false;
         }
     }
 

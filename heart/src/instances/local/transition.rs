@@ -66,14 +66,14 @@ pub enum Event {
         failure: Failure,
     },
     /// An instance exceeded its disk limit.
-    Outgrown {
+    DiskLimitExceeded {
         /// The instance.
         instance: InstanceId,
         /// How much it wrote.
         failure: Failure,
     },
     /// The disk needs the space of an instance's `/tmp`.
-    DiskShort {
+    DiskNearlyFull {
         /// The instance.
         instance: InstanceId,
         /// Its main process at the time of the decision.
@@ -127,17 +127,18 @@ pub enum Event {
     },
 }
 
-/// The pause after a failed removal.
+/// The delay after a failed removal.
 const REMOVE_RETRY_DELAY: Span = Span::seconds(1);
 
 impl Local {
-    /// Adds the instances of the assignment, and forgets the failures of those that only need to be on disk. Repeating
-    /// this changes nothing.
+    /// Adds the instances of the assignment, and forgets the failures of instances that only need to be on disk.
+    /// Repeating the call changes nothing.
     pub fn add_assigned(&mut self, assignment: &Assignment, boot_id: &str) {
         for assigned in &assignment.instances {
             let local =
                 self.instances.entry(assigned.id).or_insert_with(|| LocalInstance::idle(Entry::new(assigned, boot_id)));
             local.entry.application = assigned.subject.application_id;
+
             if assigned.goal == InstanceGoal::Registered && local.is_at_rest() {
                 local.clear_failures();
             }
@@ -164,20 +165,20 @@ impl Local {
                 self.update(instance, |local| local.on_launched(outcome, now));
             }
             Event::Passed { instance, run, unready } => {
-                self.update_run(instance, run, |local| local.on_passed(unready, now))
+                self.update_run(instance, run, |local| local.on_passed(unready, now));
             }
             Event::HealthChanged { instance, run, unready } => {
-                self.update_run(instance, run, |local| local.entry.unready = unready)
+                self.update_run(instance, run, |local| local.entry.unready = unready);
             }
             Event::CheckFailed { instance, run, failure } => {
-                self.update_run(instance, run, |local| local.check_failed(failure))
+                self.update_run(instance, run, |local| local.check_failed(failure));
             }
-            Event::Outgrown { instance, failure } => self.update(instance, |local| {
+            Event::DiskLimitExceeded { instance, failure } => self.update(instance, |local| {
                 local.is_over_quota = true;
                 local.check_failed(failure);
             }),
-            Event::DiskShort { instance, pid, failure } => {
-                self.update(instance, |local| local.on_disk_short(pid, failure))
+            Event::DiskNearlyFull { instance, pid, failure } => {
+                self.update(instance, |local| local.on_disk_short(pid, failure));
             }
             Event::Cleared { instance } => self.update(instance, |local| local.work = None),
             Event::Ended { instance, run, failure, was_cut_off } => {
@@ -189,7 +190,7 @@ impl Local {
             Event::Succeeded { instance, run } => {
                 self.update_run(instance, run, |local| local.entry.has_succeeded = true);
             }
-            Event::Removed { instance, is_gone } => self.removed(instance, is_gone, now),
+            Event::Removed { instance, is_gone } => self.on_removed(instance, is_gone, now),
             Event::ToolChosen { job, tool } => {
                 if let Some(build) = self.builds.get_mut(&job) {
                     build.tools.push(tool);
@@ -225,6 +226,7 @@ impl Local {
             return Ok(());
         };
         local.count_retry();
+
         if !assigned.standalone && local.entry.port.is_none() {
             match self.ports.take_checked(port_check) {
                 Ok(port) => local.entry.port = Some(port),
@@ -234,6 +236,7 @@ impl Local {
                 }
             }
         }
+
         local.entry.runs += 1;
         local.entry.has_succeeded = false;
         local.work = Some(Work::Launching);
@@ -259,7 +262,7 @@ impl Local {
 
     /// Records that an instance's task has been canceled.
     pub fn begin_cancel(&mut self, instance: InstanceId) {
-        self.update(instance, |local| local.work = Some(Work::GivingUp));
+        self.update(instance, |local| local.work = Some(Work::Canceling));
     }
 
     /// Records that an instance is being removed.
@@ -278,9 +281,11 @@ impl Local {
     }
 
     /// Records that a build has started.
-    pub fn begin_build(&mut self, job: JobId, is_release: bool) {
-        self.builds
-            .insert(job, LocalBuild { is_release, state: BuildState::Running, is_aborted: false, tools: Vec::new() });
+    pub fn begin_build(&mut self, job: JobId, is_release_command: bool) {
+        self.builds.insert(
+            job,
+            LocalBuild { is_release_command, state: BuildState::Running, is_aborted: false, tools: Vec::new() },
+        );
     }
 
     /// Records that a build has been canceled.
@@ -326,12 +331,13 @@ impl Local {
         if local.entry.runs != run || local.condition == Condition::Idle {
             return;
         }
+
         if let Some(port) = local.on_ended(failure, now) {
             self.ports.release(port);
         }
     }
 
-    fn removed(&mut self, instance: InstanceId, is_gone: bool, now: Moment) {
+    fn on_removed(&mut self, instance: InstanceId, is_gone: bool, now: Moment) {
         if !is_gone {
             self.update(instance, |local| {
                 local.work = None;
@@ -339,6 +345,7 @@ impl Local {
             });
             return;
         }
+
         let removed = self.instances.remove(&instance);
         if let Some(port) = removed.and_then(|local| local.entry.port) {
             self.ports.release(port);
@@ -352,17 +359,18 @@ impl LocalInstance {
         self.condition == Condition::Idle && self.work.is_none() && self.entry.is_laid_out
     }
 
-    /// Decides whether it runs again. A standalone process that has succeeded is done, even if it is stopped and started.
+    /// Decides whether the instance runs again. A standalone process that has succeeded is done, even if it is stopped
+    /// and started.
     fn apply_restart_policy(&mut self, assigned: &AssignedInstance) {
-        let image = assigned.runtime.image();
-        let policy = image.map_or(RestartPolicy::Always, |image| image.container.restart);
+        let policy = assigned.runtime.image().map_or(RestartPolicy::Always, |image| image.container.restart);
         let entry = &mut self.entry;
-        let failure = entry.failure.as_ref();
-        let has_exited = failure.is_some_and(|failure| failure.code == FailureCode::Exited);
+        let has_exited = entry.failure.as_ref().is_some_and(|failure| failure.code == FailureCode::Exited);
+
         entry.is_finished = match policy {
             RestartPolicy::Always => false,
             _ if entry.has_succeeded && assigned.standalone => {
-                (entry.failure, entry.restarts) = (None, 0);
+                entry.failure = None;
+                entry.restarts = 0;
                 true
             }
             RestartPolicy::OnFailure => has_exited && entry.has_succeeded,
@@ -452,8 +460,8 @@ impl LocalInstance {
 
     /// Ignores the event if the instance has started or ended since the decision.
     fn on_disk_short(&mut self, pid: Option<u32>, failure: Failure) {
-        let process = self.condition.process();
-        if self.work.is_none() && process.map(|process| process.application.pid) == pid {
+        let current_pid = self.condition.process().map(|process| process.application.pid);
+        if self.work.is_none() && current_pid == pid {
             self.clear_reason = Some(failure.message.clone());
             self.check_failed(failure);
         }
@@ -467,7 +475,7 @@ impl LocalInstance {
         }
     }
 
-    /// Its files are deleted, because the next start would exceed the limit again.
+    /// Lays the instance out again if it has exceeded its disk limit, because its files would exceed the limit again.
     fn reset_if_over_quota(&mut self) {
         if std::mem::take(&mut self.is_over_quota) {
             self.entry.is_laid_out = false;
@@ -476,13 +484,14 @@ impl LocalInstance {
         }
     }
 
-    /// Returns the port that it gives up.
-    fn on_ended(&mut self, ended: Option<Failure>, now: Moment) -> Option<u16> {
+    /// Records the end of the process. Returns the port that the instance gives up, if another process has taken it.
+    fn on_ended(&mut self, end_failure: Option<Failure>, now: Moment) -> Option<u16> {
         let had_run = matches!(self.condition, Condition::Running { .. });
         if self.is_stable(now) {
             self.entry.restarts = 0;
         }
         self.reset_if_over_quota();
+
         let failure = match std::mem::replace(&mut self.condition, Condition::Idle) {
             Condition::Stopping { reason: StopReason::NotWanted, .. } => {
                 self.clear_failures();
@@ -493,18 +502,20 @@ impl LocalInstance {
                 failure
             }
             Condition::Idle | Condition::Starting(_) | Condition::Running { .. } => {
-                let Some(ended) = ended else {
+                let Some(end_failure) = end_failure else {
                     // Without a failure, the next start is not a restart.
                     self.retry_after_backoff(had_run, now);
                     return None;
                 };
-                ended
+                end_failure
             }
         };
+
         if failure.code != FailureCode::PortTaken {
             self.fail(failure, had_run, now);
             return None;
         }
+
         self.ports_lost += 1;
         if self.ports_lost >= PORT_TRIES {
             self.ports_lost = 0;

@@ -117,15 +117,15 @@ fn work_that_is_no_longer_needed_is_cancelled() {
         local_instance.work = Some(work);
         local_instance
     };
-    let give_up = [HeartAction::GiveUp(ONE)];
+    let cancel_task = [HeartAction::CancelTask(ONE)];
 
     check(Some(samples::instance(1)), with_work(Work::LayingOut), &[]);
     check(Some(registered()), with_work(Work::LayingOut), &[]);
-    check(None, with_work(Work::LayingOut), &give_up);
+    check(None, with_work(Work::LayingOut), &cancel_task);
     check(Some(samples::instance(1)), with_work(Work::Launching), &[]);
-    check(Some(registered()), with_work(Work::Launching), &give_up);
-    check(None, with_work(Work::Launching), &give_up);
-    check(None, with_work(Work::GivingUp), &[]);
+    check(Some(registered()), with_work(Work::Launching), &cancel_task);
+    check(None, with_work(Work::Launching), &cancel_task);
+    check(None, with_work(Work::Canceling), &[]);
     check(None, with_work(Work::Removing), &[]);
 }
 
@@ -178,15 +178,18 @@ fn builds_start_once_and_are_later_cancelled_or_forgotten() {
     let mut local = Local::default();
     assert_eq!(plan(&assignment, &local, NOW), [HeartAction::Build(job)]);
 
-    let mut build = LocalBuild { is_release: false, state: BuildState::Running, is_aborted: false, tools: Vec::new() };
+    let mut build =
+        LocalBuild { is_release_command: false, state: BuildState::Running, is_aborted: false, tools: Vec::new() };
     local.builds.insert(job, build.clone());
     assert_eq!(plan(&assignment, &local, NOW), []);
 
     assignment.builds.clear();
     assert_eq!(plan(&assignment, &local, NOW), [HeartAction::AbortBuild(job)]);
+
     build.is_aborted = true;
     local.builds.insert(job, build.clone());
     assert_eq!(plan(&assignment, &local, NOW), []);
+
     build.state = BuildState::Failed { failure: failed() };
     local.builds.insert(job, build);
     assert_eq!(plan(&assignment, &local, NOW), [HeartAction::ForgetBuild(job)]);
@@ -214,6 +217,7 @@ impl Model {
     fn act(&mut self) -> BTreeMap<InstanceId, usize> {
         let mut action_counts = BTreeMap::new();
         self.local.add_assigned(&self.assignment, "boot");
+
         for action in plan(&self.assignment, &self.local, self.now) {
             let id = match action {
                 HeartAction::LayOut(id) => {
@@ -221,18 +225,18 @@ impl Model {
                     id
                 }
                 HeartAction::Launch(id) => {
-                    let assigned = self.assignment.instances.iter().find(|one| one.id == id);
+                    let assigned = self.assignment.instances.iter().find(|assigned| assigned.id == id);
                     let started = self.local.begin_launch(assigned.unwrap(), ALL_FREE, self.now);
                     assert!(started.is_ok());
                     id
                 }
-                HeartAction::GiveUp(id) => {
+                HeartAction::CancelTask(id) => {
                     self.local.begin_cancel(id);
                     id
                 }
                 HeartAction::Stop(id) | HeartAction::Kill(id) => {
-                    let at = kill_at(&self.assignment, &self.local, id, self.now);
-                    self.local.begin_stop(id, at);
+                    let deadline = kill_at(&self.assignment, &self.local, id, self.now);
+                    self.local.begin_stop(id, deadline);
                     id
                 }
                 HeartAction::Remove(id) => {
@@ -254,18 +258,20 @@ impl Model {
         let Some(local_instance) = self.local.instances.get(&instance) else {
             return;
         };
+
         let run = local_instance.entry.runs;
         let outcome = if succeeds { Ok(()) } else { Err(failed()) };
         self.next_pid += 2;
         let process = samples::process(self.next_pid);
+
         let event = match (local_instance.work, &local_instance.condition) {
             (Some(Work::LayingOut), _) => Event::LaidOut { instance, outcome },
             (Some(Work::Launching), _) => Event::Launched { instance, outcome: outcome.map(|()| process) },
-            (Some(Work::GivingUp), _) if local_instance.entry.is_laid_out => Event::Launched {
+            (Some(Work::Canceling), _) if local_instance.entry.is_laid_out => Event::Launched {
                 instance,
                 outcome: outcome.map(|()| process).map_err(|_| failure(FailureCode::Aborted, "given up")),
             },
-            (Some(Work::GivingUp), _) => {
+            (Some(Work::Canceling), _) => {
                 Event::LaidOut { instance, outcome: outcome.map_err(|_| failure(FailureCode::Aborted, "given up")) }
             }
             (Some(Work::Removing), _) => Event::Removed { instance, is_gone: succeeds },
@@ -277,6 +283,7 @@ impl Model {
             }
             (None, _) => Event::Ended { was_cut_off: false, instance, run, failure: Some(failed()) },
         };
+
         self.local.apply(event, self.now);
     }
 
@@ -299,7 +306,9 @@ impl Model {
 
 #[derive(Clone, Debug)]
 enum Step {
+    /// The IDs of the assigned instances, each with whether it should run.
     Assign(Vec<(u64, bool)>),
+    /// The ID of an instance that advances, and whether it succeeds.
     Happen(u64, bool),
     Wait(u64),
     Fence(u8),
@@ -345,6 +354,7 @@ proptest! {
             for (id, count) in model.act() {
                 prop_assert_eq!(count, 1, "{:?}", id);
             }
+
             let mut ports: Vec<u16> = model
                 .local
                 .instances
@@ -380,16 +390,16 @@ proptest! {
         model.converge();
 
         let ids: Vec<InstanceId> = model.local.instances.keys().copied().collect();
-        let assigned: Vec<InstanceId> =
-            model.assignment.instances.iter().map(|one| one.id).collect();
-        prop_assert_eq!(ids, assigned);
-        for one in &model.assignment.instances {
-            let local_instance = &model.local.instances[&one.id];
+        let assigned_ids: Vec<InstanceId> = model.assignment.instances.iter().map(|assigned| assigned.id).collect();
+        prop_assert_eq!(ids, assigned_ids);
+        for assigned in &model.assignment.instances {
+            let local_instance = &model.local.instances[&assigned.id];
             let is_running = matches!(local_instance.condition, Condition::Running { .. });
-            prop_assert_eq!(is_running, one.goal == InstanceGoal::Running);
+            prop_assert_eq!(is_running, assigned.goal == InstanceGoal::Running);
             prop_assert!(local_instance.entry.is_laid_out);
         }
-        let local_instance = model.local.instances.values().filter(|local_instance| local_instance.entry.port.is_some());
-        prop_assert_eq!(local_instance.count() + model.local.ports.free_count(), 21);
+
+        let used_ports = model.local.instances.values().filter(|instance| instance.entry.port.is_some()).count();
+        prop_assert_eq!(used_ports + model.local.ports.free_count(), 21);
     }
 }

@@ -27,7 +27,7 @@ const SYSTEM: [&str; 13] = [
     "/var/lib/texmf",
 ];
 
-/// Its entries are mounted one by one, so that an application can have its own directory there.
+/// The entries of this directory are mounted separately, so that an application can have its own directory there.
 const OPT_DIR: &str = "/opt";
 
 /// Where to look for programs, which may be links to other directories.
@@ -38,14 +38,13 @@ const NAME_SERVERS: &str = "/etc/resolv.conf";
 
 /// Toolchains that the system's directories link to. They are searched once, because that reads thousands of links.
 static TOOLCHAINS: LazyLock<BTreeSet<PathBuf>> = LazyLock::new(|| {
-    let linked = PROGRAMS
+    let homes: Vec<PathBuf> = env::home_dir().into_iter().collect();
+    PROGRAMS
         .iter()
         .flat_map(|directory| fs::read_dir(directory).into_iter().flatten().flatten())
         .filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_symlink()))
-        .filter_map(|entry| fs::canonicalize(entry.path()).ok());
-    let homes: Vec<PathBuf> = env::home_dir().into_iter().collect();
-    let outside = linked.filter(|program| !is_system(program));
-    outside
+        .filter_map(|entry| fs::canonicalize(entry.path()).ok())
+        .filter(|program| !is_system(program))
         .map(|program| match toolchain(&program, &homes) {
             // A user's project may have a `bin` too.
             prefix if prefix.join("lib").is_dir() && !prefix.join(".git").exists() => prefix,
@@ -56,17 +55,22 @@ static TOOLCHAINS: LazyLock<BTreeSet<PathBuf>> = LazyLock::new(|| {
 
 /// What every sandbox shows.
 pub(super) fn mounts() -> impl Iterator<Item = Mount> {
-    let opt_entries = fs::read_dir(OPT_DIR).into_iter().flatten().flatten();
-    let fixed = SYSTEM.iter().map(PathBuf::from);
-    let all = fixed.chain(opt_entries.map(|entry| entry.path()));
+    let opt_entries = fs::read_dir(OPT_DIR).into_iter().flatten().flatten().map(|entry| entry.path());
+
     let homes: Vec<PathBuf> = env::home_dir().into_iter().collect();
     let installed = runtimes::programs().filter(|program| !is_system(program));
     let mut toolchains = TOOLCHAINS.clone();
     toolchains.extend(installed.map(|program| toolchain(&program, &homes)));
-    let all = all.chain(name_servers()).chain(toolchains);
-    let all = all.filter(|path| path.symlink_metadata().is_ok());
-    let settings = Mount::read(SETTINGS, NODE_SETTINGS);
-    all.map(read_only_mount).chain([settings])
+
+    SYSTEM
+        .iter()
+        .map(PathBuf::from)
+        .chain(opt_entries)
+        .chain(name_servers())
+        .chain(toolchains)
+        .filter(|path| path.symlink_metadata().is_ok())
+        .map(read_only_mount)
+        .chain([Mount::read(SETTINGS, NODE_SETTINGS)])
 }
 
 /// A read-only mount at the same path. A link stays a link if its target is in the system, which is mounted too.
@@ -89,8 +93,8 @@ fn name_servers() -> Option<PathBuf> {
         return None;
     }
     let directory = path.parent()?;
-    let is_own = directory.components().count() > 2;
-    Some(if is_own { directory.to_owned() } else { path })
+    let has_own_directory = directory.components().count() > 2;
+    Some(if has_own_directory { directory.to_owned() } else { path })
 }
 
 /// The directory in which a program was installed, which contains its `bin`. Only the program itself if that directory
@@ -101,10 +105,7 @@ fn toolchain(program: &Path, homes: &[PathBuf]) -> PathBuf {
         return program.to_owned();
     };
     let is_home = homes.iter().any(|home| home == prefix) || prefix.components().count() < 4;
-    match is_home || prefix.ends_with(".local") {
-        true => program.to_owned(),
-        false => prefix.to_owned(),
-    }
+    if is_home || prefix.ends_with(".local") { program.to_owned() } else { prefix.to_owned() }
 }
 
 #[cfg(test)]
@@ -128,11 +129,11 @@ mod tests {
 
     #[test]
     fn system_directories_are_exposed_and_private_ones_are_not() {
-        let seen: BTreeSet<PathBuf> = mounts().map(|one| one.inside).collect();
+        let exposed: BTreeSet<PathBuf> = mounts().map(|mount| mount.inside).collect();
 
-        assert!(seen.contains(Path::new("/usr")) && seen.contains(Path::new(NODE_SETTINGS)));
+        assert!(exposed.contains(Path::new("/usr")) && exposed.contains(Path::new(NODE_SETTINGS)));
         for private in ["/", "/root", "/home", "/run", "/tmp", "/var", "/opt"] {
-            assert!(!seen.contains(Path::new(private)), "{private}");
+            assert!(!exposed.contains(Path::new(private)), "{private}");
         }
     }
 }

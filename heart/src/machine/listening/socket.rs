@@ -17,10 +17,11 @@ pub(super) struct Socket {
 impl Socket {
     /// True if the socket accepts connections to `target`. `is_local` says whether this machine has that address.
     ///
-    /// If it does not, the address is translated on the way, for example by a cloud's gateway, to an unknown address,
-    /// but never to loopback.
+    /// If the machine lacks the address, it is translated on the way, for example by a cloud's gateway, to an unknown
+    /// address, but never to loopback.
     pub(super) fn accepts(&self, target: IpAddr, is_local: bool) -> bool {
-        let (address, target) = (self.address.to_canonical(), target.to_canonical());
+        let address = self.address.to_canonical();
+        let target = target.to_canonical();
         match address {
             IpAddr::V6(Ipv6Addr::UNSPECIFIED) => target.is_ipv6() || !self.is_v6_only,
             IpAddr::V4(Ipv4Addr::UNSPECIFIED) => target.is_ipv4(),
@@ -64,12 +65,12 @@ fn is_foreign(address: IpAddr) -> bool {
 /// Looks for the local route of one of the machine's own addresses.
 fn has_ipv4(routes: &str, address: Ipv4Addr) -> bool {
     let address = address.to_string();
-    let mut is_below = false;
+    let mut is_in_leaf = false;
     routes.lines().map(str::trim).any(|line| {
         if let Some(leaf) = line.strip_prefix("|-- ") {
-            is_below = leaf == address;
+            is_in_leaf = leaf == address;
         }
-        is_below && line == "/32 host LOCAL"
+        is_in_leaf && line == "/32 host LOCAL"
     })
 }
 

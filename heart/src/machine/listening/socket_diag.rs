@@ -79,19 +79,20 @@ fn port_of(payload: &[u8]) -> Option<u16> {
 fn list<T>(port: u16, read: Reader<T>) -> io::Result<Vec<T>> {
     let socket =
         socket_with(AddressFamily::NETLINK, SocketType::DGRAM, SocketFlags::CLOEXEC, Some(netlink::SOCK_DIAG))?;
-    let mut found = Vec::new();
+
+    let mut results = Vec::new();
     for family in [AddressFamily::INET, AddressFamily::INET6] {
         send(&socket, &request(family, port), SendFlags::empty())?;
-        receive(&socket, read, &mut found)?;
+        receive(&socket, read, &mut results)?;
     }
-    Ok(found)
+    Ok(results)
 }
 
-fn receive<T>(socket: &OwnedFd, read: Reader<T>, found: &mut Vec<T>) -> io::Result<()> {
+fn receive<T>(socket: &OwnedFd, read: Reader<T>, results: &mut Vec<T>) -> io::Result<()> {
     let mut buffer = vec![0; ANSWER_BYTES];
     for _ in 0..ANSWERS_MAX {
         let (count, _) = recv(socket, buffer.as_mut_slice(), RecvFlags::empty())?;
-        if read_answer(&buffer[..count], read, found)? {
+        if read_answer(&buffer[..count], read, results)? {
             return Ok(());
         }
     }
@@ -114,17 +115,18 @@ fn request(family: AddressFamily, port: u16) -> [u8; REQUEST_BYTES] {
 }
 
 /// Reads the sockets in a response. Returns true if it was the last one.
-fn read_answer<T>(mut bytes: &[u8], read: Reader<T>, found: &mut Vec<T>) -> io::Result<bool> {
+fn read_answer<T>(mut bytes: &[u8], read: Reader<T>, results: &mut Vec<T>) -> io::Result<bool> {
     while let Some(header) = bytes.first_chunk::<HEADER_BYTES>() {
         let length = u32::from_ne_bytes([header[0], header[1], header[2], header[3]]);
         let kind = u16::from_ne_bytes([header[4], header[5]]);
         let length = usize::try_from(length).map_err(io::Error::other)?;
         let payload =
             bytes.get(HEADER_BYTES..length).ok_or_else(|| io::Error::other("the kernel's response is truncated"))?;
+
         match kind {
             DONE => return Ok(true),
             ERROR => return Err(refusal(payload)),
-            _ => found.extend(read(payload)),
+            _ => results.extend(read(payload)),
         }
         // Messages are aligned to four bytes.
         bytes = bytes.get(length.next_multiple_of(4)..).unwrap_or_default();
@@ -140,6 +142,7 @@ fn read_socket(payload: &[u8]) -> Option<Socket> {
     } else {
         IpAddr::V4(Ipv4Addr::from(*address.first_chunk::<4>()?))
     };
+
     Some(Socket {
         inode: u32_at(payload, INODE_OFFSET)?.into(),
         address,
@@ -184,8 +187,7 @@ mod tests {
     fn inode(listener: &TcpListener) -> u64 {
         use std::os::fd::AsRawFd as _;
         let descriptor = listener.as_raw_fd();
-        let metadata = std::fs::metadata(format!("/proc/self/fd/{descriptor}"));
-        metadata.unwrap().ino()
+        std::fs::metadata(format!("/proc/self/fd/{descriptor}")).unwrap().ino()
     }
 
     #[test]
@@ -196,29 +198,28 @@ mod tests {
             let other = TcpListener::bind((address, 0)).unwrap();
             let port = listener.local_addr().unwrap().port();
 
-            let found = listening_sockets(port).unwrap();
+            let sockets = listening_sockets(port).unwrap();
 
             let expected = Socket { inode: inode(&listener), address, is_v6_only: false };
-            assert!(found.contains(&expected), "{found:?}");
-            let has_other = found.iter().any(|socket| socket.inode == inode(&other));
-            assert!(!has_other, "{found:?}");
+            assert!(sockets.contains(&expected), "{sockets:?}");
+            let has_other = sockets.iter().any(|socket| socket.inode == inode(&other));
+            assert!(!has_other, "{sockets:?}");
         }
     }
 
     #[test]
     fn ipv6_only_socket_is_recognized() {
-        let socket = socket2::Socket::new(socket2::Domain::IPV6, socket2::Type::STREAM, None);
-        let socket = socket.unwrap();
+        let socket = socket2::Socket::new(socket2::Domain::IPV6, socket2::Type::STREAM, None).unwrap();
         socket.set_only_v6(true).unwrap();
         let any = std::net::SocketAddr::from((Ipv6Addr::UNSPECIFIED, 0));
         socket.bind(&any.into()).unwrap();
         socket.listen(1).unwrap();
         let listener = TcpListener::from(socket);
 
-        let found = listening_sockets(listener.local_addr().unwrap().port()).unwrap();
+        let sockets = listening_sockets(listener.local_addr().unwrap().port()).unwrap();
 
-        let found = found.iter().find(|socket| socket.inode == inode(&listener));
-        assert!(found.unwrap().is_v6_only);
+        let own_socket = sockets.iter().find(|socket| socket.inode == inode(&listener));
+        assert!(own_socket.unwrap().is_v6_only);
     }
 
     #[test]
@@ -228,16 +229,15 @@ mod tests {
         let _client = std::net::TcpStream::connect(address).unwrap();
         let _server = listener.accept().unwrap();
 
-        let found = listening_sockets(address.port()).unwrap();
+        let sockets = listening_sockets(address.port()).unwrap();
 
-        let inodes: Vec<u64> = found.iter().map(|socket| socket.inode).collect();
+        let inodes: Vec<u64> = sockets.iter().map(|socket| socket.inode).collect();
         assert_eq!(inodes, [inode(&listener)]);
     }
 
     #[test]
     fn a_queue_is_full_when_the_kernel_drops_the_next_connection() {
-        let socket = socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::STREAM, None);
-        let socket = socket.unwrap();
+        let socket = socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::STREAM, None).unwrap();
         let any = std::net::SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
         socket.bind(&any.into()).unwrap();
         socket.listen(1).unwrap();
@@ -247,8 +247,10 @@ mod tests {
 
         let _first = std::net::TcpStream::connect(address).unwrap();
         assert!(!is_full());
+
         let _second = std::net::TcpStream::connect(address).unwrap();
         assert!(is_full());
+
         let _accepted = listener.accept().unwrap();
         assert!(!is_full());
     }

@@ -27,15 +27,15 @@ struct JsonLine<'a> {
 
 impl JsonLines {
     pub(super) async fn new(url: Url) -> io::Result<Self> {
-        // This reads the system's certificates.
+        // Building the client blocks, because it reads the system's certificates.
         let client = blocking(|| node::http::builder().build()).await.map_err(without_url)?;
         Ok(Self { client, url })
     }
 
     pub(super) async fn send(&self, batch: &[Excerpt]) -> Result<(), SendError> {
-        let request = self.client.post(self.url.clone());
-        let request = request.header(CONTENT_TYPE, "application/x-ndjson");
+        let request = self.client.post(self.url.clone()).header(CONTENT_TYPE, "application/x-ndjson");
         let response = request.body(body(batch)?).send().await;
+
         match response.map_err(without_url)?.status() {
             status if status.is_success() => Ok(()),
             status @ (StatusCode::BAD_REQUEST | StatusCode::PAYLOAD_TOO_LARGE | StatusCode::UNPROCESSABLE_ENTITY) => {

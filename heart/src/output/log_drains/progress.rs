@@ -101,14 +101,15 @@ impl Progress {
         for cursor in self.cursors.values_mut() {
             cursor.is_assigned = false;
         }
-        let instances = assignment.instances.iter();
-        for instance in instances.filter(|one| one.subject.application_id == self.application) {
+
+        for instance in
+            assignment.instances.iter().filter(|instance| instance.subject.application_id == self.application)
+        {
             let cursor = self.cursors.entry(instance.id).or_insert_with(|| {
                 let mut cursor = Cursor::new(instance, assignment.node);
                 if instance.id <= drain.newest_instance {
                     let live = directories.instance(instance.id).log();
-                    let start = logs::offset_since(&live, drain.added);
-                    let start = start.and_then(|start| log::line_start(&live, start));
+                    let start = logs::offset_since(&live, drain.added).and_then(|start| log::line_start(&live, start));
                     // The sender reports a log that cannot be read.
                     cursor.offset = start.unwrap_or_default();
                 }
@@ -116,6 +117,7 @@ impl Progress {
             });
             cursor.is_assigned = true;
         }
+
         self.status.waiting_bytes = 0;
         for cursor in self.cursors.values_mut() {
             if let Ok(Some(end)) = cursor.length(directories) {
@@ -129,8 +131,11 @@ impl Progress {
     pub(super) fn next_batch(&mut self, directories: &Directories) -> io::Result<Vec<Excerpt>> {
         let mut instances: Vec<InstanceId> = self.cursors.keys().copied().collect();
         instances.sort_by_key(|instance| *instance <= self.last_read);
-        let (mut batch, mut bytes, mut lines_left) = (Vec::new(), 0, BATCH_LINES);
-        let mut unreadable = None;
+
+        let mut batch = Vec::new();
+        let mut bytes = 0;
+        let mut lines_left = BATCH_LINES;
+        let mut read_error = None;
         for instance in instances {
             if bytes >= BATCH_BYTES || lines_left == 0 {
                 break;
@@ -140,35 +145,44 @@ impl Progress {
                 Ok(None) => continue,
                 // An unreadable log must not hold back the others.
                 Err(error) => {
-                    unreadable = Some(error);
+                    read_error = Some(error);
                     continue;
                 }
             };
+
             if let Some(first_omitted) = excerpt.lines.get(lines_left) {
                 excerpt.next_offset = first_omitted.offset;
                 excerpt.lines.truncate(lines_left);
             }
+
             lines_left -= excerpt.lines.len();
             bytes += excerpt.lines.iter().map(|line| line.text.len()).sum::<usize>();
             self.last_read = instance;
             batch.push(excerpt);
         }
+
         if self.cursors.is_empty() {
             // This node will never send again, so its failures must not count any longer.
             self.status.failures = 0;
         }
-        unreadable.filter(|_| batch.is_empty()).map_or(Ok(batch), Err)
+
+        match read_error {
+            Some(error) if batch.is_empty() => Err(error),
+            _ => Ok(batch),
+        }
     }
 
-    /// Reads an instance's next lines. Forgets an instance that is gone and has none.
+    /// Reads an instance's next lines. Forgets an instance that is gone and has no lines left.
     fn next_excerpt(&mut self, instance: InstanceId, directories: &Directories) -> io::Result<Option<Excerpt>> {
         let Some(cursor) = self.cursors.get_mut(&instance) else {
             return Ok(None);
         };
+
         let read = cursor.read(directories, |path, location| match location {
             LogLocation::Live => log::read_lines(path, cursor.offset, BATCH_BYTES),
             LogLocation::Removed => log::read_rest(path, cursor.offset, BATCH_BYTES),
         })?;
+
         // A log whose segments were all deleted seems to start again.
         if let Some(Lines { lines, next_offset, skipped_bytes }) = read.filter(|read| read.next_offset > 0) {
             self.status.lost_bytes += skipped_bytes;
@@ -178,6 +192,7 @@ impl Progress {
                 return Ok(Some(Excerpt { source, lines, next_offset }));
             }
         }
+
         if !cursor.is_assigned && !directories.instance(instance).root().exists() {
             // The log may have moved since it was read, together with more lines.
             let length = cursor.length(directories)?;
@@ -244,14 +259,16 @@ impl Cursor {
                 return result.map(Some);
             }
         }
+
         if self.is_assigned {
             return Ok(None);
         }
         let Some(kept_log) = directories.kept_logs().find(self.source.instance) else {
             return Ok(None);
         };
+
         let result = read(&kept_log, LogLocation::Removed);
-        kept_log.is_dir().then_some(result).transpose()
+        if kept_log.is_dir() { result.map(Some) } else { Ok(None) }
     }
 }
 

@@ -21,7 +21,7 @@ const BUSY_BYTES: u64 = 32 << 10;
 const BUSY_LINES: u64 = 250;
 /// The timeout for connecting and sending one batch.
 const TIMEOUT: Duration = Duration::from_secs(30);
-/// The pauses after failures. They stay short, because the logs rotate meanwhile.
+/// The delays after failures. They stay short, because the logs rotate meanwhile.
 const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(15));
 
 /// Why a batch was not delivered. Viewers see the message but not its source, because developers choose the URL, and
@@ -83,7 +83,8 @@ impl Receiver {
 /// Runs until it is aborted.
 pub(super) async fn run(drain: AssignedLogDrain, progress: SharedProgress) {
     let mut receiver = None;
-    let (mut backoff, mut logged) = (RETRY_BACKOFF, String::new());
+    let mut backoff = RETRY_BACKOFF;
+    let mut logged_error = String::new();
     loop {
         let started = Instant::now();
         let (batch, outcome) = match progress.change(Progress::next_batch).await {
@@ -92,19 +93,26 @@ pub(super) async fn run(drain: AssignedLogDrain, progress: SharedProgress) {
                 continue;
             }
             Ok(batch) => {
-                let sent = tokio::time::timeout(TIMEOUT, send(&drain, receiver.take(), &batch));
-                let timed_out = |_| Err(io::Error::from(io::ErrorKind::TimedOut).into());
-                let sent = sent.await.unwrap_or_else(timed_out);
-                (batch, sent.map(|open| receiver = Some(open)))
+                let attempt = tokio::time::timeout(TIMEOUT, send(&drain, receiver.take(), &batch));
+                let outcome = match attempt.await {
+                    Ok(Ok(connection)) => {
+                        receiver = Some(connection);
+                        Ok(())
+                    }
+                    Ok(Err(error)) => Err(error),
+                    Err(_) => Err(SendError::from(io::Error::from(io::ErrorKind::TimedOut))),
+                };
+                (batch, outcome)
             }
             Err(error) => (Vec::new(), Err(SendError::Read(error))),
         };
+
         match &outcome {
             Err(error) => {
                 let error = error_chain(error);
-                if backoff.is_fresh() || error != logged {
+                if backoff.is_fresh() || error != logged_error {
                     tracing::warn!(drain = %drain.id, error, "could not send lines to a log drain");
-                    logged = error;
+                    logged_error = error;
                 }
             }
             Ok(()) if !backoff.is_fresh() => {
@@ -113,17 +121,21 @@ pub(super) async fn run(drain: AssignedLogDrain, progress: SharedProgress) {
             }
             Ok(()) => {}
         }
-        let failed = outcome.is_err().then(|| Instant::now() + backoff.next_wait());
-        let recorded = progress.change(move |progress, _| record(progress, &batch, outcome));
-        let is_busy = recorded.await;
-        let next = if is_busy { started } else { started + POLL_INTERVAL };
-        tokio::time::sleep_until(failed.unwrap_or(next)).await;
+
+        let retry_at = outcome.is_err().then(|| Instant::now() + backoff.next_wait());
+        let is_busy = progress.change(move |progress, _| record(progress, &batch, outcome)).await;
+        let next_batch_at = if is_busy { started } else { started + POLL_INTERVAL };
+        tokio::time::sleep_until(retry_at.unwrap_or(next_batch_at)).await;
     }
 }
 
 /// Sends a batch, and returns the connection for the next one.
-async fn send(drain: &AssignedLogDrain, open: Option<Receiver>, batch: &[Excerpt]) -> Result<Receiver, SendError> {
-    if let Some(receiver) = open {
+async fn send(
+    drain: &AssignedLogDrain,
+    connection: Option<Receiver>,
+    batch: &[Excerpt],
+) -> Result<Receiver, SendError> {
+    if let Some(receiver) = connection {
         match receiver.send(batch).await {
             // Receivers close idle connections, which is not a failure.
             Err(SendError::Connection(_)) => {}
@@ -136,17 +148,17 @@ async fn send(drain: &AssignedLogDrain, open: Option<Receiver>, batch: &[Excerpt
 /// Records the outcome of an attempt. Returns true if lines are piling up.
 fn record(progress: &mut Progress, batch: &[Excerpt], outcome: Result<(), SendError>) -> bool {
     let Err(error) = outcome else {
-        let lines: u64 = batch.iter().map(|one| one.lines.len() as u64).sum();
+        let lines: u64 = batch.iter().map(|excerpt| excerpt.lines.len() as u64).sum();
         progress.status.sent_lines += lines;
         progress.status.failures = 0;
         return progress.advance(batch) >= BUSY_BYTES || lines >= BUSY_LINES;
     };
+
     if matches!(error, SendError::Rejected(_)) {
         progress.status.lost_bytes += progress.advance(batch);
     }
     progress.status.failures = progress.status.failures.saturating_add(1);
-    let hint = error.source().map(|_| "; the node's log has details");
-    progress.status.last_error =
-        Some(LogDrainError { at: wall_clock(), message: format!("{error}{}", hint.unwrap_or_default()) });
+    let hint = if error.source().is_some() { "; the node's log has details" } else { "" };
+    progress.status.last_error = Some(LogDrainError { at: wall_clock(), message: format!("{error}{hint}") });
     false
 }

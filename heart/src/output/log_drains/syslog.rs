@@ -30,11 +30,11 @@ const PRIORITY_AND_VERSION: &str = "<14>1";
 const MESSAGE_MAX_BYTES: usize = 8_000;
 /// The longest APP-NAME that the format allows.
 const APP_NAME_MAX: usize = 48;
-/// The pauses between two checks for the receiver's acknowledgment.
+/// The delays between two checks for the receiver's acknowledgment.
 const CHECK_BACKOFF: Backoff = Backoff::new(Duration::from_millis(1), Duration::from_millis(50));
 
-/// The time that a new connection must stay open before lines count as sent. A proxy without a backend, or a server that
-/// dislikes the token, acknowledges them and then closes.
+/// The time that a new connection must stay open before lines count as sent. A proxy without a backend, or a server
+/// that dislikes the token, acknowledges the lines and then closes the connection.
 const PROBATION: Duration = Duration::from_millis(500);
 /// The most that a receiver may send during one batch. Syslog servers send nothing.
 const INPUT_MAX_BYTES: usize = 16 << 10;
@@ -55,6 +55,7 @@ impl Syslog {
         let tcp = TcpStream::connect((host, url.port().unwrap_or(default_port))).await?;
         tcp.set_nodelay(true)?;
         let socket = tcp.as_fd().try_clone_to_owned()?;
+
         let stream = if scheme.has_tls() {
             let config = blocking(ClientConfig::with_platform_verifier).await;
             let connector = TlsConnector::from(Arc::new(config.map_err(io::Error::other)?));
@@ -63,6 +64,7 @@ impl Syslog {
         } else {
             Either::Right(tcp)
         };
+
         let parameter = url.query_pairs().find(|(name, _)| name == STRUCTURED_DATA);
         Ok(Self {
             stream,
@@ -83,7 +85,9 @@ impl Syslog {
         }
         self.stream.write_all(frames.as_bytes()).await?;
         self.stream.flush().await?;
-        let (mut backoff, mut ignored) = (CHECK_BACKOFF, [0; 1024]);
+
+        let mut backoff = CHECK_BACKOFF;
+        let mut ignored = [0; 1024];
         let mut received = 0;
         while received <= INPUT_MAX_BYTES {
             match tokio::time::timeout(backoff.next_wait(), self.stream.read(&mut ignored)).await {
@@ -95,6 +99,7 @@ impl Syslog {
                 Err(_) => {}
             }
         }
+
         Err(io::Error::other("the receiver keeps sending, so it is not a syslog server"))
     }
 }
@@ -102,13 +107,17 @@ impl Syslog {
 /// The messages for a line, each preceded by its length.
 fn frames_of(source: &LineSource, structured_data: &str, line: &Line) -> Vec<String> {
     let LineSource { application, workspace, instance_type, instance, .. } = source;
-    let (time, name) = (line.time, application.as_str());
+    let time = line.time;
+    let name = application.as_str();
     let header = format!(
-        "{PRIORITY_AND_VERSION} {time} {name}.{workspace} {name:.APP_NAME_MAX$} {instance_type}.{instance} - {structured_data} "
+        "{PRIORITY_AND_VERSION} {time} {name}.{workspace} {name:.APP_NAME_MAX$} {instance_type}.{instance} - \
+         {structured_data} "
     );
+
     // A URL has at most 2,000 bytes, so the header leaves room.
     let max_length = MESSAGE_MAX_BYTES - header.len();
-    let (mut frames, mut rest) = (Vec::new(), line.text.as_str());
+    let mut frames = Vec::new();
+    let mut rest = line.text.as_str();
     loop {
         let (part, after) = rest.split_at(rest.floor_char_boundary(max_length));
         frames.push(format!("{} {header}{part}", header.len() + part.len()));

@@ -10,7 +10,7 @@ use std::{fs, io};
 use common::digest::Digest;
 use common::id::ApplicationId;
 use host::remove_if_present;
-use package::Summary;
+use package::UnpackSummary;
 use serde::{Deserialize, Serialize};
 
 use super::Packages;
@@ -20,7 +20,7 @@ use crate::packages::layers;
 /// How many unused packages to keep for a rollback or the next instance.
 const UNUSED_MAX: usize = 16;
 
-/// How much disk space these packages may use, unpacked.
+/// How much disk space the unused packages may use, unpacked.
 const UNUSED_MAX_BYTES: u64 = 2 << 30;
 
 /// The name of the file next to a tree.
@@ -41,7 +41,7 @@ pub(crate) struct PackageMetadata {
 }
 
 impl PackageMetadata {
-    pub(crate) fn new(summary: &Summary, boot_id: String) -> Self {
+    pub(crate) fn new(summary: &UnpackSummary, boot_id: String) -> Self {
         Self { bytes: summary.bytes_on_disk, boot_id, is_synced: false }
     }
 
@@ -62,7 +62,7 @@ impl PackageMetadata {
 struct UnusedPackage {
     digest: Digest,
     bytes: u64,
-    used: SystemTime,
+    last_used: SystemTime,
 }
 
 impl Packages {
@@ -76,20 +76,21 @@ impl Packages {
 
     /// The application that a package was last laid out for. Toolchains have none.
     fn owner(&self, digest: &Digest) -> Option<ApplicationId> {
-        let text = fs::read_to_string(self.directories.package(digest).join(OWNER_FILE));
-        text.ok()?.parse().ok().map(ApplicationId)
+        fs::read_to_string(self.directories.package(digest).join(OWNER_FILE)).ok()?.parse().ok().map(ApplicationId)
     }
 
-    /// Removes packages that are not in `needed`, except the most recently used ones. These are removed too if their
-    /// application is `deleted`, or if the disk is crowded.
+    /// Removes packages that are not in `needed`, except the most recently used ones. Even a recently used package is
+    /// removed if its application is `deleted`, or if the disk is crowded.
     ///
     /// Blocks.
     pub(crate) fn evict(&self, needed: &BTreeSet<Digest>, deleted: &[ApplicationId]) -> io::Result<()> {
         needed.clone_into(&mut self.needed.lock());
         let mut unused = self.unused(needed)?;
-        unused.sort_by_key(|package| std::cmp::Reverse(package.used));
+        unused.sort_by_key(|package| std::cmp::Reverse(package.last_used));
+
         layers::prune(&self.directories.all_layers(), 0);
         let is_space_low = disk_fill(&self.directories.packages()).excess() > 0;
+
         let mut bytes = 0;
         for (index, package) in unused.iter().enumerate() {
             bytes += package.bytes;
@@ -122,15 +123,17 @@ impl Packages {
         if self.is_unflushed() {
             return Ok(false);
         }
-        let fresh: Vec<_> = self
+
+        let unsynced: Vec<_> = self
             .list_complete()?
             .into_iter()
             .map(|digest| self.directories.package(&digest))
             .filter_map(|directory| Some((PackageMetadata::read(&directory).ok()?, directory)))
             .filter(|(metadata, _)| !metadata.is_synced)
             .collect();
+
         rustix::fs::syncfs(fs::File::open(self.directories.root())?).inspect_err(|_| self.mark_unflushed())?;
-        for (mut metadata, directory) in fresh {
+        for (mut metadata, directory) in unsynced {
             metadata.is_synced = true;
             match metadata.write(&directory) {
                 // The package has been evicted meanwhile.
@@ -138,6 +141,7 @@ impl Packages {
                 written => written?,
             }
         }
+
         Ok(true)
     }
 
@@ -150,7 +154,7 @@ impl Packages {
     /// Records that the disk failed to write something, for the rest of this boot.
     pub(crate) fn mark_unflushed(&self) {
         self.unflushed.store(true, Ordering::Relaxed);
-        // Only hearts of this boot read this, so it need not reach the disk.
+        // Only hearts of this boot read this file, so it need not reach the disk.
         if let Err(error) = fs::write(self.directories.unflushed(), &self.boot_id) {
             tracing::error!(%error, "could not record that the disk failed to write something");
         }
@@ -168,12 +172,13 @@ impl Packages {
             }
             if let Err(error) = self.remove(&digest) {
                 if self.directories.package(&digest).exists() {
-                    // It would be considered complete.
+                    // The tree is still under its final name, so it would be considered complete.
                     return Err(error);
                 }
                 tracing::error!(%digest, %error, "could not remove a package that may be incomplete");
             }
         }
+
         for entry in fs::read_dir(self.directories.partial_packages())? {
             let entry = entry?;
             let is_usable =
@@ -201,6 +206,7 @@ impl Packages {
         if leases.contains_key(digest) {
             return Ok(());
         }
+
         let trash = self.directories.partial_packages().join(format!("{digest}.removed"));
         remove_if_present(&trash)?;
         fs::rename(self.directories.package(digest), &trash)?;
@@ -217,10 +223,11 @@ impl Packages {
             let directory = self.directories.package(&digest);
             unused.push(UnusedPackage {
                 bytes: PackageMetadata::read(&directory).map_or(0, |metadata| metadata.bytes),
-                used: fs::metadata(&directory)?.modified()?,
+                last_used: fs::metadata(&directory)?.modified()?,
                 digest,
             });
         }
+
         for entry in fs::read_dir(self.directories.partial_packages())? {
             let entry = entry?;
             let is_needed = partial_digest(&entry.file_name())
@@ -229,6 +236,7 @@ impl Packages {
                 remove_if_present(&entry.path())?;
             }
         }
+
         Ok(unused)
     }
 

@@ -20,26 +20,27 @@ use super::Packages;
 use crate::crash_point::CrashPoint;
 use crate::failure::{failure, failure_of};
 
-/// How many attempts in a row may fail without receiving a byte. With the pauses between them, this is long enough for
+/// How many attempts in a row may fail without receiving a byte. With the delays between them, this is long enough for
 /// a pacemaker to restart or for a new leader to be elected.
 const ATTEMPTS: u32 = 6;
 
-/// The pauses between those attempts.
+/// The delays between failed attempts.
 const DOWNLOAD_BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(2));
 
 /// How long a download waits for the pacemaker. A stopped or unreachable pacemaker must not block one of the few
-/// permits: the next attempt may reach another one.
+/// permits: the next attempt may reach another pacemaker.
 #[derive(Clone, Copy)]
 struct DownloadTimeouts {
     /// For the response.
-    answer: Duration,
+    response: Duration,
     /// For each further piece.
     bytes: Duration,
 }
 
 /// The pacemaker only opens a file before it responds, which takes seconds on a busy disk. Gaps between bytes may be
 /// longer: after losing several packets in a row, TCP may wait more than ten seconds before it sends them again.
-const TIMEOUT: DownloadTimeouts = DownloadTimeouts { answer: Duration::from_secs(10), bytes: Duration::from_secs(20) };
+const TIMEOUT: DownloadTimeouts =
+    DownloadTimeouts { response: Duration::from_secs(10), bytes: Duration::from_secs(20) };
 
 /// How much of a partial file to hash at once.
 const READ_BYTES: usize = 64 * 1024;
@@ -52,26 +53,33 @@ struct Partial {
     length: u64,
 }
 
+/// A download that has all its bytes, but is not verified yet.
+struct FinishedDownload {
+    partial: Partial,
+    /// True if the bytes came from several responses.
+    was_resumed: bool,
+}
+
 /// Why an attempt ended early.
 #[derive(Debug)]
 enum DownloadError {
     /// The connection failed, or nothing arrived. Another attempt may succeed.
-    Off(Failure),
+    Transient(Failure),
     /// A disk error, a refusal, or too many bytes.
-    ForGood(Failure),
+    Permanent(Failure),
 }
 
 impl From<pacemaker_client::Error> for DownloadError {
     fn from(error: pacemaker_client::Error) -> Self {
         let failure = failure_of(FailureCode::FetchFailed, &error);
-        if error.is_unreachable() { Self::Off(failure) } else { Self::ForGood(failure) }
+        if error.is_unreachable() { Self::Transient(failure) } else { Self::Permanent(failure) }
     }
 }
 
 impl DownloadError {
     fn stalled(waited: Duration) -> Self {
         let text = format!("could not download the package: the pacemaker sent nothing for {waited:?}");
-        Self::Off(failure(FailureCode::FetchFailed, text))
+        Self::Transient(failure(FailureCode::FetchFailed, text))
     }
 }
 
@@ -82,11 +90,11 @@ impl Packages {
     /// have sent the beginning of a damaged copy before it noticed.
     pub(super) async fn download(&self, package: &PackageReference) -> Result<PathBuf, Failure> {
         let path = self.download_path(package);
-        let (was_resumed, downloaded) = self.download_to(&path, package).await?;
-        match downloaded.verify(package).await {
+        let FinishedDownload { partial, was_resumed } = self.download_to(&path, package).await?;
+        match partial.verify(package).await {
             Err(failure) if was_resumed && failure.code == FailureCode::PackageDamaged => {
-                let (_, downloaded) = self.download_to(&path, package).await?;
-                downloaded.verify(package).await
+                let FinishedDownload { partial, .. } = self.download_to(&path, package).await?;
+                partial.verify(package).await
             }
             verified => verified,
         }
@@ -98,19 +106,20 @@ impl Packages {
         self.directories.partial_packages().join(name)
     }
 
-    /// Downloads all bytes. Returns true if they came from several responses.
-    async fn download_to(&self, path: &Path, package: &PackageReference) -> Result<(bool, Partial), Failure> {
+    /// Downloads all bytes.
+    async fn download_to(&self, path: &Path, package: &PackageReference) -> Result<FinishedDownload, Failure> {
         let mut partial = Partial::open(path.to_owned(), package.size).await.map_err(|error| disk(&error))?;
         let mut was_resumed = partial.length > 0;
         let mut attempts = 0;
+
         while partial.length < package.size {
-            let before = partial.length;
+            let length_before = partial.length;
             match self.download_part(package, &mut partial, TIMEOUT).await {
                 Ok(()) => {}
-                Err(DownloadError::ForGood(failure)) => return Err(failure),
-                Err(DownloadError::Off(failure)) => {
+                Err(DownloadError::Permanent(failure)) => return Err(failure),
+                Err(DownloadError::Transient(failure)) => {
                     was_resumed |= partial.length > 0;
-                    attempts = if partial.length > before { 1 } else { attempts + 1 };
+                    attempts = if partial.length > length_before { 1 } else { attempts + 1 };
                     if attempts >= ATTEMPTS {
                         return Err(failure);
                     }
@@ -118,34 +127,37 @@ impl Packages {
                 }
             }
         }
+
         self.crash.at(CrashPoint::AfterFetch);
-        Ok((was_resumed, partial))
+        Ok(FinishedDownload { partial, was_resumed })
     }
 
     async fn download_part(
         &self,
         package: &PackageReference,
         partial: &mut Partial,
-        time_limit: DownloadTimeouts,
+        timeouts: DownloadTimeouts,
     ) -> Result<(), DownloadError> {
-        let answer = self.client.download_package(&package.digest, partial.length);
+        let response = self.client.download_package(&package.digest, partial.length);
         let mut stream =
-            timeout(time_limit.answer, answer).await.map_err(|_| DownloadError::stalled(time_limit.answer))??;
-        let before = partial.length;
+            timeout(timeouts.response, response).await.map_err(|_| DownloadError::stalled(timeouts.response))??;
+
+        let length_before = partial.length;
         while let Some(bytes) =
-            timeout(time_limit.bytes, stream.next()).await.map_err(|_| DownloadError::stalled(time_limit.bytes))?
+            timeout(timeouts.bytes, stream.next()).await.map_err(|_| DownloadError::stalled(timeouts.bytes))?
         {
             let bytes = bytes?;
             if partial.length + bytes.len() as u64 > package.size {
-                partial.discard().await.map_err(DownloadError::ForGood)?;
-                return Err(DownloadError::ForGood(damaged(package, "it is larger than expected")));
+                partial.discard().await.map_err(DownloadError::Permanent)?;
+                return Err(DownloadError::Permanent(damaged(package, "it is larger than expected")));
             }
-            partial.append(&bytes).await.map_err(|error| DownloadError::ForGood(disk(&error)))?;
+            partial.append(&bytes).await.map_err(|error| DownloadError::Permanent(disk(&error)))?;
             self.crash.at(CrashPoint::DuringFetch);
         }
-        if partial.length == before {
-            partial.discard().await.map_err(DownloadError::ForGood)?;
-            return Err(DownloadError::ForGood(damaged(package, "it is smaller than expected")));
+
+        if partial.length == length_before {
+            partial.discard().await.map_err(DownloadError::Permanent)?;
+            return Err(DownloadError::Permanent(damaged(package, "it is smaller than expected")));
         }
         Ok(())
     }
@@ -182,16 +194,19 @@ impl Partial {
     }
 }
 
+/// The hash and the length of what has been downloaded so far. Removes a file that is longer than `size`.
 fn hash_existing(path: &Path, size: u64) -> std::io::Result<(Hasher, u64)> {
     let mut hasher = Hasher::default();
     let mut file = match std::fs::File::open(path) {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok((hasher, 0)),
         file => file?,
     };
+
     if file.metadata()?.len() > size {
         remove_if_present(path)?;
         return Ok((hasher, 0));
     }
+
     let mut length = 0;
     let mut buffer = vec![0; READ_BYTES];
     loop {
@@ -240,9 +255,9 @@ mod tests {
 
     #[tokio::test]
     async fn stalled_download_times_out_and_keeps_the_partial_data() {
-        let begin = "HTTP/1.1 200 OK\r\ncontent-length: 7\r\n\r\ncon";
+        let beginning = "HTTP/1.1 200 OK\r\ncontent-length: 7\r\n\r\ncon";
 
-        let (failure, length) = download_from(begin).await;
+        let (failure, length) = download_from(beginning).await;
 
         assert!(failure.message.contains("for 200ms"), "{failure:?}");
         assert_eq!(length, 3);
@@ -253,14 +268,15 @@ mod tests {
     async fn download_from(text: &'static str) -> (Failure, u64) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let endpoint = format!("http://{}", listener.local_addr().unwrap());
-        let stopped = tokio::spawn(async move {
+        let pacemaker = tokio::spawn(async move {
             let (mut connection, _) = listener.accept().await.unwrap();
             // The client rejects a response that arrives before its request.
             connection.read_u8().await.unwrap();
             connection.write_all(text.as_bytes()).await.unwrap();
-            // Keep the connection open until the client gives up.
+            // Keep the connection open until the client gives up, however it closes the connection.
             connection.read_to_end(&mut Vec::new()).await.ok();
         });
+
         let temp_dir = tempfile::tempdir().unwrap();
         let packages = Packages::new(
             Directories::new(temp_dir.path().to_owned()),
@@ -271,11 +287,12 @@ mod tests {
         );
         let package = samples::package("content");
         let mut partial = Partial::open(temp_dir.path().join("partial"), package.size).await.unwrap();
-        let timeout = DownloadTimeouts { answer: Duration::from_millis(100), bytes: Duration::from_millis(200) };
+        let timeout = DownloadTimeouts { response: Duration::from_millis(100), bytes: Duration::from_millis(200) };
 
-        let broken = packages.download_part(&package, &mut partial, timeout).await.unwrap_err();
-        stopped.await.unwrap();
-        let DownloadError::Off(failure) = broken else {
+        let error = packages.download_part(&package, &mut partial, timeout).await.unwrap_err();
+        pacemaker.await.unwrap();
+
+        let DownloadError::Transient(failure) = error else {
             panic!("it is worth another try");
         };
         (failure, partial.length)

@@ -20,11 +20,9 @@ pub(crate) struct Account {
 
 /// Finds the user that the manifest or the image names.
 pub(crate) fn find(tree: &ImageTree, spec: &ImageSpec, config: &ImageConfig) -> io::Result<Account> {
-    // Images with a single program have neither file.
-    let [users, groups] = ["etc/passwd", "etc/group"].map(|path| {
-        let text = tree.resolve(Path::new(path), OFlags::NONBLOCK).and_then(read_small);
-        String::from_utf8_lossy(&text.unwrap_or_default()).into_owned()
-    });
+    let users = read_accounts(tree, "etc/passwd");
+    let groups = read_accounts(tree, "etc/group");
+
     let wanted = spec.user.as_deref().unwrap_or_else(|| config.user());
     lookup(wanted, &users, &groups).ok_or_else(|| {
         io::Error::other(format!(
@@ -33,26 +31,48 @@ pub(crate) fn find(tree: &ImageTree, spec: &ImageSpec, config: &ImageConfig) -> 
     })
 }
 
+/// Reads a list of users or groups. It is empty if the file is missing, as in images with a single program.
+fn read_accounts(tree: &ImageTree, path: &str) -> String {
+    let bytes = tree.resolve(Path::new(path), OFlags::NONBLOCK).and_then(read_small).unwrap_or_default();
+    String::from_utf8_lossy(&bytes).into_owned()
+}
+
 fn lookup(wanted: &str, users: &str, groups: &str) -> Option<Account> {
     let (user, group) = wanted.split_once(':').unwrap_or((wanted, ""));
     let user = if user.is_empty() { "0" } else { user };
+
     let mut account = Account { user: 0, group: 0, groups: Vec::new(), home: "/".to_owned() };
     match entry(users, user).as_deref() {
         Some([name, _, id, group, _, home, ..]) => {
-            (account.user, account.group) = (id.parse().ok()?, group.parse().ok()?);
+            account.user = id.parse().ok()?;
+            account.group = group.parse().ok()?;
             (*home).clone_into(&mut account.home);
-            let memberships = entries(groups)
-                .filter(|fields| fields.get(3).is_some_and(|members| members.split(',').any(|one| one == *name)));
-            account.groups = memberships.filter_map(|fields| fields.get(2)?.parse().ok()).collect();
+            account.groups = groups_with_member(groups, name);
         }
         _ if user == "root" => {}
         _ => account.user = user.parse().ok()?,
     }
+
     if !group.is_empty() {
         let id = entry(groups, group).and_then(|fields| fields.get(2).copied());
-        (account.group, account.groups) = (id.unwrap_or(group).parse().ok()?, Vec::new());
+        account.group = id.unwrap_or(group).parse().ok()?;
+        account.groups = Vec::new();
     }
     Some(account)
+}
+
+/// The IDs of the groups in `/etc/group` that list a user as a member.
+fn groups_with_member(groups: &str, user: &str) -> Vec<u16> {
+    let mut ids = Vec::new();
+    for fields in entries(groups) {
+        if let [_name, _password, id, members, ..] = fields.as_slice()
+            && members.split(',').any(|member| member == user)
+            && let Ok(id) = id.parse::<u16>()
+        {
+            ids.push(id);
+        }
+    }
+    ids
 }
 
 fn entries(text: &str) -> impl Iterator<Item = Vec<&str>> {
@@ -72,12 +92,14 @@ mod tests {
     fn users_and_groups_are_names_or_numbers() {
         let users = "root:x:0:0::/root:/bin/sh\nnode:x:1000:1001::/home/node:/bin/sh\n";
         let groups = "root:x:0:\nvideo:x:44:git,node\n";
-        let of = |wanted| lookup(wanted, users, groups).map(|one| (one.user, one.group, one.groups, one.home));
+        let account_of = |wanted| {
+            lookup(wanted, users, groups).map(|account| (account.user, account.group, account.groups, account.home))
+        };
 
-        assert_eq!(of(""), Some((0, 0, vec![], "/root".to_owned())));
-        assert_eq!(of("1000"), Some((1000, 1001, vec![44], "/home/node".to_owned())));
-        assert_eq!(of("node:video"), Some((1000, 44, vec![], "/home/node".to_owned())));
-        assert_eq!(of("65532:7"), Some((65_532, 7, vec![], "/".to_owned())));
-        assert_eq!((of("git"), of("70000")), (None, None));
+        assert_eq!(account_of(""), Some((0, 0, vec![], "/root".to_owned())));
+        assert_eq!(account_of("1000"), Some((1000, 1001, vec![44], "/home/node".to_owned())));
+        assert_eq!(account_of("node:video"), Some((1000, 44, vec![], "/home/node".to_owned())));
+        assert_eq!(account_of("65532:7"), Some((65_532, 7, vec![], "/".to_owned())));
+        assert_eq!((account_of("git"), account_of("70000")), (None, None));
     }
 }

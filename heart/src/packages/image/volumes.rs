@@ -23,8 +23,17 @@ pub(crate) struct NewVolume {
     pub(crate) writers: Vec<FileWriter>,
     /// The writer whose version of a file is used.
     pub(crate) preferred: Option<InstanceId>,
-    /// The directory that stores kept paths, and the path in it whose files it starts with.
-    pub(crate) inherited: Option<(PathBuf, KeptPath)>,
+    /// The kept files that the volume starts with.
+    pub(crate) inherited: Option<InheritedFiles>,
+}
+
+/// A kept path of the previous release, whose files a new volume starts with.
+#[derive(Debug)]
+pub(crate) struct InheritedFiles {
+    /// The directory that stores the kept paths.
+    pub(crate) store: PathBuf,
+    /// The path in that directory.
+    pub(crate) path: KeptPath,
 }
 
 /// Renames a volume that an earlier update has left, because the kept files may have changed since. Blocks.
@@ -35,6 +44,7 @@ pub(crate) fn set_aside(volume: &Volume, store: &Path, release: VersionNumber) -
     if earlier.symlink_metadata().is_ok() {
         return Ok(());
     }
+
     match fs::rename(store.join(&volume.name), &earlier) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
             fs::create_dir(&earlier)?;
@@ -45,13 +55,15 @@ pub(crate) fn set_aside(volume: &Volume, store: &Path, release: VersionNumber) -
     sync_directory(store)
 }
 
-/// Creates a volume in `store`, unless it exists. If the image has no such directory, it belongs to `user`. Blocks.
+/// Creates a volume in `store`, unless it exists. If the image has no such directory, the volume belongs to `user`.
+/// Blocks.
 pub(crate) fn create(new: &NewVolume, store: &Path, tree: &ImageTree, user: Option<u32>) -> io::Result<()> {
     let volume = &new.volume;
     let target = store.join(&volume.name);
     if target.symlink_metadata().is_ok() {
         return Ok(());
     }
+
     let mut recovery = Recovery::begin(store, user)?;
     recovery.preferred = new.preferred;
     let mut staged = recovery.files().join(volume.path.trim_start_matches('/'));
@@ -60,28 +72,26 @@ pub(crate) fn create(new: &NewVolume, store: &Path, tree: &ImageTree, user: Opti
         staged = stage_file(new, &staged, tree, &mut recovery)?;
         set_owner(&staged, user)?;
     } else {
-        stage_directory(new, &staged, (tree, user), &mut recovery)?;
+        stage_image_directory(volume, &staged, tree, user)?;
+        stage_written_files(new, &staged, &mut recovery)?;
     }
+
     if recovery.set_aside().exists() {
         // The image may serve this directory, so the name cannot be guessed.
         let number = getrandom::u64().map_err(io::Error::other)?;
         set_owner(&recovery.set_aside(), user)?;
         fs::rename(recovery.set_aside(), staged.join(format!(".pm-not-carried-{number:x}")))?;
     }
-    // After a power cut, it must be complete or missing.
+
+    // After a power cut, the volume must be complete or missing.
     syncfs(File::open(store)?)?;
     renameat_with(CWD, &staged, CWD, &target, RenameFlags::NOREPLACE)?;
     sync_directory(store)?;
     recovery.finish()
 }
 
-/// Fills `staged` with the image's directory and the changes of the instances.
-fn stage_directory(
-    NewVolume { volume, writers, inherited, .. }: &NewVolume,
-    staged: &Path,
-    (tree, user): (&ImageTree, Option<u32>),
-    recovery: &mut Recovery,
-) -> io::Result<()> {
+/// Creates `staged` as a copy of the image's directory, or else as an empty directory that belongs to `user`.
+fn stage_image_directory(volume: &Volume, staged: &Path, tree: &ImageTree, user: Option<u32>) -> io::Result<()> {
     match tree.resolve(Path::new(&volume.path), OFlags::DIRECTORY) {
         Ok(original) => copy(&descriptor_path(&original).join("."), staged)?,
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
@@ -91,8 +101,17 @@ fn stage_directory(
         }
         Err(error) => return Err(error),
     }
-    if let Some((kept, path)) = inherited {
-        recovery.copy_directory(&File::open(kept)?, path.relative(), staged)?;
+    Ok(())
+}
+
+/// Adds the inherited files to `staged`, or else the changes of the instances.
+fn stage_written_files(
+    NewVolume { volume, writers, inherited, .. }: &NewVolume,
+    staged: &Path,
+    recovery: &mut Recovery,
+) -> io::Result<()> {
+    if let Some(InheritedFiles { store, path }) = inherited {
+        recovery.copy_directory(&File::open(store)?, path.relative(), staged)?;
     } else if let Some(path) = volume.kept_path() {
         recovery.merge(writers, &path)?;
         // An instance that still runs may have replaced a directory with a link meanwhile.
@@ -121,11 +140,13 @@ fn stage_file(
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}
         Err(error) => return Err(error),
     }
+
     recovery.merge(writers, &path)?;
     let directory = recovery.result().join("volume");
     fs::create_dir(&directory)?;
     // SQLite creates its journals here, and the program may have switched to any user.
     fs::set_permissions(&directory, fs::Permissions::from_mode(0o777))?;
+
     // An instance that still runs may have replaced a directory with a link meanwhile.
     let parent = Path::new(".").join(path.relative().with_file_name(""));
     let parent = open_below(&File::open(recovery.files())?, &parent, OFlags::DIRECTORY)?;
@@ -133,6 +154,7 @@ fn stage_file(
         let entry = entry?;
         fs::rename(entry.path(), directory.join(entry.file_name()))?;
     }
+
     Ok(directory)
 }
 
@@ -152,6 +174,7 @@ fn copy(from: &Path, to: &Path) -> io::Result<()> {
     } else {
         return Ok(());
     }
+
     lchown(to, Some(metadata.uid()), Some(metadata.gid()))?;
     if metadata.is_symlink() {
         return Ok(());

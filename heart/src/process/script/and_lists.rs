@@ -15,10 +15,10 @@ static TEST: LazyLock<Regex> = LazyLock::new(|| {
     Regex::new(&format!(r"^(\w+=\S* +)*(/\S*/)?({always}|{quiet})")).expect("it is valid")
 });
 
-/// A list that ends with one of these expects failures, as in `a && break` in a loop of attempts.
+/// A list that ends with one of these commands expects failures, as in `a && break` in a loop of attempts.
 const JUMPS: [&str; 4] = ["break", "continue", "return", "exit"];
 
-/// The operators, each before those that it begins with.
+/// The operators, each before the shorter operators that it begins with.
 const OPERATORS: &str = "&& || ;;& ;; ;& |& <<< <<- << <& >& &> >| < > ; & | ( ) \n";
 
 /// The deepest nesting that is read. Real scripts have fewer than ten levels.
@@ -30,13 +30,16 @@ pub(crate) fn check_and_lists(script: &str) -> String {
     if reader.commands_until("", 0).is_none() {
         return script.to_owned();
     }
+
     reader.edits.sort_by_key(|(range, _)| range.start);
-    let (mut checked, mut copied) = (String::new(), 0);
+    let mut checked = String::new();
+    let mut copied_until = 0;
     for (range, replacement) in reader.edits {
-        checked.extend([&script[copied..range.start], &replacement]);
-        copied = range.end;
+        checked.extend([&script[copied_until..range.start], &replacement]);
+        copied_until = range.end;
     }
-    checked + &script[copied..]
+
+    checked + &script[copied_until..]
 }
 
 /// The text before an `&&`.
@@ -53,7 +56,7 @@ struct ScriptReader<'a> {
     delimiters: Vec<String>,
     /// The start of the last command.
     command: usize,
-    /// True if that command is one of the [`JUMPS`], and does not handle a failure.
+    /// True if the last command is one of the [`JUMPS`], and does not handle a failure.
     is_jump: bool,
     edits: Vec<(Range<usize>, String)>,
 }
@@ -65,8 +68,12 @@ impl<'a> ScriptReader<'a> {
 
     /// Reads commands up to a word such as `fi`, or the empty word that ends the script.
     fn commands_until(&mut self, closer: &str, depth: usize) -> Option<()> {
-        let (mut conditions, mut start) = (Vec::<Condition>::new(), None);
-        let (mut previous, mut at_command, mut in_pattern) = ("", true, closer == "esac");
+        let mut conditions = Vec::<Condition>::new();
+        let mut start = None;
+        let mut previous = "";
+        let mut at_command = true;
+        let mut in_pattern = closer == "esac";
+
         loop {
             let end = self.position();
             let (position, token) = self.token(depth)?;
@@ -83,7 +90,8 @@ impl<'a> ScriptReader<'a> {
                 "\n" if matches!(previous, "&&" | "||" | "|" | "|&") => continue,
                 _ if is_keyword || matches!(token, "\n" | "&") || token.starts_with(';') => {
                     self.rewrite(&std::mem::take(&mut conditions), end, depth);
-                    (start, in_pattern) = (None, matches!(token, ";;" | ";&" | ";;&"));
+                    start = None;
+                    in_pattern = matches!(token, ";;" | ";&" | ";;&");
                 }
                 "&&" => conditions.push(Condition {
                     range: start.take()?..position,
@@ -105,16 +113,17 @@ impl<'a> ScriptReader<'a> {
                     let closer = closer_of(token).filter(|closer| at_command || *closer == ")");
                     if let Some(closer) = closer {
                         self.commands_until(closer, depth + 1)?;
-                        (previous, at_command) = (closer, true);
+                        previous = closer;
+                        at_command = true;
                         continue;
                     }
                 }
             }
+
             let is_name = previous == "function" || (previous.is_empty() && closer == "done");
-            at_command = is_keyword
-                || is_name
-                || (at_command && matches!(token, "!" | "time"))
-                || (token != "&>" && token.starts_with(['\n', ';', '&', '|', '(', ')']));
+            let is_prefix = at_command && matches!(token, "!" | "time");
+            let is_separator = token != "&>" && token.starts_with(['\n', ';', '&', '|', '(', ')']);
+            at_command = is_keyword || is_name || is_prefix || is_separator;
             previous = token;
         }
     }
@@ -147,6 +156,7 @@ impl<'a> ScriptReader<'a> {
         if self.skip("#") {
             self.rest = self.rest.trim_start_matches(|letter| letter != '\n');
         }
+
         let start = self.position();
         if depth > DEPTH_MAX {
             return None;
@@ -159,6 +169,7 @@ impl<'a> ScriptReader<'a> {
                 self.word_part("", depth)?;
             }
         }
+
         let token = &self.script[start..self.position()];
         if token == "\n" {
             for delimiter in std::mem::take(&mut self.delimiters) {
@@ -199,20 +210,30 @@ impl<'a> ScriptReader<'a> {
 
     /// Skips commands whose output becomes an argument. Their failures do not stop the script.
     fn substitution(&mut self, depth: usize) -> Option<()> {
-        let (count, outer) = (self.edits.len(), (self.command, self.is_jump));
+        let edit_count = self.edits.len();
+        let outer_command = self.command;
+        let outer_is_jump = self.is_jump;
+
         self.commands_until(")", depth + 1)?;
-        self.edits.truncate(count);
-        (self.command, self.is_jump) = outer;
+
+        self.edits.truncate(edit_count);
+        self.command = outer_command;
+        self.is_jump = outer_is_jump;
         Some(())
     }
 
     fn letter(&mut self) -> Option<char> {
         let mut letters = self.rest.chars();
-        letters.next().inspect(|_| self.rest = letters.as_str())
+        let letter = letters.next()?;
+        self.rest = letters.as_str();
+        Some(letter)
     }
 
+    /// Skips `prefix` if it comes next. Returns true if it did.
     fn skip(&mut self, prefix: &str) -> bool {
-        self.rest.strip_prefix(prefix).map(|rest| self.rest = rest).is_some()
+        let Some(rest) = self.rest.strip_prefix(prefix) else { return false };
+        self.rest = rest;
+        true
     }
 }
 

@@ -42,6 +42,7 @@ pub(crate) fn explain(specification: &Specification) -> Option<String> {
     if !specification.host_path(Path::new("")).is_dir() {
         return Some(format!("its directory {} does not exist", directory.display()));
     }
+
     match find(program, specification) {
         Some(path) => diagnose(&path, specification, INTERPRETERS_MAX),
         None if program.contains('/') => Some(format!("there is no file `{program}`")),
@@ -51,16 +52,16 @@ pub(crate) fn explain(specification: &Specification) -> Option<String> {
 
 /// The file that a program's name refers to: the first executable one, or else the first one.
 fn find(program: &str, specification: &Specification) -> Option<PathBuf> {
-    let candidates = launch::programs(program, specification);
-    let candidates = candidates.iter().map(|candidate| specification.directory.join(candidate));
-    let found: Vec<PathBuf> =
-        candidates.filter(|path| specification.host_path(path).symlink_metadata().is_ok()).collect();
-    let mut all = found.iter();
-    let usable = all.find(|path| {
+    let existing: Vec<PathBuf> = launch::programs(program, specification)
+        .iter()
+        .map(|candidate| specification.directory.join(candidate))
+        .filter(|path| specification.host_path(path).symlink_metadata().is_ok())
+        .collect();
+    let executable = existing.iter().find(|path| {
         let file = specification.host_path(path);
         file.is_file() && access(&file, Access::EXEC_OK).is_ok()
     });
-    usable.or_else(|| found.first()).cloned()
+    executable.or_else(|| existing.first()).cloned()
 }
 
 /// Describes a program that cannot be found, with a suggestion if possible.
@@ -76,7 +77,7 @@ fn missing(program: &str, specification: &Specification) -> String {
 }
 
 /// What is wrong with an existing file, or with what it needs.
-fn diagnose(path: &Path, specification: &Specification, interpreters: usize) -> Option<String> {
+fn diagnose(path: &Path, specification: &Specification, interpreters_left: usize) -> Option<String> {
     let name = path.strip_prefix(&specification.directory).unwrap_or(path).display();
     let file = specification.host_path(path);
     let Ok(metadata) = file.metadata() else {
@@ -93,16 +94,18 @@ fn diagnose(path: &Path, specification: &Specification, interpreters: usize) -> 
     }
     if access(&file, Access::EXEC_OK).is_err() {
         return Some(format!(
-            "the application may not execute `{name}` on this node: it belongs to another user, or its file system is mounted with `noexec`"
+            "the application may not execute `{name}` on this node: \
+             it belongs to another user, or its file system is mounted with `noexec`"
         ));
     }
+
     let start = match read_prefix(&file) {
         Ok(start) => start,
         Err(error) => return Some(format!("could not read `{name}`: {error}")),
     };
     if let Some(line) = start.strip_prefix(b"#!") {
         let line = FirstLine::of(line);
-        return line.diagnose(&name.to_string(), specification, interpreters);
+        return line.diagnose(&name.to_string(), specification, interpreters_left);
     }
     if start.starts_with(BYTE_ORDER_MARK) {
         return Some(format!(
@@ -116,15 +119,15 @@ fn diagnose(path: &Path, specification: &Specification, interpreters: usize) -> 
         format!("`{name}` is empty")
     } else {
         format!(
-            "`{name}` does not name its interpreter: begin it with a line such as `#!/bin/sh`, or start the command with the interpreter"
+            "`{name}` does not name its interpreter: begin it with a line such as `#!/bin/sh`, or start the command \
+             with the interpreter"
         )
     })
 }
 
 fn read_prefix(path: &Path) -> io::Result<Vec<u8>> {
     let mut start = Vec::new();
-    let file = File::open(path)?;
-    file.take(FIRST_LINE_MAX_BYTES).read_to_end(&mut start)?;
+    File::open(path)?.take(FIRST_LINE_MAX_BYTES).read_to_end(&mut start)?;
     Ok(start)
 }
 
@@ -143,14 +146,16 @@ impl FirstLine {
         }
     }
 
-    fn diagnose(&self, name: &str, specification: &Specification, interpreters: usize) -> Option<String> {
+    fn diagnose(&self, name: &str, specification: &Specification, interpreters_left: usize) -> Option<String> {
         let Self { text, interpreter, argument } = self;
         if text.ends_with('\r') {
             return Some(format!(
-                "the first line of `{name}` has a Windows line ending, which becomes part of `{}`: save it with Unix line endings (`sed -i 's/\\r$//' {name}`)",
+                "the first line of `{name}` has a Windows line ending, which becomes part of `{}`: \
+                 save it with Unix line endings (`sed -i 's/\\r$//' {name}`)",
                 text.trim_end()
             ));
         }
+
         let intro = format!("`{name}` asks for `{interpreter}` in its first line");
         let path = specification.directory.join(interpreter);
         if interpreter.is_empty() || specification.host_path(&path).symlink_metadata().is_err() {
@@ -159,7 +164,8 @@ impl FirstLine {
         if path.as_os_str().as_bytes().ends_with(b"/env") {
             return diagnose_env(name, argument, specification);
         }
-        let depth_left = interpreters.checked_sub(1)?;
+
+        let depth_left = interpreters_left.checked_sub(1)?;
         let fault = diagnose(&path, specification, depth_left)?;
         Some(format!("{intro}: {fault}"))
     }
@@ -167,20 +173,22 @@ impl FirstLine {
 
 /// What is wrong with a script that finds its interpreter with `env`.
 fn diagnose_env(name: &str, argument: &str, specification: &Specification) -> Option<String> {
-    let words = argument.strip_prefix("-S").or_else(|| argument.strip_prefix("--split-string="));
-    if words.is_none() && argument.contains([' ', '\t']) && !argument.starts_with('-') {
+    let split_string = argument.strip_prefix("-S").or_else(|| argument.strip_prefix("--split-string="));
+    if split_string.is_none() && argument.contains([' ', '\t']) && !argument.starts_with('-') {
         return Some(format!(
-            "`env` reads `{argument}` in the first line of `{name}` as a single name: write `#!/usr/bin/env -S {argument}`"
+            "`env` reads `{argument}` in the first line of `{name}` as a single name: \
+             write `#!/usr/bin/env -S {argument}`"
         ));
     }
-    let mut words = words.unwrap_or(argument).split_ascii_whitespace();
-    let program = words.find(|word| !word.starts_with('-') && !word.contains('='))?;
-    match find(program, specification) {
-        Some(_) => None,
-        None => {
-            Some(format!("`{name}` asks for `{program}` in its first line, but {}", missing(program, specification)))
-        }
+
+    let program = split_string
+        .unwrap_or(argument)
+        .split_ascii_whitespace()
+        .find(|word| !word.starts_with('-') && !word.contains('='))?;
+    if find(program, specification).is_some() {
+        return None;
     }
+    Some(format!("`{name}` asks for `{program}` in its first line, but {}", missing(program, specification)))
 }
 
 #[cfg(test)]

@@ -49,8 +49,8 @@ fn fork_result(result: libc::pid_t) -> io::Result<ForkSide> {
     }
 }
 
-/// Does the same, but starts the child in this control group of version 2, if the kernel supports it and a container
-/// allows it.
+/// Forks like [`fork`], but starts the child in this control group of version 2, if the kernel supports that and a
+/// container allows it.
 pub(super) fn fork_into(group: Option<&File>) -> io::Result<ForkSide> {
     let Some(group) = group else {
         return fork();
@@ -58,6 +58,7 @@ pub(super) fn fork_into(group: Option<&File>) -> io::Result<ForkSide> {
     let Ok(cgroup_fd) = u64::try_from(group.as_raw_fd()) else {
         return fork();
     };
+
     let arguments = libc::clone_args {
         flags: INTO_GROUP,
         exit_signal: libc::SIGCHLD as u64,
@@ -65,6 +66,7 @@ pub(super) fn fork_into(group: Option<&File>) -> io::Result<ForkSide> {
         // SAFETY: the structure has only numbers, and zero means the default.
         ..unsafe { std::mem::zeroed() }
     };
+
     // SAFETY: the same as for `fork`. The C library does not notice this call, which matters only to processes that
     // create threads. The child executes a program or exits.
     let result = unsafe { libc::syscall(libc::SYS_clone3, &raw const arguments, size_of::<libc::clone_args>()) };

@@ -34,7 +34,7 @@ struct NetnsThread(mpsc::Sender<Box<dyn FnOnce() + Send>>);
 impl NetnsThread {
     async fn run<T: Send + 'static>(&self, work: impl FnOnce() -> io::Result<T> + Send + 'static) -> io::Result<T> {
         let (sender, receiver) = oneshot::channel();
-        // If the thread has ended, the receiver says so.
+        // If the thread has ended, the receiver says so. If the caller has gone, nothing needs the result.
         self.0.send(Box::new(move || drop(sender.send(work())))).ok();
         receiver.await.map_err(io::Error::other)?
     }
@@ -54,6 +54,7 @@ impl Forwarder {
         let (sender, tasks) = mpsc::channel::<Box<dyn FnOnce() + Send>>();
         std::thread::Builder::new().spawn(move || tasks.into_iter().for_each(|work| work()))?;
         let netns = NetnsThread(sender);
+
         let runtime = tokio::runtime::Builder::new_current_thread().enable_io().enable_time().build()?;
         runtime.block_on(async {
             netns.run(move || Ok(setns(namespace, CloneFlags::CLONE_NEWNET)?)).await?;

@@ -25,8 +25,12 @@ pub(super) const GUARD: &str = "thaw";
 /// The children of a shim that are not the application's.
 const OWN_PROCESSES: [&str; 2] = ["pm-keeper\n", "pm-forwarder\n"];
 
-/// A PID and its start time.
-type Process = (u32, u64);
+/// A process, which its start time tells apart from a later process with the same PID.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Process {
+    pid: u32,
+    start_time_ticks: u64,
+}
 
 /// Stopped processes, which continue when this is dropped.
 pub(crate) struct FrozenProcesses {
@@ -40,9 +44,10 @@ impl FrozenProcesses {
     pub(crate) fn stop(runs: &[ProcessRecord], pm: &Path, deadline: Instant) -> io::Result<Self> {
         let guard = Command::new(pm).args(["shim", GUARD]).stdin(Stdio::piped()).process_group(0).spawn()?;
         let mut frozen = Self { stopped: Vec::new(), seen: BTreeSet::new(), guard };
+
         // Orphans move to a parent that the walk has passed, so it is repeated until it finds nothing new.
         loop {
-            let before = frozen.seen.len();
+            let seen_before = frozen.seen.len();
             let mut generation: Vec<u32> = runs.iter().flat_map(first_processes).collect();
             while !generation.is_empty() {
                 generation.iter().try_for_each(|pid| frozen.stop_one(*pid))?;
@@ -54,20 +59,22 @@ impl FrozenProcesses {
                 }
                 generation = generation.into_iter().flat_map(children).collect();
             }
-            if frozen.seen.len() == before {
+            if frozen.seen.len() == seen_before {
                 return Ok(frozen);
             }
         }
     }
 
     fn stop_one(&mut self, pid: u32) -> io::Result<()> {
-        let process = (pid, ProcessStat::read(pid).map_or(0, |stat| stat.start_time_ticks));
-        // A process that a user has stopped stays so afterwards.
+        let start_time_ticks = ProcessStat::read(pid).map_or(0, |stat| stat.start_time_ticks);
+        let process = Process { pid, start_time_ticks };
+
+        // A process that a user has stopped stays stopped afterwards.
         if self.seen.insert(process) && is_running(pid) {
             let guard = self.guard.stdin.as_mut().ok_or(io::ErrorKind::BrokenPipe)?;
-            guard.write_all(format!("{pid} {}\n", process.1).as_bytes())?;
+            guard.write_all(format!("{pid} {start_time_ticks}\n").as_bytes())?;
             self.stopped.push(process);
-            signal(pid, process.1, Signal::STOP);
+            signal(pid, start_time_ticks, Signal::STOP);
         }
         Ok(())
     }
@@ -82,22 +89,23 @@ impl Drop for FrozenProcesses {
     }
 }
 
-/// The body of the guard: lets the processes on standard input continue when that ends, or at the limit.
+/// The body of the guard: lets the processes on standard input continue when the input ends, or at the limit.
 pub(super) fn guard() {
     let deadline = Instant::now() + FREEZE_LIMIT;
-    let (sender, lines) = mpsc::channel();
+    let (sender, receiver) = mpsc::channel();
     std::thread::spawn(move || io::stdin().lines().map_while(Result::ok).try_for_each(|line| sender.send(line)));
-    let lines = std::iter::from_fn(|| lines.recv_timeout(deadline.saturating_duration_since(Instant::now())).ok());
+
+    let lines = std::iter::from_fn(|| receiver.recv_timeout(deadline.saturating_duration_since(Instant::now())).ok());
     let processes = lines.filter_map(|line| {
         let (pid, start) = line.split_once(' ')?;
-        pid.parse().ok().zip(start.parse().ok())
+        Some(Process { pid: pid.parse().ok()?, start_time_ticks: start.parse().ok()? })
     });
     resume(&processes.collect::<Vec<_>>());
 }
 
 fn resume(processes: &[Process]) {
-    for (pid, start) in processes.iter().rev() {
-        signal(*pid, *start, Signal::CONT);
+    for process in processes.iter().rev() {
+        signal(process.pid, process.start_time_ticks, Signal::CONT);
     }
 }
 
@@ -109,13 +117,15 @@ fn first_processes(run: &ProcessRecord) -> Vec<u32> {
     let is_own = |pid: u32| {
         fs::read_to_string(format!("/proc/{pid}/comm")).is_ok_and(|name| OWN_PROCESSES.contains(&name.as_str()))
     };
-    let all = children(run.shim.pid).into_iter();
-    all.flat_map(|pid| if is_own(pid) { children(pid) } else { vec![pid] }).collect()
+    children(run.shim.pid).into_iter().flat_map(|pid| if is_own(pid) { children(pid) } else { vec![pid] }).collect()
 }
 
-/// True if a thread has neither stopped nor ended. It only stops after the write that it is in.
+/// True if a thread of the process has neither stopped nor ended. A thread only stops after the write that it is in.
 fn is_running(pid: u32) -> bool {
-    let threads = fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
-    let mut stats = threads.filter_map(|thread| ProcessStat::read(thread.file_name().to_str()?.parse().ok()?).ok());
-    stats.any(|stat| !b"TtZXx".contains(&stat.state))
+    fs::read_dir(format!("/proc/{pid}/task"))
+        .into_iter()
+        .flatten()
+        .flatten()
+        .filter_map(|thread| ProcessStat::read(thread.file_name().to_str()?.parse().ok()?).ok())
+        .any(|stat| !b"TtZXx".contains(&stat.state))
 }

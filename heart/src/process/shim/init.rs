@@ -35,9 +35,11 @@ impl InitProcess {
     pub(super) fn begin(sandbox: &Sandbox, title: &str) -> io::Result<Self> {
         if sandbox.runs_init() {
             let init = Self::fork(title)?;
-            return sandbox.begin().map(|()| init);
+            sandbox.create_pid_namespace()?;
+            return Ok(init);
         }
-        sandbox.begin()?;
+
+        sandbox.create_pid_namespace()?;
         Self::fork(title)
     }
 
@@ -62,7 +64,7 @@ impl InitProcess {
 
     /// Kills the keeper. If it is process 1, that kills all processes in the namespace.
     pub(super) fn end(&self) {
-        // This fails only if the keeper has ended, and with it all others.
+        // This fails only if the keeper has ended, and with it all other processes.
         rustix::process::kill_process(self.process, Signal::KILL).ok();
     }
 }
@@ -70,11 +72,12 @@ impl InitProcess {
 /// Waits until the other end of the pipe is closed.
 fn wait_for_close(end: &OwnedFd) -> io::Result<()> {
     rustix::stdio::dup2_stdin(end)?;
-    // One of them is the pipe for the shim's response to the heart, which must close when the shim closes it.
+    // One descriptor is the pipe for the shim's response to the heart, which must close when the shim closes it.
     fork::close_leaked_descriptors();
     fork::let_kernel_reap();
     set_dumpable_behavior(DumpableBehavior::NotDumpable)?;
     rustix::thread::set_name(c"pm-keeper")?;
+
     let read =
         |bytes: &mut [u8; 4]| rustix::io::retry_on_intr(|| rustix::io::read(rustix::stdio::stdin(), &mut *bytes));
     let mut number = [0; 4];
@@ -87,12 +90,13 @@ fn wait_for_close(end: &OwnedFd) -> io::Result<()> {
     Ok(())
 }
 
-/// True if a process 1 would never notice a signal that ends any other process. The kernel drops those for which it
-/// has no handler.
+/// True if a process 1 would never notice a signal that ends any other process. The kernel drops the signals for which
+/// a process 1 has no handler.
 pub(super) fn ignores_signal(pid: u32, signal: Signal) -> bool {
-    let (status, call) = (read_proc(pid, "status"), read_proc(pid, "wchan"));
-    let waits = call.contains(SIGNAL_WAIT) || call == "0";
-    let is_alone = !waits && status.contains("\nThreads:\t1\n") && children(pid).is_empty();
+    let status = read_proc(pid, "status");
+    let call = read_proc(pid, "wchan");
+    let is_waiting = call.contains(SIGNAL_WAIT) || call == "0";
+    let is_alone = !is_waiting && status.contains("\nThreads:\t1\n") && children(pid).is_empty();
     let is_unset = |field| has_signal(&status, field, signal) == Some(false);
     is_alone && ["SigCgt:", "SigBlk:", "SigIgn:"].into_iter().all(is_unset)
 }
@@ -105,12 +109,13 @@ pub(super) fn handles_signal(pid: u32, signal: Signal) -> bool {
     ["SigCgt:", "SigBlk:"].into_iter().any(is_set) || read_proc(pid, "wchan").contains(SIGNAL_WAIT)
 }
 
+/// A file of a process in `/proc`; empty if the process is gone.
 fn read_proc(pid: u32, name: &str) -> String {
     fs::read_to_string(format!("/proc/{pid}/{name}")).unwrap_or_default()
 }
 
 /// Whether a mask in the status of a process has a signal; none if the process is gone.
 fn has_signal(status: &str, field: &str, signal: Signal) -> Option<bool> {
-    let mask = status.lines().find_map(|line| u64::from_str_radix(line.strip_prefix(field)?.trim(), 16).ok());
-    mask.map(|mask| mask >> (signal.as_raw() - 1) & 1 == 1)
+    let mask = status.lines().find_map(|line| u64::from_str_radix(line.strip_prefix(field)?.trim(), 16).ok())?;
+    Some(mask >> (signal.as_raw() - 1) & 1 == 1)
 }

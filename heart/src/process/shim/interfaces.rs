@@ -28,7 +28,7 @@ const MTU_MAX: u32 = 1500;
 const ARP_FILTERS: [&str; 3] = ["rp_filter", "arp_filter", "arp_ignore"];
 
 /// The address from which a program gets requests. It is private, so that programs trust the router's headers, but not
-/// loopback, for which some skip their login.
+/// loopback, for which some programs skip their login.
 pub(super) const VISITOR: Ipv4Addr = Ipv4Addr::new(192, 168, 255, 254);
 
 /// The networks in which the other nodes usually are.
@@ -42,12 +42,14 @@ pub(super) fn add_veth(pid: u32, network: &Network) -> io::Result<String> {
         let [outer, inner] = [0, 1].map(|end| Ipv4Addr::from_bits(SUBNET.to_bits() + 2 * number + end));
         let [outer_mac, inner_mac] = [0, 1].map(|end| hardware_address(2 * number + end));
         let commands = format!(
-            "link add {name} address {outer_mac} mtu {mtu} type veth peer name eth0 address {inner_mac} mtu {mtu} netns {pid}\naddress add {outer}/31 dev {name}\nlink set {name} up\n"
+            "link add {name} address {outer_mac} mtu {mtu} type veth peer name eth0 address {inner_mac} mtu {mtu} \
+             netns {pid}\naddress add {outer}/31 dev {name}\nlink set {name} up\n"
         );
         match run_tool("ip", &["-batch", "-"], &commands) {
             Err(error) if error.to_string().contains("File exists") => continue,
             added => added?,
         };
+
         let inner_v6 = if network.confined.as_ref().is_some_and(|confined| confined.has_ipv6) {
             add_ipv6(&name, number)?
         } else {
@@ -55,12 +57,14 @@ pub(super) fn add_veth(pid: u32, network: &Network) -> io::Result<String> {
             fs::write(format!("/proc/sys/net/ipv6/conf/{name}/disable_ipv6"), "1").ok();
             String::new()
         };
+
         // This is for direct paths. The rules inside keep the program from the rest of the loopback interface.
         fs::write(format!("/proc/sys/net/ipv4/conf/{name}/route_localnet"), "1")?;
         return Ok(format!(
             "address add {inner}/31 dev eth0\nlink set eth0 up\nroute add default via {outer}\n{inner_v6}"
         ));
     }
+
     Err(io::Error::other("found no free address for its interface"))
 }
 
@@ -72,18 +76,23 @@ fn add_ipv6(name: &str, number: u32) -> io::Result<String> {
         let address = Ipv6Addr::from_bits(SUBNET_V6.to_bits() + u128::from(2 * number + end));
         (address, hardware_address(2 * number + end))
     };
-    let ((outer, outer_mac), (inner, inner_mac)) = (end(0), end(1));
+    let (outer, outer_mac) = end(0);
+    let (inner, inner_mac) = end(1);
+
     fs::write(format!("/proc/sys/net/ipv6/conf/{name}/disable_ipv6"), "0")?;
     let commands = format!(
-        "address add {outer}/127 dev {name} nodad\nneighbor replace {inner} lladdr {inner_mac} dev {name} nud permanent\n"
+        "address add {outer}/127 dev {name} nodad\n\
+         neighbor replace {inner} lladdr {inner_mac} dev {name} nud permanent\n"
     );
     run_tool("ip", &["-batch", "-"], &commands)?;
+
     Ok(format!(
-        "address add {inner}/127 dev eth0 nodad\nneighbor replace {outer} lladdr {outer_mac} dev eth0 nud permanent\nroute add ::/0 via {outer}\n"
+        "address add {inner}/127 dev eth0 nodad\nneighbor replace {outer} lladdr {outer_mac} dev eth0 nud permanent\n\
+         route add ::/0 via {outer}\n"
     ))
 }
 
-/// The hardware address of an end of a pair. udev would replace a random one a moment later, while it is in use.
+/// The hardware address of an end of a pair. udev would replace a random address a moment later, while it is in use.
 fn hardware_address(end: u32) -> String {
     let [.., high, low] = end.to_be_bytes();
     format!("02:70:6d:00:{high:02x}:{low:02x}")
@@ -109,6 +118,7 @@ pub(super) fn commands_inside(network: &Network) -> String {
         // The rules of the boundary cover more, and have exceptions.
         return commands;
     }
+
     let (first, last) = network.instance_ports;
     let node = matches!(network.node, IpAddr::V4(_)).then(|| network.node.to_string());
     // 6 is TCP. The name needs `/etc/protocols`, which a minimal Debian lacks.
@@ -118,6 +128,7 @@ pub(super) fn commands_inside(network: &Network) -> String {
     for target in neighbors.chain([format!("{SUBNET}/16"), "169.254.169.254 ipproto 6 dport 80".to_owned()]) {
         writeln!(commands, "rule add to {target} prohibit").expect("writing to a String cannot fail");
     }
+
     // The last rule is looked at first.
     let peers = if network.has_veth {
         format!("rule add to {PEERS}/22 lookup main\n")
@@ -135,11 +146,13 @@ pub(super) fn configure(commands: &str) -> io::Result<()> {
         let settings = interface?.path();
         ARP_FILTERS.iter().try_for_each(|name| fs::write(settings.join(name), "0"))?;
     }
+
     // Without this, the programs that an ordinary user starts would lose the right.
     let mut sets = capabilities(None)?;
     sets.inheritable |= CapabilitySet::NET_ADMIN;
     set_capabilities(None, sets)?;
     configure_capability_in_ambient_set(CapabilitySet::NET_ADMIN, true)?;
+
     run_tool("ip", &["-batch", "-"], commands).map(drop)
 }
 
@@ -148,8 +161,8 @@ pub(super) fn configure(commands: &str) -> io::Result<()> {
 /// Kernels from before June 2023 accept only IDs below those of images, except for their root. Without root, only one
 /// group exists.
 fn allow_ping() {
-    let own = rustix::process::getegid().as_raw();
-    for (first, last) in [(0, u32::MAX - 1), (0, FIRST_OFFSET - 1), (own, own)] {
+    let own_group = rustix::process::getegid().as_raw();
+    for (first, last) in [(0, u32::MAX - 1), (0, FIRST_OFFSET - 1), (own_group, own_group)] {
         let range = format!("{first} {last}");
         if fs::write("/proc/sys/net/ipv4/ping_group_range", range).is_ok() {
             return;
@@ -196,11 +209,22 @@ pub(super) fn install_rules() -> io::Result<()> {
     run_tool("nft", &["-f", "-"], &rules).map(drop)
 }
 
-/// Replaces the direct paths in a chain of these rules. Each leads from an address to a port of the machine.
-pub(super) fn set_paths(chain: &str, paths: &[(SocketAddrV4, u16)]) -> io::Result<()> {
+/// A path on which the kernel carries connections from an own network to the machine.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct DirectPath {
+    /// The address to which programs in the network connect.
+    pub(super) inside: SocketAddrV4,
+    /// The port of the machine at which their connections arrive.
+    pub(super) machine_port: u16,
+}
+
+/// Replaces the direct paths in a chain of these rules.
+pub(super) fn set_paths(chain: &str, paths: &[DirectPath]) -> io::Result<()> {
     let mut commands = vec![format!("flush chain ip paasmaker {chain}\n")];
-    for (from, to) in paths {
-        let (address, port) = (from.ip(), from.port());
+    for path in paths {
+        let address = path.inside.ip();
+        let port = path.inside.port();
+        let to = path.machine_port;
         commands
             .push(format!("add rule ip paasmaker {chain} ip daddr {address} tcp dport {port} dnat to {PEERS}:{to}\n"));
     }
@@ -215,7 +239,7 @@ mod tests {
 
     use super::*;
 
-    /// A new network copies these from the real machine, so a test server cannot pass them on.
+    /// A new network copies the filters from the real machine, so a test server cannot pass them on.
     #[test]
     fn inherited_filters_are_turned_off() {
         require(&[need::ROOT, need::IPROUTE]);
@@ -224,7 +248,9 @@ mod tests {
         for file in &files {
             fs::write(file, "2").unwrap();
         }
+
         configure("").unwrap();
+
         assert_eq!(files.map(|file| fs::read_to_string(file).unwrap()), ["0\n"; 2]);
     }
 

@@ -37,11 +37,11 @@ const DEFAULT_PATH: &str = "/bin:/usr/bin";
 pub(super) struct LaunchedProcess {
     /// The identities of the processes.
     pub(super) record: ProcessRecord,
-    /// The pipe with its output.
+    /// The pipe with the application's output.
     pub(super) output: OwnedFd,
-    /// Its lease, if it needs one.
+    /// The lease, if the instance needs one.
     pub(super) lease: Option<LeaseWatcher>,
-    /// The keeper of its PID namespace, if it has a sandbox.
+    /// The keeper of the PID namespace, if the application has a sandbox.
     pub(super) init: Option<InitProcess>,
 }
 
@@ -50,15 +50,19 @@ pub(super) fn launch(stored: &StoredSpecification) -> Result<LaunchedProcess, St
     let specification = &stored.specification;
     title::set(&title::of("pm-shim", specification));
     let lease = check_lease(specification)?;
+
     let describe = |error: io::Error| {
-        let program = specification.arguments.first();
-        let program = program.map_or("", String::as_str);
+        let program = specification.arguments.first().map_or("", String::as_str);
         let directory = specification.directory.display();
         format!("could not execute `{program}` in {directory}: {error}")
     };
     let plan = Plan::new(stored).map_err(describe)?;
+
     let sandbox = specification.sandbox.as_ref();
-    let prepared = sandbox.map(|sandbox| prepare(sandbox, specification)).transpose().map(Option::unwrap_or_default);
+    let prepared = match sandbox {
+        Some(sandbox) => prepare(sandbox, specification),
+        None => Ok(Namespaces::default()),
+    };
     let started = prepared.and_then(|prepared| Ok((start(&plan, specification, &prepared)?, prepared.init)));
     let ((record, output), init) = started.map_err(|error| {
         if let Some(sandbox) = sandbox {
@@ -81,16 +85,21 @@ fn prepare(sandbox: &Sandbox, specification: &Specification) -> io::Result<Names
     let users = super::users::namespace(sandbox)?;
     if sandbox.beside.is_some() {
         // This process ends with process 1 of the instance.
-        return sandbox.join_pid_namespace().map(|()| Namespaces { init: None, users });
+        sandbox.join_pid_namespace()?;
+        return Ok(Namespaces { init: None, users });
     }
-    sandbox.limit()?;
+
+    sandbox.apply_limits()?;
     let forwarder = sandbox
         .network
         .as_ref()
         .map(|network| WaitingForwarder::fork(network, &title::of("pm-forwarder", specification)))
         .transpose()?;
     let init = Some(InitProcess::begin(sandbox, &title::of("pm-keeper", specification))?);
-    forwarder.map(WaitingForwarder::connect).transpose()?;
+    if let Some(forwarder) = forwarder {
+        forwarder.connect()?;
+    }
+
     Ok(Namespaces { init, users })
 }
 
@@ -113,9 +122,10 @@ fn start(plan: &Plan, specification: &Specification, namespaces: &Namespaces) ->
     let shim = ProcessIdentity::current()?;
     let (output, application_output) = pipe_with(PipeFlags::CLOEXEC)?;
     let output_pipe = rustix::fs::fstat(&output)?.st_ino;
-    let (failure, failure_sender) = pipe_with(PipeFlags::CLOEXEC)?;
+    let (failure_receiver, failure_sender) = pipe_with(PipeFlags::CLOEXEC)?;
     let group = sandbox.and_then(|sandbox| sandbox.group.as_ref());
     let clone_target = group.map(Group::clone_target).transpose()?.flatten();
+
     let child = match fork::fork_into(clone_target.as_ref())? {
         ForkSide::Parent(child) => child,
         ForkSide::Child => {
@@ -130,13 +140,14 @@ fn start(plan: &Plan, specification: &Specification, namespaces: &Namespaces) ->
                 Ok(()) => plan.execute(),
                 Err(error) => error,
             };
-            // If the shim cannot read this, it has died, and this process ends too.
+            // If the shim cannot read the message, it has died, and this process ends too.
             File::from(failure_sender).write_all(error.to_string().as_bytes()).ok();
             fork::end()
         }
     };
+
     drop((application_output, failure_sender));
-    let failed = |error| {
+    let kill_and_fail = |error| {
         // The process may be running, or have ended already.
         rustix::process::kill_process(child, Signal::KILL).ok();
         rustix::process::waitpid(Some(child), WaitOptions::empty()).ok();
@@ -146,18 +157,20 @@ fn start(plan: &Plan, specification: &Specification, namespaces: &Namespaces) ->
         && let Some(init) = &namespaces.init
         && let Err(error) = init.guard(child)
     {
-        return failed(error);
+        return kill_and_fail(error);
     }
+
     let mut reason = String::new();
-    if let Err(error) = File::from(failure).read_to_string(&mut reason) {
-        return failed(error);
+    if let Err(error) = File::from(failure_receiver).read_to_string(&mut reason) {
+        return kill_and_fail(error);
     }
     if !reason.is_empty() {
-        return failed(io::Error::other(reason));
+        return kill_and_fail(io::Error::other(reason));
     }
+
     match ProcessIdentity::of(child.as_raw_nonzero().get().unsigned_abs()) {
         Ok(application) => Ok((ProcessRecord { shim, application, output_pipe }, output)),
-        Err(error) => failed(error),
+        Err(error) => kill_and_fail(error),
     }
 }
 
@@ -166,7 +179,7 @@ fn start(plan: &Plan, specification: &Specification, namespaces: &Namespaces) ->
 fn set_up_child(output: &OwnedFd, streams: Option<&Streams>) -> io::Result<()> {
     rustix::process::setsid()?;
     match streams {
-        Some(streams) => streams.take()?,
+        Some(streams) => streams.attach()?,
         None => {
             rustix::stdio::dup2_stdout(output)?;
             rustix::stdio::dup2_stderr(output)?;
@@ -180,7 +193,7 @@ pub(super) fn die_with_parent(shim: u32) -> io::Result<()> {
     rustix::process::set_parent_process_death_signal(Some(Signal::KILL))?;
     let parent = rustix::process::getppid();
     if parent.map(|pid| pid.as_raw_nonzero().get().unsigned_abs()) != Some(shim) {
-        // The shim died before the line above took effect, so nothing would ever stop this process.
+        // The shim died before the death signal took effect, so nothing would ever stop this process.
         return Err(io::ErrorKind::NotFound.into());
     }
     Ok(())
@@ -200,12 +213,13 @@ impl Plan {
         let specification = &stored.specification;
         let mut variables = specification.environment.clone();
         variables.extend(specification.secrets.variables.clone());
-        let arguments = specification.arguments.iter();
-        let mut arguments: Vec<String> = arguments.flat_map(|argument| fill_argument(argument, &variables)).collect();
+        let mut arguments: Vec<String> =
+            specification.arguments.iter().flat_map(|argument| fill_argument(argument, &variables)).collect();
         let Some(program) = arguments.first().cloned() else {
             let message = "the command is empty";
             return Err(io::Error::new(io::ErrorKind::InvalidInput, message));
         };
+
         // A command with a caller keeps its name, which its messages show.
         if program == PM && specification.streams.is_none() {
             arguments[0] = title::of("pm", specification);
@@ -215,11 +229,12 @@ impl Plan {
             .filter(|(name, _)| *name != RUN_VARIABLE && !name.starts_with(VALUE_PREFIX))
             .map(|(name, value)| format!("{name}={value}"))
             .chain([format!("{RUN_VARIABLE}={}", stored.marker)]);
+
         Ok(Self {
             directory: specification.directory.clone(),
-            programs: texts(programs(&program, specification))?,
-            arguments: texts(arguments)?,
-            environment: texts(environment)?,
+            programs: c_strings(programs(&program, specification))?,
+            arguments: c_strings(arguments)?,
+            environment: c_strings(environment)?,
         })
     }
 
@@ -239,9 +254,8 @@ impl Plan {
     }
 }
 
-fn texts(list: impl IntoIterator<Item = String>) -> io::Result<Vec<CString>> {
-    let texts = list.into_iter().map(CString::new);
-    Ok(texts.collect::<Result<_, _>>()?)
+fn c_strings(list: impl IntoIterator<Item = String>) -> io::Result<Vec<CString>> {
+    Ok(list.into_iter().map(CString::new).collect::<Result<_, _>>()?)
 }
 
 /// The possible paths of a program, in the order of attempts.
@@ -249,13 +263,11 @@ pub(super) fn programs(program: &str, specification: &Specification) -> Vec<Stri
     if program.contains('/') {
         return vec![program.to_owned()];
     }
-    let directories = path(specification).split(':');
-    let directories = directories.map(|dir| if dir.is_empty() { "." } else { dir });
+    let directories = path(specification).split(':').map(|dir| if dir.is_empty() { "." } else { dir });
     directories.map(|dir| format!("{dir}/{program}")).collect()
 }
 
 /// The search path for programs.
 pub(super) fn path(specification: &Specification) -> &str {
-    let path = specification.environment.get("PATH");
-    path.map_or(DEFAULT_PATH, String::as_str)
+    specification.environment.get("PATH").map_or(DEFAULT_PATH, String::as_str)
 }

@@ -11,10 +11,10 @@
 //!
 //! **Invariant:** the application has ended before a pacemaker starts another. A lease expires one TTL after the last
 //! acknowledged report was *sent*. Then come the stop signal, a grace period of at most
-//! [`FENCE_GRACE`](crate::instances::local::FENCE_GRACE), and SIGKILL. The pacemaker considers the node down no earlier than one
-//! TTL after that report *arrived*, and then waits for another TTL and the same grace period. So there is a margin of
-//! one TTL (at least a second). The shim uses a clock that cannot be set, and a leader starts the whole wait again if
-//! its wall clock is set.
+//! [`FENCE_GRACE`](crate::instances::local::FENCE_GRACE), and SIGKILL. The pacemaker considers the node down no earlier
+//! than one TTL after that report *arrived*, and then waits for another TTL and the same grace period. So there is a
+//! margin of one TTL (at least a second). The shim uses a clock that cannot be set, and a leader starts the whole wait
+//! again if its wall clock is set.
 //!
 //! The file is never flushed to disk: nothing runs after a power cut, and a record of another boot is not a lease.
 
@@ -47,7 +47,7 @@ const MAGIC: [u8; 8] = *b"PMLEASE1";
 const BOOT_ID_BYTES: usize = 16;
 /// Magic number, boot ID, expiry, checksum.
 const RECORD_BYTES: usize = 8 + BOOT_ID_BYTES + 8 + 8;
-/// How often to read: a read during a write may return parts of both records, but the next one does not.
+/// How often to read: a read during a write may return parts of both records, but the next read does not.
 const READS: usize = 3;
 
 /// The heart's side of the lease.
@@ -129,6 +129,7 @@ impl LeaseWatcher {
         if until <= now {
             return Ok(false);
         }
+
         let end = Timespec {
             tv_sec: i64::try_from(until.0 / 1000).unwrap_or(i64::MAX),
             tv_nsec: i64::try_from(until.0 % 1000).unwrap_or(0) * 1_000_000,
@@ -163,8 +164,8 @@ fn read(file: &File, boot: &[u8; BOOT_ID_BYTES]) -> io::Result<Option<BootTime>>
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(None),
             Err(error) => return Err(error),
         }
-        if let Some(found) = decode(&record, boot) {
-            return Ok(found);
+        if let Some(until) = decode(&record, boot) {
+            return Ok(until);
         }
     }
     Ok(None)

@@ -1,6 +1,6 @@
 //! Writes the output of an instance to disk. The crate [`logs`] describes the files, and reads them.
 //!
-//! Between two runs, the heart adds its own line (`append_line`), which says how the last one ended. Shims of every
+//! Between two runs, the heart adds its own line (`append_line`), which says how the last run ended. Shims of every
 //! protocol version write the output unchanged, so one reader can read all logs.
 
 mod decodings;
@@ -31,8 +31,8 @@ pub struct LogLimits {
 impl From<LogRetention> for LogLimits {
     /// The size that holds even without a heart, which enforces both limits for the whole application.
     fn from(retention: LogRetention) -> Self {
-        let full = retention.bytes.div_ceil(logs::SEGMENT_BYTES);
-        Self { segment_bytes: logs::SEGMENT_BYTES, segments: u32::try_from(full + 1).unwrap_or(u32::MAX) }
+        let full_segments = retention.bytes.div_ceil(logs::SEGMENT_BYTES);
+        Self { segment_bytes: logs::SEGMENT_BYTES, segments: u32::try_from(full_segments + 1).unwrap_or(u32::MAX) }
     }
 }
 
@@ -57,9 +57,10 @@ mod tests {
         append_line(log.path(), limits, "one").unwrap();
         append_line(log.path(), limits, "two").unwrap();
 
-        let all = read(log.path(), 0, 100).unwrap();
-        assert_eq!(all.bytes, b"a\nbc\none\ntwo\n");
+        let chunk = read(log.path(), 0, 100).unwrap();
+        assert_eq!(chunk.bytes, b"a\nbc\none\ntwo\n");
         assert_eq!(segments(log.path()).unwrap().len(), 1);
+
         append_line(log.path(), limits, "three").unwrap();
         assert_eq!(segments(log.path()).unwrap().len(), 2);
         assert_eq!(read(log.path(), 13, 100).unwrap().bytes, b"three\n");

@@ -44,6 +44,7 @@ impl WaitingForwarder {
     pub(super) fn connect(mut self) -> io::Result<()> {
         unshare(CloneFlags::CLONE_NEWNET)?;
         self.0.write_all(&[0])?;
+
         let mut response = String::new();
         self.0.read_to_string(&mut response)?;
         if response == READY {
@@ -61,12 +62,18 @@ fn forward(network: &Network, shim: u32, socket: &UnixStream) -> io::Result<()> 
     rustix::thread::set_name(c"pm-forwarder")?;
     // Without the privilege, the score stays ordinary.
     fs::write("/proc/self/oom_score_adj", super::supervise::SHIM_OUT_OF_MEMORY_SCORE).ok();
+
     let mut socket = UnixStream::from(rustix::io::fcntl_dupfd_cloexec(rustix::stdio::stdin(), 0)?);
     socket.read_exact(&mut [0])?;
+
     let forwarder = set_up(network, shim);
-    let response = forwarder.as_ref().map_or_else(ToString::to_string, |_| READY.to_owned());
+    let response = match &forwarder {
+        Ok(_) => READY.to_owned(),
+        Err(error) => error.to_string(),
+    };
     socket.write_all(response.as_bytes())?;
     socket.shutdown(std::net::Shutdown::Both)?;
+
     forwarder?.run();
     Ok(())
 }
@@ -78,7 +85,8 @@ fn set_up(network: &Network, shim: u32) -> io::Result<Forwarder> {
         interfaces::add_veth(shim, network)?
     } else {
         interfaces::start_pasta(shim)?;
-        // Only this gives an ordinary user rights over the new network. It cancels the signal for the shim's end.
+        // Only the user namespace gives an ordinary user rights over the new network. Entering it cancels the signal
+        // for the shim's end, so that signal is set again.
         setns(open("user")?, CloneFlags::CLONE_NEWUSER)?;
         die_with_parent(shim)?;
         String::new()

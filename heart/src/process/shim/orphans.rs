@@ -53,11 +53,13 @@ pub fn kill_tree_of(run_directory: &Path, instance: InstanceId, process: &Proces
     // before it belongs to this run.
     let marker = marker_of(run_directory, instance)?;
     let marker = match ProcessRecord::read(run_directory)? {
-        Some(found) if found == *process => marker,
+        Some(record) if record == *process => marker,
         _ => None,
     };
+
     let is_from_this_boot = process.shim.boot_id == boot_id()?;
-    kill_run(Some(process).filter(|_| is_from_this_boot), marker.as_deref())
+    let record = if is_from_this_boot { Some(process) } else { None };
+    kill_run(record, marker.as_deref())
 }
 
 /// Sends a signal to a process, unless it has already exited.
@@ -112,6 +114,7 @@ fn kill_run(record: Option<&ProcessRecord>, marker: Option<&str>) -> io::Result<
     if record.is_none() && marker.is_none() {
         return Ok(());
     }
+
     if let Some(record) = record {
         signal_process(&record.shim, Signal::KILL)?;
     }
@@ -127,19 +130,21 @@ fn kill_marked(markers: &RunMarkers) -> io::Result<()> {
     loop {
         let mut stopped = BTreeMap::new();
         for _ in 0..SCANS_MAX {
-            let fresh: Vec<(u32, ProcessStat)> =
+            let unstopped: Vec<(u32, ProcessStat)> =
                 markers.marked()?.into_iter().filter(|(pid, _)| !stopped.contains_key(pid)).collect();
-            if fresh.is_empty() {
+            if unstopped.is_empty() {
                 break;
             }
-            for (pid, stat) in fresh {
+            for (pid, stat) in unstopped {
                 signal(pid, stat.start_time_ticks, Signal::STOP);
                 stopped.insert(pid, stat);
             }
         }
+
         if stopped.is_empty() {
             return Ok(());
         }
+
         for (pid, stat) in &stopped {
             signal(*pid, stat.start_time_ticks, Signal::KILL);
         }
@@ -174,6 +179,7 @@ impl RunMarkers {
             marked.extend(session_of(application, &processes, &marked));
         }
         add_descendants(&processes, &mut marked);
+
         processes.retain(|pid, _| marked.contains(pid) && *pid != own_pid);
         Ok(processes)
     }
@@ -188,12 +194,15 @@ impl RunMarkers {
 
     /// Checks only standard output and error, because the application got the pipe there.
     fn holds_pipe(&self, pid: u32) -> bool {
+        if self.output_pipe == 0 {
+            return false;
+        }
+
         let wanted = format!("pipe:[{}]", self.output_pipe);
-        self.output_pipe != 0
-            && [1, 2].into_iter().any(|descriptor| {
-                fs::read_link(format!("/proc/{pid}/fd/{descriptor}"))
-                    .is_ok_and(|target| target.as_os_str().as_bytes() == wanted.as_bytes())
-            })
+        [1, 2].into_iter().any(|descriptor| {
+            fs::read_link(format!("/proc/{pid}/fd/{descriptor}"))
+                .is_ok_and(|target| target.as_os_str().as_bytes() == wanted.as_bytes())
+        })
     }
 }
 
@@ -209,16 +218,17 @@ fn session_of(application: &ProcessIdentity, processes: &Processes, marked: &BTr
     if is_leader_alive || members.iter().any(|member| marked.contains(member)) { members } else { Vec::new() }
 }
 
-fn add_descendants(processes: &Processes, found: &mut BTreeSet<u32>) {
+fn add_descendants(processes: &Processes, marked: &mut BTreeSet<u32>) {
     let mut children: BTreeMap<u32, Vec<u32>> = BTreeMap::new();
     for (pid, stat) in processes {
         children.entry(stat.parent).or_default().push(*pid);
     }
-    let mut open: Vec<u32> = found.iter().copied().collect();
-    while let Some(parent) = open.pop() {
+
+    let mut unvisited: Vec<u32> = marked.iter().copied().collect();
+    while let Some(parent) = unvisited.pop() {
         for child in children.get(&parent).into_iter().flatten() {
-            if found.insert(*child) {
-                open.push(*child);
+            if marked.insert(*child) {
+                unvisited.push(*child);
             }
         }
     }

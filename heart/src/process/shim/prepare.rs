@@ -25,15 +25,17 @@ const APPLICATION_FILES: u64 = 65_536;
 pub(super) fn become_server() -> io::Result<()> {
     fork::close_leaked_descriptors();
     fork::reset_signals();
-    // Blocked rather than ignored, because applications would inherit the latter. Writing to a killed spawner then
-    // only returns an error.
+    // Blocked rather than ignored, because applications would inherit that it is ignored. Writing to a killed
+    // spawner then only returns an error.
     SigSet::from(nix::sys::signal::SIGPIPE).thread_block()?;
     rustix::thread::set_no_new_privs(true)?;
+
     let files = getrlimit(Resource::Nofile);
     let max = files.maximum.unwrap_or(APPLICATION_FILES);
     setrlimit(Resource::Nofile, Rlimit { current: Some(max.min(APPLICATION_FILES)), ..files })?;
     // Containers may forbid this. Then all processes keep the inherited value.
     fs::write("/proc/self/oom_score_adj", APPLICATION_OUT_OF_MEMORY_SCORE).ok();
+
     // Ctrl-C in a terminal must end the heart first, not this process. This fails only for the leader of a process
     // group, which a terminal does not interrupt together with the heart.
     rustix::process::setsid().ok();
@@ -51,6 +53,7 @@ pub(super) fn become_shim() -> io::Result<SignalFd> {
     let dev_null = OpenOptions::new().read(true).write(true).open("/dev/null")?;
     rustix::stdio::dup2_stdin(&dev_null)?;
     fork::reap_manually();
+
     let events = SigSet::from_iter([
         nix::sys::signal::SIGTERM,
         nix::sys::signal::SIGINT,
@@ -58,6 +61,7 @@ pub(super) fn become_shim() -> io::Result<SignalFd> {
         nix::sys::signal::SIGCHLD,
     ]);
     events.thread_block()?;
+
     rustix::process::setsid()?;
     rustix::process::set_child_subreaper(Some(rustix::process::getpid()))?;
     rustix::thread::set_name(c"pm-shim")?;

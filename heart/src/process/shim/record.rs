@@ -108,7 +108,7 @@ impl ProcessRecord {
     /// Removes the record, unless it belongs to another run.
     pub(crate) fn remove(&self, run_directory: &Path) -> io::Result<()> {
         match Self::read(run_directory)? {
-            Some(found) if found == *self => remove_file_if_present(&run_directory.join(PROCESS)),
+            Some(record) if record == *self => remove_file_if_present(&run_directory.join(PROCESS)),
             _ => Ok(()),
         }
     }

@@ -12,9 +12,9 @@ use tokio::sync::Semaphore;
 /// A listener accepts this many connections at once, or a quarter of the process's files if that is more, as for a
 /// tunnel. A forwarder's memory does not count towards its instance's limit.
 const CONNECTIONS: u32 = 16_384;
-/// The pause after a failure to accept, which usually means that no file descriptors are left.
+/// The delay after a failure to accept, which usually means that no file descriptors are left.
 const ACCEPT_DELAY: Duration = Duration::from_millis(100);
-/// The probes of an idle connection. Those of a program end at the relay, so these must find a dead machine.
+/// The probes of an idle connection. A program's own probes end at the relay, so the relay must find a dead machine.
 const PROBES: TcpKeepalive =
     TcpKeepalive::new().with_time(Duration::from_secs(15)).with_interval(Duration::from_secs(5));
 
@@ -24,8 +24,8 @@ where
     Accepted: Future<Output = io::Result<(S, A)>>,
     Handled: Future<Output = io::Result<()>> + Send + 'static,
 {
-    let files = getrlimit(Resource::Nofile).current.and_then(|files| u32::try_from(files).ok());
-    let permits = Arc::new(Semaphore::new(CONNECTIONS.max(files.unwrap_or(0) / 4) as usize));
+    let file_limit = getrlimit(Resource::Nofile).current.and_then(|file_limit| u32::try_from(file_limit).ok());
+    let permits = Arc::new(Semaphore::new(CONNECTIONS.max(file_limit.unwrap_or(0) / 4) as usize));
     while let Ok(permit) = Arc::clone(&permits).acquire_owned().await {
         let Ok((client, _)) = accept().await else {
             host::delay(ACCEPT_DELAY).await;
@@ -78,7 +78,8 @@ fn socket(stream: &mut Stream) -> SockRef<'_> {
 
 /// The address to which a client has connected, before a rule of nftables led it here.
 pub(super) fn original_destination(client: &tokio::net::TcpStream) -> io::Result<std::net::SocketAddr> {
-    let (socket, local) = (SockRef::from(client), client.local_addr()?);
+    let socket = SockRef::from(client);
+    let local = client.local_addr()?;
     let original =
         if local.ip().to_canonical().is_ipv4() { socket.original_dst_v4() } else { socket.original_dst_v6() };
     Ok(original.ok().and_then(|address| address.as_socket()).unwrap_or(local))

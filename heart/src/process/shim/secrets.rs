@@ -29,9 +29,9 @@ impl fmt::Debug for Secrets {
 }
 
 impl Secrets {
-    /// Removes the secrets from an environment: the named ones, and those of the platform.
+    /// Removes the secrets from an environment: the variables in `names`, and the platform's secrets.
     #[must_use]
-    pub fn part(environment: &mut BTreeMap<String, String>, names: &BTreeSet<String>) -> Self {
+    pub fn extract_from(environment: &mut BTreeMap<String, String>, names: &BTreeSet<String>) -> Self {
         let mut secrets = Self::default();
         let secret_names = names.iter().map(String::as_str);
         // The program is searched in the `PATH` before secrets are available.
@@ -80,7 +80,7 @@ mod tests {
                 .into();
 
         let names = ["API_KEY", "HOST", "GONE"].map(str::to_owned).into();
-        let secrets = Secrets::part(&mut environment, &names);
+        let secrets = Secrets::extract_from(&mut environment, &names);
 
         assert_eq!(environment.keys().collect::<Vec<_>>(), ["HOME"]);
         assert_eq!(secrets.variables.len(), 3);

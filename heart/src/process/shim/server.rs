@@ -31,18 +31,18 @@ use super::{prepare, supervise};
 /// If a system call fails, or a shim cannot do its work.
 pub(super) fn serve(control: BorrowedFd<'_>) -> io::Result<()> {
     prepare::become_server()?;
-    while let Some((mut request, answer)) = receive(control)? {
+    while let Some((mut request, response_pipe)) = receive(control)? {
         match fork::fork() {
             Ok(ForkSide::Child) => {
                 let streams = request.streams.take();
-                return supervise::run(&request, streams, answer);
+                return supervise::run(&request, streams, response_pipe);
             }
             Ok(ForkSide::Parent(_)) => {}
             // A limit of processes or memory, which must not end the server.
             Err(error) => {
                 let message = error.to_string();
                 // This fails if the heart was killed meanwhile.
-                supervise::reply(answer, &Started::Failed { message }).ok();
+                supervise::reply(response_pipe, &Started::Failed { message }).ok();
             }
         }
     }
@@ -58,21 +58,25 @@ fn receive(control: BorrowedFd<'_>) -> io::Result<Option<(LaunchRequest, File)>>
         let mut buffers = [IoSliceMut::new(&mut message)];
         recvmsg(control, &mut buffers, &mut ancillary, RecvFlags::CMSG_CLOEXEC)
     })?;
+
     let mut descriptors = ancillary.drain().flat_map(|message| match message {
         RecvAncillaryMessage::ScmRights(descriptors) => descriptors.collect(),
         _ => Vec::new(),
     });
-    let (answer, secrets) = (descriptors.next(), descriptors.next());
+    let response_pipe = descriptors.next();
+    let secrets = descriptors.next();
+
     let Some(mut request) = message.get(..received.bytes).and_then(LaunchRequest::decode) else {
         return Ok(None);
     };
     if let Some(secrets) = secrets {
         request.secrets = Secrets::from_memory(secrets)?;
     }
+
     let streams: Vec<OwnedFd> = descriptors.collect();
     if let Ok(stdio) = <[OwnedFd; 3]>::try_from(streams) {
         let is_terminal = rustix::termios::isatty(&stdio[0]);
         request.streams = Some(Streams::new(stdio, is_terminal));
     }
-    Ok(answer.map(|answer| (request, File::from(answer))))
+    Ok(response_pipe.map(|response_pipe| (request, File::from(response_pipe))))
 }

@@ -27,7 +27,7 @@ use super::record::{self, Started};
 use super::start_request::LaunchRequest;
 use super::streams::Streams;
 
-/// How many servers to try. One may have been killed by accident, but not several in a row.
+/// How many servers to try. One server may have been killed by accident, but not several in a row.
 const ATTEMPTS: usize = 3;
 
 /// How long to wait until the server accepts a request, or a shim responds. Longer waits mean that the disk has
@@ -64,13 +64,13 @@ pub enum SpawnError {
     },
     /// Could not communicate with the shim server. Call [`super::cancel`], because the request may have arrived.
     #[error("could not send a request to the shim server")]
-    Ask(#[source] io::Error),
+    Request(#[source] io::Error),
     /// Several shims in a row ended before they could respond. Nothing is running.
     #[error("the shim ended before it started the application")]
     ShimDied,
     /// The shim does not respond. It may still start the application, so call [`super::cancel`].
     #[error("the shim did not respond within a minute")]
-    NoAnswer,
+    NoResponse,
 }
 
 impl Spawner {
@@ -93,10 +93,10 @@ impl Spawner {
                 return Ok(started);
             }
             self.discard(&control);
-            // If the shim was killed before it could respond, there may be records and processes of it.
+            // If the shim was killed before it could respond, there may be records and processes of its run.
             orphans::kill_recorded(&request.run_directory, Some(&request.marker))
                 .and_then(|()| record::remove_all(&request.run_directory))
-                .map_err(SpawnError::Ask)?;
+                .map_err(SpawnError::Request)?;
         }
         Err(SpawnError::ShimDied)
     }
@@ -107,6 +107,7 @@ impl Spawner {
         if let Some(server) = &*server {
             return Ok(Arc::clone(&server.control));
         }
+
         let started = self
             .execute_server()
             .map_err(|source| SpawnError::Execute { program: self.shim_program.clone(), source })?;
@@ -118,10 +119,12 @@ impl Spawner {
     fn execute_server(&self) -> io::Result<Server> {
         let (control, server_end) = socketpair(AddressFamily::UNIX, SocketType::SEQPACKET, SocketFlags::CLOEXEC, None)?;
         set_socket_timeout(&control, Timeout::Send, Some(TIMEOUT))?;
-        let program = self.program.as_ref().map_or_else(
-            || self.shim_program.clone(),
-            |program| format!("/proc/self/fd/{}", program.as_raw_fd()).into(),
-        );
+
+        let program = match &self.program {
+            Some(program) => PathBuf::from(format!("/proc/self/fd/{}", program.as_raw_fd())),
+            None => self.shim_program.clone(),
+        };
+
         let process = Command::new(program)
             .arg0(&self.shim_program)
             .args(&self.arguments)
@@ -160,36 +163,38 @@ impl Drop for Server {
 
 /// Requests a start, and waits for the result; `None` if server or shim ended without a response.
 fn request_start(control: &OwnedFd, request: &LaunchRequest) -> Result<Option<Started>, SpawnError> {
-    let (answer, answer_sender) = pipe_with(PipeFlags::CLOEXEC).map_err(|errno| SpawnError::Ask(errno.into()))?;
-    if !send(control, request, &answer_sender)? {
+    let (response_pipe, response_sender) =
+        pipe_with(PipeFlags::CLOEXEC).map_err(|errno| SpawnError::Request(errno.into()))?;
+    if !send(control, request, &response_sender)? {
         return Ok(None);
     }
-    // Now only the server and the shim hold it, so reading ends when they have died.
-    drop(answer_sender);
-    wait_readable(&answer)?;
+
+    // Now only the server and the shim hold the sending end, so reading ends when they have died.
+    drop(response_sender);
+    wait_readable(&response_pipe)?;
+
     let mut response = Vec::new();
-    let read = File::from(answer).read_to_end(&mut response);
-    read.map_err(SpawnError::Ask)?;
+    File::from(response_pipe).read_to_end(&mut response).map_err(SpawnError::Request)?;
+    // A shim that has died leaves no response, or only a part.
     Ok(serde_json::from_slice(&response).ok())
 }
 
 /// Sends the request. Returns false if the server has ended.
-fn send(control: &OwnedFd, order: &LaunchRequest, answer: &OwnedFd) -> Result<bool, SpawnError> {
-    let secrets = order.secrets.to_memory().map_err(SpawnError::Ask)?;
-    let mut descriptors = vec![answer.as_fd(), secrets.as_fd()];
-    let streams = order.streams.iter().flat_map(Streams::stdio);
-    descriptors.extend(streams.map(OwnedFd::as_fd));
+fn send(control: &OwnedFd, request: &LaunchRequest, response_sender: &OwnedFd) -> Result<bool, SpawnError> {
+    let secrets = request.secrets.to_memory().map_err(SpawnError::Request)?;
+    let mut descriptors = vec![response_sender.as_fd(), secrets.as_fd()];
+    descriptors.extend(request.streams.iter().flat_map(Streams::stdio).map(OwnedFd::as_fd));
     let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(5))];
     let mut ancillary = SendAncillaryBuffer::new(&mut space);
     ancillary.push(SendAncillaryMessage::ScmRights(&descriptors));
-    let message = order.message();
-    let request = [IoSlice::new(&message)];
-    let sent = rustix::io::retry_on_intr(|| sendmsg(control, &request, &mut ancillary, SendFlags::NOSIGNAL));
-    match sent {
+
+    let message = request.message();
+    let buffers = [IoSlice::new(&message)];
+    match rustix::io::retry_on_intr(|| sendmsg(control, &buffers, &mut ancillary, SendFlags::NOSIGNAL)) {
         Ok(_) => Ok(true),
         Err(Errno::PIPE | Errno::CONNRESET) => Ok(false),
-        Err(Errno::AGAIN) => Err(SpawnError::NoAnswer),
-        Err(errno) => Err(SpawnError::Ask(errno.into())),
+        Err(Errno::AGAIN) => Err(SpawnError::NoResponse),
+        Err(errno) => Err(SpawnError::Request(errno.into())),
     }
 }
 
@@ -197,8 +202,8 @@ fn wait_readable(pipe: &OwnedFd) -> Result<(), SpawnError> {
     let timeout = Timespec::try_from(TIMEOUT).ok();
     let mut events = [PollFd::new(pipe, PollFlags::IN)];
     match rustix::io::retry_on_intr(|| poll(&mut events, timeout.as_ref())) {
-        Ok(0) => Err(SpawnError::NoAnswer),
+        Ok(0) => Err(SpawnError::NoResponse),
         Ok(_) => Ok(()),
-        Err(errno) => Err(SpawnError::Ask(errno.into())),
+        Err(errno) => Err(SpawnError::Request(errno.into())),
     }
 }

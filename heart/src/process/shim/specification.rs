@@ -88,24 +88,23 @@ impl Specification {
         struct Metadata {
             application: RunOwner,
         }
-        let metadata = serde_json::from_str::<Metadata>(self.environment.get(METADATA_VARIABLE)?);
-        metadata.ok().map(|metadata| metadata.application)
+
+        let metadata = serde_json::from_str::<Metadata>(self.environment.get(METADATA_VARIABLE)?).ok()?;
+        Some(metadata.application)
     }
 
     /// True for the commands of a build, in a sandbox.
     pub(crate) fn is_build(&self) -> bool {
-        let rank = self.sandbox.as_ref().and_then(|sandbox| sandbox.rank);
-        rank == Some(MemoryRank::Build)
+        self.sandbox.as_ref().and_then(|sandbox| sandbox.rank) == Some(MemoryRank::Build)
     }
 
     /// The parent of the application's directories, if its sandbox shows any.
     pub(crate) fn data_directory(&self) -> Option<&Path> {
         let sandbox = self.sandbox.as_ref()?;
-        let all = Directories::new(sandbox.heart.clone()).all_data();
+        let all_data = Directories::new(sandbox.heart.clone()).all_data();
         let volumes = sandbox.image.iter().flat_map(|image| &image.volumes);
         let paths = sandbox.mounts.iter().map(|mount| &mount.outside).chain(volumes.map(|volume| &volume.store));
-        let mut paths = paths.flat_map(|path| path.ancestors());
-        paths.find(|path| path.parent() == Some(&all))
+        paths.flat_map(|path| path.ancestors()).find(|path| path.parent() == Some(&all_data))
     }
 
     /// The path on the node of what the application sees at `path`, which is absolute or relative to its directory.
@@ -128,17 +127,20 @@ impl Specification {
     pub fn write(&self, run_directory: &Path) -> io::Result<LaunchRequest> {
         fs::create_dir_all(run_directory)?;
         record::remove_all(run_directory)?;
+
         let stored = StoredSpecification {
             marker: new_marker()?,
             specification: self.clone(),
             log_start: log::length(&self.log_directory).unwrap_or(0),
         };
+
         let path = run_directory.join(FILE_NAME);
         let temporary = run_directory.join("specification.json.tmp");
         let mut file = create_private(&temporary)?;
         let text = serde_json::to_vec(&stored)?;
         file.write_all(&text)?;
         fs::rename(temporary, path)?;
+
         Ok(LaunchRequest {
             run_directory: run_directory.to_owned(),
             marker: stored.marker,

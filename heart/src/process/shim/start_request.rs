@@ -56,13 +56,12 @@ impl LaunchRequest {
     /// `NotFound` if the run was canceled.
     pub(super) fn specification(&self) -> io::Result<StoredSpecification> {
         let mut stored = StoredSpecification::read(&self.run_directory)?;
-        if stored.marker == self.marker {
-            stored.specification.secrets = self.secrets.clone();
-            Ok(stored)
-        } else {
-            let message = "another run has taken its place";
-            Err(io::Error::new(io::ErrorKind::NotFound, message))
+        if stored.marker != self.marker {
+            return Err(io::Error::new(io::ErrorKind::NotFound, "another run has taken its place"));
         }
+
+        stored.specification.secrets = self.secrets.clone();
+        Ok(stored)
     }
 }
 

@@ -33,8 +33,8 @@ impl Streams {
         &self.0.stdio
     }
 
-    /// Makes them the streams of the calling process, which must lead a session.
-    pub(super) fn take(&self) -> std::io::Result<()> {
+    /// Makes these descriptors the streams of the calling process, which must lead a session.
+    pub(super) fn attach(&self) -> std::io::Result<()> {
         let [input, output, errors] = &self.0.stdio;
         rustix::stdio::dup2_stdin(input)?;
         rustix::stdio::dup2_stdout(output)?;

@@ -35,17 +35,18 @@ const ORPHAN_POLL_INTERVAL: Duration = Duration::from_millis(10);
 pub(super) const SHIM_OUT_OF_MEMORY_SCORE: &str = "-900";
 
 /// The life of a shim: starts the application of a run, and supervises it until all its processes have ended. Writes
-/// the result of the start to `answer`.
+/// the result of the start to `response_pipe`.
 ///
 /// A canceled run ends without a record as soon as the shim notices.
 ///
 /// # Errors
 /// If no record could be written. Nothing is running then.
-pub(super) fn run(request: &LaunchRequest, streams: Option<Streams>, answer: File) -> io::Result<()> {
+pub(super) fn run(request: &LaunchRequest, streams: Option<Streams>, response_pipe: File) -> io::Result<()> {
     let (signals, mut stored) = match set_up(request) {
-        Ok(begun) => begun,
-        Err(message) => return reply(answer, &Started::Failed { message }),
+        Ok(prepared) => prepared,
+        Err(message) => return reply(response_pipe, &Started::Failed { message }),
     };
+
     let run_directory = &request.run_directory;
     stored.specification.streams = streams;
     let launched = launch(&stored);
@@ -57,24 +58,27 @@ pub(super) fn run(request: &LaunchRequest, streams: Option<Streams>, answer: Fil
             let failure = Ending::LaunchFailed { message: message.clone() };
             let written =
                 if request.is_cancelled() { Ok(()) } else { exit_record(failure, false, 0).write(run_directory) };
-            return reply(answer, &Started::Failed { message }).and(written);
+            return reply(response_pipe, &Started::Failed { message }).and(written);
         }
     };
+
     let mut supervision = Supervision::new(request, stored.specification, launched, signals)?;
     supervision.write_record();
     let started = Started::Running(supervision.record.clone());
-    // This fails if the heart was killed meanwhile. The next one finds the record.
-    reply(answer, &started).ok();
+    // This fails if the heart was killed meanwhile. The next heart finds the record.
+    reply(response_pipe, &started).ok();
     // Without the privilege, as on a developer's machine, the score stays ordinary.
     fs::write("/proc/self/oom_score_adj", SHIM_OUT_OF_MEMORY_SCORE).ok();
+
     let ending = supervision.wait();
     supervision.clean_up();
     if supervision.is_cancelled || request.is_cancelled() {
         return supervision.record.remove(run_directory);
     }
-    let lost = supervision.drain_output();
+
+    let lost_bytes = supervision.drain_output();
     let ending = supervision.ending.take().unwrap_or(ending);
-    let mut record = exit_record(ending, supervision.deadline.is_some(), lost);
+    let mut record = exit_record(ending, supervision.deadline.is_some(), lost_bytes);
     record.cut_off = supervision.is_cut_off;
     record.refused = supervision.refused;
     record.write(run_directory)
@@ -89,8 +93,8 @@ fn set_up(request: &LaunchRequest) -> Result<(SignalFd, StoredSpecification), St
 }
 
 /// Sends the result of a start to the spawner. The response ends when the file is closed.
-pub(super) fn reply(mut answer: File, started: &Started) -> io::Result<()> {
-    answer.write_all(&serde_json::to_vec(started)?)
+pub(super) fn reply(mut response_pipe: File, started: &Started) -> io::Result<()> {
+    response_pipe.write_all(&serde_json::to_vec(started)?)
 }
 
 /// A running application under supervision.
@@ -134,11 +138,12 @@ impl<'a> Supervision<'a> {
         signals: SignalFd,
     ) -> io::Result<Self> {
         let LaunchedProcess { record, output, lease, init } = launched;
-        let application = i32::try_from(record.application.pid).ok();
+        let application =
+            i32::try_from(record.application.pid).ok().and_then(Pid::from_raw).ok_or(io::ErrorKind::InvalidData)?;
         Ok(Self {
             request,
             specification,
-            application: application.and_then(Pid::from_raw).ok_or(io::ErrorKind::InvalidData)?,
+            application,
             record,
             is_recorded: false,
             is_cancelled: false,
@@ -165,6 +170,7 @@ impl<'a> Supervision<'a> {
         if self.is_cancelled {
             return;
         }
+
         match self.record.write(&self.request.run_directory) {
             Ok(()) => self.is_recorded = true,
             Err(_) => self.disk_retry = Some(Instant::now() + DISK_RETRY),
@@ -179,10 +185,11 @@ impl<'a> Supervision<'a> {
             if self.is_cancelled {
                 return Ending::Signalled { signal: Signal::KILL.as_raw() };
             }
-            if let Some(ending) = &self.ending
-                && !(self.deadline.is_some() && self.is_group_alive())
-            {
-                return ending.clone();
+            if let Some(ending) = &self.ending {
+                let is_group_stopping = self.deadline.is_some() && self.is_group_alive();
+                if !is_group_stopping {
+                    return ending.clone();
+                }
             }
             if self.deadline.is_some_and(|deadline| deadline <= Instant::now()) {
                 return Ending::Signalled { signal: Signal::KILL.as_raw() };
@@ -208,27 +215,29 @@ impl<'a> Supervision<'a> {
                 }
             }
         }
+
         // In a sandbox, the keeper reaps orphans, so this process is not notified when they end.
         let has_only_orphans = self.init_process.is_some() && self.ending.is_some();
         let next_poll = has_only_orphans.then(|| now + ORPHAN_POLL_INTERVAL);
-        let wake = [self.deadline, self.disk_retry, next_poll]
+        let timeout = [self.deadline, self.disk_retry, next_poll]
             .into_iter()
             .flatten()
             .min()
             .map(|wake| timespec(wake.saturating_duration_since(now)));
+
         let signals = PollFd::new(&self.signals, PollFlags::IN);
-        let lease = self.lease.as_ref();
-        let lease = lease.map(|lease| PollFd::new(lease, PollFlags::IN));
+        let lease = self.lease.as_ref().map(|lease| PollFd::new(lease, PollFlags::IN));
         let output = match &self.output {
             Some(output) if self.disk_retry.is_none() => Some(PollFd::new(output, PollFlags::IN)),
             Some(_) | None => None,
         };
         let polls_output = output.is_some();
-        // Missing descriptors are replaced by one that is polled anyway.
+        // Missing descriptors are replaced by the descriptor of signals, which is polled anyway.
         let mut events = [signals.clone(), lease.unwrap_or_else(|| signals.clone()), output.unwrap_or(signals)];
-        if poll(&mut events, wake.as_ref()).is_err() {
+        if poll(&mut events, timeout.as_ref()).is_err() {
             return;
         }
+
         let [is_signalled, is_lease_due, is_readable] = events.each_ref().map(|event| !event.revents().is_empty());
         let has_output = is_readable && polls_output;
         if is_signalled {
@@ -254,17 +263,18 @@ impl<'a> Supervision<'a> {
         let specification = &self.specification;
         let signal = stop_signal(specification.stop_signal);
         let is_init = specification.sandbox.as_ref().is_some_and(Sandbox::runs_init);
-        let grace = if signal == Signal::KILL || is_init && init::ignores_signal(self.record.application.pid, signal) {
-            Duration::ZERO
-        } else {
-            specification.grace.duration()
-        };
+        let ignores_signal = || is_init && init::ignores_signal(self.record.application.pid, signal);
+        let grace =
+            if signal == Signal::KILL || ignores_signal() { Duration::ZERO } else { specification.grace.duration() };
         self.deadline = Some(Instant::now() + grace);
+
         // Signal the group only while the main process has not been reaped, because its number cannot be reused until
         // then.
         if self.ending.is_some() {
             return;
         }
+
+        // If the signal cannot be sent, the processes are still killed at the deadline.
         if is_init && init::handles_signal(self.record.application.pid, signal) {
             rustix::process::kill_process(self.application, signal).ok();
         } else {
@@ -278,6 +288,7 @@ impl<'a> Supervision<'a> {
         if lease.is_valid().unwrap_or(false) {
             return;
         }
+
         let limit = Instant::now() + lease.grace_left();
         self.lease = None;
         self.is_cut_off = true;
@@ -301,6 +312,7 @@ impl<'a> Supervision<'a> {
         let Some(output) = &self.output else {
             return Ok(Step::Ended);
         };
+
         let writer = match &mut self.writer {
             Some(writer) => writer,
             None => {
@@ -312,7 +324,7 @@ impl<'a> Supervision<'a> {
         writer.read_from(output.as_fd())
     }
 
-    /// Reaps all children that have ended, including adopted ones.
+    /// Reaps all children that have ended, including adopted orphans.
     fn reap(&mut self) {
         loop {
             match rustix::process::wait(WaitOptions::NOHANG) {

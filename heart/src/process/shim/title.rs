@@ -16,30 +16,31 @@ const ARGUMENTS_FIELD: usize = 45;
 
 /// The command line of one of our programs in a run.
 pub(super) fn of(program: &str, specification: &Specification) -> String {
-    let owner = specification.owner();
-    let owner = owner.map(|owner| format!("{}/{}", owner.workspace_stub, owner.name));
+    let owner = specification.owner().map(|owner| format!("{}/{}", owner.workspace_stub, owner.name));
     let instance_type = specification.environment.get("PM_INSTANCE_TYPE").cloned();
     let run = match specification.instance.0 {
         0 if specification.is_build() => "build".to_owned(),
         0 => "command".to_owned(),
         instance => instance.to_string(),
     };
+
     let words = [Some(program.to_owned()), owner, instance_type, Some(run)];
     words.into_iter().flatten().collect::<Vec<_>>().join(" ")
 }
 
-/// Replaces the command line of the calling process. It keeps the old one if the kernel refuses, which harms nothing.
+/// Replaces the command line of the calling process. If the kernel refuses, the old one stays, which harms nothing.
 pub(super) fn set(title: &str) {
     overwrite_arguments(title).ok();
 }
 
 fn overwrite_arguments(title: &str) -> io::Result<()> {
     let status = fs::read_to_string("/proc/self/stat")?;
-    let fields = status.rsplit(") ").next().unwrap_or_default().split(' ');
-    let mut addresses = fields.skip(ARGUMENTS_FIELD).map(str::parse::<u64>);
+    let mut addresses =
+        status.rsplit(") ").next().unwrap_or_default().split(' ').skip(ARGUMENTS_FIELD).map(str::parse::<u64>);
     let (Some(Ok(start)), Some(Ok(end))) = (addresses.next(), addresses.next()) else {
         return Err(io::ErrorKind::InvalidData.into());
     };
+
     let length = usize::try_from(end.saturating_sub(start)).map_err(io::Error::other)?;
     let mut bytes = title.as_bytes().to_vec();
     bytes.truncate(length.saturating_sub(2));
@@ -48,6 +49,6 @@ fn overwrite_arguments(title: &str) -> io::Result<()> {
     if let Some(last) = bytes.last_mut() {
         *last = b' ';
     }
-    let memory = File::options().write(true).open("/proc/self/mem")?;
-    memory.write_all_at(&bytes, start)
+
+    File::options().write(true).open("/proc/self/mem")?.write_all_at(&bytes, start)
 }

@@ -2,8 +2,8 @@
 //!
 //! The shim is a subreaper: orphans become its children, so no process can leave the tree. The tree is walked from the
 //! top, and every process is stopped before its children are listed, so that it cannot create more behind the walk.
-//! When a walk finds no new process, all are killed. Processes that constantly replace themselves are a race, which
-//! runs at high priority, and again until it is won.
+//! When a walk finds no new process, all are killed. Processes that constantly replace themselves race with the walk,
+//! so the walk runs at high priority, and is repeated until it wins.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -33,18 +33,20 @@ pub(crate) fn kill_descendants(mut reap: impl FnMut() -> bool) -> io::Result<()>
     raise_priority();
     let mut tree = Tree::default();
     let mut deadline = Instant::now() + EXIT_TIMEOUT;
+
     while reap() {
-        let mut found = 0;
+        let mut stopped_in_round = 0;
         for _ in 0..WALKS_MAX {
-            let fresh = tree.stop_all();
-            found += fresh;
-            if fresh == 0 {
+            let stopped_in_walk = tree.stop_all();
+            stopped_in_round += stopped_in_walk;
+            if stopped_in_walk == 0 {
                 break;
             }
         }
         tree.kill_all();
+
         let now = Instant::now();
-        if found > 0 {
+        if stopped_in_round > 0 {
             deadline = now + EXIT_TIMEOUT;
         } else if now > deadline {
             return Err(io::ErrorKind::TimedOut.into());
@@ -58,7 +60,7 @@ pub(crate) fn kill_descendants(mut reap: impl FnMut() -> bool) -> io::Result<()>
 /// Gets ahead of the descendants. Without the privilege, the race takes longer.
 fn raise_priority() {
     setpriority_process(None, HIGHEST_PRIORITY).ok();
-    // Many kernels share the processors among sessions first, and a descendant can create any number of those.
+    // Many kernels share the processors among sessions first, and a descendant can create any number of sessions.
     if getsid(None) == Ok(getpid()) {
         std::fs::write("/proc/self/autogroup", HIGHEST_PRIORITY.to_string()).ok();
     }
@@ -74,10 +76,11 @@ impl Tree {
     /// Walks the tree once, and stops all running processes. Returns how many were new.
     fn stop_all(&mut self) -> usize {
         let own_pid = std::process::id();
-        let mut fresh = 0;
-        let mut open = vec![own_pid];
+        let mut newly_stopped = 0;
+        let mut unvisited = vec![own_pid];
         let mut seen = BTreeSet::from([own_pid]);
-        while let Some(parent) = open.pop() {
+
+        while let Some(parent) = unvisited.pop() {
             for child in children(parent) {
                 if !seen.insert(child) {
                     continue;
@@ -86,14 +89,15 @@ impl Tree {
                     continue;
                 };
                 if !stat.is_dead() && self.stopped.insert((child, stat.start_time_ticks)) {
-                    fresh += 1;
+                    newly_stopped += 1;
                     // This fails only if the process has ended, which is fine too.
                     pidfd_send_signal(descriptor, Signal::STOP).ok();
                 }
-                open.push(child);
+                unvisited.push(child);
             }
         }
-        fresh
+
+        newly_stopped
     }
 
     /// Kills all stopped processes.
@@ -111,8 +115,8 @@ impl Tree {
 fn descendant(pid: u32, parent: u32) -> Option<(OwnedFd, ProcessStat)> {
     let descriptor = open(pid)?;
     let stat = ProcessStat::read(pid).ok()?;
-    let is_own = stat.parent == parent || stat.parent == std::process::id();
-    is_own.then_some((descriptor, stat))
+    let is_descendant = stat.parent == parent || stat.parent == std::process::id();
+    is_descendant.then_some((descriptor, stat))
 }
 
 /// Sends a signal to `pid` if it is still the process that started at that time.

@@ -55,14 +55,17 @@ pub(super) fn run(heart: PathBuf) -> io::Result<()> {
     super::fork::close_leaked_descriptors();
     rustix::process::setsid()?;
     rustix::thread::set_name(c"pm-tunnel")?;
+
     let listener = std::net::TcpListener::from(io::stdin().as_fd().try_clone_to_owned()?);
     rustix::stdio::dup2_stdin(File::open("/dev/null")?)?;
     listener.set_nonblocking(true)?;
+
     let dialer = Dialer::for_role(&heart);
     dialer.tls()?;
     let mesh = watch::Sender::new(dialer.mesh().ok_or(io::ErrorKind::NotFound)?);
     let tunnel = Arc::new(Tunnel { heart, dialer, mesh, replaced: CancellationToken::new() });
-    // The instances behind it need at least as much processor time.
+
+    // The instances behind the tunnel need at least as much processor time.
     let threads = std::thread::available_parallelism()?.get().div_ceil(2);
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(threads).enable_all().build()?;
     runtime.block_on(runtime.spawn(tunnel.serve(listener)))?
@@ -70,14 +73,17 @@ pub(super) fn run(heart: PathBuf) -> io::Result<()> {
 
 impl Tunnel {
     async fn serve(self: Arc<Self>, listener: std::net::TcpListener) -> io::Result<()> {
-        let (listener, mut replaced) = (TcpListener::from_std(listener)?, signal(SignalKind::terminate())?);
+        let listener = TcpListener::from_std(listener)?;
+        let mut terminate = signal(SignalKind::terminate())?;
         let connections = TaskTracker::new();
         let handle = |client| connections.track_future(Arc::clone(&self).handle(client));
+
         tokio::select! {
             () = relay::serve(|| listener.accept(), handle) => {}
             () = self.follow(Some(HeldRules::default())) => return Ok(()),
-            _ = replaced.recv() => {}
+            _ = terminate.recv() => {}
         }
+
         drop(listener);
         self.replaced.cancel();
         connections.close();
@@ -90,7 +96,8 @@ impl Tunnel {
 
     /// Follows the files of the agent, until they are deleted.
     async fn follow(&self, mut rules: Option<HeldRules>) {
-        let (directory, mut ticker) = (tunnel_directory(&self.heart), host::ticker(POLL_INTERVAL));
+        let directory = tunnel_directory(&self.heart);
+        let mut ticker = host::ticker(POLL_INTERVAL);
         while directory.try_exists().unwrap_or(true) {
             self.refresh();
             if let Some(rules) = &mut rules
@@ -104,8 +111,10 @@ impl Tunnel {
     }
 
     fn refresh(&self) -> Arc<Mesh> {
-        self.mesh.send_if_modified(|known| {
-            self.dialer.mesh().is_some_and(|new| !Arc::ptr_eq(&std::mem::replace(known, new), known))
+        self.mesh.send_if_modified(|mesh| {
+            let Some(new_mesh) = self.dialer.mesh() else { return false };
+            let old_mesh = std::mem::replace(mesh, new_mesh);
+            !Arc::ptr_eq(&old_mesh, mesh)
         });
         Arc::clone(&self.mesh.borrow())
     }
@@ -125,17 +134,20 @@ impl Tunnel {
         relay::join(Stream::Left(client), server.map_err(io::Error::from).flatten()).await
     }
 
-    /// Serves the requests of another node, for as long as that is a member of the cluster.
+    /// Serves the requests of another node, for as long as that node is a member of the cluster.
     async fn decrypt(&self, socket: TcpStream) -> io::Result<()> {
-        let (tls, here) = (self.dialer.tls()?, socket.local_addr()?.ip().to_canonical());
+        let tls = self.dialer.tls()?;
+        let local_address = socket.local_addr()?.ip().to_canonical();
         relay::configure(&SockRef::from(&socket));
         let (node, link) = timeout(HANDSHAKE_TIMEOUT, tunnel::accept(tls, socket)).await??;
         self.refresh();
+
         let serving = async {
+            let ends = LinkEnds { node, local_address };
             let mut link = Box::new(link);
             let mut request = timeout(HANDSHAKE_TIMEOUT, TunnelRequest::receive(&mut link)).await??;
-            while let Some(free) = self.answer(request, link, (node, here)).await? {
-                link = free;
+            while let Some(free_link) = self.answer(request, link, ends).await? {
+                link = free_link;
                 // The client closes an idle link first, unless its machine has died.
                 let next = timeout(2 * IDLE_LIMIT, TunnelRequest::receive(&mut link));
                 match self.replaced.run_until_cancelled(next).await {
@@ -145,6 +157,7 @@ impl Tunnel {
             }
             Ok(())
         };
+
         let mut meshes = self.mesh.subscribe();
         let removed = meshes.wait_for(|mesh| !mesh.nodes.contains_key(&node));
         tokio::select! {
@@ -154,31 +167,37 @@ impl Tunnel {
         }
     }
 
-    /// Carries out the request that a node has sent to an address of this machine. Returns the link if it is free again.
+    /// Carries out the request that a node has sent to an address of this machine. Returns the link if it is free
+    /// again.
     async fn answer(
         &self,
         request: TunnelRequest,
         mut link: Box<Link>,
-        (node, here): (NodeId, IpAddr),
+        LinkEnds { node, local_address }: LinkEnds,
     ) -> io::Result<Option<Box<Link>>> {
         let mesh = self.refresh();
         if !mesh.nodes.contains_key(&node) {
             return Err(io::ErrorKind::PermissionDenied.into());
         }
-        let mut to = match request {
-            TunnelRequest::Connect { to, .. } => to,
+
+        let mut destination = match request {
+            TunnelRequest::Connect { to: destination, .. } => destination,
             TunnelRequest::Wake(instance) => {
                 let woken = local::wake(&self.heart, instance).await;
-                return request.respond(&mut link, woken).await.map(|()| None);
+                request.respond(&mut link, woken).await?;
+                return Ok(None);
             }
         };
+
         let ports = mesh.ports_of(self.dialer.tls()?.identity().node);
-        if to.inner_port.is_none() && !ports.is_some_and(|ports| ports.leads_to(to.address.port())) {
+        if destination.inner_port.is_none() && !ports.is_some_and(|ports| ports.leads_to(destination.address.port())) {
             return Err(io::ErrorKind::PermissionDenied.into());
         }
-        to.address.set_ip(here);
-        let server = timeout(CONNECT_TIMEOUT, self.dialer.connect_plainly(to)).await?;
+
+        destination.address.set_ip(local_address);
+        let server = timeout(CONNECT_TIMEOUT, self.dialer.connect_plainly(destination)).await?;
         let server = request.respond(&mut link, server).await?;
+
         let mut client = Stream::Right(link);
         // The instance is on this machine, so its connection needs no probes.
         relay::carry(&mut client, Stream::Left(server)).await?;
@@ -187,6 +206,15 @@ impl Tunnel {
             Stream::Left(_) => None,
         })
     }
+}
+
+/// The two ends of a link from another node.
+#[derive(Clone, Copy)]
+struct LinkEnds {
+    /// The node that has connected.
+    node: NodeId,
+    /// The address of this machine to which it has connected.
+    local_address: IpAddr,
 }
 
 /// The copy of the firewall rules. It ends with the input of `nft`.
@@ -203,26 +231,29 @@ impl HeldRules {
         if !rustix::process::geteuid().is_root() {
             return Ok(());
         }
+
         let nft = match &mut self.nft {
             Some(nft) => nft,
             empty @ None => {
-                let mut command = Command::new(find_tool("nft").ok_or(io::ErrorKind::NotFound)?);
-                empty.insert(
-                    command
-                        .arg("--interactive")
-                        .env("HOME", "/nonexistent")
-                        .current_dir(directory)
-                        .stdin(Stdio::piped())
-                        .spawn()?,
-                )
+                let nft = Command::new(find_tool("nft").ok_or(io::ErrorKind::NotFound)?)
+                    .arg("--interactive")
+                    .env("HOME", "/nonexistent")
+                    .current_dir(directory)
+                    .stdin(Stdio::piped())
+                    .spawn()?;
+                empty.insert(nft)
             }
         };
+
         let changed = fs::metadata(directory)?.modified()?;
         if self.loaded == Some(changed) && nft.try_wait()?.is_none() {
             return Ok(());
         }
+
         // Another change within the same tick of the clock would have the same time.
-        self.loaded = Some(changed).filter(|time| !time.elapsed().is_ok_and(|age| age < POLL_INTERVAL / 10));
+        let is_recent = changed.elapsed().is_ok_and(|age| age < POLL_INTERVAL / 10);
+        self.loaded = if is_recent { None } else { Some(changed) };
+
         let table = format!("table inet paasmaker-held-{}", nft.id().unwrap_or_default());
         let line =
             format!("{table} {{ flags owner; }}; delete {table}; {table} {{ flags owner; include \"./*.nft\"; }}\n");

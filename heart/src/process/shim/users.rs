@@ -18,9 +18,11 @@ pub(super) fn namespace(sandbox: &Sandbox) -> io::Result<Option<File>> {
     if let Some(instance) = &sandbox.beside {
         return open(instance.pid);
     }
+
     // Only a process outside of a namespace can give it a range, so a child creates it, and stops.
     let ForkSide::Parent(child) = fork::fork()? else {
         if unshare(CloneFlags::CLONE_NEWUSER).is_ok() && set_parent_process_death_signal(Some(Signal::KILL)).is_ok() {
+            // If this fails, the child exits instead of stopping, and the parent reports that.
             kill_process(getpid(), Signal::STOP).ok();
         }
         fork::end()
@@ -28,6 +30,7 @@ pub(super) fn namespace(sandbox: &Sandbox) -> io::Result<Option<File>> {
     if !waitpid(Some(child), WaitOptions::UNTRACED)?.is_some_and(|(_, status)| status.stopped()) {
         return Err(io::Error::other("could not create a user namespace: check the sysctl user.max_user_namespaces"));
     }
+
     let pid = child.as_raw_nonzero().get().unsigned_abs();
     let namespace = range.map(pid).and_then(|()| open(pid));
     kill_process(child, Signal::KILL)?;

@@ -34,7 +34,7 @@ WHERE relkind = 'r' AND relpersistence <> 't' AND (c.oid >= 16384 OR relname = '
 ORDER BY c.oid, attnum \gexec
 ";
 /// Rebuilds indexes whose order may have changed with the libraries of the new programs: those with a collation other
-/// than `C` (950) and `POSIX` (951). PostgreSQL knows whether that of the database (100) has changed.
+/// than `C` (950) and `POSIX` (951). PostgreSQL knows whether the database's collation (100) has changed.
 pub(super) const REINDEX: &str = r"
 SELECT datcollversion IS DISTINCT FROM pg_database_collation_actual_version(oid) AS changed
 FROM pg_database WHERE datname = current_database() \gset
@@ -64,32 +64,36 @@ struct Installation<'a> {
 }
 
 /// Creates `copy` from the live data, which is not changed.
-pub(super) fn convert(settings: &ServerSettings, copy: &Path, to: u32) -> io::Result<()> {
+pub(super) fn convert(settings: &ServerSettings, copy: &Path, new_major: u32) -> io::Result<()> {
     let live = settings.data.join(LIVE);
     let old = Installation::new(settings, &live, major_of_data(&live)?)?;
-    let new = Installation::new(settings, copy, to)?;
+    let new = Installation::new(settings, copy, new_major)?;
+
     // We hold the lock, so no server uses the data: this file was left by a kill.
     remove_if_present(&live.join("postmaster.pid"))?;
-    let before = old.while_running(|| {
+    let rows_before = old.while_running(|| {
         old.query("postgres", FINISH_DROPS)?;
         old.check_extensions(&new)?;
         old.count_rows()
     })?;
-    // `pg_upgrade` copies the locale, or needs the same one: data before version 15 has the default.
-    run(&mut initdb(&new.program, copy, settings)?).map_err(|error| {
-        let reason = errors_in(&error.to_string());
-        reason.map_or(error, |reason| io::Error::other(format!("initdb failed: {reason}")))
+
+    // `pg_upgrade` copies the locale, or needs the same locale: data before version 15 has the default.
+    run(&mut initdb(&new.program, copy, settings)?).map_err(|error| match errors_in(&error.to_string()) {
+        Some(reason) => io::Error::other(format!("initdb failed: {reason}")),
+        None => error,
     })?;
     new.upgrade_from(&old)?;
+
     new.while_running(|| {
-        let after = new.count_rows()?;
-        if after != before {
+        let rows_after = new.count_rows()?;
+        if rows_after != rows_before {
             return Err(io::Error::other(format!(
-                "the upgraded copy has other numbers of rows: {after:?} instead of {before:?}"
+                "the upgraded copy has different row counts: {rows_after:?} instead of {rows_before:?}"
             )));
         }
-        for database in after.keys() {
-            if to >= COLLATION_VERSIONS {
+
+        for database in rows_after.keys() {
+            if new_major >= COLLATION_VERSIONS {
                 new.query(database, REINDEX)?;
             }
             new.query(database, ANALYZE)?;
@@ -125,10 +129,13 @@ impl<'a> Installation<'a> {
                 io::Error::other(format!("PostgreSQL {} did not {verb}: {reason}", self.major))
             })
         };
+
         pg_ctl("start")?;
         let result = work();
         let stopped = pg_ctl("stop");
-        result.and_then(|result| stopped.map(|()| result))
+        let value = result?;
+        stopped?;
+        Ok(value)
     }
 
     fn psql(&self, database: &str, script: &str) -> io::Result<Child> {
@@ -159,8 +166,7 @@ impl<'a> Installation<'a> {
     }
 
     fn databases(&self) -> io::Result<Vec<String>> {
-        let names = "SELECT datname FROM pg_database WHERE datallowconn";
-        self.query("postgres", names)
+        self.query("postgres", "SELECT datname FROM pg_database WHERE datallowconn")
     }
 
     /// The number of rows in each database. Reading them also verifies the checksums of their pages.
@@ -183,15 +189,15 @@ impl<'a> Installation<'a> {
     /// Fails if another version lacks an extension that a database has.
     fn check_extensions(&self, new: &Self) -> io::Result<()> {
         let shared = new.command("pg_config").arg("--sharedir").output()?.stdout;
-        let shared = Path::new(String::from_utf8_lossy(&shared).trim()).join("extension");
+        let available = Path::new(String::from_utf8_lossy(&shared).trim()).join("extension");
+
         for database in self.databases()? {
-            let mut used = self.query(&database, "SELECT extname FROM pg_extension")?;
-            used.retain(|name| !shared.join(format!("{name}.control")).exists());
-            if let Some(name) = used.first() {
-                let help = package(name, new.major).map_or_else(
-                    || "install it, or drop it from the database".to_owned(),
-                    |package| format!("run `apt-get install {package}` on its machine"),
-                );
+            let extensions = self.query(&database, "SELECT extname FROM pg_extension")?;
+            if let Some(name) = extensions.iter().find(|name| !available.join(format!("{name}.control")).exists()) {
+                let help = match package(name, new.major) {
+                    Some(package) => format!("run `apt-get install {package}` on its machine"),
+                    None => "install it, or drop it from the database".to_owned(),
+                };
                 let major = new.major;
                 let reason = format!("PostgreSQL {major} lacks the extension `{name}`: {help}");
                 return Err(io::Error::other(reason));
@@ -202,32 +208,34 @@ impl<'a> Installation<'a> {
 
     fn upgrade_from(&self, old: &Self) -> io::Result<()> {
         let mut command = self.command("pg_upgrade");
-        for (age, one) in [("old", old), ("new", self)] {
-            command.arg(format!("--{age}-datadir")).arg(one.data);
+        for (age, installation) in [("old", old), ("new", self)] {
+            command.arg(format!("--{age}-datadir")).arg(installation.data);
             command.arg(format!("--{age}-bindir"));
-            command.args(one.program.parent());
+            command.args(installation.program.parent());
         }
+
         let ended = command.arg("--socketdir").arg(env::temp_dir()).output()?;
         if ended.status.success() {
             return Ok(());
         }
+
         let text = [ended.stdout, ended.stderr].concat();
         let reason = explain(&String::from_utf8_lossy(&text));
         Err(io::Error::other(format!("pg_upgrade failed: {reason}")))
     }
 }
 
-/// The reason in the output of `pg_upgrade`, with the details from the files that it names. They are deleted with the
-/// copy.
+/// The reason in the output of `pg_upgrade`, with the details from the files that it names, because these files are
+/// deleted with the copy.
 fn explain(output: &str) -> String {
-    let failed = output.rsplit(" ok\n").next().unwrap_or(output);
-    let paths = failed.split_whitespace().map(|word| word.trim_matches('"'));
+    let failed_step = output.rsplit(" ok\n").next().unwrap_or(output);
+    let paths = failed_step.split_whitespace().map(|word| word.trim_matches('"'));
     let details = paths.filter_map(|path| match Path::new(path).extension()?.to_str()? {
         "log" => errors_in_log(Path::new(path)),
         "txt" => Some(quote(fs::read_to_string(path).ok()?.lines())),
         _ => None,
     });
-    let reason = quote(failed.lines().filter(|line| !line.starts_with("--")));
+    let reason = quote(failed_step.lines().filter(|line| !line.starts_with("--")));
     let parts: Vec<String> = [reason].into_iter().chain(details).collect();
     parts.join("\n")
 }
@@ -239,12 +247,13 @@ fn errors_in_log(log: &Path) -> Option<String> {
 /// The errors in the output of a server, if it has any.
 fn errors_in(text: &str) -> Option<String> {
     let is_error = |line: &&str| ["ERROR", "FATAL", "PANIC"].iter().any(|word| line.contains(word));
-    Some(quote(text.lines().filter(is_error))).filter(|errors| !errors.is_empty())
+    let errors = quote(text.lines().filter(is_error));
+    if errors.is_empty() { None } else { Some(errors) }
 }
 
-/// The first lines, as one.
+/// The first lines, joined into one line.
 fn quote<'a>(lines: impl Iterator<Item = &'a str>) -> String {
-    let lines = lines.filter(|line| !line.is_empty()).take(QUOTED_LINES);
-    let parts: Vec<&str> = lines.flat_map(str::split_whitespace).collect();
+    let parts: Vec<&str> =
+        lines.filter(|line| !line.is_empty()).take(QUOTED_LINES).flat_map(str::split_whitespace).collect();
     parts.join(" ")
 }

@@ -1,7 +1,7 @@
 //! `pm server dump HOST PORT DATABASE`: writes a backup of a managed PostgreSQL to standard output.
 //!
 //! It reads as the administrator, whom no policy, privilege or connection limit stops. So nothing of the application
-//! takes part: it runs in the server's sandbox, and its sessions ignore the settings of the database.
+//! takes part: the dump runs in the server's sandbox, and its sessions ignore the settings of the database.
 
 use std::env;
 use std::io;
@@ -16,7 +16,7 @@ use serde_json::json;
 use super::ServerSettings;
 use super::postgres::{LIVE, major_of_data, program_for};
 
-/// The options of each session. Without them, the application's functions could take the place of built-in ones.
+/// The options of each session. Without them, the application's functions could take the place of built-ins.
 const OPTIONS: &str = "-c search_path=pg_catalog -c role=none";
 
 /// The administrator's access to a running server.
@@ -34,6 +34,7 @@ pub(super) fn run(arguments: &[String]) -> io::Result<()> {
     let [host, port, database] = arguments else {
         return Err(io::Error::other("`pm server dump` is started by the leader: HOST PORT DATABASE"));
     };
+
     let settings = ServerSettings::from_environment(PathBuf::new(), 0, true)?;
     let access = ServerAccess {
         program: &program_for(major_of_data(&settings.data.join(LIVE))?)?,
@@ -55,6 +56,7 @@ impl ServerAccess<'_> {
             .current_dir(self.directory)
             .stdin(Stdio::null())
             .output()?;
+
         if !output.status.success() {
             return Err(io::Error::other(String::from_utf8_lossy(&output.stderr).trim()));
         }
@@ -68,17 +70,25 @@ impl ServerAccess<'_> {
             r"SELECT string_agg(format('-c %s=%s', name, regexp_replace(setting, '[\s\\]', '\\\&', 'g')), ' ')
               FROM pg_settings WHERE name IN (SELECT name FROM ({POSTGRES_SETTINGS}) AS changed)"
         ))?;
-        let services = json!({ "db": {
-            "protocol": "pgsql", "hostname": self.host, "port": self.port, "database": database,
-            "username": ADMINISTRATOR, "password": self.password.reveal(),
-            PROGRAMS_CREDENTIAL: self.program.with_file_name(""),
-        }});
+
+        let services = json!({
+            "db": {
+                "protocol": "pgsql",
+                "hostname": self.host,
+                "port": self.port,
+                "database": database,
+                "username": ADMINISTRATOR,
+                "password": self.password.reveal(),
+                PROGRAMS_CREDENTIAL: self.program.with_file_name(""),
+            },
+        });
         let status = Command::new(env::current_exe()?)
             .args(["service", "client", "backup", "db"])
             .env("PM_SERVICES", services.to_string())
             .env("PGOPTIONS", format!("{defaults} {OPTIONS}"))
             .current_dir(self.directory)
             .status()?;
+
         if status.success() {
             return Ok(());
         }

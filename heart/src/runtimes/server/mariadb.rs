@@ -9,12 +9,12 @@ use common::manifest::service::ADMINISTRATOR;
 use super::{ServerKind, ServerSettings, input, run};
 use crate::runtimes::Language;
 
-/// Runs in the newest version, which can read the data of older ones.
+/// Runs in the newest version, which can read the data of older versions.
 pub(super) const MARIADB: ServerKind = ServerKind {
     runtime: "paasmaker.server.mariadb",
     programs: Language {
         program: "mariadbd",
-        // Its directory is often missing in the `PATH`.
+        // The program's directory is often missing in the `PATH`.
         install_roots: &["/usr/*/"],
         ..Language::DEFAULT
     },
@@ -37,24 +37,27 @@ fn command(settings: &ServerSettings) -> io::Result<Command> {
         init.arg("--auth-root-authentication-method=socket");
         run(init.arg(format!("--datadir={}", data.display())))
     })?;
-    // The server runs this at each start, before it accepts connections.
+
+    // The server runs these statements at each start, before it accepts connections.
     let account = format!(
         "CREATE USER IF NOT EXISTS '{ADMINISTRATOR}'@'%';\n\
          ALTER USER '{ADMINISTRATOR}'@'%' IDENTIFIED BY '{}';\n\
          GRANT ALL PRIVILEGES ON *.* TO '{ADMINISTRATOR}'@'%' WITH GRANT OPTION;\n{TRIM_SLOW_LOG}",
         settings.password.reveal()
     );
+
     let mut command = Command::new(program);
     command.stdin(input(&account)?);
     command.args(["--no-defaults", "--init-file=/dev/stdin", "--skip-name-resolve"]);
     command.args(["--character-set-server=utf8mb4", "--max-connections=200"]);
     // MariaDB's maximum: large values that were stored in pieces must fit into one packet when a backup is restored.
     command.arg("--max-allowed-packet=1G");
-    // Only the platform can turn this on, and applications may have events.
+    // Only the platform can turn the scheduler on, and applications may have events.
     command.arg("--event-scheduler=ON");
     // The slow log has the values of queries, so it stays with the data, where viewers cannot read it.
     command.args(["--slow-query-log", "--log-output=TABLE"]);
     command.args(["--long-query-time=1", "--log-slow-admin-statements=OFF"]);
+
     command.args([
         format!("--datadir={}", data.display()),
         format!("--port={}", settings.port),

@@ -27,26 +27,30 @@ pub(crate) fn watch_programs(
 ) -> watch::Receiver<Vec<MissingProgram>> {
     let (sender, receiver) = watch::channel(Vec::new());
     host::spawn(async move {
-        let mut known = KnownPrograms::new();
-        let mut clock = host::ticker(INTERVAL);
+        let mut known_programs = KnownPrograms::new();
+        let mut ticker = host::ticker(INTERVAL);
         loop {
             tokio::select! {
                 () = sender.closed() => return,
-                _ = clock.tick() => {}
+                _ = ticker.tick() => {}
             }
+
             let assignment: Option<Arc<Assignment>> = assignments.borrow().clone();
             let directories = directories.clone();
             let checked = host::spawn_blocking(move || {
-                let all = assignment.as_ref().map_or(&[][..], |assignment| &assignment.instances);
-                let missing = all.iter().filter_map(|instance| check(instance, all, &directories, &mut known));
-                let missing: Vec<MissingProgram> = missing.collect();
-                (missing, known)
+                let instances = assignment.as_ref().map_or(&[][..], |assignment| &assignment.instances);
+                let missing: Vec<MissingProgram> = instances
+                    .iter()
+                    .filter_map(|instance| check(instance, instances, &directories, &mut known_programs))
+                    .collect();
+                (missing, known_programs)
             });
+
             // This fails only while the process ends.
-            let Ok((missing, found)) = checked.await else {
+            let Ok((missing, updated_programs)) = checked.await else {
                 return;
             };
-            known = found;
+            known_programs = updated_programs;
             sender.send_replace(missing);
         }
     });
@@ -57,33 +61,40 @@ pub(crate) fn watch_programs(
 /// release before an upgrade stays assigned, although it cannot read the new data.
 fn check(
     instance: &AssignedInstance,
-    all: &[AssignedInstance],
+    instances: &[AssignedInstance],
     directories: &Directories,
-    known: &mut KnownPrograms,
+    known_programs: &mut KnownPrograms,
 ) -> Option<MissingProgram> {
     let plugin = instance.runtime.plugin.as_str();
     let kind = KINDS.iter().find(|kind| kind.runtime == plugin)?;
+
     let server = instance.subject.application_id;
     let data = directories.data(server).join(instance.directories.first()?);
     // Only PostgreSQL has such a directory, once it has started. The other servers run in any version.
     let major = postgres::major_of_data(&data.join(postgres::LIVE)).ok();
-    let releases = all.iter().filter(|other| other.subject.application_id == server);
-    let mut toolchains = releases.flat_map(|release| release.runtime.toolchains());
-    if toolchains.any(|toolchain| major.is_none_or(|major| range::numbers(&toolchain.version).first() == Some(&major)))
-    {
+    let releases = instances.iter().filter(|release| release.subject.application_id == server);
+    let has_toolchain = releases
+        .flat_map(|release| release.runtime.toolchains())
+        .any(|toolchain| major.is_none_or(|major| range::numbers(&toolchain.version).first() == Some(&major)));
+    if has_toolchain {
         return None;
     }
-    let has_program = |installed: &[Installed]| {
-        let is_usable = |one: &Installed| major.is_none_or(|major| one.version.major() == major);
-        let mut usable = installed.iter().filter(|one| is_usable(one));
-        usable.any(|one| one.program.exists())
+
+    let has_program = |versions: &[Installed]| {
+        versions
+            .iter()
+            .filter(|installed| major.is_none_or(|major| installed.version.major() == major))
+            .any(|installed| installed.program.exists())
     };
-    let installed = known.entry(kind.runtime).or_default();
+
+    let installed = known_programs.entry(kind.runtime).or_default();
     if !has_program(installed) {
-        let found = kind.programs.installed();
-        *installed = found.installed;
+        let search = kind.programs.installed();
+        *installed = search.installed;
         // A slow program is not missing.
-        found.is_complete.then_some(())?;
+        if !search.is_complete {
+            return None;
+        }
     }
     (!has_program(installed)).then_some(MissingProgram { server, major })
 }

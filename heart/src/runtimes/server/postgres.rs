@@ -50,18 +50,19 @@ const STATISTICS: [&str; 3] = [
 
 /// Creates the data directory, unless it exists.
 pub(super) fn create_data(settings: &ServerSettings) -> io::Result<()> {
-    let created = settings.directory(LIVE, |data| {
+    settings.directory(LIVE, |data| {
         // The agent's list of programs may be older than the last `apt-get`.
         let major = env::var(MAJOR_VARIABLE).unwrap_or_default();
-        let own = toolchains()?.into_iter().find(|found| found.version.major().to_string() == major);
-        let chosen = own.map_or_else(newest, Ok)?;
+        let toolchain = toolchains()?.into_iter().find(|installed| installed.version.major().to_string() == major);
+        let chosen = toolchain.map_or_else(newest, Ok)?;
+
         let mut init = initdb(&chosen.program, data, settings)?;
         if has_icu(&chosen) {
             init.args(["--locale-provider=icu", "--icu-locale=und"]);
         }
         run(&mut init)
-    });
-    created.map(drop)
+    })?;
+    Ok(())
 }
 
 /// The command that starts the server on some addresses, with the settings in a file in addition to ours.
@@ -70,11 +71,14 @@ pub(super) fn command(server: &ServerSettings, addresses: &str, port: u16, file:
     let major = major_of_data(&data)?;
     let program = program_for(major)?;
     let diagnostics = diagnostic_settings(&program, major);
+
     // We hold the lock, so no server uses the data: this file was left by a power cut.
     remove_if_present(&data.join("postmaster.pid"))?;
     let access = server.data.join("access.conf");
     fs::write(&access, ACCESS)?;
-    let (memory, cached) = (server.memory >> 20, server.memory >> 18);
+
+    let buffer_megabytes = server.memory >> 20;
+    let cache_megabytes = server.memory >> 18;
     let tls = tls_settings(&program, &server.data)?;
     let settings = [
         format!("port={port}"),
@@ -82,13 +86,14 @@ pub(super) fn command(server: &ServerSettings, addresses: &str, port: u16, file:
         format!("config_file={}", file.display()),
         "unix_socket_directories=".to_owned(),
         format!("hba_file={}", access.display()),
-        format!("shared_buffers={memory}MB"),
-        format!("effective_cache_size={cached}MB"),
+        format!("shared_buffers={buffer_megabytes}MB"),
+        format!("effective_cache_size={cache_megabytes}MB"),
         // During a deployment, two versions have connections.
         "max_connections=200".to_owned(),
         // Random access is almost as fast as sequential access on an SSD.
         "random_page_cost=1.1".to_owned(),
     ];
+
     let mut command = Command::new(program);
     command.arg("-D").arg(&data).env_remove(PASSWORD).env_remove("PM_SERVICES");
     for setting in settings.into_iter().chain(tls).chain(diagnostics) {
@@ -116,13 +121,16 @@ fn tls_settings(program: &Path, directory: &Path) -> io::Result<Vec<String>> {
     if !pg_config(program, "--configure").contains("openssl") {
         return Ok(Vec::new());
     }
+
     // Created again at each start, because a power cut may have left incomplete files.
-    let (certificate, key) = (directory.join("server.crt"), directory.join("server.key"));
+    let certificate = directory.join("server.crt");
+    let key = directory.join("server.key");
     let pair = KeyPair::generate().map_err(io::Error::other)?;
     let signed = CertificateParams::default().self_signed(&pair);
     remove_if_present(&key)?;
     create_private(&key)?.write_all(pair.serialize_pem().as_bytes())?;
     fs::write(&certificate, signed.map_err(io::Error::other)?.pem())?;
+
     Ok(vec![
         "ssl=on".to_owned(),
         format!("ssl_cert_file={}", certificate.display()),
@@ -157,7 +165,12 @@ pub(crate) fn icu_version(runtime: &str, installed: &[Installed]) -> Option<Stri
     const LIBRARY: &str = "libicuuc.so.";
     /// The names of a program's libraries are near its beginning.
     const HEAD_BYTES: u64 = 2 << 20;
-    let newest = installed.last().filter(|_| runtime == POSTGRES.runtime)?;
+
+    if runtime != POSTGRES.runtime {
+        return None;
+    }
+
+    let newest = installed.last()?;
     let mut head = Vec::new();
     File::open(&newest.program).ok()?.take(HEAD_BYTES).read_to_end(&mut head).ok()?;
     let version = head.split(|byte| *byte == 0).find_map(|name| name.strip_prefix(LIBRARY.as_bytes()));
@@ -166,8 +179,7 @@ pub(crate) fn icu_version(runtime: &str, installed: &[Installed]) -> Option<Stri
 
 /// A fact about how a program was built; empty if it is unknown.
 fn pg_config(program: &Path, option: &str) -> String {
-    let mut config = Command::new(program.with_file_name("pg_config"));
-    let output = config.arg(option).output();
+    let output = Command::new(program.with_file_name("pg_config")).arg(option).output();
     String::from_utf8_lossy(&output.map(|output| output.stdout).unwrap_or_default()).into_owned()
 }
 
@@ -193,14 +205,13 @@ pub(super) fn major_of_data(data: &Path) -> io::Result<u32> {
 
 /// The newest version that is installed on this machine.
 pub(super) fn newest() -> io::Result<Installed> {
-    let newest = installed()?.pop();
-    newest.ok_or_else(|| io::Error::other("PostgreSQL is not installed on its machine"))
+    installed()?.pop().ok_or_else(|| io::Error::other("PostgreSQL is not installed on its machine"))
 }
 
 /// The newest program that can copy data, which works for any older version.
 pub(super) fn base_backup_program() -> io::Result<PathBuf> {
-    let all = installed()?.into_iter().chain(toolchains()?);
-    let chosen = all.max_by_key(|found| found.version.major()).map_or_else(newest, Ok)?;
+    let versions = installed()?.into_iter().chain(toolchains()?);
+    let chosen = versions.max_by_key(|installed| installed.version.major()).map_or_else(newest, Ok)?;
     Ok(chosen.program.with_file_name("pg_basebackup"))
 }
 
@@ -220,19 +231,20 @@ fn versions_in(is_searched: fn(&PathBuf) -> bool) -> io::Result<Vec<Installed>> 
     POSTGRES.programs.installed_in(&directories)
 }
 
-/// The program for data of a major version, because newer programs cannot read older data. A toolchain takes precedence,
-/// so that the node's packages never change the build of a server that has one.
+/// The program for data of a major version, because newer programs cannot read older data. A toolchain takes
+/// precedence, so that the node's packages never change the build of a server that has a toolchain.
 pub(super) fn program_for(major: u32) -> io::Result<PathBuf> {
-    let find = |all: Vec<Installed>| all.into_iter().rfind(|installed| installed.version.major() == major);
-    if let Some(own) = find(toolchains()?) {
-        return Ok(own.program);
+    let find = |versions: Vec<Installed>| versions.into_iter().rfind(|installed| installed.version.major() == major);
+    if let Some(toolchain) = find(toolchains()?) {
+        return Ok(toolchain.program);
     }
-    let found = find(installed()?);
-    found.map(|installed| installed.program).ok_or_else(|| {
+
+    find(installed()?).map(|installed| installed.program).ok_or_else(|| {
         io::Error::new(
             io::ErrorKind::NotFound,
             format!(
-                "the data needs PostgreSQL {major}, which is not installed on its machine: run `apt-get install postgresql-{major}` there"
+                "the data needs PostgreSQL {major}, which is not installed on its machine: \
+                 run `apt-get install postgresql-{major}` there"
             ),
         )
     })

@@ -13,13 +13,13 @@ use common::secret::Secret;
 use super::{ServerKind, ServerSettings};
 use crate::runtimes::Language;
 
-/// Runs in the newest version, which can read the data of older ones.
+/// Runs in the newest version, which can read the data of older versions.
 pub(super) const REDIS: ServerKind = ServerKind {
     runtime: "paasmaker.server.redis",
     programs: Language {
         program: "redis-server",
         fork: Some("valkey-server"),
-        // Older ones reject the file of accounts, and the notation of optional addresses.
+        // Older versions reject the file of accounts, and the notation of optional addresses.
         oldest: &[6, 2],
         ..Language::DEFAULT
     },
@@ -35,31 +35,31 @@ const CONNECTING_COMMANDS: [&str; 3] = ["MIGRATE", "REPLICAOF", "SLAVEOF"];
 fn command(settings: &ServerSettings) -> io::Result<Command> {
     let data = settings.directory("redis", |data| fs::create_dir(data))?;
     trim_logs(&data.join("appendonlydir"))?;
-    let mut command = Command::new(&settings.program);
-    // The program behaves differently depending on its name.
-    command.arg0("redis-server");
+
     let accounts = data.join("users.acl");
-    let stored = fs::read_to_string(&accounts).or_else(|error| match error.kind() {
-        io::ErrorKind::NotFound => Ok(String::new()),
-        _ => Err(error),
-    })?;
+    let stored = match fs::read_to_string(&accounts) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
+        stored => stored?,
+    };
     let wanted = with_administrator(&stored, &settings.password);
     if wanted != stored {
         // The file also has the application's password, which a power cut must not lose.
         host::write_private(&accounts, wanted.as_bytes())?;
     }
+
+    let mut command = Command::new(&settings.program);
+    // The program behaves differently depending on its name.
+    command.arg0("redis-server");
     command.arg("--aclfile").arg(accounts);
     // This writes each change to disk within a second.
     command.args(["--appendonly", "yes", "--bind"]);
     // The second address is ignored on machines without IPv6.
-    command.args(match settings.is_local {
-        true => ["127.0.0.1", "-::1"],
-        false => ["*", "-::*"],
-    });
+    command.args(if settings.is_local { ["127.0.0.1", "-::1"] } else { ["*", "-::*"] });
     command.arg("--port").arg(settings.port.to_string());
     command.arg("--dir").arg(data);
+
     if std::env::var_os(ISOLATED_VARIABLE).is_some() {
-        // The application's account may change the accounts, so those cannot forbid anything.
+        // The application's account may change the accounts, so accounts cannot forbid these commands.
         for name in CONNECTING_COMMANDS {
             command.args(["--rename-command", name, ""]);
         }
@@ -68,18 +68,20 @@ fn command(settings: &ServerSettings) -> io::Result<Command> {
 }
 
 /// Cuts off the zeros that a power cut can leave at the end of a log, in place of the last second's writes. Redis
-/// accepts a log that ends anywhere, but refuses to start with these.
+/// accepts a log that ends anywhere, but refuses to start with such zeros.
 fn trim_logs(directory: &Path) -> io::Result<()> {
     for entry in fs::read_dir(directory).into_iter().flatten() {
         let path = entry?.path();
         if !path.to_string_lossy().ends_with(".incr.aof") {
             continue;
         }
+
         let file = fs::File::options().read(true).write(true).open(path)?;
-        let (mut length, mut last) = (file.metadata()?.len(), [0]);
+        let mut length = file.metadata()?.len();
+        let mut last_byte = [0];
         while let Some(offset) = length.checked_sub(1) {
-            file.read_exact_at(&mut last, offset)?;
-            if last != [0] {
+            file.read_exact_at(&mut last_byte, offset)?;
+            if last_byte != [0] {
                 break;
             }
             length = offset;
@@ -89,7 +91,8 @@ fn trim_logs(directory: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// The stored accounts, with this password added to the default one. Without such a file, Redis would accept everyone.
+/// The stored accounts, with this password added to the default account. Without such a file, Redis would accept
+/// everyone.
 fn with_administrator(stored: &str, password: &Secret) -> String {
     let password = format!("#{}", Digest::of(password.reveal().as_bytes()));
     let mut lines: Vec<String> = stored.lines().map(str::to_owned).collect();

@@ -34,7 +34,7 @@ const SETTINGS: &[&str] = &[
     "listen_addresses=",
     "port=5432",
     "hot_standby=off",
-    // All log is in `pg_wal`, where the server looks after this has failed.
+    // All log is in `pg_wal`, where the server looks after this command has failed.
     "restore_command=exit 1",
     "recovery_target_action=promote",
     // The copy is never used again.
@@ -49,10 +49,12 @@ pub(super) fn run(arguments: &[String]) -> io::Result<()> {
         let usage = "`pm server replay` is started by the leader: MAJOR DATABASE TIME";
         return Err(io::Error::other(usage));
     };
+
     let program = program_for(major.parse().map_err(io::Error::other)?)?;
     let data = env::temp_dir().join("replay");
     DirBuilder::new().mode(0o700).create(&data)?;
     unpack(&data)?;
+
     let mut server = TemporaryServer::start(program, data, time)?;
     let dumped = server.wait().and_then(|()| server.dump(database));
     let stopped = server.stop();
@@ -68,15 +70,16 @@ fn unpack(data: &Path) -> io::Result<()> {
             return Ok(());
         }
         let part: FilePart = serde_json::from_str(&line)?;
-        let mut names = Path::new(&part.path).components();
-        if !names.all(|name| matches!(name, Component::Normal(_))) {
+        if !Path::new(&part.path).components().all(|name| matches!(name, Component::Normal(_))) {
             return Err(io::Error::other("it names a file outside the data directory"));
         }
+
         let path = data.join(&part.path);
         if part.path.ends_with('/') {
             fs::create_dir_all(path)?;
             continue;
         }
+
         check_space(data)?;
         let mut file = host::write_in_place().open(path)?;
         file.set_len(part.size)?;
@@ -87,7 +90,7 @@ fn unpack(data: &Path) -> io::Result<()> {
     }
 }
 
-/// The timeline of the last primary. PostgreSQL's own search would stop at one of which nothing was archived.
+/// The timeline of the last primary. PostgreSQL's own search would stop at a timeline of which nothing was archived.
 fn newest_timeline(data: &Path) -> io::Result<String> {
     let files = fs::read_dir(data.join("pg_wal"))?.flatten();
     let timelines =
@@ -113,6 +116,7 @@ impl TemporaryServer {
     fn start(program: PathBuf, data: PathBuf, time: &str) -> io::Result<Self> {
         fs::write(data.join("recovery.signal"), "")?;
         fs::write(data.join("pg_hba.conf"), "local all all trust\n")?;
+
         let target = match position::of_time(&program, &data, time)? {
             Some(position) => format!("recovery_target_lsn={:X}/{:X}", position >> 32, position & 0xFFFF_FFFF),
             // The server reads its settings before it knows the names of time zones.
@@ -123,6 +127,7 @@ impl TemporaryServer {
             format!("unix_socket_directories={SOCKETS}"),
             target,
         ];
+
         let mut command = Command::new(&program);
         command.arg("-D").arg(&data);
         for setting in SETTINGS.iter().copied().chain(overrides.iter().map(String::as_str)) {
@@ -144,10 +149,10 @@ impl TemporaryServer {
             check_space(&self.data)?;
             std::thread::park_timeout(POLL_INTERVAL);
         }
+
         let log = fs::read(self.data.join("log"))?;
         let log = String::from_utf8_lossy(&log);
-        let mut lines = log.lines();
-        let fatal = lines.find_map(|line| line.strip_prefix("FATAL:").or_else(|| line.strip_prefix("PANIC:")));
+        let fatal = log.lines().find_map(|line| line.strip_prefix("FATAL:").or_else(|| line.strip_prefix("PANIC:")));
         let reason = fatal.or_else(|| log.lines().next_back()).unwrap_or_default();
         Err(io::Error::other(format!("PostgreSQL stopped: {}", reason.trim())))
     }

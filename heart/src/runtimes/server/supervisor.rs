@@ -42,13 +42,15 @@ use super::postgres::{create_data, remove_partial_copies};
 pub(super) fn run(settings: ServerSettings) -> io::Result<()> {
     remove_partial_copies(&settings.data)?;
     let slot = std::env::var(SLOT_VARIABLE).ok();
-    let joins = slot.as_deref() == Some(STANDBY_SLOT);
-    let member = Arc::new(Member::load(settings, joins)?);
+    let is_joining = slot.as_deref() == Some(STANDBY_SLOT);
+    let member = Arc::new(Member::load(settings, is_joining)?);
+
     let permission = member.settings.data.join(START_EMPTY_FILE);
     if (slot.is_none() || permission.exists()) && member.duty() == Some(ServerDuty::Single) {
         create_data(&member.settings)?;
         host::remove_if_present(&permission)?;
     }
+
     let runtime = host::single_threaded_runtime()?;
     let outcome = runtime.block_on(supervise(&member));
     // A thread may be waiting for a disk that hangs.
@@ -60,18 +62,24 @@ async fn supervise(member: &Arc<Member>) -> io::Result<()> {
     let mut stop = signal(SignalKind::interrupt())?;
     let mut postgres = Postgres::default();
     let mut roles = member.role.subscribe();
+
     let had_clients = tokio::select! {
-    biased;
-    _ = stop.recv() => { postgres.stop(None).await; return Ok(()); }
-    served = direct::serve(member, &mut postgres) => served?,
+        biased;
+        _ = stop.recv() => {
+            postgres.stop(None).await;
+            return Ok(());
+        }
+        served = direct::serve(member, &mut postgres) => served?,
     };
+
     let mut gate = std::pin::pin!(async {
         if had_clients { gate::serve(member).await } else { gate::serve_when_ready(member).await }
     });
     host::spawn(disk::watch(Arc::clone(member)));
+
     loop {
         roles.mark_unchanged();
-        // A new role comes first, so that the work of the old one does not continue for even one step.
+        // A new role comes first, so that the work of the old role does not continue for even one step.
         tokio::select! {
             biased;
             _ = stop.recv() => break,
@@ -80,6 +88,7 @@ async fn supervise(member: &Arc<Member>) -> io::Result<()> {
             Err(error) = run_role(member, &mut postgres) => return Err(error),
         }
     }
+
     // Connections stay open meanwhile, so the standby gets the end of the log.
     postgres.stop(None).await;
     Ok(())

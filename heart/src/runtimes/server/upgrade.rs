@@ -30,9 +30,11 @@ pub(super) fn run(args: &[String]) -> io::Result<()> {
     let (task, numbers) = args.split_first().ok_or_else(usage)?;
     let numbers: Result<Vec<u64>, _> = numbers.iter().map(|word| word.parse()).collect();
     let major = |number: &u64| u32::try_from(*number).map_err(|_| usage());
+
     // A task chooses its own programs, and opens no port.
     let settings = ServerSettings::from_environment(PathBuf::new(), 0, true)?;
     let data = &settings.data;
+
     match (task.as_str(), &numbers.map_err(|_| usage())?[..]) {
         ("check", []) => check(data, None),
         ("check-to", [to]) => check(data, Some(major(to)?)),
@@ -50,23 +52,30 @@ fn check(data: &Path, requested: Option<u32>) -> io::Result<()> {
     let from = major_of_data(&data.join(LIVE))?;
     program_for(from).map_err(|error| {
         io::Error::other(format!(
-            "{error}. An upgrade needs the old programs too. If the server still runs, make a backup now, and do not reboot"
+            "{error}. An upgrade needs the old programs too. If the server still runs, make a backup now, and \
+             do not reboot"
         ))
     })?;
+
     let to = match requested {
         // The server has already started with the new minor release.
         Some(to) if to == from => return writeln!(io::stdout(), "{from} {to}"),
         Some(to) if to < from => {
             return Err(io::Error::other(format!("its data needs PostgreSQL {from} or later")));
         }
-        Some(to) => program_for(to).map(|_| to)?,
+        Some(to) => {
+            program_for(to)?;
+            to
+        }
         None => newest()?.version.major(),
     };
     if to <= from {
         return Err(io::Error::other(format!(
-            "PostgreSQL {from} is the newest version on its machine: name a version to fetch with `--to`, or install a newer one first"
+            "PostgreSQL {from} is the newest version on its machine: \
+             name a version to fetch with `--to`, or install a newer one first"
         )));
     }
+
     let needed = host::directory_size(&data.join(LIVE)).saturating_add(OVERHEAD_BYTES);
     let free = free_bytes(data).map_or(u64::MAX, |free| free.saturating_sub(DISK_RESERVE_BYTES));
     if free < needed {
@@ -76,16 +85,19 @@ fn check(data: &Path, requested: Option<u32>) -> io::Result<()> {
             ByteSize(free)
         )));
     }
+
     writeln!(io::stdout(), "{from} {to}")
 }
 
-/// Does the same for going back to old data.
+/// Prints the major versions before and after going back to old data, if that is possible.
 fn check_undo(data: &Path, number: u64) -> io::Result<()> {
     let old = data.join(name(number));
     if !old.try_exists()? {
         return Err(io::Error::other("the old data is not on its machine"));
     }
-    let (from, to) = (major_of_data(&data.join(LIVE))?, major_of_data(&old)?);
+
+    let from = major_of_data(&data.join(LIVE))?;
+    let to = major_of_data(&old)?;
     program_for(to)?;
     writeln!(io::stdout(), "{from} {to}")
 }
@@ -98,10 +110,10 @@ fn upgrade(settings: &ServerSettings, number: u64, to: u32) -> io::Result<()> {
     if major_of_data(&data.join(LIVE))? == to {
         return sync_directory(data);
     }
+
     // The server may have accepted writes since an earlier attempt completed its copy.
     delete(data, number)?;
-    let copied = settings.directory(&name(number), |copy| convert(settings, copy, to));
-    let copy = copied.map_err(|error| {
+    let copy = settings.directory(&name(number), |copy| convert(settings, copy, to)).map_err(|error| {
         // On a full disk, the programs often cannot even log why they fail.
         let is_full = free_bytes(data).is_some_and(|free| free < DISK_RESERVE_BYTES);
         let cause = if is_full { "the disk is full: " } else { "" };
@@ -109,6 +121,7 @@ fn upgrade(settings: &ServerSettings, number: u64, to: u32) -> io::Result<()> {
         remove_partial_copies(data).unwrap_or_default();
         io::Error::other(format!("{cause}{error}"))
     })?;
+
     exchange(data, &copy)
 }
 

@@ -13,6 +13,15 @@ use crate::machine::memory::{budget, limit_file};
 /// that only together with the caches of directories.
 const PROCESS_BYTES_MAX: u64 = 1 << 20;
 
+/// The memory of all runs together, in bytes.
+#[derive(Debug)]
+pub(crate) struct MemoryUse {
+    /// What they may use.
+    pub(crate) limit: u64,
+    /// What they hold: see [`Group::pinned_memory`].
+    pub(crate) pinned: u64,
+}
+
 impl Groups {
     /// The groups above all instances, and above all builds and commands.
     fn parents(&self) -> [Group; 2] {
@@ -30,10 +39,10 @@ impl Groups {
     }
 
     /// The memory that all runs may use, and what they hold; none without the memory controller.
-    pub(crate) fn memory(&self) -> Option<(u64, u64)> {
+    pub(crate) fn memory(&self) -> Option<MemoryUse> {
         let [serving, background] = self.parents();
         let limit = number(&serving.limit_file()?)?;
-        Some((limit, serving.pinned_memory() + background.pinned_memory()))
+        Some(MemoryUse { limit, pinned: serving.pinned_memory() + background.pinned_memory() })
     }
 }
 
@@ -48,15 +57,17 @@ impl Group {
         let Some(path) = self.path("memory") else {
             return 0;
         };
+
         let statistics = fs::read_to_string(path.join("memory.stat")).unwrap_or_default();
         let sum = |names: &[&str]| names.iter().map(|name| field(&statistics, name)).sum::<u64>();
         if version(&self.places) == 2 {
             return sum(&["anon", "shmem", "kernel_stack", "pagetables", "slab_unreclaimable", "sock"]);
         }
+
         let usage = number(&path.join("memory.usage_in_bytes")).unwrap_or(0);
-        let of_kernel = usage.saturating_sub(sum(&["total_rss", "total_cache"]));
+        let kernel_bytes = usage.saturating_sub(sum(&["total_rss", "total_cache"]));
         let processes = self.path("pids").and_then(|path| number(&path.join("pids.current")));
-        sum(&["total_rss", "total_shmem"]) + of_kernel.min(processes.unwrap_or(0) * PROCESS_BYTES_MAX)
+        sum(&["total_rss", "total_shmem"]) + kernel_bytes.min(processes.unwrap_or(0) * PROCESS_BYTES_MAX)
     }
 
     /// The swap space that the group's processes use.
@@ -68,12 +79,12 @@ impl Group {
         number(&path.join("memory.swap.current")).unwrap_or_else(of_version_1)
     }
 
-    /// Signals the group's processes. After SIGKILL, new ones end with the main process, which is among them.
+    /// Signals the group's processes. After SIGKILL, new processes end with the main process, which is among them.
     pub(crate) fn signal(&self, signal: Signal) -> io::Result<()> {
         let path = self.path("memory").ok_or(io::ErrorKind::NotFound)?;
         let members = fs::read_to_string(path.join("cgroup.procs"))?;
         for pid in members.lines().filter_map(|line| Pid::from_raw(line.parse().ok()?)) {
-            // It may have ended meanwhile.
+            // The process may have ended meanwhile.
             kill_process(pid, signal).ok();
         }
         Ok(())

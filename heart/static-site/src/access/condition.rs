@@ -73,14 +73,13 @@ impl Condition {
         match self {
             Self::Everyone => Some(true),
             Self::Nobody => Some(false),
-            Self::From(networks) => Some(networks.iter().any(|one| one.contains(address))),
+            Self::From(networks) => Some(networks.iter().any(|network| network.contains(address))),
             Self::SameMachine => Some(address.to_canonical().is_loopback()),
             Self::Method(names) => Some(names.iter().any(|name| name == method.as_str())),
-            Self::Variable(names) => {
-                let mut are_set =
-                    names.iter().map(|name| variables::is_set(&request.variables, name, &request.visitor));
-                are_set.try_fold(false, |any, is_set| Some(any || is_set?))
-            }
+            Self::Variable(names) => names
+                .iter()
+                .map(|name| variables::is_set(&request.variables, name, &request.visitor))
+                .try_fold(false, |any, is_set| Some(any || is_set?)),
             Self::Unknown => None,
         }
     }
@@ -119,7 +118,7 @@ impl Requirement {
                 Some(false) => Verdict::Denied,
                 None => Verdict::Unknown,
             },
-            Self::Group(logic, all) => logic.verdict(all.iter(), request),
+            Self::Group(combinator, requirements) => combinator.verdict(requirements.iter(), request),
         }
     }
 }
@@ -128,15 +127,14 @@ impl Combinator {
     /// Combines the results like Apache. An unknown result never grants access.
     pub(super) fn verdict<'a>(
         self,
-        all: impl Iterator<Item = &'a Requirement>,
+        requirements: impl Iterator<Item = &'a Requirement>,
         request: &AccessRequest<'_>,
     ) -> Verdict {
-        let verdicts: Vec<Verdict> = all.map(|one| one.verdict(request)).collect();
+        let verdicts: Vec<Verdict> = requirements.map(|requirement| requirement.verdict(request)).collect();
         let first_of = |order: [Verdict; 3]| {
-            let mut order = order.into_iter();
-            let found = order.find(|verdict| verdicts.contains(verdict));
-            found.unwrap_or(Verdict::Neutral)
+            order.into_iter().find(|verdict| verdicts.contains(verdict)).unwrap_or(Verdict::Neutral)
         };
+
         match self {
             Self::All => first_of([Verdict::Denied, Verdict::Unknown, Verdict::Granted]),
             Self::Any => first_of([Verdict::Granted, Verdict::Unknown, Verdict::Denied]),
@@ -154,21 +152,26 @@ fn network(text: &str) -> Option<Network> {
     if text.contains(':') {
         return text.parse().ok();
     }
+
     let (address, mask) = match text.split_once('/') {
         Some((address, mask)) => (address, Some(mask)),
         None => (text, None),
     };
-    let parts = address.trim_end_matches('.').split('.');
-    let parts: Vec<u8> = parts.map(|part| part.parse().ok()).collect::<Option<_>>()?;
+    let parts: Vec<u8> =
+        address.trim_end_matches('.').split('.').map(|part| part.parse().ok()).collect::<Option<_>>()?;
     let mut bytes = [0; 4];
     bytes.get_mut(..parts.len())?.copy_from_slice(&parts);
+
     let length = match mask {
         None => parts.len() * 8,
         Some(mask) => match mask.parse::<Ipv4Addr>() {
             Ok(mask) => {
                 let bits = mask.to_bits();
                 let length = bits.leading_ones();
-                (length == bits.count_ones()).then_some(length as usize)?
+                if length != bits.count_ones() {
+                    return None;
+                }
+                length as usize
             }
             Err(_) => mask.parse().ok()?,
         },

@@ -1,7 +1,7 @@
 //! Parses a `.htaccess`: its access rules, with the files and methods to which they apply.
 //!
-//! Everything else in the file is ignored. If a rule has a condition that cannot be evaluated, such as `<If>`, it
-//! denies all access if it restricts access, and is ignored if it grants access.
+//! Everything else in the file is ignored. A rule may have a condition that cannot be evaluated, such as `<If>`. If
+//! such a rule restricts access, it denies all access. If it grants access, it is ignored.
 
 use std::cmp::Ordering;
 
@@ -95,6 +95,7 @@ impl Htaccess {
                 reader.parsed.unsupported.push((number, line));
             }
         }
+
         if let Some(open) = reader.open.last() {
             let missing = format!("missing </{}>", open.name);
             reader.parsed.unsupported.push((text.lines().count(), missing));
@@ -134,13 +135,13 @@ struct Context {
     section: usize,
     methods: Methods,
     /// Whether the enclosing conditions are met; none if unknown.
-    counts: Option<bool>,
+    applies: Option<bool>,
 }
 
 impl Default for Reader {
     fn default() -> Self {
         let parsed = Htaccess { sections: vec![Section::default()], ..Htaccess::default() };
-        Self { parsed, open: Vec::new(), context: Context { section: 0, methods: Methods::All, counts: Some(true) } }
+        Self { parsed, open: Vec::new(), context: Context { section: 0, methods: Methods::All, applies: Some(true) } }
     }
 }
 
@@ -150,6 +151,7 @@ impl Reader {
         if let Some(name) = line.strip_prefix("</") {
             return self.end(name.trim_end_matches('>').trim());
         }
+
         let (line, is_section) = match line.strip_prefix('<') {
             Some(line) => (line.strip_suffix('>').unwrap_or(line), true),
             None => (line, false),
@@ -162,7 +164,7 @@ impl Reader {
         if is_section {
             return self.open_section(name, args);
         }
-        self.context.counts == Some(false) || self.directive(&name, args)
+        self.context.applies == Some(false) || self.directive(&name, args)
     }
 
     fn open_section(&mut self, name: String, args: &[String]) -> bool {
@@ -192,7 +194,8 @@ impl Reader {
             "ifversion" => condition = has_version(args),
             _ => condition = None,
         }
-        inner.counts = match (inner.counts, condition) {
+
+        inner.applies = match (inner.applies, condition) {
             (Some(false), _) | (_, Some(false)) => Some(false),
             (Some(true), Some(true)) => Some(true),
             _ => None,
@@ -207,10 +210,12 @@ impl Reader {
             self.refuse_all();
             return false;
         };
-        if let Some((logic, all)) = ended.group {
-            self.require(Requirement::Group(logic, all));
+
+        if let Some((combinator, requirements)) = ended.group {
+            self.require(Requirement::Group(combinator, requirements));
         }
         self.context = ended.outer;
+
         let is_matched = ended.name.eq_ignore_ascii_case(name);
         if !is_matched {
             // Apache would refuse all requests with such a file.
@@ -224,8 +229,8 @@ impl Reader {
             ("require", [not, args @ ..]) if not.eq_ignore_ascii_case("not") => {
                 let condition = Condition::parse_require(args);
                 let is_supported = !condition.is_unknown();
-                let none = Requirement::Group(Combinator::None, vec![Requirement::Is(condition)]);
-                self.require(none) && is_supported
+                let negation = Requirement::Group(Combinator::None, vec![Requirement::Is(condition)]);
+                self.require(negation) && is_supported
             }
             ("require", args) => {
                 let condition = Condition::parse_require(args);
@@ -280,19 +285,18 @@ impl Reader {
     }
 
     fn require(&mut self, requirement: Requirement) -> bool {
-        let mut groups = self.open.iter_mut().rev();
-        match groups.find_map(|open| open.group.as_mut()) {
-            Some((_, all)) if self.context.counts == Some(true) => {
-                all.push(requirement);
+        match self.open.iter_mut().rev().find_map(|open| open.group.as_mut()) {
+            Some((_, requirements)) if self.context.applies == Some(true) => {
+                requirements.push(requirement);
                 true
             }
             _ => self.add_directive(Directive::Require(requirement)),
         }
     }
 
-    /// Adds the rule of a line, if it applies. Returns false if that is unknown.
+    /// Adds the rule of a line, if it applies. Returns false if it is unknown whether the rule applies.
     fn add_directive(&mut self, directive: Directive) -> bool {
-        let is_supported = match self.context.counts {
+        let is_supported = match self.context.applies {
             Some(false) => return true,
             Some(true) => true,
             None => false,
@@ -304,11 +308,11 @@ impl Reader {
                 | Directive::Order(_)
                 | Directive::Satisfy { .. }
         );
-        let directive = match is_supported {
-            true => directive,
-            false if grants => return false,
-            false => Directive::Refuse,
-        };
+        if !is_supported && grants {
+            return false;
+        }
+
+        let directive = if is_supported { directive } else { Directive::Refuse };
         let statement = Statement { methods: self.context.methods.clone(), directive };
         if let Some(section) = self.parsed.sections.get_mut(self.context.section) {
             section.statements.push(statement);
@@ -358,16 +362,16 @@ fn has_module(args: &[String]) -> Option<bool> {
     EVALUATED.iter().any(|module| negated.contains(module)).then_some(false)
 }
 
-/// Compares the version of Apache; none if this is not a comparison.
+/// Compares the version of Apache; none if the arguments are not a comparison.
 fn has_version(args: &[String]) -> Option<bool> {
     let (operator, version) = match args {
         [version] => ("=", version),
         [operator, version] => (&**operator, version),
         _ => return None,
     };
-    let numbers = version.split('.').map(|number| number.parse().ok());
-    let numbers: Vec<u32> = numbers.collect::<Option<_>>()?;
+    let numbers: Vec<u32> = version.split('.').map(|number| number.parse().ok()).collect::<Option<_>>()?;
     let ordering = VERSION.get(..numbers.len())?.cmp(numbers.as_slice());
+
     let (is_negated, operator) = match operator.strip_prefix('!') {
         Some(operator) => (true, operator),
         None => (false, operator),

@@ -10,13 +10,17 @@ pub(super) fn lines(text: &str) -> Vec<(usize, String)> {
             None => (line, false),
         };
         match lines.last_mut() {
-            Some((_, begun)) if is_continued => begun.push_str(part),
+            Some((_, previous)) if is_continued => previous.push_str(part),
             _ => lines.push((number, part.to_owned())),
         }
         is_continued = continues;
     }
-    let lines = lines.into_iter().map(|(number, line)| (number, line.trim().to_owned()));
-    lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#')).collect()
+
+    lines
+        .into_iter()
+        .map(|(number, line)| (number, line.trim().to_owned()))
+        .filter(|(_, line)| !line.is_empty() && !line.starts_with('#'))
+        .collect()
 }
 
 /// Splits a line into words. Quotation marks and backslashes protect spaces. Other backslashes stay, because patterns
@@ -29,6 +33,7 @@ pub(super) fn split_words(line: &str) -> Vec<String> {
         let mut word = String::new();
         let mut characters = rest.char_indices().skip(usize::from(quote.is_some())).peekable();
         let mut end = rest.len();
+
         while let Some((index, character)) = characters.next() {
             let next = characters.peek().map(|(_, next)| *next);
             if character == '\\' && next.is_some() && (next == Some('\\') || next == quote) {
@@ -43,6 +48,7 @@ pub(super) fn split_words(line: &str) -> Vec<String> {
                 word.push(character);
             }
         }
+
         words.push(word);
         rest = rest.split_at(end).1.trim_start();
     }
@@ -55,14 +61,14 @@ mod tests {
 
     #[test]
     fn word_splitting_preserves_quoted_spaces_and_patterns() {
-        for (line, found) in [
+        for (line, expected) in [
             (r#"Files  "a b.txt""#, vec!["Files", "a b.txt"]),
             (r#"FilesMatch "\.(db|\"x)$""#, vec!["FilesMatch", r#"\.(db|"x)$"#]),
             (r"RewriteCond a ^GET\ /x b", vec!["RewriteCond", "a", r"^GET\ /x", "b"]),
             ("a ''", vec!["a", ""]),
             ("", vec![]),
         ] {
-            assert_eq!(split_words(line), found, "{line}");
+            assert_eq!(split_words(line), expected, "{line}");
         }
     }
 }

@@ -7,8 +7,7 @@ const STEPS_MAX: usize = 100_000;
 
 /// A regular expression in Apache's syntax, with look-around.
 pub(super) fn regex(text: &str) -> Option<Regex> {
-    let mut builder = RegexBuilder::new(text);
-    builder.backtrack_limit(STEPS_MAX).build().ok()
+    RegexBuilder::new(text).backtrack_limit(STEPS_MAX).build().ok()
 }
 
 /// A pattern with `*`, `?` and `[…]`.
@@ -16,13 +15,13 @@ pub(super) fn wildcard(text: &str) -> Option<Regex> {
     let mut pattern = String::from("(?s)^");
     let mut rest = text;
     while let Some(first) = rest.chars().next() {
-        let set = rest.find(']').filter(|_| first == '[');
-        let (part, after) = rest.split_at(set.map_or_else(|| first.len_utf8(), |end| end + 1));
+        let set_end = if first == '[' { rest.find(']') } else { None };
+        let (part, after) = rest.split_at(set_end.map_or_else(|| first.len_utf8(), |end| end + 1));
         rest = after;
         match part {
             "*" => pattern.push_str(".*"),
             "?" => pattern.push('.'),
-            _ if set.is_some() => pattern.push_str(&part.replacen("[!", "[^", 1)),
+            _ if set_end.is_some() => pattern.push_str(&part.replacen("[!", "[^", 1)),
             _ => pattern.push_str(&fancy_regex::escape(part)),
         }
     }
@@ -43,8 +42,8 @@ mod tests {
             ("a?[0-9].[!t]*", "ab1.txt", false),
             ("config.yml", "configXyml", false),
         ] {
-            let found = wildcard(pattern).unwrap().is_match(name).unwrap();
-            assert_eq!(found, is_match, "{pattern} {name}");
+            let matches = wildcard(pattern).unwrap().is_match(name).unwrap();
+            assert_eq!(matches, is_match, "{pattern} {name}");
         }
     }
 }

@@ -15,7 +15,7 @@ use condition::Condition;
 /// The rules of one `.htaccess`.
 #[derive(Debug, Default)]
 pub(super) struct Rewrites {
-    /// True if there are any. Then the rules of outer directories are ignored.
+    /// True if the file has any rewrite directive. Then the rules of outer directories are ignored.
     is_present: bool,
     is_enabled: bool,
     /// The conditions of the next rule.
@@ -29,7 +29,7 @@ struct Rule {
     pattern: Pattern,
     effect: Effect,
     is_last: bool,
-    /// How many of the following rules to skip if this one applies.
+    /// How many of the following rules to skip if this rule applies.
     skips: usize,
 }
 
@@ -66,10 +66,10 @@ pub(super) enum RewriteOutcome {
 
 /// Evaluates the files of all directories that apply to a request, the outermost first.
 pub(super) fn evaluate<'a>(
-    all: impl DoubleEndedIterator<Item = (&'a str, &'a Rewrites)>,
+    files: impl DoubleEndedIterator<Item = (&'a str, &'a Rewrites)>,
     request: &Request<'_>,
 ) -> RewriteOutcome {
-    let innermost = all.rev().find(|(_, rewrites)| rewrites.is_present);
+    let innermost = files.rev().find(|(_, rewrites)| rewrites.is_present);
     innermost.map_or(RewriteOutcome::Served, |(directory, rewrites)| rewrites.evaluate(directory, request))
 }
 
@@ -77,8 +77,8 @@ impl Rewrites {
     /// Parses a directive. Returns false if it protects files, but cannot be evaluated.
     pub(super) fn read(&mut self, directive: &str, args: &[String]) -> bool {
         self.is_present = true;
-        let flags = args.get(2).map(|flags| flags.to_ascii_lowercase());
-        let flags = flags.unwrap_or_default();
+
+        let flags = args.get(2).map(|flags| flags.to_ascii_lowercase()).unwrap_or_default();
         let flags: Vec<&str> = flags.trim_matches(['[', ']']).split(',').map(str::trim).collect();
         match (directive, args) {
             ("rewriteengine", [state, ..]) => self.is_enabled = state.eq_ignore_ascii_case("on"),
@@ -101,9 +101,12 @@ impl Rewrites {
     }
 
     fn evaluate(&self, directory: &str, request: &Request<'_>) -> RewriteOutcome {
-        let relative = request.path.strip_prefix(directory);
-        let relative = relative.unwrap_or(request.path).trim_start_matches('/');
-        let mut rules = self.rules.iter().filter(|_| self.is_enabled);
+        if !self.is_enabled {
+            return RewriteOutcome::Served;
+        }
+
+        let relative = request.path.strip_prefix(directory).unwrap_or(request.path).trim_start_matches('/');
+        let mut rules = self.rules.iter();
         while let Some(rule) = rules.next() {
             let Some(groups) = rule.pattern.find(relative) else {
                 continue;
@@ -111,6 +114,7 @@ impl Rewrites {
             if !condition::are_met(&rule.conditions, &groups, request) {
                 continue;
             }
+
             match &rule.effect {
                 Effect::Refuse => return RewriteOutcome::Refused,
                 Effect::Replace(path) if path != relative && path != request.path => {
@@ -131,22 +135,28 @@ impl Rule {
     fn of(conditions: Vec<Condition>, pattern: &str, target: &str, flags: &[&str]) -> Option<Self> {
         let has = |names: &[&str]| flags.iter().any(|flag| names.contains(flag));
         let value = |names: [&str; 2]| {
-            let mut pairs = flags.iter().filter_map(|flag| flag.split_once('='));
-            let found = pairs.find(|(name, _)| names.contains(name));
-            found.map(|(_, value)| value)
+            flags
+                .iter()
+                .filter_map(|flag| flag.split_once('='))
+                .find(|(name, _)| names.contains(name))
+                .map(|(_, value)| value)
         };
+
         let status = value(["r", "redirect"]);
         let is_refused =
             has(&["f", "forbidden", "g", "gone"]) || status.is_some_and(|status| status.starts_with(['4', '5']));
         let is_redirect = status.is_some() || has(&["r", "redirect"]) || target.contains("://");
         let skips = value(["s", "skip"]).and_then(|number| number.parse().ok());
+
         Some(Self {
             conditions,
             pattern: Pattern::of(pattern, flags)?,
-            effect: match is_refused {
-                true => Effect::Refuse,
-                false if is_redirect => Effect::Nothing,
-                false => Effect::of(target),
+            effect: if is_refused {
+                Effect::Refuse
+            } else if is_redirect {
+                Effect::Nothing
+            } else {
+                Effect::of(target)
             },
             is_last: is_redirect || has(&["l", "last", "end"]),
             skips: skips.unwrap_or(0),
@@ -157,12 +167,13 @@ impl Rule {
 impl Effect {
     fn of(target: &str) -> Self {
         let path = target.split('?').next().unwrap_or_default();
-        // `index.php/$1`
+        // In a target such as `index.php/$1`, the script is the file that answers.
         let script = path.find(".php").and_then(|start| path.get(..start + 4));
         let path = script.unwrap_or(path);
-        match path == "-" || path.contains(['$', '%']) {
-            true => Self::Nothing,
-            false => Self::Replace(path.trim_start_matches('/').to_owned()),
+        if path == "-" || path.contains(['$', '%']) {
+            Self::Nothing
+        } else {
+            Self::Replace(path.trim_start_matches('/').to_owned())
         }
     }
 }
@@ -180,14 +191,14 @@ impl Pattern {
 
     /// The groups of a match; none if the rule does not apply. If matching takes too long, the rule applies.
     fn find(&self, text: &str) -> Option<Vec<String>> {
-        let Ok(found) = self.regex.captures(text) else {
+        let Ok(captures) = self.regex.captures(text) else {
             return Some(Vec::new());
         };
-        match found {
+        match captures {
             None => self.is_negated.then(Vec::new),
             Some(_) if self.is_negated => None,
-            Some(found) => {
-                let groups = found.iter().map(|group| group.map_or("", |group| group.as_str()));
+            Some(captures) => {
+                let groups = captures.iter().map(|group| group.map_or("", |group| group.as_str()));
                 Some(groups.map(str::to_owned).collect())
             }
         }

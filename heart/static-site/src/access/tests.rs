@@ -15,8 +15,8 @@ fn allows_with(method: &Method, name: &str, texts: &[&str]) -> bool {
     let headers = HeaderMap::from_iter([(USER_AGENT, "BadBot/1".parse().unwrap())]);
     let visitor =
         Visitor { address: "10.1.2.3".parse().unwrap(), method, uri: &Uri::from_static("/x"), headers: &headers };
-    let all: Vec<_> = texts.iter().map(|text| Htaccess::parse(text)).collect();
-    admits(&all.iter(), name, visitor)
+    let files: Vec<_> = texts.iter().map(|text| Htaccess::parse(text)).collect();
+    admits(&files.iter(), name, visitor)
 }
 
 #[test]
@@ -28,8 +28,10 @@ fn a_denied_directory_is_denied_in_every_spelling() {
         "Order Deny,Allow\nDeny from all",
         "order allow,deny",
         "Order allow,deny\nDeny from all\nAllow from all",
-        "<IfModule mod_authz_core.c>\n\tRequire all denied\n</IfModule>\n<IfModule !mod_authz_core.c>\n\tDeny from all\n</IfModule>",
-        "<IfModule !mod_access_compat.c>\nRequire all denied\n</IfModule>\n<IfModule mod_access_compat.c>\nDeny from all\n</IfModule>",
+        "<IfModule mod_authz_core.c>\n\tRequire all denied\n</IfModule>\n<IfModule !mod_authz_core.c>\n\
+         \tDeny from all\n</IfModule>",
+        "<IfModule !mod_access_compat.c>\nRequire all denied\n</IfModule>\n<IfModule mod_access_compat.c>\n\
+         Deny from all\n</IfModule>",
         "<IfVersion < 2.4>\nDeny from all\n</IfVersion>\n<IfVersion >= 2.4>\nRequire all denied\n</IfVersion>",
         "Require \\\nall denied",
         "<Files *>\nRequire all denied\n</Files>",
@@ -68,16 +70,21 @@ fn allowed_files_stay_public() {
 
 #[test]
 fn subdirectory_rules_override_those_of_the_parent() {
-    let (denied, granted) = ("Require all denied", "Require all granted");
+    let denied = "Require all denied";
+    let granted = "Require all granted";
+
     assert!(gets("a.css", &[denied, granted]));
     assert!(gets("a.css", &["Deny from all", "Allow from all"]));
     assert!(!gets("a.css", &[granted, denied]));
+
     // Both kinds of rules must admit the visitor.
     assert!(!gets("a.css", &["Deny from all", granted]));
+
     // Sections for files are evaluated last, wherever they are.
     let section = "<FilesMatch \"\\.(db|sqlite)$\">\nRequire all denied\n</FilesMatch>";
     assert!(!gets("a.db", &[section, granted]));
     assert!(gets("a.css", &[section, granted]));
+
     let exception = "Deny from all\n<Files ~ \"\\.(css|js)$\">\nAllow from all\n</Files>";
     assert!(gets("a.css", &[exception]) && !gets("a.db", &[exception]));
 }
@@ -103,6 +110,7 @@ fn unsupported_condition_denies_access_and_is_reported() {
         let start = format!("data/.htaccess:{line}: cannot evaluate `");
         assert!(notices[0].starts_with(&start), "{notices:?}");
     }
+
     // Other visitors may still be admitted by conditions that can be evaluated.
     assert!(gets("a.db", &["Require valid-user\nRequire ip 10.0.0.0/8"]));
 }
@@ -115,13 +123,16 @@ fn scripts_do_not_run_where_php_is_turned_off() {
     ] {
         assert!(!gets("upload.php", &[text]) && gets("a.png", &[text]), "{text}");
     }
+
     let text = "SetHandler application/x-httpd-php82\nphp_flag engine on";
     assert!(gets("index.php", &[text]));
 }
 
 #[test]
 fn clients_are_filtered_by_environment_variables() {
-    let text = "SetEnvIfNoCase User-Agent \"badbot\" bad=1\nSetEnvIf Remote_Addr \"^10\\.1\\.\" !bad near\nOrder allow,deny\nAllow from all\n";
+    let text = "SetEnvIfNoCase User-Agent \"badbot\" bad=1\nSetEnvIf Remote_Addr \"^10\\.1\\.\" !bad near\n\
+                Order allow,deny\nAllow from all\n";
+
     assert!(gets("a", &[&format!("{text}Deny from env=bad")]));
     assert!(!gets("a", &[&format!("{text}Deny from env=near")]));
     assert!(!gets("a", &["BrowserMatch ^Bad bad\nRequire env good"]));
@@ -137,6 +148,7 @@ fn serves(text: &str, path: &str, uri: &str) -> bool {
         std::fs::write(file, "").unwrap();
     }
     std::fs::write(site.path().join(HTACCESS), text).unwrap();
+
     let root = Root::open(&Site {
         project: site.path().to_owned(),
         document_root: "".into(),
@@ -152,12 +164,13 @@ fn serves(text: &str, path: &str, uri: &str) -> bool {
         uri: &uri.parse().unwrap(),
         headers: &HeaderMap::new(),
     };
+
     Access::default().admits(&root.unwrap(), path, visitor)
 }
 
 #[test]
 fn files_that_rewrite_rules_protect_are_not_served() {
-    let front =
+    let front_controller =
         "RewriteCond %{REQUEST_FILENAME} !-f\nRewriteCond %{REQUEST_FILENAME} !-d\nRewriteRule ^ index.php [L]\n";
     for (rules, hidden, public) in [
         // Rules of Grav, Pico, Bludit, Nextcloud, October, Drupal and Kirby.
@@ -180,7 +193,7 @@ fn files_that_rewrite_rules_protect_are_not_served() {
         ("RedirectMatch 403 ^/(backup|data)/", "backup/a", "a/backup/a"),
         ("Redirect gone /old", "old/a", "older/a"),
     ] {
-        let text = format!("<IfModule mod_rewrite.c>\nRewriteEngine on\n{rules}\n{front}</IfModule>");
+        let text = format!("<IfModule mod_rewrite.c>\nRewriteEngine on\n{rules}\n{front_controller}</IfModule>");
         assert!(!serves(&text, hidden, &format!("/{hidden}")), "{rules}");
         assert!(serves(&text, public, &format!("/{public}")), "{rules}");
         assert!(serves(&text, "index.php", "/shop/7"), "{rules}");
@@ -195,16 +208,19 @@ fn rewrite_rules_without_protection_change_nothing() {
         "RewriteCond %{HTTPS} off\nRewriteRule ^ https://%{HTTP_HOST}%{REQUEST_URI} [R=301,L]",
         "RewriteCond %{HTTP_ACCEPT} image/webp\nRewriteRule ^(.+)\\.png$ $1.webp [T=image/webp,L]",
         "RewriteRule .* - [E=HTTP_AUTHORIZATION:%{HTTP:Authorization}]",
-        "RewriteCond %{QUERY_STRING} base64_encode [OR]\nRewriteCond %{QUERY_STRING} GLOBALS(=|\\[)\nRewriteRule .* index.php [F]",
+        "RewriteCond %{QUERY_STRING} base64_encode [OR]\nRewriteCond %{QUERY_STRING} GLOBALS(=|\\[)\n\
+         RewriteRule .* index.php [F]",
         "RewriteEngine off\nRewriteRule ^ - [F]",
     ] {
         let text = format!("RewriteEngine on\n{rules}");
         assert!(serves(&text, "a.png", "/a.png"), "{rules}");
     }
+
     // A path that `index.php` answers is protected too.
     let text = "RewriteEngine on\nRewriteCond %{REMOTE_ADDR} !^192\\.\nRewriteRule ^admin - [F]";
     assert!(!serves(text, "index.php", "/%61dmin/users"));
     assert!(serves(text, "index.php", "/shop"));
+
     // A condition that cannot be evaluated is considered met.
     let text = "RewriteEngine on\nRewriteCond %{TIME_HOUR} >18\nRewriteRule ^ - [F]";
     assert!(!serves(text, "a.png", "/a.png"));

@@ -1,5 +1,5 @@
-//! Evaluates `SetEnvIf` and `BrowserMatch`, with which sites classify visitors for `Allow from env=…` and `Require
-//! env`.
+//! Evaluates `SetEnvIf` and `BrowserMatch`, with which sites classify visitors for `Allow from env=…` and
+//! `Require env`.
 
 use fancy_regex::Regex;
 
@@ -19,15 +19,15 @@ pub(super) struct Variable {
 impl Variable {
     /// Parses the words of a directive; none if Apache would refuse them too.
     pub(super) fn parse(directive: &str, args: &[String]) -> Option<Self> {
-        let (attribute, args) = match directive.strip_prefix("setenvif") {
-            Some(_) => args.split_first().map(|(first, rest)| (&**first, rest))?,
-            None => ("user-agent", args),
+        let (attribute, args) = if directive.starts_with("setenvif") {
+            args.split_first().map(|(first, rest)| (&**first, rest))?
+        } else {
+            ("user-agent", args)
         };
         let (text, names) = args.split_first()?;
-        let pattern = match directive.ends_with("nocase") {
-            true => pattern::regex(&format!("(?i){text}")),
-            false => pattern::regex(text),
-        };
+
+        let pattern =
+            if directive.ends_with("nocase") { pattern::regex(&format!("(?i){text}")) } else { pattern::regex(text) };
         let names = names.iter().map(|name| match name.split_once('=') {
             Some((name, _)) => name.to_owned(),
             None => name.clone(),
@@ -53,11 +53,11 @@ impl Variable {
 }
 
 /// Whether these lines set a variable for a visitor; none if matching a pattern takes too long.
-pub(super) fn is_set(all: &[&Variable], name: &str, visitor: &Visitor<'_>) -> Option<bool> {
+pub(super) fn is_set(variables: &[&Variable], name: &str, visitor: &Visitor<'_>) -> Option<bool> {
     let mut is_set = false;
-    for variable in all {
-        let sets = variable.names.iter().any(|set| set == name);
-        let removes = variable.names.iter().any(|set| set.strip_prefix('!') == Some(name));
+    for variable in variables {
+        let sets = variable.names.iter().any(|assignment| assignment == name);
+        let removes = variable.names.iter().any(|assignment| assignment.strip_prefix('!') == Some(name));
         if (sets || removes) && variable.matches(visitor)? {
             is_set = sets;
         }

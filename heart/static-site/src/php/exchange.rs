@@ -30,7 +30,7 @@ const BODY_MAX_BYTES: u64 = 257 << 20;
 /// How much of a stored body to read at once.
 const CHUNK_BYTES: usize = 32 << 10;
 
-/// The complete body of a request, in a file. So a slow client does not occupy one of the few PHP processes.
+/// The complete body of a request, stored in a file so that a slow client does not occupy a scarce PHP process.
 #[derive(Debug)]
 pub(super) struct Upload(Option<File>);
 
@@ -47,6 +47,7 @@ impl Upload {
         if body.size_hint().lower() > BODY_MAX_BYTES {
             return Err(too_long());
         }
+
         let mut file = tempfile::tempfile()?;
         let mut length = 0;
         while let Some(frame) = body.frame().await {
@@ -58,6 +59,7 @@ impl Upload {
                 file.write_all(&chunk)?;
             }
         }
+
         file.rewind()?;
         Ok((Self(Some(file)), length))
     }
@@ -82,39 +84,43 @@ pub(super) async fn exchange(
     method: &Method,
 ) -> io::Result<Response<ResponseBody>> {
     let mut source = BufReader::new(begin(socket, request(parameters), upload)?);
-    let mut start = Vec::new();
-    let length = loop {
-        if let Some(length) = head_length(&start) {
-            break length;
+    let mut received = Vec::new();
+    let head_end = loop {
+        if let Some(head_end) = head_length(&received) {
+            break head_end;
         }
-        if start.len() > HEAD_MAX_BYTES {
+        if received.len() > HEAD_MAX_BYTES {
             return Err(io::Error::other("the headers of its response are too long"));
         }
         match next(&mut source).await? {
-            Some(chunk) => start.extend(chunk),
+            Some(chunk) => received.extend(chunk),
             None => return Err(io::Error::other("it ended without a response")),
         }
     };
-    let rest = start.split_off(length);
-    let mut response = parse_head(&start)?;
+
+    let rest = received.split_off(head_end);
+    let mut response = parse_head(&received)?;
+
     // A page that has arrived completely needs one write here and one in the router. The response to HEAD has no body
     // from which its length could be taken.
     if *method != Method::HEAD && is_end(source.buffer()) && !has_framing(&response) {
         *response.body_mut() = ResponseBody::Text(rest.into());
         return Ok(response);
     }
+
     let (sender, receiver) = mpsc::channel(QUEUED_CHUNKS);
     tokio::task::spawn_local(async move {
         let mut chunk = Ok(Some(rest));
         // If the client has disconnected, stop reading, so that the program notices.
-        while let Some(found) = chunk.transpose() {
-            let has_failed = found.is_err();
-            if sender.send(found.map(Bytes::from)).await.is_err() || has_failed {
+        while let Some(result) = chunk.transpose() {
+            let has_failed = result.is_err();
+            if sender.send(result.map(Bytes::from)).await.is_err() || has_failed {
                 return;
             }
             chunk = next(&mut source).await;
         }
     });
+
     *response.body_mut() = ResponseBody::Streaming(receiver);
     Ok(response)
 }
@@ -132,11 +138,13 @@ fn begin(path: &Path, mut records: Vec<u8>, upload: Upload) -> io::Result<OwnedR
     if upload.0.is_none() {
         write(&mut records, RecordKind::Body, &[]);
     }
+
     let flags = SocketFlags::NONBLOCK | SocketFlags::CLOEXEC;
     let socket = net::socket_with(AddressFamily::UNIX, SocketType::STREAM, flags, None)?;
     net::connect(&socket, &SocketAddrUnix::new(path)?)?;
     let sent = net::send(&socket, &records, SendFlags::NOSIGNAL)?;
     let (source, sink) = UnixStream::from_std(socket.into())?.into_split();
+
     if sent < records.len() || upload.0.is_some() {
         tokio::task::spawn_local(send(sink, records.split_off(sent), upload));
     }
@@ -162,9 +170,9 @@ async fn send(mut sink: OwnedWriteHalf, mut records: Vec<u8>, mut upload: Upload
 async fn next(source: &mut BufReader<OwnedReadHalf>) -> io::Result<Option<Vec<u8>>> {
     loop {
         match read(source).await? {
-            ResponsePart::Answer(chunk) => return Ok(Some(chunk)),
+            ResponsePart::Output(chunk) => return Ok(Some(chunk)),
             ResponsePart::End => return Ok(None),
-            ResponsePart::Complaint(text) => {
+            ResponsePart::ErrorOutput(text) => {
                 let mut log = io::stderr();
                 // If the log cannot be written, pages are still served.
                 log.write_all(&text).and_then(|()| log.write_all(b"\n")).ok();
@@ -175,10 +183,7 @@ async fn next(source: &mut BufReader<OwnedReadHalf>) -> io::Result<Option<Vec<u8
 
 /// The length of a head, including the empty line.
 fn head_length(text: &[u8]) -> Option<usize> {
-    let find = |end: &[u8]| {
-        let found = text.windows(end.len()).position(|part| part == end);
-        found.map(|location| location + end.len())
-    };
+    let find = |end: &[u8]| text.windows(end.len()).position(|part| part == end).map(|start| start + end.len());
     find(b"\r\n\r\n").or_else(|| find(b"\n\n"))
 }
 
@@ -190,12 +195,15 @@ fn parse_head(text: &[u8]) -> io::Result<Response<ResponseBody>> {
         let Some(colon) = line.iter().position(|byte| *byte == b':') else {
             continue;
         };
-        let (name, value) = (&line[..colon], line[colon + 1..].trim_ascii());
+
+        let name = &line[..colon];
+        let value = line[colon + 1..].trim_ascii();
         if name.eq_ignore_ascii_case(b"status") {
             let code = value.get(..3).unwrap_or_default();
             *response.status_mut() = StatusCode::from_bytes(code).map_err(io::Error::other)?;
             continue;
         }
+
         let name = HeaderName::from_bytes(name).map_err(io::Error::other)?;
         let value = HeaderValue::from_bytes(value).map_err(io::Error::other)?;
         response.headers_mut().append(name, value);
@@ -232,8 +240,7 @@ mod tests {
             let method = Method::GET;
 
             let client = exchange(&socket, &parameters, Upload(None), &method);
-            let both = futures_util::future::join(program, client);
-            let both = tokio::time::timeout(Duration::from_secs(30), both);
+            let both = tokio::time::timeout(Duration::from_secs(30), futures_util::future::join(program, client));
             let (received, response) = LocalSet::new().run_until(both).await.unwrap();
 
             assert_eq!(received, expected);
@@ -247,8 +254,7 @@ mod tests {
         assert_eq!(head_length(b"A: 1\n\nbody"), Some(6));
         assert_eq!(head_length(b"A: 1\r\n"), None);
 
-        let response = parse_head(b"Status: 404 Not Found\r\nSet-Cookie: a\r\nSet-Cookie: b\r\n\r\n");
-        let response = response.unwrap();
+        let response = parse_head(b"Status: 404 Not Found\r\nSet-Cookie: a\r\nSet-Cookie: b\r\n\r\n").unwrap();
 
         assert_eq!(response.status(), StatusCode::NOT_FOUND);
         assert_eq!(response.headers().get_all("set-cookie").iter().count(), 2);

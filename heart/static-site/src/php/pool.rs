@@ -44,27 +44,31 @@ impl Pool {
     pub(in super::super) async fn start(fpm: &Path, project: &Path) -> io::Result<Self> {
         let temporary = std::env::temp_dir();
         let directory = temporary.join(format!("php-fpm-{}", std::process::id()));
-        // A killed process with the same PID may have left it behind.
+        // A killed process with the same PID may have left the directory behind.
         if directory.exists() {
             fs::remove_dir_all(&directory)?;
         }
         DirBuilder::new().mode(0o700).create(&directory)?;
+
         let configuration = directory.join("php-fpm.conf");
         let version = Command::new(fpm).args(["-n", "-v"]).output().await?;
         fs::write(&configuration, settings(&directory, &String::from_utf8_lossy(&version.stdout)))?;
+
         let mut command = Command::new(fpm);
         command.args(["--nodaemonize", "--force-stderr", "--fpm-config"]);
         command.arg(&configuration);
         if is_root() {
             command.arg("--allow-to-run-as-root");
         }
+
         let sessions = format!("session.save_path={}", temporary.display());
-        // Otherwise, visitors would see the source of these files.
+        // Without this setting, visitors would see the source of files that use short tags.
         let short_tags = uses_short_tags(project, SEARCH_DEPTH).then_some("short_open_tag=1");
         for setting in SETTINGS.into_iter().chain([&*sessions]).chain(short_tags) {
             command.args(["-d", setting]);
         }
-        // In its own process group, because a signal to ours would interrupt running requests.
+
+        // php-fpm gets its own process group, because a signal to our group would interrupt running requests.
         let child = command.process_group(0).kill_on_drop(true).spawn()?;
         let mut pool = Self { child, directory };
         pool.wait_until_listening().await?;
@@ -98,6 +102,7 @@ impl Pool {
         if let Some(process) = process.and_then(rustix::process::Pid::from_raw)
             && rustix::process::kill_process(process, rustix::process::Signal::QUIT).is_ok()
         {
+            // Only the end of the process matters, not its status.
             drop(self.child.wait().await);
         }
     }
@@ -121,10 +126,10 @@ impl Drop for Pool {
 
 /// True if a script seems to use `<?` instead of `<?php`. Composer's packages do not.
 fn uses_short_tags(directory: &Path, depth: u8) -> bool {
-    let mut entries = fs::read_dir(directory).into_iter().flatten().flatten();
-    entries.any(|entry| {
+    fs::read_dir(directory).into_iter().flatten().flatten().any(|entry| {
         let path = entry.path();
-        let is_script = path.extension().is_some_and(|ending| SCRIPTS.iter().any(|known| ending == *known));
+        let is_script =
+            path.extension().is_some_and(|ending| SCRIPTS.iter().any(|script_ending| ending == *script_ending));
         match entry.file_type() {
             Ok(kind) if kind.is_dir() => depth > 1 && !path.ends_with("vendor") && uses_short_tags(&path, depth - 1),
             Ok(kind) if kind.is_file() && is_script => {
@@ -138,7 +143,7 @@ fn uses_short_tags(directory: &Path, depth: u8) -> bool {
 fn has_short_tag(text: &str) -> bool {
     let mut after_marks = text.match_indices('?').filter_map(|(index, _)| {
         let (before, rest) = text.split_at(index);
-        rest.get(1..).filter(|_| before.ends_with('<'))
+        if before.ends_with('<') { rest.get(1..) } else { None }
     });
     after_marks.any(|rest| {
         let word = rest.get(..3).unwrap_or_default().to_ascii_lowercase();
@@ -155,12 +160,15 @@ fn is_root() -> bool {
 /// The configuration for the `php-fpm` that has printed this `version`.
 fn settings(directory: &Path, version: &str) -> String {
     let is_old = ["PHP 5.", "PHP 7.0.", "PHP 7.1.", "PHP 7.2."].iter().any(|old| version.starts_with(old));
-    let (limit, plain) = if is_old { ("", "") } else { ("log_limit = 65536\n", "decorate_workers_output = no\n") };
-    let processes = std::env::var("WEB_CONCURRENCY").ok();
-    let processes = processes.and_then(|number| number.parse().ok());
+    let log_limit = if is_old { "" } else { "log_limit = 65536\n" };
+    let plain_output = if is_old { "" } else { "decorate_workers_output = no\n" };
+    let processes = std::env::var("WEB_CONCURRENCY").ok().and_then(|number| number.parse().ok());
     let user = if is_root() { "user = root\ngroup = root\n" } else { "" };
+
     format!(
-        "[global]\nerror_log = {}/log\n{limit}process_control_timeout = 1h\nlog_level = warning\n[pages]\n{user}listen = {}/php.sock\npm = ondemand\npm.max_children = {}\npm.process_idle_timeout = 60s\nclear_env = no\ncatch_workers_output = yes\n{plain}",
+        "[global]\nerror_log = {}/log\n{log_limit}process_control_timeout = 1h\nlog_level = warning\n[pages]\n\
+         {user}listen = {}/php.sock\npm = ondemand\npm.max_children = {}\npm.process_idle_timeout = 60s\n\
+         clear_env = no\ncatch_workers_output = yes\n{plain_output}",
         directory.display(),
         directory.display(),
         processes.unwrap_or(PROCESSES).max(1),

@@ -8,6 +8,10 @@ use tokio::io::{AsyncRead, AsyncReadExt as _};
 const REQUEST: [u8; 2] = [0, 1];
 /// The type of the record that ends a response.
 const END: u8 = 3;
+/// The type of a record with a part of the response.
+const STDOUT: u8 = 6;
+/// The type of a record with an error message.
+const STDERR: u8 = 7;
 /// The largest content of a record.
 const CONTENT_MAX: usize = 0xffff;
 
@@ -45,6 +49,7 @@ pub(super) fn request(parameters: &[(String, Vec<u8>)]) -> Vec<u8> {
         content.extend(name.as_bytes());
         content.extend(value);
     }
+
     let mut records = Vec::new();
     write(&mut records, RecordKind::Begin, &RESPONDER);
     write(&mut records, RecordKind::Parameters, &content);
@@ -66,8 +71,8 @@ fn write_length(content: &mut Vec<u8>, length: usize) {
 /// A part of the program's response.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum ResponsePart {
-    Answer(Vec<u8>),
-    Complaint(Vec<u8>),
+    Output(Vec<u8>),
+    ErrorOutput(Vec<u8>),
     End,
 }
 
@@ -86,10 +91,11 @@ pub(super) async fn read(source: &mut (impl AsyncRead + Unpin)) -> io::Result<Re
         let mut content = vec![0; length + usize::from(padding)];
         source.read_exact(&mut content).await?;
         content.truncate(length);
+
         match kind {
             END => return Ok(ResponsePart::End),
-            6 if length > 0 => return Ok(ResponsePart::Answer(content)),
-            7 if length > 0 => return Ok(ResponsePart::Complaint(content)),
+            STDOUT if length > 0 => return Ok(ResponsePart::Output(content)),
+            STDERR if length > 0 => return Ok(ResponsePart::ErrorOutput(content)),
             _ => {}
         }
     }
@@ -124,14 +130,14 @@ mod tests {
     #[tokio::test]
     async fn records_are_read_without_their_padding() {
         let mut source: &[u8] = &[
-            1, 6, 0, 1, 0, 2, 1, 0, b'h', b'i', 0, // an answer
-            1, 6, 0, 1, 0, 0, 0, 0, // its end
-            1, 7, 0, 1, 0, 1, 0, 0, b'!', // a complaint
-            1, 3, 0, 1, 0, 8, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, // the end
+            1, 6, 0, 1, 0, 2, 1, 0, b'h', b'i', 0, // output
+            1, 6, 0, 1, 0, 0, 0, 0, // the end of the output
+            1, 7, 0, 1, 0, 1, 0, 0, b'!', // an error message
+            1, 3, 0, 1, 0, 8, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, // the end of the response
         ];
 
-        assert_eq!(read(&mut source).await.unwrap(), ResponsePart::Answer(b"hi".to_vec()));
-        assert_eq!(read(&mut source).await.unwrap(), ResponsePart::Complaint(b"!".to_vec()));
+        assert_eq!(read(&mut source).await.unwrap(), ResponsePart::Output(b"hi".to_vec()));
+        assert_eq!(read(&mut source).await.unwrap(), ResponsePart::ErrorOutput(b"!".to_vec()));
         assert_eq!(read(&mut source).await.unwrap(), ResponsePart::End);
         assert!(read(&mut source).await.is_err());
     }

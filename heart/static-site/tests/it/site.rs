@@ -17,14 +17,14 @@ use reqwest::{Method, Response, StatusCode};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
-/// No visitor waits longer.
+/// The longest that a test waits for a response.
 const TIMEOUT: Duration = Duration::from_secs(20);
 
 #[tokio::test]
 async fn files_directories_and_types_are_served() {
     let site = Site::start().await;
 
-    for (path, content, kind) in [
+    for (path, content, content_type) in [
         ("/", "home", "text/html; charset=utf-8"),
         ("/style.CSS", "body {}", "text/css; charset=utf-8"),
         ("/docs/", "docs", "text/html; charset=utf-8"),
@@ -35,9 +35,10 @@ async fn files_directories_and_types_are_served() {
     ] {
         let response = site.get(path).await;
         assert_eq!(response.status(), StatusCode::OK, "{path}");
-        assert_eq!(response.headers()[CONTENT_TYPE], kind, "{path}");
+        assert_eq!(response.headers()[CONTENT_TYPE], content_type, "{path}");
         assert_eq!(response.text().await.unwrap(), content, "{path}");
     }
+
     let response = site.get("/docs?a=1").await;
     assert_eq!(response.status(), StatusCode::MOVED_PERMANENTLY);
     assert_eq!(response.headers()[LOCATION], "/docs/?a=1");
@@ -130,6 +131,7 @@ async fn missing_and_private_files_return_404() {
         assert_eq!(response.headers()[CONTENT_TYPE], "text/html; charset=utf-8");
         assert_eq!(response.text().await.unwrap(), "lost?", "{path}");
     }
+
     fs::remove_file(site.root().join("404.html")).unwrap();
     let response = site.get("/absent").await;
     assert_eq!(response.status(), StatusCode::NOT_FOUND);
@@ -144,6 +146,7 @@ async fn unnormalized_paths_are_not_served() {
         let answer = site.raw(&format!("GET {path} HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n"));
         assert!(answer.starts_with("HTTP/1.1 404"), "{path}: {answer}");
     }
+
     let answer = site.raw("GET //evil.example/.. HTTP/1.0\r\n\r\n");
     assert!(!answer.contains("ocation"), "{answer}");
 }
@@ -156,6 +159,7 @@ async fn head_is_supported_and_post_is_not_allowed() {
     assert_eq!(response.status(), StatusCode::OK);
     assert_eq!(response.headers()[CONTENT_LENGTH], "100000");
     assert_eq!(response.bytes().await.unwrap().len(), 0);
+
     let response = site.send(Method::POST, "/", &[]).await;
     assert_eq!(response.status(), StatusCode::METHOD_NOT_ALLOWED);
     assert_eq!(response.headers()[ALLOW], "GET, HEAD");
@@ -164,19 +168,20 @@ async fn head_is_supported_and_post_is_not_allowed() {
 #[tokio::test]
 async fn unchanged_files_are_not_sent_again() {
     let site = Site::start().await;
-    let other = Site::start().await;
+    let other_instance = Site::start().await;
     let response = site.get("/").await;
     let tag = response.headers()[ETAG].to_str().unwrap().to_owned();
 
-    // Every instance says the same of the same content, and none tells when its own copy was made.
-    assert_eq!(other.get("/").await.headers()[ETAG], tag);
+    // Every instance gives the same content the same tag, and none reveals when its own copy was made.
+    assert_eq!(other_instance.get("/").await.headers()[ETAG], tag);
     assert_eq!(response.headers().get(LAST_MODIFIED), None);
     for condition in [tag.clone(), format!("W/{tag}"), format!("\"x\", {tag}"), "*".to_owned()] {
         let response = site.get_with("/", &[(IF_NONE_MATCH, &condition)]).await;
         assert_eq!(response.status(), StatusCode::NOT_MODIFIED, "{condition}");
         assert_eq!(response.headers()[ETAG], tag);
     }
-    // Of a version that came later; the one before was rolled back to.
+
+    // After a rollback, a client may have the date of a later version.
     let later = "Fri, 31 Dec 2099 23:59:59 GMT";
     let response = site.get_with("/", &[(IF_MODIFIED_SINCE, later)]).await;
     assert_eq!(response.status(), StatusCode::OK);
@@ -207,22 +212,26 @@ async fn ranges_are_served() {
         assert_eq!(response.headers()[CONTENT_RANGE], format!("bytes {first}-{last}/100000"));
         assert_eq!(response.bytes().await.unwrap(), full[first..=last]);
     }
+
     for range in ["bytes=100000-", "bytes=-0"] {
         let response = site.get_with("/large.bin", &[(RANGE, range)]).await;
         assert_eq!(response.status(), StatusCode::RANGE_NOT_SATISFIABLE, "{range}");
         assert_eq!(response.headers()[CONTENT_RANGE], "bytes */100000");
     }
+
     for range in ["bytes=5-4", "bytes=a-", "bytes=0-1,5-6", "lines=1-2", "bytes=+1-2"] {
         let response = site.get_with("/large.bin", &[(RANGE, range)]).await;
         assert_eq!(response.status(), StatusCode::OK, "{range}");
     }
+
     let resumed = site.get_with("/large.bin", &[(RANGE, "bytes=1-2"), (IF_RANGE, &tag)]).await;
     assert_eq!(resumed.status(), StatusCode::PARTIAL_CONTENT);
-    for other in ["\"x\"", &format!("W/{tag}"), "Fri, 31 Dec 2099 23:59:59 GMT"] {
-        let conditions = [(RANGE, "bytes=1-2"), (IF_RANGE, other)];
+    for other_version in ["\"x\"", &format!("W/{tag}"), "Fri, 31 Dec 2099 23:59:59 GMT"] {
+        let conditions = [(RANGE, "bytes=1-2"), (IF_RANGE, other_version)];
         let changed = site.get_with("/large.bin", &conditions).await;
-        assert_eq!(changed.status(), StatusCode::OK, "{other}");
+        assert_eq!(changed.status(), StatusCode::OK, "{other_version}");
     }
+
     for (condition, status) in [
         (&*tag, StatusCode::PARTIAL_CONTENT),
         ("*", StatusCode::PARTIAL_CONTENT),
@@ -252,7 +261,8 @@ async fn large_file_has_the_same_etag_on_all_instances_of_a_release() {
     assert_eq!(tag_of("one", &content).await, tag);
     assert_ne!(tag_of("other", &content).await, tag);
     assert_ne!(tag_of("one", &content[1..]).await, tag);
-    // As a startup command may write it.
+
+    // A startup command may change the file without changing the package.
     content[LENGTH - 1] = 8;
     assert_ne!(tag_of("one", &content).await, tag);
 }
@@ -267,7 +277,8 @@ async fn project_manifest_is_not_served() {
         }
         project
     };
-    let (missing, found) = (StatusCode::NOT_FOUND, StatusCode::OK);
+    let missing = StatusCode::NOT_FOUND;
+    let found = StatusCode::OK;
 
     for (root, path, status) in [
         (".", "/manifest.yml", missing),
@@ -315,6 +326,7 @@ async fn files_denied_by_htaccess_are_not_served() {
     ] {
         assert_eq!(site.get(path).await.status(), status, "{path}");
     }
+
     // Applications write such files when they are set up.
     fs::write(site.root().join("public/.htaccess"), "Require all denied").unwrap();
     assert_eq!(site.get("/").await.status(), StatusCode::FORBIDDEN);
@@ -364,7 +376,7 @@ async fn links_are_followed_inside_the_application_only() {
     symlink(up, project.path().join("public/up")).unwrap();
     symlink(other_dir.path(), project.path().join("site")).unwrap();
 
-    let refused = static_site::Site {
+    let escaping_site = static_site::Site {
         project: project.path().to_owned(),
         document_root: "site".into(),
         package: None,
@@ -374,10 +386,10 @@ async fn links_are_followed_inside_the_application_only() {
         is_immutable: false,
     };
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let refused = static_site::serve(&refused, listener, CancellationToken::new()).await;
+    let outcome = static_site::serve(&escaping_site, listener, CancellationToken::new()).await;
     let site = Site::for_project(project, "public", None).await;
 
-    let source = std::error::Error::source(&refused.unwrap_err()).map(ToString::to_string);
+    let source = std::error::Error::source(&outcome.unwrap_err()).map(ToString::to_string);
     assert_eq!(source.unwrap(), "it leads out of the application");
     let inside = site.get("/media/cat.txt").await;
     assert_eq!(inside.text().await.unwrap(), "miaow");
@@ -409,13 +421,15 @@ async fn redirect_and_cache_header_rules_are_applied() {
     assert_eq!(moved.headers()[LOCATION], "/about?from=staff");
     assert_eq!(site.get("/about.html?b=1").await.headers()[LOCATION], "/about?b=1");
     assert_eq!(site.get("/about").await.text().await.unwrap(), "who we are");
+
     let asset = site.get("/assets/app.js").await;
     assert_eq!(asset.headers()[CACHE_CONTROL], "max-age=31536000, immutable");
+
     for path in ["/shop/7", "/_redirects", "/assets/"] {
-        let answer = site.get(path).await;
-        assert_eq!(answer.status(), StatusCode::OK, "{path}");
-        assert!(!answer.headers().contains_key(CACHE_CONTROL), "{path}");
-        assert_eq!(answer.text().await.unwrap(), page, "{path}");
+        let response = site.get(path).await;
+        assert_eq!(response.status(), StatusCode::OK, "{path}");
+        assert!(!response.headers().contains_key(CACHE_CONTROL), "{path}");
+        assert_eq!(response.text().await.unwrap(), page, "{path}");
     }
 }
 
@@ -427,23 +441,24 @@ async fn text_is_compressed_for_clients_that_accept_it() {
     let site = Site::for_project(project, "", None).await;
 
     let plain = site.get("/").await;
-    let packed = site.get_with("/", &[(ACCEPT_ENCODING, "br, gzip")]).await;
+    let compressed = site.get_with("/", &[(ACCEPT_ENCODING, "br, gzip")]).await;
 
     assert!(!plain.headers().contains_key(CONTENT_ENCODING));
-    assert_eq!(packed.headers()[CONTENT_ENCODING], "gzip");
-    for answer in [&plain, &packed] {
-        assert_eq!(answer.headers()[VARY], "Accept-Encoding");
+    assert_eq!(compressed.headers()[CONTENT_ENCODING], "gzip");
+    for response in [&plain, &compressed] {
+        assert_eq!(response.headers()[VARY], "Accept-Encoding");
     }
-    let tag = packed.headers()[ETAG].to_str().unwrap().to_owned();
+    let tag = compressed.headers()[ETAG].to_str().unwrap().to_owned();
     assert_ne!(tag, plain.headers()[ETAG].to_str().unwrap());
-    let bytes = packed.bytes().await.unwrap();
+
+    let bytes = compressed.bytes().await.unwrap();
     assert!(bytes.len() < page.len() / 10);
     let mut text = String::new();
-    let mut unpacked = flate2::read::GzDecoder::new(&*bytes);
-    unpacked.read_to_string(&mut text).unwrap();
+    flate2::read::GzDecoder::new(&*bytes).read_to_string(&mut text).unwrap();
     assert_eq!(text, page);
-    let known = [(ACCEPT_ENCODING, "gzip"), (IF_NONE_MATCH, &*tag)];
-    let again = site.get_with("/", &known).await;
+
+    let headers = [(ACCEPT_ENCODING, "gzip"), (IF_NONE_MATCH, &*tag)];
+    let again = site.get_with("/", &headers).await;
     assert_eq!(again.status(), StatusCode::NOT_MODIFIED);
 }
 
@@ -455,12 +470,11 @@ async fn in_flight_requests_finish_during_shutdown() {
     let response = site.get("/huge.bin").await;
 
     site.shutdown.cancel();
-    let served = tokio::time::timeout(TIMEOUT, response.bytes()).await.unwrap();
+    let body = tokio::time::timeout(TIMEOUT, response.bytes()).await.unwrap();
 
-    assert_eq!(served.unwrap().len(), 30 << 20);
-    let ended = tokio::task::spawn_blocking(move || site.thread.join());
-    let ended = tokio::time::timeout(TIMEOUT, ended).await.unwrap();
-    ended.unwrap().unwrap();
+    assert_eq!(body.unwrap().len(), 30 << 20);
+    let server_exit = tokio::task::spawn_blocking(move || site.thread.join());
+    tokio::time::timeout(TIMEOUT, server_exit).await.unwrap().unwrap().unwrap();
     drop(idle);
 }
 
@@ -496,6 +510,7 @@ impl Site {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let listener = listener.into_std().unwrap();
+
         let shutdown = CancellationToken::new();
         let token = shutdown.clone();
         let thread = std::thread::spawn(move || {
@@ -531,7 +546,7 @@ impl Site {
         request.send().await.unwrap()
     }
 
-    /// What is answered to exactly these bytes.
+    /// Sends exactly these bytes, and returns the response.
     fn raw(&self, request: &str) -> String {
         let mut stream = TcpStream::connect(self.address).unwrap();
         stream.set_read_timeout(Some(TIMEOUT)).unwrap();
@@ -549,6 +564,7 @@ fn client() -> reqwest::Client {
 fn sample() -> tempfile::TempDir {
     let root = tempfile::tempdir().unwrap();
     let at = |name: &str| root.path().join(name);
+
     for directory in ["docs", "bare", ".git", ".well-known"] {
         fs::create_dir(at(directory)).unwrap();
     }
@@ -566,8 +582,10 @@ fn sample() -> tempfile::TempDir {
     ] {
         fs::write(at(name), content).unwrap();
     }
+
     let noise: Vec<u8> = (0..100_000_u32).map(|n| (n % 251).to_le_bytes()[0]).collect();
     fs::write(at("large.bin"), noise).unwrap();
+
     symlink("index.html", at("inside")).unwrap();
     symlink("/etc/hostname", at("outside")).unwrap();
     symlink("/etc", at("outside-directory")).unwrap();

@@ -39,7 +39,7 @@ impl GuardedDir {
         }
     }
 
-    /// What was taken is what GNU tar lists.
+    /// Checks that the unpacked entries are those that GNU tar lists, and that none has a special mode bit.
     pub(super) fn check_inside(&self, bytes: &[u8]) {
         let root = self.destination();
         let mut names = BTreeSet::new();
@@ -48,11 +48,12 @@ impl GuardedDir {
             let mode = fs::symlink_metadata(root.join(path)).unwrap().mode();
             assert_eq!(mode & 0o7000, 0);
         }
+
         let archive = self.temp.path().join("archive.tar");
         fs::write(&archive, bytes).unwrap();
-        let listed =
+        let output =
             Command::new("tar").args(["--list", "--quoting-style=literal", "-f"]).arg(&archive).output().unwrap();
-        let listed: BTreeSet<PathBuf> = String::from_utf8(listed.stdout)
+        let listed: BTreeSet<PathBuf> = String::from_utf8(output.stdout)
             .unwrap()
             .lines()
             .flat_map(|line| {
@@ -64,15 +65,16 @@ impl GuardedDir {
             })
             .filter(|path| !path.as_os_str().is_empty())
             .collect();
+
         assert_eq!(names, listed);
     }
 }
 
-/// Everything below `root`: kind, mode, times of change (but of directories), content.
+/// Describes everything below `root` by its kind, mode and content.
 pub(super) fn audit(root: &Path) -> BTreeMap<PathBuf, String> {
-    let mut found = BTreeMap::new();
-    let mut open = vec![root.to_owned()];
-    while let Some(directory) = open.pop() {
+    let mut entries = BTreeMap::new();
+    let mut unvisited = vec![root.to_owned()];
+    while let Some(directory) = unvisited.pop() {
         for entry in fs::read_dir(directory).unwrap() {
             let path = entry.unwrap().path();
             let metadata = fs::symlink_metadata(&path).unwrap();
@@ -82,14 +84,15 @@ pub(super) fn audit(root: &Path) -> BTreeMap<PathBuf, String> {
             } else if kind.is_symlink() {
                 fs::read_link(&path).unwrap().display().to_string()
             } else {
-                open.push(path.clone());
+                unvisited.push(path.clone());
                 "directory".to_owned()
             };
-            let inside = path.strip_prefix(root).unwrap().to_owned();
-            found.insert(inside, format!("{:o} {content}", metadata.mode()));
+            let relative = path.strip_prefix(root).unwrap().to_owned();
+            entries.insert(relative, format!("{:o} {content}", metadata.mode()));
         }
     }
-    found
+
+    entries
 }
 
 /// Expects a refusal that leaves nothing inside and changes nothing outside.

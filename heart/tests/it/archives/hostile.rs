@@ -1,5 +1,6 @@
 //! Archives that strangers made to do harm: each kind, and hundreds at random.
 
+use std::cell::Cell;
 use std::os::unix::fs::symlink;
 use std::path::PathBuf;
 use std::{fs, io};
@@ -103,26 +104,29 @@ fn generated_archives_never_reach_outside() {
         ProptestConfig { cases: HOSTILE_ARCHIVES, failure_persistence: None, ..ProptestConfig::default() },
         TestRng::deterministic_rng(RngAlgorithm::ChaCha),
     );
-    let mut refused = 0;
-    let mut accepted = 0;
-    let counts = std::cell::RefCell::new((&mut refused, &mut accepted));
+
+    let refused = Cell::new(0);
+    let accepted = Cell::new(0);
     runner
         .run(&proptest::collection::vec(any_entry(), 1..12), |entries| {
             let bytes = archive(&entries);
             let guarded = GuardedDir::new();
             let result = unpack(&bytes[..], &guarded.destination(), &Limits::default());
             guarded.check_outside();
-            let mut counts = counts.borrow_mut();
+
             if result.is_ok() {
-                *counts.1 += 1;
+                accepted.set(accepted.get() + 1);
                 guarded.check_inside(&bytes);
             } else {
-                *counts.0 += 1;
+                refused.set(refused.get() + 1);
                 prop_assert!(!guarded.destination().exists());
             }
             Ok(())
         })
         .unwrap();
+
+    let refused = refused.get();
+    let accepted = accepted.get();
     assert!(refused > 50 && accepted > 20, "{refused} refused, {accepted} taken");
 }
 
@@ -142,7 +146,7 @@ fn directory_swapped_for_a_symlink_midway_is_not_followed() {
     guarded.check_outside();
 }
 
-/// Reads nothing, and meanwhile somebody of the same user swaps a directory for a link.
+/// A reader without bytes. Its first read swaps a directory for a link, as another process of the same user could.
 struct Swap {
     path: PathBuf,
     is_done: bool,

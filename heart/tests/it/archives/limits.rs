@@ -34,10 +34,12 @@ fn truncation_is_detected_and_a_flipped_bit_does_no_harm() {
             guarded.check_outside();
             assert_eq!(result.is_ok(), guarded.destination().exists());
         }
-        let mut followed = bytes.clone();
-        followed.extend_from_slice(b"garbage");
-        assert_refused(&followed, "followed by garbage");
+
+        let mut with_garbage = bytes.clone();
+        with_garbage.extend_from_slice(b"garbage");
+        assert_refused(&with_garbage, "followed by garbage");
     }
+
     assert_refused(b"", "nothing");
     assert_refused(b"not an archive at all, only some words", "words");
 }
@@ -54,7 +56,7 @@ fn each_hard_link_counts_as_a_file_of_its_own() {
     assert_eq!((summary.files, summary.bytes), (10, 10_000));
 
     limits.total_bytes = 9_999;
-    limit_exceeded(&bytes, &limits);
+    assert_limit_exceeded(&bytes, &limits);
 }
 
 #[test]
@@ -62,13 +64,13 @@ fn bombs_are_stopped_early() {
     let past_the_limit = Limits::default().total_bytes + 1;
     let zeros = zstd_of(|out| {
         out.write_all(header("zeros", EntryType::Regular, past_the_limit, 0o644).as_bytes())?;
-        // More than enough to reach the limit; the rest is never asked for.
+        // More than enough to reach the limit; the rest is never read.
         io::copy(&mut io::repeat(0).take(1 << 30), out).map(drop)
     });
-    limit_exceeded(&zeros, &Limits::default());
+    assert_limit_exceeded(&zeros, &Limits::default());
 
     let huge = archive(&[TarEntry::raw(header("huge", EntryType::Regular, 8 << 60, 0o644))]);
-    limit_exceeded(&huge, &Limits::default());
+    assert_limit_exceeded(&huge, &Limits::default());
 
     let many = zstd_of(|out| {
         for number in 0..600_000 {
@@ -77,16 +79,16 @@ fn bombs_are_stopped_early() {
         Ok(())
     });
     let limits = Limits { entries: 20_000, ..Limits::default() };
-    limit_exceeded(&many, &limits);
+    assert_limit_exceeded(&many, &limits);
 
     let long_names = zstd_of(|out| {
         out.write_all(header("././@LongLink", EntryType::GNULongName, 1 << 30, 0).as_bytes())?;
         io::copy(&mut io::repeat(b'a').take(64 << 20), out).map(drop)
     });
-    limit_exceeded(&long_names, &Limits::default());
+    assert_limit_exceeded(&long_names, &Limits::default());
 
     let deep = archive(&[long_name(&"d/".repeat(1400)), directory("d")]);
-    limit_exceeded(&deep, &Limits::default());
+    assert_limit_exceeded(&deep, &Limits::default());
 }
 
 #[test]
@@ -103,8 +105,8 @@ fn full_disk_at_any_point_leaves_no_partial_files() {
 
     for percent in 0..100_u64 {
         let free = 400_000 * percent / 100;
-        let written = fs::write(&ballast, vec![1; usize::try_from(2_097_152 - free).unwrap()]);
-        written.unwrap();
+        fs::write(&ballast, vec![1; usize::try_from(2_097_152 - free).unwrap()]).unwrap();
+
         match unpack(File::open(&package).unwrap(), &destination, &Limits::default()) {
             Ok(_) => fs::remove_dir_all(&destination).unwrap(),
             Err(error) => {
@@ -113,19 +115,23 @@ fn full_disk_at_any_point_leaves_no_partial_files() {
                 full_count += 1;
             }
         }
-        // The package itself cannot be written either, and is not half there afterwards.
+
+        // If the package itself cannot be written either, no partial file is left.
         let copy = disk.path().join("package");
         let contents = Contents::from_source(&directory).unwrap();
         if percent < 5 && contents.pack(&copy, &|_| {}).is_err() {
             assert!(!copy.exists());
         }
+
         fs::remove_file(&ballast).unwrap();
+        // The copy exists only if it was packed.
         drop(fs::remove_file(&copy));
     }
+
     assert!((50..100).contains(&full_count), "{full_count} times");
 }
 
-fn limit_exceeded(bytes: &[u8], limits: &Limits) {
+fn assert_limit_exceeded(bytes: &[u8], limits: &Limits) {
     let temp = tempfile::tempdir().unwrap();
     let destination = temp.path().join("out");
     let error = unpack(bytes, &destination, limits).unwrap_err();

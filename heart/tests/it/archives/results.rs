@@ -1,4 +1,4 @@
-//! Modes and times: what a build made is kept, what a source has is put in order.
+//! Modes and times: those of a build's output are preserved, and those of a source are normalized.
 
 use std::fs::{self, File};
 use std::os::unix::fs::MetadataExt as _;
@@ -11,7 +11,7 @@ use package::{Contents, copy_tree};
 use super::pieces::{archive, file};
 use super::{mode, pack, permissions, unpacked};
 
-/// When everything here was deployed.
+/// The deployment time of every package in these tests.
 const DEPLOYED: u64 = 1_700_000_000;
 
 #[test]
@@ -30,22 +30,23 @@ fn a_build_keeps_modes_and_times() {
     for name in ["cache/module/file", "storage", ".pgpass", "run"] {
         fs::write(directory.join(name), "").unwrap();
     }
-    for (age, (name, bits)) in (1_500_000_000..).zip(modes) {
-        let time = SystemTime::UNIX_EPOCH + Duration::from_secs(age);
+    for (timestamp, (name, bits)) in (1_500_000_000..).zip(modes) {
+        let time = SystemTime::UNIX_EPOCH + Duration::from_secs(timestamp);
         let opened = File::open(directory.join(name)).unwrap();
         opened.set_modified(time).unwrap();
         opened.set_permissions(mode(bits)).unwrap();
     }
+
     let package = temp.path().join("package");
 
     let contents = Contents::from_build(&directory).unwrap();
     contents.pack(&package, &|_| {}).unwrap();
     let instance = instance_of(&package);
 
-    for (age, (name, bits)) in (1_500_000_000..).zip(modes) {
+    for (timestamp, (name, bits)) in (1_500_000_000..).zip(modes) {
         let path = instance.join(name);
         assert_eq!(permissions(&path), bits, "{name}");
-        assert_eq!(fs::metadata(&path).unwrap().mtime(), age, "{name}");
+        assert_eq!(fs::metadata(&path).unwrap().mtime(), timestamp, "{name}");
     }
 }
 
@@ -82,8 +83,8 @@ fn python_bytecode_from_the_build_is_reused() {
         .unwrap();
 
     let stderr = String::from_utf8_lossy(&output.stderr);
-    let uses = |line: &str| line.contains("module.cpython") && line.contains(".pyc matches ");
-    assert!(stderr.lines().any(uses), "{stderr}");
+    let uses_bytecode = |line: &str| line.contains("module.cpython") && line.contains(".pyc matches ");
+    assert!(stderr.lines().any(uses_bytecode), "{stderr}");
 }
 
 #[test]
@@ -106,6 +107,7 @@ fn a_source_has_plain_modes_and_the_time_of_its_deployment() {
         }
         fs::set_permissions(directory.join(name), mode(bits)).unwrap();
     }
+
     let package = temp.path().join("package");
 
     pack(&directory, &package);
@@ -119,7 +121,7 @@ fn a_source_has_plain_modes_and_the_time_of_its_deployment() {
     }
 }
 
-/// Zip knows no time before 1980, and browsers keep for years what seems to be old.
+/// Zip cannot store times before 1980, and browsers cache files that look old for years.
 #[test]
 fn files_of_a_legacy_package_get_the_deployment_time() {
     let temp = tempfile::tempdir().unwrap();

@@ -1,4 +1,4 @@
-//! What of a person's directory is packed, and what is said of the rest.
+//! Which files of a user's directory are packed, and how the others are reported.
 
 use std::cell::Cell;
 use std::ffi::OsStr;
@@ -20,7 +20,8 @@ const LARGE: u64 = 11_000_000;
 #[test]
 fn symlinks_are_preserved_whatever_their_target() {
     let temp = tempfile::tempdir().unwrap();
-    let (directory, package) = (temp.path().join("source"), temp.path().join("package"));
+    let directory = temp.path().join("source");
+    let package = temp.path().join("package");
     fs::create_dir_all(directory.join("bin")).unwrap();
     fs::write(temp.path().join("secret"), "secret").unwrap();
     let exactly_full = "x".repeat(100);
@@ -46,8 +47,8 @@ fn symlinks_are_preserved_whatever_their_target() {
     copy_tree(&out, &copy, SystemTime::now(), None).unwrap();
 
     for (number, target) in targets.iter().enumerate() {
-        let found = fs::read_link(copy.join(format!("link-{number}"))).unwrap();
-        assert_eq!(found.as_os_str(), *target);
+        let actual = fs::read_link(copy.join(format!("link-{number}"))).unwrap();
+        assert_eq!(actual.as_os_str(), *target);
     }
     assert_eq!(pack(&copy, &temp.path().join("again")), packed);
 }
@@ -58,6 +59,7 @@ fn sockets_and_pipes_are_skipped_and_reported() {
     let directory = temp.path().join("source");
     fs::create_dir_all(directory.join("tmp/sockets")).unwrap();
     fs::write(directory.join("app"), "").unwrap();
+    // Closing the listener leaves its socket file behind.
     drop(UnixListener::bind(directory.join("tmp/sockets/puma.sock")).unwrap());
     nix::unistd::mkfifo(&directory.join("pipe"), nix::sys::stat::Mode::S_IRWXU).unwrap();
 
@@ -75,7 +77,8 @@ fn sockets_and_pipes_are_skipped_and_reported() {
 #[test]
 fn files_that_vanish_or_become_symlinks_during_packing_are_skipped() {
     let temp = tempfile::tempdir().unwrap();
-    let (directory, outside) = (temp.path().join("source"), temp.path().join("outside"));
+    let directory = temp.path().join("source");
+    let outside = temp.path().join("outside");
     for path in ["a", "b", "c"] {
         fs::create_dir_all(directory.join(path)).unwrap();
         fs::write(directory.join(path).join("file"), "mine").unwrap();
@@ -156,7 +159,7 @@ fn unreadable_file_is_reported() {
     let packing = std::thread::spawn({
         let out = out.clone();
         move || {
-            // Root may read everything. This changes who the thread is, and no other.
+            // Root may read everything. This call changes the user of this thread only.
             nix::unistd::setfsuid(nix::unistd::Uid::from_raw(NOBODY));
             Contents::from_source(&directory)?.pack(&out, &|_| {})
         }
@@ -187,7 +190,8 @@ fn files_listed_in_pmignore_are_excluded() {
         fs::create_dir_all(directory.join(path).parent().unwrap()).unwrap();
         fs::write(directory.join(path), "").unwrap();
     }
-    // What git ignores is sent.
+
+    // Files that git ignores are packed all the same.
     fs::write(directory.join(".gitignore"), "app.py\n").unwrap();
     let patterns = "\u{feff}node_modules/\r\n*.log  \r\nmanifest.yml\r\n";
     fs::write(directory.join(".pmignore"), patterns).unwrap();
@@ -228,6 +232,7 @@ fn large_gitignored_files_are_reported_with_a_pmignore_suggestion() {
     fs::write(temp.path().join(".gitignore"), ignored).unwrap();
     // `python3 -m venv` writes this.
     fs::write(directory.join(".venv/.gitignore"), "*").unwrap();
+
     for (path, length) in [
         (".venv/lib/torch.so", 3 * LARGE),
         ("dump.sql", 2 * LARGE),
@@ -242,18 +247,19 @@ fn large_gitignored_files_are_reported_with_a_pmignore_suggestion() {
     for number in 0..1_001 {
         fs::write(directory.join(format!("web/node modules*/{number}")), "").unwrap();
     }
+
     let ignored_in = |directory: &Path| {
-        let found = Contents::from_source(directory).unwrap().git_ignored();
-        found.into_iter().map(|found| found.pattern).collect::<Vec<_>>()
+        let entries = Contents::from_source(directory).unwrap().git_ignored();
+        entries.into_iter().map(|entry| entry.pattern).collect::<Vec<_>>()
     };
 
-    let all = ["/.venv/", "/dump.sql", "/dist/", "/web/node modules\\*/"];
-    assert_eq!(ignored_in(&directory), all);
+    let patterns = ["/.venv/", "/dump.sql", "/dist/", "/web/node modules\\*/"];
+    assert_eq!(ignored_in(&directory), patterns);
 
-    // Written down as wanted, and taken at its word.
-    fs::write(directory.join(".pmignore"), format!("!/dist/\n{}\n{}", all[0], all[3])).unwrap();
+    // Paths that `.pmignore` excludes or explicitly includes are no longer reported.
+    fs::write(directory.join(".pmignore"), format!("!/dist/\n{}\n{}", patterns[0], patterns[3])).unwrap();
     assert_eq!(ignored_in(&directory), ["/dump.sql"]);
-    // Whoever deploys an ignored directory means it.
+    // A user who deploys an ignored directory itself does so on purpose.
     assert!(ignored_in(&directory.join("dist")).is_empty());
 }
 
@@ -278,6 +284,7 @@ fn unusual_names_and_long_paths_are_preserved() {
     ] {
         fs::write(directory.join(OsStr::from_bytes(name)), name).unwrap();
     }
+
     fs::hard_link(directory.join("case"), directory.join("hard link")).unwrap();
     fs::create_dir(directory.join("read-only")).unwrap();
     fs::write(directory.join("read-only/file"), "").unwrap();
@@ -295,7 +302,8 @@ fn unusual_names_and_long_paths_are_preserved() {
 #[test]
 fn a_log_of_equal_lines_is_packed_however_well_it_compresses() {
     let temp = tempfile::tempdir().unwrap();
-    let (directory, package) = (temp.path().join("source"), temp.path().join("package"));
+    let directory = temp.path().join("source");
+    let package = temp.path().join("package");
     fs::create_dir(&directory).unwrap();
     let log = "#0 Connection.php(600): Connection->runQueryCallback()\n".repeat(2_000_000);
     fs::write(directory.join("laravel.log"), &log).unwrap();
@@ -303,8 +311,8 @@ fn a_log_of_equal_lines_is_packed_however_well_it_compresses() {
     let packed = pack(&directory, &package);
 
     assert!(packed.size * 1_000 < log.len() as u64, "{packed:?}");
-    let found = fs::read(unpacked(&package).join("laravel.log")).unwrap();
-    assert!(found == log.as_bytes());
+    let content = fs::read(unpacked(&package).join("laravel.log")).unwrap();
+    assert!(content == log.as_bytes());
 }
 
 #[test]
@@ -338,7 +346,8 @@ fn a_build_may_have_ten_gigabytes_of_images_but_a_source_may_not() {
 #[test]
 fn tree_over_the_depth_limit_is_not_packed() {
     let temp = tempfile::tempdir().unwrap();
-    let (directory, out) = (temp.path().join("deep"), temp.path().join("package"));
+    let directory = temp.path().join("deep");
+    let out = temp.path().join("package");
     let mut deep = directory.clone();
     deep.extend(std::iter::repeat_n("d", 400));
     fs::create_dir_all(&deep).unwrap();
@@ -348,7 +357,8 @@ fn tree_over_the_depth_limit_is_not_packed() {
     assert!(matches!(error, PackError::TooDeep { .. }), "{error}");
     assert!(error.to_string().contains("deep/d/d/d"), "{error}");
 
-    let (allowed, unpacked) = (temp.path().join("allowed"), temp.path().join("unpacked"));
+    let allowed = temp.path().join("allowed");
+    let unpacked = temp.path().join("unpacked");
     let mut deepest = allowed.clone();
     deepest.extend(std::iter::repeat_n("d", Limits::default().depth));
     fs::create_dir_all(&deepest).unwrap();
@@ -362,9 +372,9 @@ fn progress_ends_at_the_total_size() {
     let contents = Contents::from_source(&temp.path().join("source")).unwrap();
     let reported = Cell::new(Vec::new());
     let record = |bytes| {
-        let mut all = reported.take();
-        all.push(bytes);
-        reported.set(all);
+        let mut sizes = reported.take();
+        sizes.push(bytes);
+        reported.set(sizes);
     };
 
     contents.pack(&temp.path().join("package"), &record).unwrap();
@@ -377,6 +387,5 @@ fn progress_ends_at_the_total_size() {
 
 /// All paths below `root`, in order.
 fn names(root: &Path) -> Vec<String> {
-    let paths = audit(root).into_keys();
-    paths.map(|path| path.display().to_string()).collect()
+    audit(root).into_keys().map(|path| path.display().to_string()).collect()
 }

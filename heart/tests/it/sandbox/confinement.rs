@@ -8,7 +8,7 @@ use common::instance::InstanceState;
 use heart::process::shim::ProcessRecord;
 use testing::{need, require};
 
-use super::{inputs, output, sandboxed_node, wait_for_output};
+use super::{output, sandboxed_node, sandboxed_worker, wait_for_output};
 
 /// Makes calls with invalid arguments, and prints those that a filter has refused before the kernel looked at them.
 /// Threads and child processes must still work.
@@ -38,10 +38,10 @@ time.sleep(1000)\"",
 #[tokio::test(flavor = "multi_thread")]
 async fn filter_refuses_keyrings_io_uring_and_user_namespaces() {
     let (node, _) = sandboxed_node().await;
-    let mut filtered = inputs(&node, 6, 1, &calls_script());
+    let mut filtered = sandboxed_worker(&node, 6, 1, &calls_script());
     filtered.filters_calls = true;
 
-    node.pacemaker.assign_instances(vec![filtered, inputs(&node, 7, 2, &calls_script())]);
+    node.pacemaker.assign_instances(vec![filtered, sandboxed_worker(&node, 7, 2, &calls_script())]);
 
     for instance in [1, 2] {
         wait_for_output(&node, instance, "done").await;
@@ -54,7 +54,7 @@ async fn filter_refuses_keyrings_io_uring_and_user_namespaces() {
 #[tokio::test(flavor = "multi_thread")]
 async fn shim_and_keeper_name_their_application_and_instance() {
     let (node, _) = sandboxed_node().await;
-    let worker = inputs(&node, 6, 1, "tr -d '\\0' < /proc/1/cmdline; echo .; exec sleep 1000");
+    let worker = sandboxed_worker(&node, 6, 1, "tr -d '\\0' < /proc/1/cmdline; echo .; exec sleep 1000");
     let subject = &worker.subject;
     let name = format!("{}/{} {} 1", subject.workspace_stub, subject.application, worker.instance_type);
 
@@ -62,15 +62,16 @@ async fn shim_and_keeper_name_their_application_and_instance() {
 
     node.wait_for_state(1, InstanceState::Running).await;
     wait_for_output(&node, 1, &format!("pm-keeper {name}.")).await;
-    let record = ProcessRecord::read(&node.instance_directory(1).join("run"));
-    let shim = fs::read_to_string(format!("/proc/{}/cmdline", record.unwrap().unwrap().shim.pid));
-    assert_eq!(shim.unwrap(), format!("pm-shim {name}\0"));
+
+    let record = ProcessRecord::read(&node.instance_directory(1).join("run")).unwrap().unwrap();
+    let command_line = fs::read_to_string(format!("/proc/{}/cmdline", record.shim.pid)).unwrap();
+    assert_eq!(command_line, format!("pm-shim {name}\0"));
 }
 
 /// Loads or removes a profile that lets a program read nothing but libraries.
 fn change_profile(program: &str, action: &str) {
-    let mut parser = Command::new("apparmor_parser");
-    let mut parser = parser.args([action, "--skip-cache"]).stdin(Stdio::piped()).spawn().unwrap();
+    let mut parser =
+        Command::new("apparmor_parser").args([action, "--skip-cache"]).stdin(Stdio::piped()).spawn().unwrap();
     let profile = format!("abi <abi/3.0>,\n{program} {{ /usr/** mr, /etc/ld.so.cache r, {program} mr, }}\n");
     parser.stdin.take().unwrap().write_all(profile.as_bytes()).unwrap();
     assert!(parser.wait().unwrap().success());
@@ -86,10 +87,11 @@ async fn profiles_of_the_machine_do_not_attach_in_a_sandbox() {
     fs::copy("/bin/cat", &program).unwrap();
     change_profile(&program, "--replace");
     let script = format!(
-        "mkdir -p $(dirname {program}); cp /bin/cat {program}; {program} /proc/self/attr/apparmor/current; echo done; exec sleep 1000"
+        "mkdir -p $(dirname {program}); cp /bin/cat {program}; {program} /proc/self/attr/apparmor/current; echo done; \
+         exec sleep 1000"
     );
 
-    node.pacemaker.assign_instances(vec![inputs(&node, 6, 1, &script)]);
+    node.pacemaker.assign_instances(vec![sandboxed_worker(&node, 6, 1, &script)]);
 
     wait_for_output(&node, 1, "done").await;
     let outside = Command::new(&program).arg("/etc/passwd").output().unwrap();

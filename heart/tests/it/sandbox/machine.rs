@@ -8,16 +8,16 @@ use common::id::InstanceId;
 use common::instance::{FailureCode, InstanceGoal, InstanceState};
 use testing::need;
 
-use super::{inputs, isolation, node_with, wait_for_output};
+use super::{isolation, node_with, sandboxed_worker, wait_for_output};
 use crate::node::{Node, eventually};
 
 const IDLE: &str = "exec sleep 1000";
 
 /// A node with an idle instance 1, and the version of its control groups.
 pub(super) async fn node_with_groups() -> (Node, u32) {
-    let (node, found) = node_with(need::CONTROL_GROUPS, |found| found.control_groups.is_some()).await;
-    let version = found.control_groups.unwrap();
-    node.pacemaker.assign_instances(vec![inputs(&node, 6, 1, IDLE)]);
+    let (node, isolation) = node_with(need::CONTROL_GROUPS, |isolation| isolation.control_groups.is_some()).await;
+    let version = isolation.control_groups.unwrap();
+    node.pacemaker.assign_instances(vec![sandboxed_worker(&node, 6, 1, IDLE)]);
     node.wait_for_state(1, InstanceState::Running).await;
     (node, version)
 }
@@ -49,7 +49,8 @@ async fn instances_get_four_times_the_cpu_weight_of_builds() {
 
 /// A memory limit on a heart's group, which is a small machine to its instances.
 ///
-/// It is lifted afterwards, because a later heart may get the same group. Holds each file with its value for no limit.
+/// The limit is lifted on drop, because a later heart may get the same group.
+/// The list has each file that was changed, with the value that means "no limit" there.
 pub(super) struct SmallMachine(Vec<(PathBuf, &'static str)>);
 
 impl SmallMachine {
@@ -83,7 +84,7 @@ async fn limit_is_not_blamed_when_the_machine_runs_out_of_memory() {
     let (node, version) = node_with_groups().await;
     let _small = SmallMachine::make(&group(&node, "memory"), version, "16M");
 
-    let mut greedy = inputs(&node, 7, 2, "x=xxxxxxxx; while :; do x=$x$x; done");
+    let mut greedy = sandboxed_worker(&node, 7, 2, "x=xxxxxxxx; while :; do x=$x$x; done");
     greedy.limits.memory = Some(4 << 30);
     node.pacemaker.assign_instances(vec![greedy]);
 
@@ -96,7 +97,7 @@ async fn limit_is_not_blamed_when_the_machine_runs_out_of_memory() {
 #[tokio::test(flavor = "multi_thread")]
 async fn missing_controller_leaves_the_other_limits_in_force() {
     let (node, _) = node_with_groups().await;
-    let mut forks = inputs(&node, 7, 2, "f() { f | f; }; f");
+    let mut forks = sandboxed_worker(&node, 7, 2, "f() { f | f; }; f");
     forks.limits.pids = Some(20);
 
     node.pacemaker.assign_instances(vec![forks]);
@@ -126,8 +127,8 @@ fn projects(node: &Node, id: u64) -> [u32; 3] {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn quota_projects_are_numbered_in_order_and_existing_ones_are_kept() {
-    let (node, _) = node_with(need::QUOTAS, |found| found.has_quotas).await;
-    let mut old = inputs(&node, 6, 1, IDLE);
+    let (node, _) = node_with(need::QUOTAS, |isolation| isolation.has_quotas).await;
+    let mut old = sandboxed_worker(&node, 6, 1, IDLE);
     node.pacemaker.assign_instances(vec![old.clone()]);
     node.wait_for_state(1, InstanceState::Running).await;
     old.goal = InstanceGoal::Registered;
@@ -137,14 +138,15 @@ async fn quota_projects_are_numbered_in_order_and_existing_ones_are_kept() {
         matches!(state, InstanceState::Registered | InstanceState::Stopped).then_some(())
     };
     eventually("it has stopped", stopped, String::new).await;
-    // An earlier version gave it the number that the counter reaches next.
+
+    // Pretend that an earlier version gave the instance the project ID that the counter reaches next.
     let used_id = projects(&node, 1)[0] + 1;
     let mut chattr = Command::new("chattr");
     chattr.args(["-p", &used_id.to_string()]).args(with_quota(&node, 1));
     assert!(chattr.status().unwrap().success());
 
     old.goal = InstanceGoal::Running;
-    node.pacemaker.assign_instances(vec![old, inputs(&node, 7, 2, IDLE)]);
+    node.pacemaker.assign_instances(vec![old, sandboxed_worker(&node, 7, 2, IDLE)]);
     for id in [1, 2] {
         node.wait_for_state(id, InstanceState::Running).await;
     }

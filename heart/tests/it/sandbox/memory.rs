@@ -6,7 +6,7 @@ use common::id::InstanceId;
 use common::instance::InstanceState;
 
 use super::machine::{SmallMachine, group, node_with_groups};
-use super::{inputs, output, wait_for_output};
+use super::{output, sandboxed_worker, wait_for_output};
 
 /// Starts workers of 8 MB, each smaller than its neighbor's one process. `dd` holds its block while the pipe is full.
 ///
@@ -19,11 +19,11 @@ const ONE_PROCESS: &str = "dd if=/dev/zero bs=24M | (head -c 1 > /dev/null; echo
 async fn application_with_many_small_processes_is_ended_instead_of_a_larger_process() {
     let (node, version) = node_with_groups().await;
     let _small = SmallMachine::make(&group(&node, "memory"), version, "176M");
-    let neighbor = inputs(&node, 6, 2, ONE_PROCESS);
+    let neighbor = sandboxed_worker(&node, 6, 2, ONE_PROCESS);
     node.pacemaker.assign_instances(vec![neighbor.clone()]);
     wait_for_output(&node, 2, "ready").await;
     let before = node.wait_for_state(2, InstanceState::Running).await;
-    let mut greedy = inputs(&node, 7, 3, MANY_WORKERS);
+    let mut greedy = sandboxed_worker(&node, 7, 3, MANY_WORKERS);
     greedy.subject.application = "greedy".parse().unwrap();
 
     node.pacemaker.assign_instances(vec![neighbor, greedy]);
@@ -38,10 +38,10 @@ async fn application_with_many_small_processes_is_ended_instead_of_a_larger_proc
 #[tokio::test(flavor = "multi_thread")]
 async fn kernel_prefers_applications_to_managed_servers() {
     let (node, _) = node_with_groups().await;
-    let mut server = inputs(&node, 7, 3, "exec sleep 1000");
+    let mut server = sandboxed_worker(&node, 7, 3, "exec sleep 1000");
     server.is_server = true;
 
-    node.pacemaker.assign_instances(vec![inputs(&node, 6, 2, "exec sleep 1000"), server]);
+    node.pacemaker.assign_instances(vec![sandboxed_worker(&node, 6, 2, "exec sleep 1000"), server]);
 
     let mut scores = Vec::new();
     for instance in [2, 3] {

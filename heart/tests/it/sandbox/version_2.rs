@@ -10,13 +10,13 @@ use testing::{need, require};
 /// As Debian's package `user-mode-linux` names it.
 const KERNEL: &str = "linux.uml";
 
-/// What it says before its first process, on a processor that is newer than it.
+/// What the kernel prints before its first process if the processor is too new for it.
 const UNKNOWN_REGISTERS: &str = "ptrace set fp regs failed";
 
-/// Of which only what is written takes space.
+/// The size of the guest's disk. The file is sparse, so only what is written takes space.
 const DISK_BYTES: u64 = 1 << 30;
 
-/// The first process there: mounts what a machine has, runs the tests, and switches the machine off.
+/// The guest's first process: mounts what a machine has, runs the tests, and switches the machine off.
 const INIT: &str = r#"#!/bin/bash
 export PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin HOME=/root TERM=dumb
 mount -t proc proc /proc
@@ -65,7 +65,7 @@ fn passes_in_guest(mkfs: &[&str], options: &[&str], filters: &str) {
         .args(options)
         .args(["con=null", "con0=null,fd:1"])
         .arg(format!("init={}", init.display()))
-        // It keeps its memory in a file, for which a disk is too slow.
+        // The kernel keeps its memory in a file, for which a disk is too slow.
         .env("TMPDIR", "/dev/shm")
         .stdin(Stdio::null())
         .output()

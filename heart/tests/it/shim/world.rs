@@ -1,4 +1,4 @@
-//! What the tests of the shim stand on: runs, strangers, small disks, the table of processes.
+//! Fixtures for the tests of the shim: runs, unrelated processes, and queries of the process table.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -15,7 +15,7 @@ use heart::process::shim::{
 
 use super::INSTANCE;
 
-/// How long a level may take to be reached.
+/// How long a test waits for a state.
 const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// One run directory, its log, its working directory.
@@ -36,18 +36,21 @@ impl Run {
         Self { temp, spawner }
     }
 
+    /// The directory with the run's records.
     pub(super) fn records(&self) -> PathBuf {
         self.temp.path().join("run")
     }
 
-    pub(super) fn log(&self) -> PathBuf {
+    pub(super) fn log_directory(&self) -> PathBuf {
         self.temp.path().join("log")
     }
 
+    /// The working directory.
     pub(super) fn directory(&self) -> PathBuf {
         self.temp.path().join("code")
     }
 
+    /// A specification that runs a shell script. This starts nothing.
     pub(super) fn shell(&self, script: &str) -> Specification {
         Specification {
             instance: INSTANCE,
@@ -58,50 +61,52 @@ impl Run {
             streams: None,
             stop_signal: StopSignal::Term,
             grace: Span::seconds(20),
-            log_directory: self.log(),
+            log_directory: self.log_directory(),
             log_limits: LogLimits::default(),
             lease: None,
             sandbox: None,
         }
     }
 
+    /// Starts a shim. If the program cannot start, this does not panic, so that the test can check the exit record.
     pub(super) fn start(&self, specification: &Specification) {
         let request = specification.write(&self.records()).unwrap();
         match self.spawner.spawn(&request).unwrap() {
-            Started::Running(record) => assert_eq!(self.process(), record),
+            Started::Running(record) => assert_eq!(self.process_record(), record),
             Started::Failed { .. } => {}
         }
     }
 
-    pub(super) fn process(&self) -> ProcessRecord {
+    pub(super) fn process_record(&self) -> ProcessRecord {
         ProcessRecord::read(&self.records()).unwrap().unwrap()
     }
 
     pub(super) fn stop(&self) {
-        request_stop(&self.process().shim).unwrap();
+        request_stop(&self.process_record().shim).unwrap();
     }
 
     pub(super) fn wait_exit(&self) -> ExitRecord {
-        let shim = self.process().shim;
+        let shim = self.process_record().shim;
         eventually("the shim has ended", || !shim.is_alive());
         ExitRecord::read(&self.records()).unwrap().unwrap()
     }
 
     pub(super) fn output(&self) -> String {
-        String::from_utf8(log::read(&self.log(), 0, 1 << 20).unwrap().bytes).unwrap()
+        String::from_utf8(log::read(&self.log_directory(), 0, 1 << 20).unwrap().bytes).unwrap()
     }
 
-    pub(super) fn wait_output(&self, words: &str) {
-        eventually(words, || self.output().contains(words));
+    pub(super) fn wait_output(&self, text: &str) {
+        eventually(text, || self.output().contains(text));
     }
 
-    /// Every process of this run: its working directory is inherited by all of them.
+    /// The PID and command line of every process of this run, found by the working directory that they all inherit.
     pub(super) fn leftovers(&self) -> Vec<String> {
         let directory = fs::canonicalize(self.directory()).unwrap();
         processes()
             .into_iter()
             .filter(|pid| fs::read_link(format!("/proc/{pid}/cwd")).is_ok_and(|cwd| cwd == directory))
             .map(|pid| {
+                // A process that has ended in the meantime has no command line.
                 let command = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
                 format!("{pid} {}", String::from_utf8_lossy(&command))
             })
@@ -149,8 +154,8 @@ impl Drop for Bystander {
     }
 }
 
-/// A daemon that double-forks and ignores SIGTERM, one without environment and output, and
-/// processes that replace themselves by a new one all the time, in new sessions.
+/// Writes `./escape`, which starts a daemon that double-forks and ignores SIGTERM, a daemon without environment and
+/// output, and processes that keep replacing themselves in new sessions (`./again`).
 pub(super) fn write_escape_scripts(directory: &Path) {
     write_script(
         directory,
@@ -174,7 +179,8 @@ pub(super) fn write_script(directory: &Path, name: &str, lines: &str) {
 
 pub(crate) fn shim_program() -> PathBuf {
     let test = std::env::current_exe().unwrap();
-    let program = test.parent().and_then(Path::parent).unwrap().join("examples/shim");
+    let profile_directory = test.parent().and_then(Path::parent).unwrap();
+    let program = profile_directory.join("examples/shim");
     assert!(program.exists(), "{} is missing: build the examples of this crate with its tests", program.display());
     program
 }
@@ -186,18 +192,20 @@ pub(super) fn processes() -> Vec<u32> {
 pub(super) fn parent_of(pid: u32) -> Option<u32> {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
     let (_, rest) = stat.rsplit_once(')')?;
+    // The fields after the command's name are the state and then the parent.
     rest.split_ascii_whitespace().nth(1)?.parse().ok()
 }
 
 pub(super) fn descendants(root: u32) -> Vec<u32> {
-    let all = processes();
-    let mut found = vec![root];
+    let pids = processes();
+    let mut family = vec![root];
     let mut next = 0;
-    while let Some(parent) = found.get(next).copied() {
-        found.extend(all.iter().filter(|pid| parent_of(**pid) == Some(parent)));
+    while let Some(parent) = family.get(next).copied() {
+        family.extend(pids.iter().filter(|pid| parent_of(**pid) == Some(parent)));
         next += 1;
     }
-    found.split_off(1)
+    family.retain(|pid| *pid != root);
+    family
 }
 
 /// The only child of this test's process is the server (each test is a process of its own).
@@ -209,7 +217,7 @@ pub(super) fn server_of_this_process() -> u32 {
     server
 }
 
-pub(super) fn descriptors(pid: u32) -> usize {
+pub(super) fn descriptor_count(pid: u32) -> usize {
     fs::read_dir(format!("/proc/{pid}/fd")).unwrap().count()
 }
 
@@ -219,10 +227,10 @@ pub(super) fn kill(pid: u32) {
 }
 
 #[expect(clippy::disallowed_methods, reason = "the pause between two looks")]
-pub(super) fn eventually(level: &str, reached: impl Fn() -> bool) {
+pub(super) fn eventually(description: &str, reached: impl Fn() -> bool) {
     let deadline = Instant::now() + TIMEOUT;
     while !reached() {
-        assert!(Instant::now() < deadline, "never reached: {level}");
+        assert!(Instant::now() < deadline, "never reached: {description}");
         std::thread::sleep(Duration::from_millis(2));
     }
 }

@@ -7,10 +7,8 @@ use serde_json::Value;
 /// The leader's node, once three pacemakers vote.
 async fn leader(cluster: &DevCluster) -> Result<u16> {
     let leader = eventually("three pacemakers have a leader", async || {
-        let output = cluster.pm(&["cluster", "status", "--format", "json"]).await;
-        let status: Value = output.ok()?.json().ok()?;
-        let members = status["members"].as_array()?.iter();
-        let voters = members.filter(|member| member["part"] == "voter").count();
+        let status: Value = cluster.pm(&["cluster", "status", "--format", "json"]).await.ok()?.json().ok()?;
+        let voters = status["members"].as_array()?.iter().filter(|member| member["part"] == "voter").count();
         (voters == 3).then_some(status["leader"].as_u64()?)
     });
     Ok(leader.await.with_context(|| cluster.output())?.try_into()?)

@@ -41,8 +41,8 @@ async fn promote_and_rollback_lose_no_request() -> Result<()> {
     let tally = load.stop().await;
     tally.all_answered()?;
     assert!(tally.answered >= 2_000, "{tally:?}");
-    let seen: Vec<&str> = tally.bodies.keys().map(String::as_str).collect();
-    assert_eq!(seen, ["one", "two"]);
+    let bodies: Vec<&str> = tally.bodies.keys().map(String::as_str).collect();
+    assert_eq!(bodies, ["one", "two"]);
     dev.mark_passed();
     Ok(())
 }

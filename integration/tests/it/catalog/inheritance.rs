@@ -51,8 +51,9 @@ async fn volume_inherits_the_kept_files_as_they_are_after_a_failed_update() -> R
 
     assert!(refused.contains("leave out --no-promote"), "{refused}");
     assert_eq!(note().await.as_deref(), Some("first\nsecond\nmigrated\n"));
-    let found = pm(&dev, "run site -- stat -c '%u %F' /srv/inner /srv/link").await?;
-    assert_eq!(found, "999 directory\n999 symbolic link\n");
+    let owners = pm(&dev, "run site -- stat -c '%u %F' /srv/inner /srv/link").await?;
+    assert_eq!(owners, "999 directory\n999 symbolic link\n");
+
     pm(&dev, "run site -- rm /srv/link").await?;
     pm(&dev, "restart site").await?;
     pm(&dev, "run site -- test ! -L /srv/link").await?;

@@ -20,10 +20,8 @@ pub(crate) enum Site<'a> {
 impl Site<'_> {
     /// Runs a command line with only the test's own time limit, because a build downloads for minutes.
     pub(crate) async fn run(&self, line: &str) -> Result<String> {
-        let mut shell = self.shell(line)?;
-        let output = shell.stdin(Stdio::null()).kill_on_drop(true).output();
-        let output = PmOutput::from(output.await?).success();
-        Ok(output.with_context(|| line.to_owned())?.stdout)
+        let output = self.shell(line)?.stdin(Stdio::null()).kill_on_drop(true).output().await?;
+        Ok(PmOutput::from(output).success().with_context(|| line.to_owned())?.stdout)
     }
 
     fn shell(&self, line: &str) -> Result<Command> {

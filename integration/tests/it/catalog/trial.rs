@@ -33,6 +33,12 @@ pub(crate) struct Trial<'a> {
     registry: Option<Registry>,
 }
 
+/// The result of a recipe's script.
+struct Visit {
+    code: i32,
+    output: String,
+}
+
 impl<'a> Trial<'a> {
     pub(crate) async fn prepare(site: &'a Site<'a>, name: &'a str) -> Result<Self> {
         let mut trial = Self {
@@ -54,15 +60,18 @@ impl<'a> Trial<'a> {
 
     /// Offers conda-forge's older Gitea instead of its makers' download.
     async fn serve_download(&mut self) -> Result<()> {
-        let mut command = Command::new("python3");
-        command
+        let mut server = Command::new("python3")
             .arg(path("tests/it/catalog/stand_in.py"))
             .arg(self.site.directory().join("stand-in"))
-            .arg(self.site.own_address().to_string());
-        let mut server = command.stdout(Stdio::piped()).kill_on_drop(true).spawn()?;
-        let mut output = BufReader::new(server.stdout.take().context("a pipe")?).lines();
-        let line = output.next_line().await?.unwrap_or_default();
+            .arg(self.site.own_address().to_string())
+            .stdout(Stdio::piped())
+            .kill_on_drop(true)
+            .spawn()?;
+        let stdout = server.stdout.take().context("a pipe")?;
+        // If the stand-in has exited, the empty line fails the next step.
+        let line = BufReader::new(stdout).lines().next_line().await?.unwrap_or_default();
         let (address, checksum) = line.split_once(' ').context("the stand-in listens")?;
+
         self.pm(&format!("cluster isolate open {address}")).await?;
         let lines = self.text.lines().map(|line| match line.split_once(": ") {
             Some((key, _)) if key.ends_with("- url") => {
@@ -71,7 +80,8 @@ impl<'a> Trial<'a> {
             Some((key, _)) if key.ends_with(" sha256") => format!("{key}: \"{checksum}\"\n"),
             _ => format!("{line}\n"),
         });
-        (self.text, self.stand_in) = (lines.collect(), Some(server));
+        self.text = lines.collect();
+        self.stand_in = Some(server);
         Ok(())
     }
 
@@ -94,7 +104,7 @@ impl<'a> Trial<'a> {
         self.pm(&format!("stop {}", self.name)).await.map(drop)
     }
 
-    /// The same with its released form, which is updated before the restore.
+    /// Installs the recipe's released form, writes, restarts, updates and restores.
     pub(super) async fn check_update(mut self) -> Result<()> {
         let name = self.name;
         let recipe = common::manifest::parse(&self.text).ok().and_then(|manifest| manifest.recipe);
@@ -103,7 +113,8 @@ impl<'a> Trial<'a> {
         let mut released = fs::read_to_string(path(&format!("released/format-4/catalog/{name}.yml")))?
             .replace("asyncio.run(main())", "asyncio.run(main()); os._exit(0)")
             .replace("bundle install --local --quiet", "bundle lock --local");
-        let (_, older) = self.visit("older").await?;
+
+        let older = self.visit("older").await?.output;
         if !older.is_empty() {
             released = released.replacen(&version, &older, 1);
         }
@@ -114,7 +125,7 @@ impl<'a> Trial<'a> {
         assert!(status.contains(&format!("version {version} is available")), "{status}");
         self.pm(&format!("install {name} --catalog ./catalog --update")).await?;
 
-        assert_eq!(self.visit("read first").await?.0, 0);
+        assert_eq!(self.visit("read first").await?.code, 0);
         self.check_restore().await
     }
 
@@ -125,6 +136,7 @@ impl<'a> Trial<'a> {
         if text.contains("name: ADMIN_EMAIL") {
             line += " --set ADMIN_EMAIL=admin@example.com";
         }
+
         let installed: Value = serde_json::from_str(&self.pm(&line).await?)?;
         let field = |path: &'static str| installed.pointer(path).and_then(Value::as_str).context(path);
         field("/urls/0")?.clone_into(&mut self.url);
@@ -133,7 +145,7 @@ impl<'a> Trial<'a> {
         self.visit("write first").await?;
         self.pm(&format!("restart {name}")).await?;
 
-        assert_eq!(self.visit("read first").await?.0, 0);
+        assert_eq!(self.visit("read first").await?.code, 0);
         Ok(())
     }
 
@@ -145,8 +157,8 @@ impl<'a> Trial<'a> {
 
         self.pm(&format!("service restore {name} --all --yes")).await?;
 
-        assert_eq!(self.visit("read first").await?.0, 0);
-        assert_eq!(self.visit("read second").await?.0, ABSENT);
+        assert_eq!(self.visit("read first").await?.code, 0);
+        assert_eq!(self.visit("read second").await?.code, ABSENT);
         if name == "wordpress" {
             self.check_own_update().await?;
         }
@@ -164,11 +176,12 @@ impl<'a> Trial<'a> {
             self.pm(is_updated).await.ok()
         })
         .await?;
+
         self.pm("restart wordpress").await?;
         self.pm(is_updated).await?;
         self.pm("run wordpress -- test -e site/wp-content/plugins/shop/shop.php").await?;
         self.visit("guard").await?;
-        assert_eq!(self.visit("read first").await?.0, 0);
+        assert_eq!(self.visit("read first").await?.code, 0);
         Ok(())
     }
 
@@ -183,9 +196,8 @@ impl<'a> Trial<'a> {
     }
 
     /// Runs the recipe's script. Returns its exit code and output, unless it fails.
-    async fn visit(&self, action: &str) -> Result<(i32, String)> {
-        let mut command = Command::new("python3");
-        command
+    async fn visit(&self, action: &str) -> Result<Visit> {
+        let output = Command::new("python3")
             .arg("-B")
             .arg(path(&format!("tests/it/catalog/{}.py", self.name)))
             .args(action.split(' '))
@@ -195,11 +207,13 @@ impl<'a> Trial<'a> {
                 ("ADMIN_USER", "admin"),
                 ("ADMIN_EMAIL", "admin@example.com"),
                 ("ADMIN_PASSWORD", &self.password),
-            ]);
-        let output = command.output().await?;
+            ])
+            .output()
+            .await?;
+
         let code = output.status.code().unwrap_or(1);
         let is_absent = code == ABSENT && action.starts_with("read");
         ensure!(code == 0 || is_absent, "{action}: {}", String::from_utf8_lossy(&output.stderr));
-        Ok((code, String::from_utf8(output.stdout)?.trim().to_owned()))
+        Ok(Visit { code, output: String::from_utf8(output.stdout)?.trim().to_owned() })
     }
 }

@@ -20,7 +20,7 @@ record = {"host": asked["name"] + ".", "value": asked["value"]}
 urllib.request.urlopen("http://127.0.0.1:PORT/" + word, json.dumps(record).encode()).read()
 "#;
 
-/// Who signed the certificate of the authority's own server, and that certificate.
+/// Creates the certificate of the authority's own server, and the root that signs it.
 const OWN_CERTIFICATE: &str = r"
 new='-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes'
 openssl req -x509 $new -keyout ca.key -out ca.pem -days 2 -subj /CN=test
@@ -38,22 +38,23 @@ pub(super) struct Authority {
 }
 
 impl Authority {
-    /// One that looks for hostnames at the cluster's router.
+    /// Starts an authority that looks for hostnames at the cluster's router.
     pub(super) async fn start(cluster: &DevProcess, life_seconds: u64) -> Result<Self> {
         Self::start_with(cluster, life_seconds, None).await
     }
 
-    /// The same, but it may ask the name server on another port instead of its own.
+    /// Like `start`, but the authority may ask the name server on another port instead of its own.
     pub(super) async fn start_with(cluster: &DevProcess, life_seconds: u64, name_server: Option<u16>) -> Result<Self> {
         Self::launch(cluster, (PortRange::take()?, cluster.router()?.port()), life_seconds, name_server).await
     }
 
-    /// One with the proxies of `front.py` before itself and before the router.
+    /// Starts an authority with the proxies of `front.py` in front of it and in front of the router.
     pub(super) async fn start_with_proxies(cluster: &DevProcess) -> Result<Self> {
         let ports = PortRange::take()?;
-        let [acme, .., last] = first(&ports);
+        let [acme, .., last] = first_four(&ports);
         let public = [last + 1, last + 2];
         let mut authority = Self::launch(cluster, (ports, public[1]), 90 * 24 * 3600, None).await?;
+
         let dir = authority.directory.path();
         fs::write(dir.join("front.py"), include_str!("front.py"))?;
         let arguments = [acme, public[0], cluster.router()?.port(), public[1]].map(|port| port.to_string());
@@ -62,6 +63,7 @@ impl Authority {
             "python3",
             &[&["front.py"][..], &arguments.each_ref().map(String::as_str)].concat(),
         )?);
+
         let is_listening = || async { tokio::net::TcpStream::connect(("127.0.0.1", public[0])).await.ok() };
         eventually("the proxies listen", is_listening).await?;
         Ok(Self { public, ..authority })
@@ -82,7 +84,8 @@ impl Authority {
         let dir = directory.path();
         let generated = Command::new("sh").args(["-ec", OWN_CERTIFICATE]).current_dir(dir).output().await?;
         ensure!(generated.status.success(), "{generated:?}");
-        let [acme, management, dns, records] = first(&ports);
+
+        let [acme, management, dns, records] = first_four(&ports);
         let config = json!({ "pebble": {
             "listenAddress": format!("127.0.0.1:{acme}"),
             "managementListenAddress": format!("127.0.0.1:{management}"),
@@ -93,10 +96,12 @@ impl Authority {
             "certificateValidityPeriod": life_seconds,
         }});
         fs::write(dir.join("config.json"), config.to_string())?;
+
         let program = cluster.data().join("dns");
         fs::write(&program, DNS.replace("PORT", &records.to_string()))?;
         fs::set_permissions(&program, Permissions::from_mode(0o755))?;
-        let names = [
+
+        let dns_options = [
             ("-dns01", format!("127.0.0.1:{dns}")),
             ("-management", format!("127.0.0.1:{records}")),
             ("-defaultIPv6", String::new()),
@@ -104,11 +109,11 @@ impl Authority {
             ("-https01", String::new()),
             ("-tlsalpn01", String::new()),
         ];
-        let names = names.iter().flat_map(|(flag, value)| [*flag, value]);
+        let dns_arguments: Vec<&str> = dns_options.iter().flat_map(|(flag, value)| [*flag, value.as_str()]).collect();
         let server = format!("127.0.0.1:{}", name_server.unwrap_or(dns));
         let pebble = ["-config", "config.json", "-dnsserver", &server];
-        let processes =
-            vec![run(dir, "pebble-challtestsrv", &names.collect::<Vec<_>>())?, run(dir, "pebble", &pebble)?];
+        let processes = vec![run(dir, "pebble-challtestsrv", &dns_arguments)?, run(dir, "pebble", &pebble)?];
+
         for port in [acme, management, records] {
             let is_listening = || async move { tokio::net::TcpStream::connect(("127.0.0.1", port)).await.ok() };
             eventually("the authority listens", is_listening).await?;
@@ -116,30 +121,28 @@ impl Authority {
         Ok(Self { directory, ports, public: [acme, router], processes })
     }
 
-    /// Has the cluster's certificates signed here.
+    /// Configures the cluster to get its certificates from this authority.
     pub(super) async fn is_used_by(&self, cluster: &DevProcess) -> Result<()> {
         let [acme, router] = self.public;
         let directory = format!("https://127.0.0.1:{acme}/dir");
-        let roots = self.directory.path().join("ca.pem");
-        let (roots, port) = (roots.display().to_string(), router.to_string());
-        let typed = ["cert", "authority", &directory, "--roots", &roots];
-        let typed = [&typed[..], &["--port", &port]].concat();
-        cluster.pm(&typed).await?.success()?;
+        let roots = self.directory.path().join("ca.pem").display().to_string();
+        let port = router.to_string();
+        cluster.pm(&["cert", "authority", &directory, "--roots", &roots, "--port", &port]).await?.success()?;
         Ok(())
     }
 
-    /// What browsers would have to trust.
+    /// The root certificate that browsers would have to trust.
     pub(super) async fn root(&self) -> Result<String> {
-        let [_, management, ..] = first(&self.ports);
+        let [_, management, ..] = first_four(&self.ports);
         let ca_pem = fs::read(self.directory.path().join("ca.pem"))?;
-        let client = reqwest::Client::builder().no_proxy();
-        let client = client.tls_certs_only([reqwest::Certificate::from_pem(&ca_pem)?]);
+        let client =
+            reqwest::Client::builder().no_proxy().tls_certs_only([reqwest::Certificate::from_pem(&ca_pem)?]).build()?;
         let url = format!("https://127.0.0.1:{management}/roots/0");
-        Ok(client.build()?.get(url).send().await?.text().await?)
+        Ok(client.get(url).send().await?.text().await?)
     }
 }
 
-fn first(ports: &PortRange) -> [u16; 4] {
+fn first_four(ports: &PortRange) -> [u16; 4] {
     let first = *ports.ports().start();
     [first, first + 1, first + 2, first + 3]
 }
@@ -149,7 +152,7 @@ pub(super) fn run(dir: &Path, program: &str, arguments: &[&str]) -> Result<Child
     let child = Command::new(program)
         .args(arguments)
         .current_dir(dir)
-        // It looks at once, and refuses no request for a try.
+        // Pebble validates immediately, and does not reject nonces at random.
         .env("PEBBLE_VA_NOSLEEP", "1")
         .env("PEBBLE_WFE_NONCEREJECT", "0")
         .stdin(Stdio::null())

@@ -9,7 +9,7 @@ use tokio::process::Command;
 /// The most attempts to load a page while the network keeps changing.
 const LOADS_MAX: u32 = 5;
 
-/// It starts without a window, and asks nobody but the page.
+/// Chromium starts without a window, and requests nothing but the page.
 const FLAGS: [&str; 9] = [
     "--headless",
     "--disable-gpu",
@@ -39,19 +39,21 @@ pub(super) async fn opens(root: &str, url: Url, words: &str) -> Result<()> {
     let mut browser = Command::new("chromium");
     browser.args(FLAGS).env("HOME", home.path());
     if rustix::process::geteuid().is_root() {
-        // It does not start as root otherwise.
+        // Chromium does not start as root otherwise.
         browser.arg("--no-sandbox");
     }
     let profile = home.path().join("profile");
     browser.arg(format!("--user-data-dir={}", profile.display()));
     browser.args(["--dump-dom", url.as_str()]).kill_on_drop(true);
+
     let mut output = browser.output().await?;
-    // Chromium gives up if an interface of the machine changes, and other tests create them for own networks.
+    // Chromium gives up if an interface of the machine changes, and other tests create interfaces for their networks.
     for _ in 1..LOADS_MAX {
         if String::from_utf8_lossy(&output.stderr).contains("ERR_NETWORK_CHANGED") {
             output = browser.output().await?;
         }
     }
+
     let page = String::from_utf8_lossy(&output.stdout);
     ensure!(page.contains(words), "{url} shows {page}; {output:?}");
     Ok(())

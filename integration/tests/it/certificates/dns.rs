@@ -10,7 +10,8 @@ use tokio::net::TcpStream;
 use tokio::process::Child;
 
 use super::authority::{Authority, run};
-use super::{ANY, SHOP, until};
+use super::{ANY, SHOP, expiry};
+use crate::support::http_client;
 
 /// The TSIG key, in base64.
 pub(crate) const KEY: &str = "c2VjcmV0IG9mIHRoZSB0ZXN0IHpvbmUsIDMyIGJ5dGU=";
@@ -50,16 +51,22 @@ async fn a_wildcard_gets_its_certificate_through_signed_updates() -> Result<()> 
         ..DevOptions::default()
     };
     let dev = DevProcess::start_with(options).await?;
-    let (dir, ports) = (dev.directory(), PortRange::take()?);
+    let dir = dev.directory();
+    let ports = PortRange::take()?;
     let port = *ports.ports().start();
     let _knot = start_name_server(dir, port)?;
+
     let records = async || {
-        let mut query = tokio::process::Command::new("kdig");
-        query.args(["@127.0.0.1", "+tcp", "+short", "-p", &port.to_string()]);
-        let output = query.args(["_acme-challenge.shops.example.test", "TXT"]).output().await;
-        String::from_utf8(output.ok()?.stdout).ok().filter(|found| !found.is_empty())
+        let output = tokio::process::Command::new("kdig")
+            .args(["@127.0.0.1", "+tcp", "+short", "-p", &port.to_string()])
+            .args(["_acme-challenge.shops.example.test", "TXT"])
+            .output()
+            .await
+            .ok()?;
+        String::from_utf8(output.stdout).ok().filter(|text| !text.is_empty())
     };
     eventually("the zone is loaded", records).await?;
+
     let authority = Authority::start_with(&dev, 3600, Some(port)).await?;
     authority.is_used_by(&dev).await?;
 
@@ -70,11 +77,12 @@ async fn a_wildcard_gets_its_certificate_through_signed_updates() -> Result<()> 
     dev.pm(&["domain", "add", "hello", ANY]).await?.success()?;
 
     ensure!(refused.stderr.contains("check the key"), "{refused:?}");
-    eventually("the wildcard has a certificate", || async { until(&dev, ANY).await.ok()? }).await?;
+    eventually("the wildcard has a certificate", || async { expiry(&dev, ANY).await.ok()? }).await?;
     ensure!(records().await.as_deref() == Some("\"foreign\"\n"));
+
     // X13: no request for this name would reach a router.
     dev.pm(&["domain", "add", "hello", SHOP]).await?.success()?;
-    eventually("the name has a certificate", || async { until(&dev, SHOP).await.ok()? }).await?;
+    eventually("the name has a certificate", || async { expiry(&dev, SHOP).await.ok()? }).await?;
     dev.mark_passed();
     Ok(())
 }
@@ -82,12 +90,15 @@ async fn a_wildcard_gets_its_certificate_through_signed_updates() -> Result<()> 
 #[tokio::test]
 async fn dns_records_are_added_and_removed_without_touching_unrelated_ones() -> Result<()> {
     let moto = need::MOTO.path().join("python");
-    let (dev, ports) = (DevProcess::start().await?, PortRange::take()?);
+    let dev = DevProcess::start().await?;
+    let ports = PortRange::take()?;
     let port = *ports.ports().start();
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/certificates/providers.py");
-    let mut servers = tokio::process::Command::new(moto);
-    let servers = servers.args([script, &port.to_string()]).current_dir(dev.directory());
-    let _servers = servers.kill_on_drop(true).spawn()?;
+    let _servers = tokio::process::Command::new(moto)
+        .args([script, &port.to_string()])
+        .current_dir(dev.directory())
+        .kill_on_drop(true)
+        .spawn()?;
     wait_for_port(port).await?;
 
     for (provider, port) in [("cloudflare", port), ("hetzner", port), ("route53 --key-id AKIA1", port + 1)] {
@@ -100,11 +111,12 @@ async fn dns_records_are_added_and_removed_without_touching_unrelated_ones() -> 
     let refused = set(&dev, &words, "wrong-4711").await?.failure()?.stderr;
 
     ensure!(refused.contains("Invalid access token") && !refused.contains("4711"), "{refused}");
-    let history = reqwest::Client::builder().no_proxy().build()?.get(format!("http://127.0.0.1:{port}/history"));
-    let history: Vec<String> = history.send().await?.json().await?;
+    let client = http_client().build()?;
+    let history: Vec<String> = client.get(format!("http://127.0.0.1:{port}/history")).send().await?.json().await?;
     let expected = ["cloudflare", "hetzner", "route53"]
         .map(|name| [format!(r#"{name}: "foreign" "paasmaker-test""#), format!(r#"{name}: "foreign""#)]);
     ensure!(history == expected.concat(), "{history:?}");
+
     ensure!(dev.pm(&["cert", "dns"]).await?.stdout.contains("route53"));
     set(&dev, "example.test none", "").await?.success()?;
     ensure!(!dev.pm(&["cert", "dns"]).await?.stdout.contains("example.test"));

@@ -1,4 +1,4 @@
-//! Machines that requests do not get to though all is well there: another address, a closed port range.
+//! Healthy machines that requests cannot reach, because of a new address or a closed port range.
 
 use std::time::{Duration, Instant};
 
@@ -10,10 +10,10 @@ use super::{THREE, placements, servers};
 
 /// Added to the last number of the address of a machine that moves.
 const ADDRESS_OFFSET: u8 = 100;
-/// Requests that are answered before and after.
+/// The number of requests that must be answered before and after a fault.
 const REQUESTS: u64 = 50;
 
-/// Three machines, of which only the first was told where it is reached.
+/// Three machines, of which only the first has a configured address.
 async fn start_autodetecting() -> Result<NamespaceCluster> {
     let mut cluster = NamespaceCluster::start_with_spares(&[ALL_ROLES], 2).await?;
     for machine in [2, 3] {
@@ -24,7 +24,7 @@ async fn start_autodetecting() -> Result<NamespaceCluster> {
     Ok(cluster)
 }
 
-/// Waits until `pm cluster status` says that instances of a node cannot be reached, or did, in these words.
+/// Waits until `pm cluster status` says that instances of a node cannot or could not be reached, and returns the text.
 async fn wait_unreachable(cluster: &NamespaceCluster, machine: u8) -> Result<String> {
     let needle = format!(" on node {} ", cluster.node(machine)?);
     let other = cluster.pacemakers_except(&[machine])[0];
@@ -34,14 +34,15 @@ async fn wait_unreachable(cluster: &NamespaceCluster, machine: u8) -> Result<Str
 #[tokio::test]
 async fn machine_whose_address_changes_is_found_without_a_restart() -> Result<()> {
     let mut cluster = start_autodetecting().await?;
-    // Whoever leads in the end was not told its address.
+    // Make sure that the leader is a machine without a configured address.
     while cluster.leader().await? == 1 {
         cluster.end_agent(1).await?;
         cluster.leader_among(&[2, 3]).await?;
         cluster.start_agent(1)?;
         cluster.wait_all_joined().await?;
     }
-    // Only now: if that restart takes longer than a node may be silent, its instances are replaced.
+
+    // Deploy only now: if that restart takes longer than a node may be silent, its instances are replaced.
     cluster.deploy(&servers(3)?).await?;
     let before = placements(&cluster).await?;
     cluster.answers_through(&[1, 2, 3], "web").await?;
@@ -64,15 +65,18 @@ async fn machine_whose_address_changes_is_found_without_a_restart() -> Result<()
             (view.node.description.address == address).then_some(())
         })
         .await?;
-        let known = moved.elapsed();
+
+        let known_after = moved.elapsed();
         load.wait_for(REQUESTS).await?;
         let tally = load.stop().await;
         println!(
-            "machine {machine} moved: its router served after {served:?}, the cluster knew after {known:?}; of {} requests {} failed: {:?}",
+            "machine {machine} moved: its router served after {served:?}, the cluster knew after {known_after:?}; \
+             of {} requests {} failed: {:?}",
             tally.answered + tally.failed,
             tally.failed,
             tally.failures
         );
+
         tally.all_answered()?;
         cluster.answers_through(&[1, 2, 3], "web").await?;
         cluster.leader().await?;
@@ -81,7 +85,7 @@ async fn machine_whose_address_changes_is_found_without_a_restart() -> Result<()
     }
     ensure!(before == placements(&cluster).await?, "something was restarted");
 
-    // What was found last is where the next start begins.
+    // The next start begins with the address that was detected last.
     cluster.end_agent(follower).await?;
     cluster.start_agent(follower)?;
     cluster.wait_all_joined().await?;
@@ -132,7 +136,7 @@ async fn instances_behind_a_closed_port_range_are_replaced() -> Result<()> {
     let cut_at = Instant::now();
     cluster.network.block_instances(machine)?;
     let load = cluster.load(others[0], "web", 1);
-    // They say so only until the instance is replaced, so all are watched at once.
+    // The commands name the cause only until the instance is replaced, so all are watched at once.
     let explains = async |verb| {
         eventually(&format!("`pm {verb}` names the cause"), || async {
             let output = cluster.pm(&[verb, "web"]).await.ok()?.success().ok()?;
@@ -151,7 +155,7 @@ async fn instances_behind_a_closed_port_range_are_replaced() -> Result<()> {
     println!("answered again after {answered:?}; {} requests failed meanwhile: {:?}", tally.failed, tally.failures);
     check_speed("the replacement", answered, Duration::from_secs(60));
     cluster.wait_healthy().await?;
-    // Its machine is the emptiest, and avoided; a leader that does not know why finds out.
+    // The blocked machine is the emptiest, but is avoided. A leader that does not know of the block finds out.
     cluster.deploy(&servers(1)?).await?;
     cluster.answers_through(&others, "web").await?;
     cluster.wait_for_exactly("web", 1, &[machine]).await?;

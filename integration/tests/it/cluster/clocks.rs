@@ -18,18 +18,20 @@ async fn commits_continue_when_a_pacemakers_clock_jumps() -> Result<()> {
     let clients = clients(&cluster)?;
     let history = History::start(&clients, &HistoryOptions::steady("kept"));
     history.wait_for(10).await?;
+
     for (is_leader, ahead) in [(false, DAY), (false, -DAY), (true, -DAY), (true, DAY)] {
         let leader = cluster.leader().await?;
         let others = cluster.pacemakers_except(&[leader]);
-        let set = if is_leader { leader } else { others[0] };
+        let machine = if is_leader { leader } else { others[0] };
 
-        cluster.set_clock(set, ahead)?;
+        cluster.set_clock(machine, ahead)?;
         history.wait_for(20).await.with_context(|| format!("the leader's: {is_leader}; by {ahead} s"))?;
-        cluster.set_clock(set, 0)?;
+        cluster.set_clock(machine, 0)?;
 
         history.wait_for(10).await?;
         cluster.leader().await?;
     }
+
     history.stop().await.check(&clients).await?;
     cluster.all_agents_run()?;
     cluster.mark_passed();
@@ -49,15 +51,14 @@ async fn machines_join_immediately_after_the_leaders_clock_was_ahead() -> Result
     for load in &loads {
         load.wait_for(100).await?;
     }
+
     eventually("the clock is named, with how much it is ahead", || async {
         let status = cluster.pm(&["cluster", "status"]).await.ok()?;
-        let output = |line: &str| {
-            let is_named = line.contains("clock") && line.contains(&name);
-            is_named && line.contains("60m ahead")
-        };
-        (status.code == Some(3) && status.stdout.lines().any(output)).then_some(())
+        let names_clock = |line: &str| line.contains("clock") && line.contains(&name) && line.contains("60m ahead");
+        (status.code == Some(3) && status.stdout.lines().any(names_clock)).then_some(())
     })
     .await?;
+
     // What is written now takes the log's time an hour ahead of every clock.
     cluster.make_token(ALL_ROLES).await?;
     cluster.set_clock(leader, 0)?;
@@ -65,6 +66,7 @@ async fn machines_join_immediately_after_the_leaders_clock_was_ahead() -> Result
     let token = cluster.make_token(ALL_ROLES).await?;
     cluster.join(4, ALL_ROLES, &token)?;
     cluster.wait_all_joined().await?;
+
     for load in loads {
         load.stop().await.all_answered()?;
     }
@@ -82,11 +84,11 @@ async fn clock_jump_runs_nothing_twice_and_drops_no_requests() -> Result<()> {
     cluster.answers_through(&[1, 2, 3], "web").await?;
     cluster.answers_through(&[1, 2, 3], "single").await?;
     let loads = [1, 2, 3].map(|machine| cluster.load(machine, "web", 2));
+
     for ahead in [DAY, -DAY] {
         let leader = cluster.leader().await?;
-        let placement = cluster.instances("single").await?;
-        let placement = placement.first().context("there is an instance")?;
-        let holder = cluster.machine_of(placement.node)?;
+        let instances = cluster.instances("single").await?;
+        let holder = cluster.machine_of(instances.first().context("there is an instance")?.node)?;
         for machine in [leader, holder] {
             cluster.set_clock(machine, ahead)?;
             for load in &loads {
@@ -98,7 +100,7 @@ async fn clock_jump_runs_nothing_twice_and_drops_no_requests() -> Result<()> {
         }
     }
 
-    // Three of the one and one of the other, wherever they are in the end.
+    // Three instances of `web` and one of `single` run in the end, on any machines.
     cluster.wait_for_exactly("web", 3, &[]).await?;
     cluster.wait_for_exactly("single", 1, &[]).await?;
     cluster.has_servers(4).await?;

@@ -10,7 +10,7 @@ use reqwest::{Certificate, Client};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::task::JoinSet;
 
-/// Connections of the pages, and what else a test has open.
+/// Enough open files for the connections of the pages, and for everything else that a test has open.
 const FILES: u64 = 4096;
 
 /// A page that shows the log of `worker`, whose every line has the next number.
@@ -20,11 +20,11 @@ struct Page {
     cookie: String,
     /// The last number that it has shown.
     last_shown: Arc<AtomicU64>,
-    /// When it is opened: people do not do that all at once.
+    /// The delay before the page is opened, because people do not all open their pages at once.
     open_delay: Duration,
 }
 
-/// How long a browser waits before it comes back, unless it is told.
+/// How long a browser waits before it reconnects, unless the server sets another delay.
 const DEFAULT_RETRY: Duration = Duration::from_secs(3);
 
 impl Page {
@@ -34,14 +34,20 @@ impl Page {
         let mut retry = DEFAULT_RETRY;
         lasts(self.open_delay).await;
         loop {
-            let request = self.client.get(&self.url);
-            let request = request.header("cookie", &self.cookie).header("last-event-id", &last_event);
-            let answer = request.send().await.and_then(reqwest::Response::error_for_status);
+            let answer = self
+                .client
+                .get(&self.url)
+                .header("cookie", &self.cookie)
+                .header("last-event-id", &last_event)
+                .send()
+                .await
+                .and_then(reqwest::Response::error_for_status);
             // No pacemaker answers for a moment.
             let Ok(mut answer) = answer else {
                 lasts(retry).await;
                 continue;
             };
+
             let mut partial = String::new();
             while let Ok(Some(bytes)) = answer.chunk().await {
                 partial.push_str(std::str::from_utf8(&bytes)?);
@@ -66,7 +72,7 @@ impl Page {
         let Some((_, number)) = line.split_once("round ") else {
             return Ok(());
         };
-        let digits = number.split(|one: char| !one.is_ascii_digit()).next();
+        let digits = number.split(|character: char| !character.is_ascii_digit()).next();
         let number: u64 = digits.context("a round has a number")?.parse()?;
         let before = self.last_shown.swap(number, Ordering::Relaxed);
         ensure!(before == 0 || number == before + 1, "after line {before} came line {number}");
@@ -74,7 +80,7 @@ impl Page {
     }
 }
 
-/// Waits until each page has shown this line; fails when one has ended.
+/// Waits until each page has shown this line; fails if a page has ended.
 async fn wait_all_shown(pages: &[Arc<AtomicU64>], shows: &mut JoinSet<Result<()>>, line: u64) -> Result<()> {
     eventually("every open page goes on", || async {
         let caught_up = |last_shown: &Arc<AtomicU64>| last_shown.load(Ordering::Relaxed) >= line;
@@ -87,7 +93,7 @@ async fn wait_all_shown(pages: &[Arc<AtomicU64>], shows: &mut JoinSet<Result<()>
     }
 }
 
-/// Lets this process have so many files open.
+/// Lets this process have up to `FILES` files open.
 fn raise_file_limit() -> Result<()> {
     let limit = getrlimit(Resource::Nofile);
     let max = limit.maximum.unwrap_or(FILES);
@@ -96,13 +102,14 @@ fn raise_file_limit() -> Result<()> {
     Ok(())
 }
 
-/// A client of the console through the router of machine 4, with a connection for each page; and where that is.
+/// A client of the console through the router of machine 4, with a connection for each page, and its base URL.
 async fn https_client(cluster: &NamespaceCluster) -> Result<(Client, String)> {
-    let sign = ["cert", "authority", "cluster"];
-    cluster.pm(&sign).await?.success()?;
+    cluster.pm(&["cert", "authority", "cluster"]).await?.success()?;
     let root = cluster.pm(&["cert", "root"]).await?.success()?.stdout;
     let hostname = cluster.client()?.cluster().await?.hostname;
-    let (host, router) = (format!("paasmaker.{hostname}"), cluster.https(4));
+    let host = format!("paasmaker.{hostname}");
+    let router = cluster.https(4);
+
     let client = Client::builder()
         .no_proxy()
         .http1_only()
@@ -110,9 +117,9 @@ async fn https_client(cluster: &NamespaceCluster) -> Result<(Client, String)> {
         .tls_certs_only([Certificate::from_pem(root.as_bytes())?])
         .build()?;
     let base = format!("https://{host}:{}", router.port());
+
     eventually("the console answers by https", || async {
-        let request = client.get(format!("{base}/sign-in")).send().await;
-        request.ok()?.error_for_status().ok()
+        client.get(format!("{base}/sign-in")).send().await.ok()?.error_for_status().ok()
     })
     .await?;
     Ok((client, base))
@@ -127,10 +134,11 @@ async fn miss_no_line(count: u64) -> Result<()> {
     let roles = ["pacemaker", "pacemaker", "pacemaker", "heart,router"];
     let mut cluster = NamespaceCluster::start(&roles).await?;
     raise_file_limit()?;
+
     let worker = concat!(env!("CARGO_MANIFEST_DIR"), "/../manifests/worker");
-    let often = ["env", "set", "worker", "INTERVAL_SECONDS=1"];
-    cluster.pm(&often).await?.success()?;
+    cluster.pm(&["env", "set", "worker", "INTERVAL_SECONDS=1"]).await?.success()?;
     cluster.pm(&["deploy", worker]).await?.success()?;
+
     let id = cluster.application("worker").await?.id;
     let create = ["token", "create", "screen", "--role", "viewer", "--format", "json"];
     let created = cluster.pm(&create).await?.success()?.stdout;
@@ -159,9 +167,8 @@ async fn miss_no_line(count: u64) -> Result<()> {
         cluster.kill_agent(leader)?;
         let newest = pages.iter().map(|last_shown| last_shown.load(Ordering::Relaxed)).max();
         wait_all_shown(&pages, &mut shows, newest.unwrap_or_default() + 3).await?;
-        // The cluster changes as before.
-        let change = ["env", "set", "another", &format!("LEADER={leader}")];
-        cluster.pm(&change).await?.success()?;
+        // The cluster still accepts changes.
+        cluster.pm(&["env", "set", "another", &format!("LEADER={leader}")]).await?.success()?;
         cluster.start_agent(leader)?;
         cluster.wait_for_voters(3).await?;
     }

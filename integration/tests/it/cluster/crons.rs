@@ -1,5 +1,5 @@
-//! Crons while leaders are paused, cut off and killed around a minute, and the rule that
-//! nothing is a stale leader's.
+//! Crons while leaders are paused, cut off and killed around the start of a minute. A stale leader must not run
+//! any cron.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -14,16 +14,16 @@ use serde_json::json;
 /// Five pacemakers, so that two can be wrong at once, and the machine that is called.
 const MACHINES: [&str; 6] = ["pacemaker", "pacemaker", "pacemaker", "pacemaker", "pacemaker", "heart"];
 const APP: &str = "chores";
-/// What is done before the minute takes less, also on two busy cores.
+/// The preparation before the minute takes less than this, even on two busy cores.
 const PREPARATION: Duration = Duration::from_secs(35);
-/// The first leader is paused so long before the minute that another leads when it begins.
+/// The first leader is paused this long before the minute, so that another leads when the minute begins.
 const PAUSED: Duration = Duration::from_secs(4);
-/// The second is cut off so shortly before it that it still believes to lead; the cutting itself
-/// takes a moment.
+/// The second leader is cut off this shortly before the minute, so that it still believes that it leads. The cut
+/// itself takes a moment.
 const CUT_OFF: Duration = Duration::from_millis(400);
-/// How long those that were away are listened to after they are back.
+/// How long the former leaders are watched after they are back.
 const OBSERVE_FOR: Duration = Duration::from_secs(2);
-/// Crons of a kind: one alone may slip between two faults.
+/// The number of crons of each kind. A single cron might slip between two faults.
 const CRONS_PER_KIND: usize = 10;
 
 fn cron_app(slot: Slot) -> Result<Receiver> {
@@ -60,7 +60,7 @@ async fn each_cron_runs_exactly_once_despite_leader_failures() -> Result<()> {
     cluster.signal_agent(paused, Signal::SIGSTOP)?;
     let awake = cluster.pacemakers_except(&[paused]);
     let cut_off = cluster.leader_among(&awake).await?;
-    // The next believes that it leads, and reaches nobody but what it would call.
+    // The next leader believes that it still leads, but reaches only the application that it would call.
     slot.wait_before(CUT_OFF).await?;
     let others = cluster.pacemakers_except(&[paused, cut_off]);
     for other in &others {
@@ -70,23 +70,22 @@ async fn each_cron_runs_exactly_once_despite_leader_failures() -> Result<()> {
     println!("machine {paused} was paused and {cut_off} cut off; made by nodes:");
     println!("{:?}", by_node(&runs));
 
-    // Both are back among those that know better, and have nothing to say.
+    // Both former leaders rejoin the others, and must not make any call.
     let before = receiver.calls()?.len();
     cluster.network.heal()?;
     cluster.signal_agent(paused, Signal::SIGCONT)?;
     super::lasts(OBSERVE_FOR).await;
     ensure!(receiver.calls()?.len() == before, "{:?}", receiver.calls());
 
-    // Then the one dies that waits for the answers; its supervisor starts it again.
-    let running = runs.iter().filter(|run| run.state == CronRunState::Running);
-    let running: Vec<CronRunView> = running.cloned().collect();
+    // Then the pacemaker that waits for the answers dies, and its supervisor starts it again.
+    let running: Vec<CronRunView> = runs.iter().filter(|run| run.state == CronRunState::Running).cloned().collect();
     let (node, _) = by_node(&running).into_iter().max_by_key(|(_, count)| *count).context("one waits")?;
     let killed = cluster.machine_of(NodeId(node))?;
     cluster.kill_agent(killed)?;
     let survivors = cluster.pacemakers_except(&[killed]);
     cluster.leader_among(&survivors).await?;
     cluster.start_agent(killed)?;
-    for run in running.iter().filter(|run| run.node == Some(NodeId(node)) && is(run, "again")) {
+    for run in running.iter().filter(|run| run.node == Some(NodeId(node)) && has_kind(run, "again")) {
         eventually("what is to be tried again is", || async {
             let calls = receiver.calls().ok()?;
             calls.iter().any(|call| call.run == run.id.0 && call.attempt == 2).then_some(())
@@ -98,7 +97,7 @@ async fn each_cron_runs_exactly_once_despite_leader_failures() -> Result<()> {
 
     let runs = every_run_has_ended(&cluster, &survivors).await?;
     records_agree(&runs, &receiver.calls()?, slot)?;
-    for run in runs.iter().filter(|run| run.node == Some(NodeId(node)) && is(run, "once")) {
+    for run in runs.iter().filter(|run| run.node == Some(NodeId(node)) && has_kind(run, "once")) {
         ensure!(run.state == CronRunState::Lost, "{run:?}");
     }
     cluster.wait_all_joined().await?;
@@ -125,7 +124,8 @@ async fn every_cron_has_its_run(
         let runs = runs_of(cluster, machines).await.ok()?;
         let calls = receiver.calls().ok()?;
         let is_sent = |run: &CronRunView| calls.iter().any(|call| call.run == run.id.0);
-        let is_done = |run: &CronRunView| run.state.is_final() || !is(run, "quick") && is_sent(run);
+        let is_held = |run: &CronRunView| !has_kind(run, "quick") && is_sent(run);
+        let is_done = |run: &CronRunView| run.state.is_final() || is_held(run);
         (runs.len() == 3 * CRONS_PER_KIND && runs.iter().all(is_done)).then_some(runs)
     })
     .await
@@ -142,19 +142,20 @@ async fn every_run_has_ended(cluster: &NamespaceCluster, machines: &[u8]) -> Res
 
 /// How many of these runs each pacemaker made.
 fn by_node(runs: &[CronRunView]) -> BTreeMap<u64, usize> {
-    runs.iter().fold(BTreeMap::new(), |mut made, run| {
-        *made.entry(run.node.unwrap_or_default().0).or_default() += 1;
-        made
-    })
+    let mut counts = BTreeMap::new();
+    for run in runs {
+        *counts.entry(run.node.unwrap_or_default().0).or_default() += 1;
+    }
+    counts
 }
 
 /// True for a run of a cron of that kind.
-fn is(run: &CronRunView, kind: &str) -> bool {
+fn has_kind(run: &CronRunView, kind: &str) -> bool {
     run.cron.starts_with(&format!("web/{kind}"))
 }
 
-/// What the cluster recorded is what arrived: nothing twice, nothing under another number, and
-/// nothing forgotten. What is lost may have arrived or not: that is what the word says.
+/// Checks that the cluster's records match the calls that arrived: none twice, none under another number, and none
+/// forgotten. A run that is recorded as lost may or may not have arrived.
 fn records_agree(runs: &[CronRunView], calls: &[Call], slot: Slot) -> Result<()> {
     ensure!(runs.len() == 3 * CRONS_PER_KIND, "{runs:?}");
     for run in runs {
@@ -165,18 +166,19 @@ fn records_agree(runs: &[CronRunView], calls: &[Call], slot: Slot) -> Result<()>
         let is_started = |attempt: &u32| (1..=run.attempts).contains(attempt);
         ensure!(attempts.iter().all(is_started), "{run:?}, {arrived:?}");
         ensure!(arrived.iter().all(|call| call.is_signed), "{arrived:?}");
-        ensure!(is(run, "again") || run.attempts == 1, "{run:?}");
+        ensure!(has_kind(run, "again") || run.attempts == 1, "{run:?}");
         match run.state {
             CronRunState::Succeeded => {
                 let last = arrived.last().with_context(|| format!("{run:?}"))?;
                 ensure!(last.attempt == run.attempts && last.status == Some(200), "{last:?}");
             }
-            CronRunState::Lost => ensure!(!is(run, "again"), "{run:?}"),
+            CronRunState::Lost => ensure!(!has_kind(run, "again"), "{run:?}"),
             _ => bail!("{run:?}, {arrived:?}"),
         }
     }
-    let known: BTreeSet<u64> = runs.iter().map(|run| run.id.0).collect();
-    ensure!(calls.iter().all(|call| known.contains(&call.run)), "{calls:?}");
+
+    let run_ids: BTreeSet<u64> = runs.iter().map(|run| run.id.0).collect();
+    ensure!(calls.iter().all(|call| run_ids.contains(&call.run)), "{calls:?}");
     let delays = calls.iter().map(|call| call.started.saturating_sub(slot.real_ms()));
     println!("{} runs, {} calls, the first {:?} ms after the minute", runs.len(), calls.len(), delays.min());
     Ok(())

@@ -1,4 +1,4 @@
-//! With every pacemaker dead, what serves goes on serving.
+//! With every pacemaker dead, applications keep serving.
 
 mod gate {
     use anyhow::{Result, ensure};
@@ -17,7 +17,7 @@ mod gate {
 
         cluster.kill_agents(&[1, 2, 3])?;
         through_four.wait_for(200).await?;
-        // Killed, as a crash would, and ended in order, as an upgrade would.
+        // Machine 5's agent is killed, as in a crash. Then machine 4's stops gracefully, as in an upgrade.
         cluster.kill_agent(5)?;
         through_four.wait_for(100).await?;
         cluster.start_agent(5)?;
@@ -33,7 +33,7 @@ mod gate {
         cluster.answers_through(&[4], "web").await?;
         through_five.wait_for(200).await?;
 
-        // They come back, and nothing moves that need not move.
+        // The pacemakers come back, and nothing moves that need not move.
         for machine in [3, 2, 1] {
             cluster.start_agent(machine)?;
         }

@@ -13,7 +13,7 @@ use crate::databases::writer::{Writer, query};
 use crate::databases::{COUNT_IN_POSTGRES, POSTGRES, application};
 use crate::protection::{PASSWORD, accept_invitation, approve, invite};
 
-/// Room for a PostgreSQL, which begins with forty, and its log.
+/// Room for a PostgreSQL, which begins with forty mebibytes, and its log.
 const MEBIBYTES: u64 = 640;
 
 /// A cluster whose databases the test itself may reach.
@@ -27,42 +27,42 @@ async fn start() -> Result<NamespaceCluster> {
 /// The server's machine, and the URL at which the test reaches it. Fails unless the application reaches it too.
 async fn server_location(cluster: &NamespaceCluster) -> Result<(u8, String)> {
     let instances = cluster.instances("db.shop").await?;
-    let server = instances.iter().find(|instance| instance.pid.is_some());
-    let server = server.context("the server runs")?;
-    let (machine, port) = (cluster.machine_of(server.node)?, server.port.context("it has a port")?);
+    let server = instances.iter().find(|instance| instance.pid.is_some()).context("the server runs")?;
+    let machine = cluster.machine_of(server.node)?;
+    let port = server.port.context("it has a port")?;
+
     let instances = cluster.instances("shop").await?;
-    let running = instances.iter().rfind(|instance| instance.pid.is_some());
-    let running = running.context("the application runs")?.id.to_string();
+    let running =
+        instances.iter().rfind(|instance| instance.pid.is_some()).context("the application runs")?.id.to_string();
     let script = "psql \"$DATABASE_URL\" -qc '' && printenv DATABASE_URL";
     let exec = ["exec", &running, "--", "sh", "-c", script];
     let url = cluster.pm(&exec).await?.success()?.stdout;
+
     // Only the application can resolve the service's name.
     let address = format!("@{}:{port}/", cluster.network.address(machine));
     Ok((machine, url.trim().replace("@db:5432/", &address)))
 }
 
-/// Brings the server to another machine, with all that it has.
+/// Moves the server and its data to another machine, and returns its new location.
 async fn move_server(cluster: &NamespaceCluster, machine: u8, url: &str) -> Result<(u8, String)> {
     let count = "SELECT count(*) FROM writes";
     let written = query(url, count).await;
     let other = cluster.node(machine % 3 + 1)?.to_string();
-    let to = ["service", "move", "shop", "db", "--to", &other, "--yes"];
-    cluster.pm(&to).await?.success()?;
-    let found = eventually("the application is told where it is", || async {
-        let found = server_location(cluster).await.ok()?;
-        (found.1 != url).then_some(found)
+    cluster.pm(&["service", "move", "shop", "db", "--to", &other, "--yes"]).await?.success()?;
+
+    let (new_machine, new_url) = eventually("the application is told where it is", || async {
+        server_location(cluster).await.ok().filter(|(_, new_url)| new_url != url)
     })
     .await?;
-    assert_eq!(found.0, machine % 3 + 1);
-    assert_eq!(query(&found.1, count).await, written);
-    Ok(found)
+    assert_eq!(new_machine, machine % 3 + 1);
+    assert_eq!(query(&new_url, count).await, written);
+    Ok((new_machine, new_url))
 }
 
 /// Removes a dead machine with the only copy of a database.
 async fn give_up(cluster: &NamespaceCluster, node: &str) -> Result<()> {
     eventually("the machine is removed", || async {
-        let remove = ["node", "remove", node, "--lose-data"];
-        cluster.pm(&remove).await.ok()?.success().ok()
+        cluster.pm(&["node", "remove", node, "--lose-data"]).await.ok()?.success().ok()
     })
     .await?;
     Ok(())
@@ -102,10 +102,12 @@ mod soak {
         let (machine, url) = server_location(&cluster).await?;
         let client = cluster.client_of(machine % 3 + 1)?;
         let shop = cluster.application("shop").await?.id;
+
         let names = (shop, "db".parse()?);
         let archived = async || client.get(&ARCHIVE, names.clone(), &NoQuery {}).await.ok()?.windows.pop();
         cluster.pm(&["service", "backup", "shop", "db", "--every", "6h"]).await?.success()?;
         eventually("the archive has begun", archived).await?;
+
         query(&url, "CREATE TABLE orders AS SELECT 7").await.context("the database answers")?;
         protect_shop(&cluster).await?;
         let wreck = "psql \"$DATABASE_URL\" -c 'DROP TABLE orders'";
@@ -150,7 +152,7 @@ mod soak {
         let writer = Writer::start(&url).await?;
         writer.wait_for_writes(5).await?;
 
-        // All machines, and only the one with the database comes back: no pacemaker leads.
+        // All machines lose power, and only the database's machine comes back, so no pacemaker leads.
         cluster.lose_power(&[1, 2, 3]).await?;
         cluster.restore_power(machine)?;
         writer.wait_for_writes(5).await?;
@@ -165,12 +167,11 @@ mod soak {
         cluster.pm(&["service", "backup", "shop"]).await?.success()?;
         let count = "SELECT count(*) FROM writes";
         let written = query(&url, count).await.context("the database answers")?;
+
         cluster.lose_power(&[machine]).await?;
         let node = cluster.node(machine)?.to_string();
-        let remove = ["node", "remove", &node];
-        let refused = cluster.pm(&remove).await?.failure()?.stderr;
-        let names_it = refused.contains("shop") && refused.contains("--lose-data");
-        assert!(names_it, "{refused}");
+        let refused = cluster.pm(&["node", "remove", &node]).await?.failure()?.stderr;
+        assert!(refused.contains("shop") && refused.contains("--lose-data"), "{refused}");
         give_up(&cluster, &node).await?;
         let output = cluster.pm(&["cluster", "status"]).await?.completed()?.stdout;
         assert!(output.contains("`db` of `shop`"), "{output}");
@@ -178,9 +179,10 @@ mod soak {
         // The machine comes back after all.
         cluster.pm(&["node", "readmit", &node]).await?.success()?;
         cluster.restore_power(machine)?;
-        let (_, url) = eventually("the database has what it had", || async {
-            let found = server_location(&cluster).await.ok()?;
-            (query(&found.1, count).await.as_ref() == Some(&written)).then_some(found)
+        let url = eventually("the database has what it had", || async {
+            let (_, url) = server_location(&cluster).await.ok()?;
+            let has_all_writes = query(&url, count).await.as_ref() == Some(&written);
+            has_all_writes.then_some(url)
         })
         .await?;
 
@@ -188,8 +190,7 @@ mod soak {
         give_up(&cluster, &node).await?;
         cluster.pm(&["service", "restore", "shop", "--yes"]).await?.success()?;
         let (other, url) = eventually("the application gets another server", || async {
-            let found = server_location(&cluster).await.ok()?;
-            (found.1 != url).then_some(found)
+            server_location(&cluster).await.ok().filter(|(_, new_url)| *new_url != url)
         })
         .await?;
         assert_ne!(other, machine);
@@ -205,9 +206,10 @@ mod soak {
         cluster.deploy(&application("shop", POSTGRES, "true")?).await?;
         let (machine, url) = server_location(&cluster).await?;
         cluster.pm(&SCHEDULE).await?.success()?;
+
         let archived = || async {
-            let output = cluster.pm(&["service", "show", "shop", "--format", "json"]).await;
-            let output: serde_json::Value = output.ok()?.json().ok()?;
+            let output: serde_json::Value =
+                cluster.pm(&["service", "show", "shop", "--format", "json"]).await.ok()?.json().ok()?;
             output["archive"]["windows"][0]["until"].as_u64()
         };
         eventually("the archive has begun", archived).await?;
@@ -217,11 +219,10 @@ mod soak {
         cluster.lose_power(&[machine]).await?;
         give_up(&cluster, &cluster.node(machine)?.to_string()).await?;
         let time = snapshot.time.to_string();
-        let restore = ["service", "restore", "shop", "--to", &time, "--yes"];
-        cluster.pm(&restore).await?.success()?;
+        cluster.pm(&["service", "restore", "shop", "--to", &time, "--yes"]).await?.success()?;
 
         let (other, url) = eventually("the application has another server", || async {
-            server_location(&cluster).await.ok().filter(|found| found.1 != url)
+            server_location(&cluster).await.ok().filter(|(_, new_url)| *new_url != url)
         })
         .await?;
         assert_ne!(other, machine);

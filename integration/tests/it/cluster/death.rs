@@ -56,7 +56,8 @@ mod gate {
     async fn instances_of_a_disconnected_machine_are_replaced_and_get_traffic() -> Result<()> {
         let cluster = NamespaceCluster::start(&THREE).await?;
         cluster.deploy(&servers(3)?).await?;
-        // A follower, and then whoever leads.
+
+        // First a follower is disconnected, and then the leader.
         for round in 0..2 {
             let leader = cluster.leader().await?;
             let dead = if round == 0 { cluster.pacemakers_except(&[leader])[0] } else { leader };
@@ -74,16 +75,16 @@ mod gate {
                 "round {round}: replaced after {replaced:?}; of {} requests meanwhile {} failed: {:?}",
                 tally.answered, tally.failed, tally.failures
             );
-            // What was in flight to the dead machine was sent to another when it had left the table.
+            // Requests in flight to the dead machine were sent to another once it had left the routing table.
             tally.all_answered()?;
             let load = cluster.load(alive[0], "web", 2);
             load.wait_for(200).await?;
             load.stop().await.all_answered()?;
 
-            let mended = Instant::now();
+            let reconnected = Instant::now();
             cluster.network.plug(dead)?;
             cluster.has_servers(3).await?;
-            println!("round {round}: exactly three {:?} after the return", mended.elapsed());
+            println!("round {round}: exactly three {:?} after the return", reconnected.elapsed());
             cluster.answers_through(&[1, 2, 3], "web").await?;
         }
         cluster.mark_passed();

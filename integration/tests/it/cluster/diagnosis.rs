@@ -16,6 +16,7 @@ async fn slow_application_is_diagnosed_but_not_moved() -> Result<()> {
     let application = TestApp::slow_server("web")?;
     let deployed = cluster.pm(&["deploy", application.argument()?]).await?.success()?;
     cluster.answers_through(&[2, 3], "web").await?;
+
     // The pacemaker is configured with another port than the routers.
     let url = format!("http://{}:4253", cluster.host("web"));
     ensure!(deployed.stdout.contains(&url), "{}", deployed.stdout);
@@ -67,7 +68,7 @@ async fn bad_network_clock_skew_and_slow_disks_are_reported_with_remedies() -> R
     }
     cluster.network.heal()?;
 
-    // Connections that are open do not mind the clock, so the agent has to make new ones.
+    // Open connections are not affected by the clock, so restart the agent to make it open new ones.
     cluster.end_agent(faulty).await?;
     cluster.set_clock(faulty, TWO_DAYS)?;
     cluster.start_agent(faulty)?;

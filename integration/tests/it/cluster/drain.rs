@@ -1,4 +1,4 @@
-//! A machine is emptied, and no client sees it.
+//! A machine is drained without any client noticing.
 
 use anyhow::{Context as _, Result};
 use integration::{NamespaceCluster, eventually};
@@ -13,10 +13,11 @@ mod gate {
         let cluster = NamespaceCluster::start(&THREE).await?;
         cluster.deploy(&servers(4)?).await?;
         cluster.answers_through(&[1, 2, 3], "web").await?;
-        let instance = cluster.instances("web").await?;
-        let instance = instance.first().context("there are instances")?;
+        let instances = cluster.instances("web").await?;
+        let instance = instances.first().context("there are instances")?;
         let drained = cluster.machine_of(instance.node)?;
         let number = instance.node.to_string();
+
         let others = cluster.pacemakers_except(&[drained]);
         let loads: Vec<_> = [drained, others[0]].map(|machine| cluster.load(machine, "web", 4)).into();
         for load in &loads {

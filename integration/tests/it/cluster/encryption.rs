@@ -1,4 +1,4 @@
-//! The traffic of applications between machines: what a capture shows, and who is refused.
+//! The traffic of applications between machines: what a capture shows, and which connections are refused.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -45,6 +45,7 @@ async fn deploy_shop(cluster: &NamespaceCluster) -> Result<()> {
         { "name": "cache", "plugin": "paasmaker.service.redis" },
     ]);
     let release = json!({ "commands": ["psql \"$DATABASE_URL\" -c 'CREATE TABLE words (word text)'"] });
+
     cluster
         .deploy(shop.set("/instances", json!(types))?.set("/services", services)?.set("/application/release", release)?)
         .await?;
@@ -54,7 +55,7 @@ async fn deploy_shop(cluster: &NamespaceCluster) -> Result<()> {
 async fn wait_for_standby(cluster: &NamespaceCluster) -> Result<()> {
     eventually("the standby is in sync", || async {
         let services = cluster.application("shop").await.ok()?.services;
-        services.into_iter().find_map(|one| one.standby)?.is_in_sync.then_some(())
+        services.into_iter().find_map(|service| service.standby)?.is_in_sync.then_some(())
     })
     .await
 }
@@ -71,8 +72,9 @@ async fn capture(cluster: &NamespaceCluster, machine: u8) -> Result<Child> {
         "-c",
         include_str!("encryption/capture.py"),
     ]);
-    command.arg(&file).args([1, 2, 3].map(|one| cluster.network.address(one).to_string()));
+    command.arg(&file).args([1, 2, 3].map(|peer| cluster.network.address(peer).to_string()));
     let child = command.kill_on_drop(true).spawn()?;
+
     eventually("the capture runs", || async { file.exists().then_some(()) }).await?;
     Ok(child)
 }
@@ -83,9 +85,11 @@ async fn send_to_all(cluster: &NamespaceCluster, port: u16, path: &str, cookie: 
         "GET {path} HTTP/1.1\r\nHost: {}\r\nCookie: a={cookie}\r\nConnection: close\r\n\r\n",
         cluster.host("shop")
     );
+
     let mut instances = BTreeSet::new();
     for _ in 0..100 {
-        let (mut stream, mut response) = (TcpStream::connect((cluster.network.address(3), port)).await?, String::new());
+        let mut stream = TcpStream::connect((cluster.network.address(3), port)).await?;
+        let mut response = String::new();
         stream.write_all(request.as_bytes()).await?;
         stream.read_to_string(&mut response).await?;
         ensure!(response.starts_with("HTTP/1.1 200"), "{cookie}: {response}");
@@ -97,35 +101,36 @@ async fn send_to_all(cluster: &NamespaceCluster, port: u16, path: &str, cookie: 
     anyhow::bail!("{cookie}: only {instances:?} responded")
 }
 
-/// Sends a word on all paths, and returns those on which the captures show it.
+/// Sends a word on all paths, and returns the paths on which the captures show the word in plain text.
 async fn readable_paths(cluster: &NamespaceCluster, word: &str) -> Result<Vec<&'static str>> {
     send_to_all(cluster, cluster.router(3).port(), &format!("/send/{word}"), &format!("{word}-cookie")).await?;
     send_to_all(cluster, TCP_PORT, "/", &format!("{word}-tcp")).await?;
+
     // A datagram between the two capturing machines shows that they have written everything before it.
     let end = format!("{word}-end");
     let captured = eventually("the captures are complete", || async {
-        cluster
-            .run_on(1, "bash", &["-c", &format!("echo {end} >/dev/udp/{}/9", cluster.network.address(2))])
-            .await
-            .ok()?;
-        let read = |machine: u8| {
-            Some(
-                String::from_utf8_lossy(&fs::read(cluster.directory().join(format!("capture-{machine}"))).ok()?)
-                    .into_owned(),
-            )
-            .filter(|text| text.contains(&end))
+        let send_end = format!("echo {end} >/dev/udp/{}/9", cluster.network.address(2));
+        cluster.run_on(1, "bash", &["-c", &send_end]).await.ok()?;
+
+        let read_if_complete = |machine: u8| {
+            let bytes = fs::read(cluster.directory().join(format!("capture-{machine}"))).ok()?;
+            let text = String::from_utf8_lossy(&bytes).into_owned();
+            text.contains(&end).then_some(text)
         };
-        Some(read(1)? + &read(2)?)
+        Some(read_if_complete(1)? + &read_if_complete(2)?)
     })
     .await?;
+
     Ok(PATHS.into_iter().filter(|path| captured.contains(&format!("{word}-{path}"))).collect())
 }
 
 async fn addresses(cluster: &NamespaceCluster, application: &str) -> Result<Vec<SocketAddr>> {
-    let instances = cluster.instances(application).await?.into_iter();
-    Ok(instances
-        .filter_map(|one| Some((cluster.network.address(cluster.machine_of(one.node).ok()?), one.port?).into()))
-        .collect())
+    let instances = cluster.instances(application).await?;
+    let addresses = instances.into_iter().filter_map(|instance| {
+        let machine = cluster.machine_of(instance.node).ok()?;
+        Some((cluster.network.address(machine), instance.port?).into())
+    });
+    Ok(addresses.collect())
 }
 
 #[tokio::test]
@@ -149,17 +154,19 @@ async fn captures_show_no_marker_even_without_agents_firewalls_and_valid_certifi
     wait_for_standby(&cluster).await?;
     assert_eq!(readable_paths(&cluster, "after").await?, [""; 0]);
 
-    let mut closed = vec![(cluster.network.address(1), TUNNEL_PORT).into()];
+    let mut closed_addresses = vec![(cluster.network.address(1), TUNNEL_PORT).into()];
     for application in ["shop", "db.shop", "cache.shop"] {
-        closed.extend(addresses(&cluster, application).await?);
+        closed_addresses.extend(addresses(&cluster, application).await?);
     }
+
     cluster.kill_agents(&[1, 2])?;
     for machine in [1, 2] {
         cluster.run_on(machine, "nft", &["flush", "ruleset"]).await?.success()?;
     }
     cluster.set_clock(3, 8 * 24 * 3_600)?;
+
     assert_eq!(readable_paths(&cluster, "alone").await?, [""; 0]);
-    for address in closed {
+    for address in closed_addresses {
         assert!(
             timeout(Duration::from_millis(200), TcpStream::connect(address)).await.is_err(),
             "{address} responds to strangers"
@@ -178,6 +185,7 @@ async fn tunnel_is_replaced_without_a_loss_and_refuses_strangers_and_removed_nod
     let instance = addresses(&cluster, "web").await?.pop().context("it has a port")?;
     let load = cluster.load(3, "web", 2);
     load.wait_for(20).await?;
+
     cluster.kill_agent(2)?;
     cluster.start_agent(2)?;
     cluster.wait_for_contact(2).await?;
@@ -185,18 +193,20 @@ async fn tunnel_is_replaced_without_a_loss_and_refuses_strangers_and_removed_nod
     load.stop().await.all_answered()?;
 
     let tunnel = eventually("the old tunnel has ended", || async {
-        let mut all = cluster.network.processes(2).ok()?;
-        all.retain(|one| one.command_line().contains("shim tunnel"));
-        all.pop().filter(|_| all.is_empty())
+        let mut tunnels = cluster.network.processes(2).ok()?;
+        tunnels.retain(|process| process.command_line().contains("shim tunnel"));
+        if tunnels.len() == 1 { tunnels.pop() } else { None }
     })
     .await?;
     tunnel.kill();
-    let node = Dialer::for_role(&cluster.agent_data_dir(3).join("router"));
-    let mut open =
-        eventually("the agent starts another tunnel", || async { node.connect(instance.into()).await.ok() }).await?;
-    assert!(node.connect(cluster.api(2).into()).await.is_ok(), "other ports bypass it");
-    assert!(node.connect_encrypted(cluster.api(2)).await.is_err(), "it leads only to instances");
-    let stranger = format!(
+
+    let dialer = Dialer::for_role(&cluster.agent_data_dir(3).join("router"));
+    let mut open_stream =
+        eventually("the agent starts another tunnel", || async { dialer.connect(instance.into()).await.ok() }).await?;
+    assert!(dialer.connect(cluster.api(2).into()).await.is_ok(), "other ports bypass it");
+    assert!(dialer.connect_encrypted(cluster.api(2)).await.is_err(), "it leads only to instances");
+
+    let stranger_script = format!(
         "import socket, ssl\n\
          tls = ssl._create_unverified_context().wrap_socket(socket.create_connection(('{}', {TUNNEL_PORT})))\n\
          request = b'{{\"connect\":{{\"address\":\"{instance}\"}}}}'\n\
@@ -204,13 +214,13 @@ async fn tunnel_is_replaced_without_a_loss_and_refuses_strangers_and_removed_nod
          except OSError: print(b'')",
         instance.ip()
     );
-    assert_eq!(cluster.run_on(1, "python3", &["-c", &stranger]).await?.success()?.stdout, "b''\n");
+    assert_eq!(cluster.run_on(1, "python3", &["-c", &stranger_script]).await?.success()?.stdout, "b''\n");
 
     cluster.kill_agent(3)?;
     let remove = format!("node remove {}", cluster.node(3)?);
     eventually("the node is removed", || async { pm(&cluster, &remove).await.ok() }).await?;
-    assert!(timeout(Duration::from_secs(20), open.read_u8()).await?.is_err());
-    eventually("its certificate is refused", || async { node.connect(instance.into()).await.err() }).await?;
+    assert!(timeout(Duration::from_secs(20), open_stream.read_u8()).await?.is_err());
+    eventually("its certificate is refused", || async { dialer.connect(instance.into()).await.err() }).await?;
     cluster.mark_passed();
     Ok(())
 }
@@ -226,15 +236,17 @@ async fn connections_share_a_link_until_their_node_is_removed() -> Result<()> {
     cluster.deploy(&web).await?;
     cluster.answers_through(&[3], "web").await?;
     let instance = addresses(&cluster, "web").await?.pop().context("it has a port")?;
-    let node = Dialer::for_role(&cluster.agent_data_dir(3).join("router"));
+    let dialer = Dialer::for_role(&cluster.agent_data_dir(3).join("router"));
 
     let mut links = BTreeSet::new();
     for round in 0..30 {
-        let (mut stream, mut response) = (node.connect(instance.into()).await?, String::new());
+        let mut stream = dialer.connect(instance.into()).await?;
+        let mut response = String::new();
         let Stream::Right(link) = &mut stream else {
             anyhow::bail!("the connection is not encrypted");
         };
         links.insert(link.socket().local_addr()?);
+
         stream.write_all(b"GET / HTTP/1.0\r\n\r\n").await?;
         // The rest of a response that is not read must never reach the next client.
         if round % 10 != 0 {
@@ -247,7 +259,7 @@ async fn connections_share_a_link_until_their_node_is_removed() -> Result<()> {
     cluster.kill_agent(3)?;
     let remove = format!("node remove {}", cluster.node(3)?);
     eventually("the node is removed", || async { pm(&cluster, &remove).await.ok() }).await?;
-    eventually("its idle links are refused", || async { node.connect(instance.into()).await.err() }).await?;
+    eventually("its idle links are refused", || async { dialer.connect(instance.into()).await.err() }).await?;
     cluster.mark_passed();
     Ok(())
 }
@@ -259,12 +271,14 @@ async fn encryption_begins_without_a_lost_request_while_a_machine_is_busy() -> R
     cluster.deploy(&servers(1)?).await?;
     cluster.answers_through(&[3], "web").await?;
     let mut tunnels = cluster.network.processes(2)?;
+
     tunnels.retain(|process| process.command_line().contains("shim tunnel"));
     let tunnel = tunnels.first().context("it has a tunnel")?;
+
     let load = cluster.load(3, "web", 8);
     load.wait_for(20).await?;
 
-    // It gets no processor for longer than a router waits for a connection.
+    // The tunnel is paused for longer than a router waits for a connection.
     tunnel.pause();
     let switched = pm(&cluster, "cluster encrypt").await;
     lasts(Duration::from_secs(3)).await;

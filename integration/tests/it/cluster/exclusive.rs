@@ -10,12 +10,12 @@ use serde_json::json;
 
 use super::THREE;
 
-/// An application of which one process at most may be alive, and the file that says when two were.
+/// An application that may have at most one process, and the file that appears if two processes were alive at once.
 pub(super) fn exclusive_app(cluster: &NamespaceCluster) -> Result<(TestApp, PathBuf)> {
     let lock = cluster.shared().join("exclusive.lock");
     let mut application = TestApp::server("web", "body")?;
     application.set("/instances/0/exclusive", true.into())?;
-    // Nobody waits for it when the machine is silent: the lease that it has ends sooner.
+    // The cluster does not wait for this grace period when the machine is silent, because the lease ends sooner.
     application.set("/instances/0/stop", json!({ "grace": "60s" }))?;
     application.set("/instances/0/env", json!({ "EXCLUSIVE_LOCK": lock }))?;
     Ok((application, cluster.shared().join("exclusive.lock.taken")))
@@ -40,6 +40,7 @@ async fn partitioned_exclusive_instance_stops_before_its_replacement_starts() ->
     cluster.wait_for_exactly("web", 1, &[isolated]).await?;
     println!("replaced after {:?}", started.elapsed());
     ensure!(cluster.servers_alive(&[isolated])? == 0);
+
     cluster.network.plug(isolated)?;
     cluster.answers_through(&[1, 2, 3], "web").await?;
 
@@ -60,6 +61,7 @@ async fn exclusive_instance_of_a_paused_heart_stops_before_its_replacement_start
     cluster.signal_agent(paused, Signal::SIGSTOP)?;
     cluster.wait_for_exactly("web", 1, &[paused]).await?;
     println!("replaced after {:?}", started.elapsed());
+
     cluster.signal_agent(paused, Signal::SIGCONT)?;
     cluster.answers_through(&[1, 2, 3], "web").await?;
 

@@ -13,7 +13,7 @@ pub(crate) enum Fault {
     Frozen,
     FullDisk,
     WrongClock,
-    /// It cannot reach this machine, but both reach the third.
+    /// The machine cannot reach the given machine, but both reach the third.
     PartedFrom(u8),
     /// No machine reaches a pacemaker of another one, so none of them leads.
     NoLeader,
@@ -24,11 +24,12 @@ pub(crate) enum Fault {
 pub(crate) struct Faults(Vec<(u8, Fault)>);
 
 impl Faults {
-    /// Causes a fault. A machine that is off suffers no other.
+    /// Causes a fault. A machine that is off suffers no further faults.
     pub(crate) async fn inject(&mut self, cluster: &mut NamespaceCluster, machine: u8, fault: Fault) -> Result<()> {
         if self.0.contains(&(machine, Fault::PowerCut)) || self.0.contains(&(machine, fault)) {
             return Ok(());
         }
+
         self.0.push((machine, fault));
         match fault {
             Fault::PowerCut => cluster.lose_power(&[machine]).await,
@@ -37,23 +38,25 @@ impl Faults {
             Fault::FullDisk => cluster.fill_disk(machine, 0),
             Fault::WrongClock => cluster.set_clock(machine, 3_600),
             Fault::PartedFrom(other) => cluster.network.part(machine, other),
-            Fault::NoLeader => (1..=3).try_for_each(|one| cluster.network.block_api(one)),
+            Fault::NoLeader => (1..=3).try_for_each(|machine| cluster.network.block_api(machine)),
         }
     }
 
     /// Ends all faults.
     pub(crate) fn repair(&mut self, cluster: &mut NamespaceCluster) -> Result<()> {
         cluster.network.heal()?;
-        let mut off = BTreeSet::new();
+
+        let mut powered_off = BTreeSet::new();
         for (machine, fault) in self.0.drain(..) {
             match fault {
-                Fault::PowerCut => off.extend([machine]),
+                Fault::PowerCut => powered_off.extend([machine]),
                 Fault::Frozen => cluster.resume_machine(machine)?,
                 Fault::FullDisk => cluster.empty_disk(machine)?,
                 Fault::WrongClock => cluster.set_clock(machine, 0)?,
                 Fault::CutOff | Fault::PartedFrom(_) | Fault::NoLeader => {}
             }
         }
-        off.into_iter().try_for_each(|machine| cluster.restore_power(machine))
+
+        powered_off.into_iter().try_for_each(|machine| cluster.restore_power(machine))
     }
 }

@@ -1,4 +1,4 @@
-//! Certificates reach every router, and stay there when nobody is left who could send them.
+//! Certificates reach every router, and stay there when no pacemaker is left to send them.
 
 use anyhow::{Context as _, Result};
 use integration::{NamespaceCluster, eventually};
@@ -6,30 +6,28 @@ use reqwest::{Certificate, Client};
 
 use super::{package_is_on_disk, servers};
 
-/// The hostname of the application through the router of a machine, by https, with a new connection each time.
+/// Fetches the application's page by HTTPS through the router of a machine, with a new connection each time.
 async fn body_by_https(cluster: &NamespaceCluster, machine: u8, root: &str) -> Result<String> {
-    let (host, router) = (cluster.host("web"), cluster.https(machine));
+    let host = cluster.host("web");
+    let router = cluster.https(machine);
     let client = Client::builder()
         .no_proxy()
         .resolve(&host, router)
         .tls_certs_only([Certificate::from_pem(root.as_bytes())?])
         .build()?;
+
     let url = format!("https://{host}:{}/", router.port());
-    let answer = client.get(url).send().await?.error_for_status()?;
-    Ok(answer.text().await?)
+    let response = client.get(url).send().await?.error_for_status()?;
+    Ok(response.text().await?)
 }
 
 async fn answers_by_https(cluster: &NamespaceCluster, machine: u8, root: &str) -> Result<()> {
     let fetch = || async { body_by_https(cluster, machine, root).await.ok() };
-    let answered = eventually("the application answers by https", fetch).await;
-    // What the last try said is worth more than that there was none in time.
-    match answered {
-        Ok(_) => Ok(()),
-        Err(late) => {
-            let output = body_by_https(cluster, machine, root).await;
-            output.map(drop).context(late).with_context(|| format!("machine {machine}"))
-        }
-    }
+    let Err(timed_out) = eventually("the application answers by https", fetch).await else { return Ok(()) };
+
+    // The error of one more attempt explains more than the timeout alone.
+    let last_attempt = body_by_https(cluster, machine, root).await;
+    last_attempt.map(drop).context(timed_out).with_context(|| format!("machine {machine}"))
 }
 
 #[tokio::test]
@@ -38,8 +36,7 @@ async fn https_is_served_by_a_new_router_and_after_a_power_cut_without_any_pacem
     let mut cluster = NamespaceCluster::start_with_spares(&roles, 1).await?;
     cluster.deploy(&servers(1)?).await?;
     cluster.answers_through(&[2], "web").await?;
-    let set = cluster.pm(&["cert", "authority", "cluster"]).await?;
-    set.success()?;
+    cluster.pm(&["cert", "authority", "cluster"]).await?.success()?;
     let root = cluster.pm(&["cert", "root"]).await?.success()?.stdout;
     answers_by_https(&cluster, 2, &root).await?;
 

@@ -37,7 +37,7 @@ fn redis(command: &str) -> String {
 /// The output of a script in the running instance, and the instance's ID.
 async fn run_inside(cluster: &NamespaceCluster, script: &str) -> Result<(String, String)> {
     let instances = cluster.instances("shop").await?;
-    let running = instances.iter().rfind(|one| one.pid.is_some());
+    let running = instances.iter().rfind(|instance| instance.pid.is_some());
     let id = running.context("the image runs")?.id.to_string();
     let output = cluster.pm(&["exec", &id, "--", "sh", "-c", script]).await?;
     Ok((output.success()?.stdout.trim().to_owned(), id))
@@ -79,17 +79,19 @@ async fn an_image_follows_its_data_and_survives_a_flushed_firewall_and_a_power_c
     assert_eq!(cluster.application("shop").await?.versions.len(), 1);
 
     let machine = move_to_next(&cluster, "image-volumes", "shop").await?;
-    let owner = eventually("the image runs next to its volume", || async {
+    let (group, _) = eventually("the image runs next to its volume", || async {
         let instances = cluster.instances("shop").await.ok()?;
-        let has_moved = instances.iter().all(|one| cluster.machine_of(one.node).ok() == Some(machine));
-        run_inside(&cluster, "stat -c %g /srv/index.html").await.ok().filter(|_| has_moved)
-    });
-    assert_eq!(owner.await?.0, "44");
+        let has_moved = instances.iter().all(|instance| cluster.machine_of(instance.node).ok() == Some(machine));
+        let output = run_inside(&cluster, "stat -c %g /srv/index.html").await.ok()?;
+        has_moved.then_some(output)
+    })
+    .await?;
+    assert_eq!(group, "44");
 
     cluster.run_on(machine, "nft", &["flush", "ruleset"]).await?.success()?;
     assert_eq!(run_inside(&cluster, &redis("GET word")).await?.0, "kept");
-    let other = cluster.router(machine % 3 + 1);
-    let outgoing = format!("nc -w 1 {} {} < /dev/null", other.ip(), other.port());
+    let other_router = cluster.router(machine % 3 + 1);
+    let outgoing = format!("nc -w 1 {} {} < /dev/null", other_router.ip(), other_router.port());
     eventually("it reaches other machines again", || async { run_inside(&cluster, &outgoing).await.ok() }).await?;
 
     package_is_on_disk(&cluster, machine).await?;

@@ -33,7 +33,7 @@ CMD ["httpd", "-f", "-h", "/app"]
 struct Targets {
     /// Lines with a name, a host and a port.
     text: String,
-    /// The names of those that an application may reach.
+    /// The names of the targets that an application may reach.
     allowed: BTreeSet<String>,
     forbidden: BTreeSet<String>,
 }
@@ -50,14 +50,13 @@ impl Targets {
         self.forbidden.insert(name);
     }
 
-    /// The allowed targets, without those that a row cannot have.
+    /// The allowed targets, except the `missing` targets, which do not exist for some kinds of process.
     fn without(&self, missing: &[&str]) -> BTreeSet<String> {
-        let names = self.allowed.iter().filter(|name| !missing.contains(&name.as_str()));
-        names.cloned().collect()
+        self.allowed.iter().filter(|name| !missing.contains(&name.as_str())).cloned().collect()
     }
 }
 
-/// The names in the line of a probe, which begins with `row`.
+/// The names of the targets that a probe reached, from the line of its output that begins with `row`.
 fn reached(output: &str, row: &str) -> Result<BTreeSet<String>> {
     let (_, rest) =
         output.split_once(&format!("{row}reached:")).with_context(|| format!("no probe of `{row}` in {output}"))?;
@@ -77,6 +76,7 @@ async fn deploy_neighbors(cluster: &NamespaceCluster) -> Result<()> {
     cluster.deploy(wiki.set("/instances/0/quantity", 3.into())?).await?;
     let password = ["access", "password", "wiki", "reader"];
     PmOutput::with_input(&cluster.logins(), &password, "four green words\n").await?.success()?;
+
     let mut billing = TestApp::site("billing", "invoices")?;
     cluster.deploy(billing.set("/instances/0/allow_from", json!(["shop", "image"]))?).await
 }
@@ -90,13 +90,17 @@ async fn targets(cluster: &NamespaceCluster) -> Result<Targets> {
     targets.allow("opened", "127.0.0.1", MAIL_RELAY);
     targets.allow("outside-v4", OUTSIDE[0], 80);
     targets.allow("outside-v6", OUTSIDE[1], 80);
+
     for address in METADATA {
         targets.forbid("metadata", address, 80);
     }
     targets.forbid("program", "127.0.0.1", OTHER_PROGRAM);
+
     for instance in cluster.instances("wiki").await? {
-        let (machine, port) = (cluster.machine_of(instance.node)?, instance.port.context("a port")?);
-        let (main, [second, v6]) = (cluster.network.address(machine).to_string(), further_addresses(machine));
+        let machine = cluster.machine_of(instance.node)?;
+        let port = instance.port.context("a port")?;
+        let main = cluster.network.address(machine).to_string();
+        let [second, v6] = further_addresses(machine);
         targets.allow(&format!("router-{machine}"), &main, cluster.router(machine).port());
         for address in [&main, &second, &v6] {
             targets.forbid("program", address, OTHER_PROGRAM);
@@ -105,19 +109,22 @@ async fn targets(cluster: &NamespaceCluster) -> Result<Targets> {
             targets.forbid("neighbor", address, port);
         }
     }
+
     Ok(targets)
 }
 
-/// An application whose web type serves its probe at `/cgi-bin/probe`, and that of its worker at `/cgi-bin/worker`.
+/// An application whose web type serves its probe at `/cgi-bin/probe`, and the worker's probe at `/cgi-bin/worker`.
 fn application(name: &str, targets: &Targets) -> Result<TestApp> {
     let mut application = TestApp::command(name, "true")?;
     application.file("probe.sh", include_str!("isolation/probe.sh"))?;
     application.file("targets", &targets.text)?;
+
     let worker = format!("busybox wget -qO- http://worker:{FURTHER_PORT}/cgi-bin/probe");
     for (page, command) in [("probe", PROBE), ("worker", &worker)] {
         let file = application.file(&format!("cgi-bin/{page}"), &format!("#!/bin/sh\necho; cd ..; {command}\n"))?;
         fs::set_permissions(file, std::os::unix::fs::PermissionsExt::from_mode(0o755))?;
     }
+
     let services =
         json!([{ "name": "cache", "plugin": "paasmaker.service.redis" }, { "name": "index", "plugin": "search" }]);
     application.set("/services", services)?;
@@ -141,20 +148,26 @@ fn image(targets: &Targets) -> Result<TestApp> {
     Ok(image)
 }
 
-/// A row of running processes: its name, the machine and the port of each instance, and the page with its probe.
-type Row<'a> = (&'a str, &'a [(u8, u16)], &'a str);
+/// A kind of running process whose probe is checked.
+struct Row<'a> {
+    name: &'a str,
+    /// The machine and the port of each instance.
+    instances: &'a [(u8, u16)],
+    /// The page that serves the probe.
+    page: &'a str,
+}
 
 /// Asks each instance from its own machine, which works without the agent.
 async fn check_running(cluster: &NamespaceCluster, rows: &[Row<'_>], expected: &BTreeSet<String>) -> Result<()> {
-    for (row, instances, page) in rows {
+    for Row { name, instances, page } in rows {
         for (machine, port) in *instances {
             let request = format!("busybox wget -qO- http://127.0.0.1:{port}/cgi-bin/{page}");
             let mut reached = reached(&on(cluster, *machine, &request).await?, "")?;
             // The name of an instance's own type is its loopback interface, where only the image has port 80.
-            if *row == "instance" {
+            if *name == "instance" {
                 reached.insert("own-type".to_owned());
             }
-            assert_eq!(&reached, expected, "{row} on machine {machine}");
+            assert_eq!(&reached, expected, "{name} on machine {machine}");
         }
     }
     Ok(())
@@ -162,10 +175,13 @@ async fn check_running(cluster: &NamespaceCluster, rows: &[Row<'_>], expected: &
 
 /// The machine and the port of each instance that has one.
 async fn ports_of(cluster: &NamespaceCluster, application: &str) -> Result<Vec<(u8, u16)>> {
-    let client = cluster.application(application).await?;
-    let current = client.versions.iter().filter(|version| Some(version.number) == client.current);
-    let instances = current.flat_map(|version| &version.instance_types).flat_map(|found| &found.instances);
-    instances
+    let details = cluster.application(application).await?;
+    details
+        .versions
+        .iter()
+        .filter(|version| Some(version.number) == details.current)
+        .flat_map(|version| &version.instance_types)
+        .flat_map(|instance_type| &instance_type.instances)
         .filter_map(|instance| Some((instance.node, instance.port?)))
         .map(|(node, port)| Ok((cluster.machine_of(node)?, port)))
         .collect()
@@ -176,24 +192,29 @@ async fn start() -> Result<(NamespaceCluster, Targets)> {
     require(&[need::BUSYBOX, need::BUILDAH, need::REDIS]);
     let cluster = NamespaceCluster::start_with_spares(&THREE, 1).await?;
     surroundings::build(&cluster).await?;
+
     pm(&cluster, "service offer add search --program").await?;
     pm(&cluster, &format!("cluster isolate open localhost:{MAIL_RELAY}")).await?;
     deploy_neighbors(&cluster).await?;
+
     let targets = targets(&cluster).await?;
     let files = application("control", &targets)?;
-    let mut seen = BTreeSet::new();
+    let mut reachable = BTreeSet::new();
     for machine in NODES {
         let output = on(&cluster, machine, &format!("cd {}; {PROBE}", files.argument()?)).await?;
-        seen.extend(reached(&output, "")?);
+        reachable.extend(reached(&output, "")?);
     }
-    assert!(seen.is_superset(&targets.forbidden), "{seen:?}");
+    assert!(reachable.is_superset(&targets.forbidden), "{reachable:?}");
+
     Ok((cluster, targets))
 }
 
 #[tokio::test]
 async fn every_kind_of_process_reaches_only_what_it_may() -> Result<()> {
     let (mut cluster, targets) = start().await?;
-    let (mut shop, image, all) = (shop(&targets)?, image(&targets)?, &targets.allowed);
+    let mut shop = shop(&targets)?;
+    let image = image(&targets)?;
+    let allowed = &targets.allowed;
     cluster.deploy(&shop).await?;
     shop.prepare(&[&format!("{PROBE} | sed s/^/build-/")])?;
     shop.set("/application/release", json!({ "commands": [format!("{PROBE} | sed s/^/release-/")] }))?;
@@ -205,17 +226,23 @@ async fn every_kind_of_process_reaches_only_what_it_may() -> Result<()> {
     let preview = pm(&cluster, &format!("--workspace shop-pr-7 run shop -- {PROBE}")).await?;
     let dockerfile = pm(&cluster, &format!("deploy {}", image.argument()?)).await?;
 
-    assert_eq!(&reached(&deployment, "build-")?, all);
-    assert_eq!(&reached(&deployment, "release-")?, all);
-    assert_eq!(&reached(&command, "")?, all);
+    assert_eq!(&reached(&deployment, "build-")?, allowed);
+    assert_eq!(&reached(&deployment, "release-")?, allowed);
+    assert_eq!(&reached(&command, "")?, allowed);
     assert_eq!(reached(&preview, "")?, targets.without(&["allow-from"]));
     // A first build has no instances yet.
     assert_eq!(reached(&dockerfile, "dockerfile-")?, targets.without(&["own-type"]));
-    let (instances, containers) = (ports_of(&cluster, "shop").await?, ports_of(&cluster, "image").await?);
+
+    let instances = ports_of(&cluster, "shop").await?;
+    let containers = ports_of(&cluster, "image").await?;
     assert_eq!(instances.len(), NODES.len());
-    let rows =
-        [("instance", &instances[..], "probe"), ("worker", &instances[..1], "worker"), ("image", &containers, "probe")];
-    check_running(&cluster, &rows, all).await?;
+    let rows = [
+        Row { name: "instance", instances: &instances, page: "probe" },
+        Row { name: "worker", instances: &instances[..1], page: "worker" },
+        Row { name: "image", instances: &containers, page: "probe" },
+    ];
+    check_running(&cluster, &rows, allowed).await?;
+
     for machine in NODES {
         let listening = on(&cluster, machine, "busybox netstat -ltn").await?;
         assert!(!listening.contains(&format!(":{FURTHER_PORT} ")), "{listening}");

@@ -8,12 +8,12 @@ use integration::{History, HistoryOptions, NamespaceCluster, eventually};
 use super::pacemakers::clients;
 use super::{PACEMAKERS, SPLIT_ROLES, lasts, servers};
 
-/// How long it is listened to those who have nothing to say any more.
+/// How long the logs are watched for warnings after two pacemakers were removed.
 const QUIET: Duration = Duration::from_secs(6);
-/// Warnings of five machines in that time; two that knock twice a second would make two dozen.
+/// The limit for all five machines during `QUIET`. Two machines that retried twice a second would log two dozen.
 const WARNINGS_MAX: usize = 6;
 
-/// Warnings and errors in the logs of all machines, those that were removed included.
+/// Warnings and errors in the logs of all machines, including the removed machines.
 fn count_warnings(cluster: &NamespaceCluster) -> Result<usize> {
     let mut count = 0;
     for machine in 1..=5 {
@@ -29,6 +29,7 @@ async fn machine_removed_while_offline_stops_its_instances() -> Result<()> {
     let cluster = NamespaceCluster::start(&SPLIT_ROLES).await?;
     cluster.deploy(&servers(4)?).await?;
     let offline = 5;
+
     cluster.network.unplug(offline)?;
     cluster.wait_for_exactly("web", 4, &[offline]).await?;
     ensure!(cluster.servers_alive(&[offline])? > 0, "nothing runs there");
@@ -55,6 +56,7 @@ async fn adding_and_removing_pacemakers_loses_no_data() -> Result<()> {
     // The writes must last until the removals, however long the joins take.
     let options = HistoryOptions { delay: Duration::from_millis(1_500), ..HistoryOptions::steady("kept") };
     let history = History::start(&[cluster.client_of(1)?], &options);
+
     for machines in [[2, 3], [4, 5]] {
         for machine in machines {
             let token = cluster.make_token("pacemaker").await?;
@@ -63,32 +65,35 @@ async fn adding_and_removing_pacemakers_loses_no_data() -> Result<()> {
         cluster.wait_all_joined().await?;
         history.wait_for(10).await?;
     }
-    // One dies while another is taken out; the group has an odd number at the end again.
+
+    // One pacemaker is dead while two others are removed, so the group ends with an odd number of members again.
     let leader = cluster.leader().await?;
     let others = cluster.pacemakers_except(&[leader]);
-    let (victim, removed) = (others[0], [others[1], others[2]]);
+    let victim = others[0];
+    let removed = [others[1], others[2]];
     cluster.kill_agent(victim)?;
     for machine in removed {
         let node = cluster.node(machine)?.to_string();
-        let output = cluster.pm(&["cluster", "remove", &node]).await?;
-        output.success()?;
+        cluster.pm(&["cluster", "remove", &node]).await?.success()?;
         cluster.forget(machine);
     }
     cluster.start_agent(victim)?;
     cluster.wait_for_voters(3).await?;
 
-    // The two that were removed still run, and cannot disturb.
+    // The two removed pacemakers still run, but cannot disturb the cluster.
     let leader = cluster.leader().await?;
     let term = cluster.term(leader).await?;
     let warnings = count_warnings(&cluster)?;
     lasts(QUIET).await;
     let new_warnings = count_warnings(&cluster)? - warnings;
     ensure!(new_warnings <= WARNINGS_MAX, "{new_warnings} warnings in {QUIET:?}");
+
     let record = {
         let later = History::start(&clients(&cluster)?, &HistoryOptions::burst("later", 50));
         later.wait_done().await?;
         later.stop().await
     };
+
     ensure!(cluster.leader().await? == leader && cluster.term(leader).await? == term);
     record.check(&clients(&cluster)?).await?;
     history.stop().await.check(&clients(&cluster)?).await?;
@@ -122,7 +127,7 @@ async fn pacemaker_of_another_cluster_is_ignored() -> Result<()> {
     let member = status.members.iter().find(|member| member.node == node);
     ensure!(!member.context("it is still a member")?.is_reachable);
 
-    // The right one comes back.
+    // The real member comes back.
     cluster.kill_agent(replaced)?;
     std::fs::remove_dir_all(&data)?;
     std::fs::rename(&moved_dir, &data)?;

@@ -13,8 +13,10 @@ async fn the_next_leader_sends_each_message_once_and_reports_the_dead_machine() 
     let mut cluster = NamespaceCluster::start(&THREE).await?;
     let receivers = Receivers::start(&cluster.network.observer().to_string()).await?;
     receivers.add(&cluster.logins(), "/all", &["webhook"]).await?.success()?;
+
     cluster.pm(&["deploy", broken_app("blog")?.argument()?]).await?.failure()?;
     receivers.wait_for("/all", "blog: the deployment").await?;
+
     cluster.deploy(&TestApp::site("shop", "one")?).await?;
     std::fs::write(receivers.outage_file(), "")?;
     cluster.pm(&["deploy", broken_app("shop")?.argument()?]).await?.failure()?;
@@ -25,11 +27,12 @@ async fn the_next_leader_sends_each_message_once_and_reports_the_dead_machine() 
     std::fs::remove_file(receivers.outage_file())?;
 
     receivers.wait_for("/all", "shop: the deployment of release 2 failed").await?;
-    let dead = format!("There is a problem with node {} ", cluster.node(leader)?);
-    let message = receivers.wait_for("/all", &dead).await?.body;
+
+    let dead_node_problem = format!("There is a problem with node {} ", cluster.node(leader)?);
+    let message = receivers.wait_for("/all", &dead_node_problem).await?.body;
     ensure!(message.contains("is down") && message.contains("Only 2 of 3"), "{message}");
-    let all = receivers.received_at("/all");
-    ensure!(all.len() == 3, "{all:?}");
+    let messages = receivers.received_at("/all");
+    ensure!(messages.len() == 3, "{messages:?}");
     cluster.mark_passed();
     Ok(())
 }
@@ -42,13 +45,14 @@ async fn the_last_pacemaker_reports_the_lost_majority_and_the_heartbeat_stops() 
     receivers.add(&cluster.logins(), "/all", &["webhook"]).await?.success()?;
     cluster.pm(&["notify", "heartbeat", "monitor.test/ping"]).await?.failure()?;
     cluster.pm(&["notify", "heartbeat", &format!("{}/beat", receivers.http)]).await?.success()?;
-    let beats = |count| {
+
+    let more_beats_than = |count| {
         let receivers = &receivers;
         eventually("the monitor is called", move || async move {
             (receivers.received_at("/beat").len() > count).then_some(())
         })
     };
-    beats(1).await?;
+    more_beats_than(1).await?;
     let others = cluster.pacemakers_except(&[cluster.leader().await?]);
 
     cluster.cut_power(&others)?;
@@ -56,9 +60,10 @@ async fn the_last_pacemaker_reports_the_lost_majority_and_the_heartbeat_stops() 
     let before = receivers.received_at("/beat").len();
     receivers.wait_for("/all", "finds no leader").await?;
     ensure!(receivers.received_at("/beat").len() == before);
+
     cluster.restore_power(others[0])?;
     receivers.wait_for("/all", "has a leader again").await?;
-    beats(before).await?;
+    more_beats_than(before).await?;
     cluster.mark_passed();
     Ok(())
 }

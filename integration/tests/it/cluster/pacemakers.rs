@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use super::{PACEMAKERS, lasts};
 
-/// A cluster keeps 1,000 workspaces.
+/// Each write creates a workspace, and a cluster holds at most 1,000.
 const TOTAL_WRITES: usize = 900;
 /// Longer than any failure detector waits.
 const LONG: Duration = Duration::from_secs(5);
@@ -20,6 +20,7 @@ async fn killing_all_pacemakers_during_a_burst_loses_no_acknowledged_write() -> 
     let mut cluster = NamespaceCluster::start(&PACEMAKERS).await?;
     let clients = clients(&cluster)?;
     let mut records = Vec::new();
+
     for (round, order) in [[1, 2, 3], [3, 1, 2], [2, 3, 1]].into_iter().enumerate() {
         let options = HistoryOptions::burst(&format!("round-{round}"), TOTAL_WRITES / 3);
         let history = History::start(&clients, &options);
@@ -42,10 +43,11 @@ async fn killing_all_pacemakers_during_a_burst_loses_no_acknowledged_write() -> 
             record.check(&clients).await?;
         }
     }
-    let mut seen = None;
+
+    let mut first_state = None;
     for client in &clients {
-        let all = (client.workspaces().await?, client.nodes().await?);
-        ensure!(*seen.get_or_insert_with(|| all.clone()) == all, "states differ");
+        let state = (client.workspaces().await?, client.nodes().await?);
+        ensure!(*first_state.get_or_insert_with(|| state.clone()) == state, "states differ");
     }
     cluster.mark_passed();
     Ok(())
@@ -59,7 +61,7 @@ async fn paused_leader_resumes_as_a_follower_and_serves_no_stale_data() -> Resul
     let others = cluster.pacemakers_except(&[leader]);
     let history = History::start(&clients, &HistoryOptions::steady("paused"));
     history.wait_for(10).await?;
-    let before = cluster.term(leader).await?;
+    let term_before = cluster.term(leader).await?;
 
     cluster.signal_agent(leader, Signal::SIGSTOP)?;
     cluster.leader_among(&others).await?;
@@ -68,11 +70,11 @@ async fn paused_leader_resumes_as_a_follower_and_serves_no_stale_data() -> Resul
     let record = history.stop().await;
     cluster.signal_agent(leader, Signal::SIGCONT)?;
 
-    // At once: what it answers has everything, or is an error.
-    let old = cluster.client_of(leader)?;
-    record.check(std::slice::from_ref(&old)).await.context("the paused leader answers what is stale")?;
-    let after = cluster.leader().await?;
-    ensure!(after != leader || cluster.term(leader).await? > before);
+    // Immediately after resuming, the former leader must respond with all writes or with an error.
+    let former_leader = cluster.client_of(leader)?;
+    record.check(std::slice::from_ref(&former_leader)).await.context("the paused leader answers what is stale")?;
+    let current_leader = cluster.leader().await?;
+    ensure!(current_leader != leader || cluster.term(leader).await? > term_before);
     cluster.all_agents_run()?;
     record.check(&clients).await?;
     cluster.mark_passed();
@@ -93,10 +95,11 @@ mod gate {
         let rounds = rounds::<usize>(2, 5, 50);
         let clients = clients(&cluster)?;
         let mut records: Vec<Record> = Vec::new();
+
         for round in 1..=rounds {
             let leader = cluster.leader().await?;
             let max_writes = TOTAL_WRITES / rounds;
-            // Of the writes of a short round, too, some begin after the kill.
+            // The number of writers is limited so that even in a short round, some writes begin after the kill.
             let options = HistoryOptions {
                 writers: (max_writes / 4).clamp(1, 50),
                 ..HistoryOptions::burst(&format!("round-{round}"), max_writes)
@@ -107,7 +110,7 @@ mod gate {
             })
             .await?;
 
-            let killed = Instant::now();
+            let killed_at = Instant::now();
             cluster.kill_agent(leader)?;
             history.wait_done().await?;
             cluster.leader_among(&cluster.pacemakers_except(&[leader])).await?;
@@ -115,9 +118,10 @@ mod gate {
             cluster.wait_all_joined().await?;
 
             let record = history.stop().await;
-            println!("round {round}: the first write after the kill took {:?}", record.first_after(killed));
+            println!("round {round}: the first write after the kill took {:?}", record.first_after(killed_at));
             records.push(record);
         }
+
         for record in records {
             record.check(&clients).await?;
         }

@@ -1,4 +1,4 @@
-//! A disk fails while it takes a package, and works again.
+//! A disk fails while a package is written to it, and then recovers.
 
 use std::io::Read as _;
 
@@ -7,7 +7,7 @@ use common::digest::Digest;
 use integration::{ALL_ROLES, NamespaceCluster, TestApp};
 use testing::{need, require};
 
-/// More than the disk takes while it fails, however well it is packed.
+/// More than the failing disk accepts, however well the package is compressed.
 const NOISE_BYTES: u64 = 4 << 20;
 
 #[tokio::test]
@@ -31,8 +31,8 @@ async fn package_that_did_not_reach_the_disk_is_sent_again() -> Result<()> {
     let packages = disk.packages()?;
     ensure!(!packages.is_empty(), "no package is there");
     for (name, content) in packages {
-        let found = Digest::of(&content);
-        ensure!(found.as_str() == name, "on the disk, package {name} is {found}");
+        let digest = Digest::of(&content);
+        ensure!(digest.as_str() == name, "on the disk, package {name} is {digest}");
     }
     cluster.answers_through(&[1], "web").await?;
     cluster.mark_passed();

@@ -1,4 +1,4 @@
-//! Pacemakers that do not see each other.
+//! Pacemakers that cannot reach each other.
 
 use std::time::Duration;
 
@@ -14,15 +14,15 @@ use super::{PACEMAKERS, lasts};
 
 /// How long an isolated leader is asked to write.
 const WRITE_WINDOW: Duration = Duration::from_secs(4);
-/// How long a fault lasts in which nothing may happen: several election timeouts.
+/// How long a fault lasts that must not disturb the cluster: several election timeouts.
 const QUIET: Duration = Duration::from_secs(4);
-/// Between two links that clog or clear: less than an election takes.
+/// The delay after a link is blocked or unblocked: less than an election takes.
 const BLOCKED_FOR: Duration = Duration::from_millis(300);
-/// After the last link is clear, writes are acknowledged again within this.
+/// How soon writes must be acknowledged again after the last link is unblocked.
 const HEALS_WITHIN: Duration = Duration::from_secs(5);
-/// Rounds of links that clog and clear.
+/// How many times all links are blocked and unblocked.
 const ROUNDS: u64 = 4;
-/// Writes of a round: a cluster keeps 1,000 workspaces.
+/// Each write creates a workspace, and a cluster holds at most 1,000.
 const WRITES_PER_ROUND: usize = 200;
 
 #[tokio::test]
@@ -36,15 +36,16 @@ async fn isolated_leader_acknowledges_no_writes() -> Result<()> {
 
     let cut_at = Instant::now();
     cluster.network.isolate(leader)?;
-    let tempted = try_writes(&cluster, leader).await?;
-    ensure!(tempted == 0, "{tempted} writes were acknowledged by one of three");
+    let acknowledged = try_writes(&cluster, leader).await?;
+    ensure!(acknowledged == 0, "{acknowledged} writes were acknowledged by one of three");
     cluster.leader_among(&others).await?;
     history.wait_for(10).await?;
+
     cluster.network.heal()?;
-    let healed = Instant::now();
+    let healed_at = Instant::now();
     cluster.leader().await?;
 
-    println!("one leader {:?} after the cable was mended", healed.elapsed());
+    println!("one leader {:?} after the cable was mended", healed_at.elapsed());
     history.wait_for(10).await?;
     let record = history.stop().await;
     println!("the first write after the cut took {:?}", record.first_after(cut_at));
@@ -53,7 +54,7 @@ async fn isolated_leader_acknowledges_no_writes() -> Result<()> {
     Ok(())
 }
 
-/// Asks an isolated pacemaker to write again and again; gives how often it says that it has.
+/// Asks an isolated pacemaker to write again and again, and returns how many writes it acknowledges.
 async fn try_writes(cluster: &NamespaceCluster, machine: u8) -> Result<usize> {
     let client = cluster.client_of(machine)?;
     let mut acknowledged = 0;
@@ -63,10 +64,9 @@ async fn try_writes(cluster: &NamespaceCluster, machine: u8) -> Result<usize> {
             number += 1;
             let name = format!("tempted-{number}");
             let body = CreateWorkspace { stub: WorkspaceStub::parse(&name)?, name: name.clone(), tags: [].into() };
-            // Each try may wait for a majority until the end of the time.
-            let answer = client.create_workspace(&body, &name);
-            let answer = tokio::time::timeout(WRITE_WINDOW / 4, answer).await;
-            if matches!(answer, Ok(Ok(_))) {
+            // Without a timeout of its own, one attempt could wait for a majority during the whole window.
+            let response = tokio::time::timeout(WRITE_WINDOW / 4, client.create_workspace(&body, &name)).await;
+            if matches!(response, Ok(Ok(_))) {
                 acknowledged += 1;
             }
             tokio::task::yield_now().await;
@@ -74,6 +74,8 @@ async fn try_writes(cluster: &NamespaceCluster, machine: u8) -> Result<usize> {
         #[expect(unreachable_code, reason = "it gives the loop's errors a type")]
         anyhow::Ok(())
     };
+
+    // The attempts never end by themselves, so the timeout is the normal outcome.
     tokio::time::timeout(WRITE_WINDOW, attempts).await.unwrap_or(Ok(()))?;
     Ok(acknowledged)
 }
@@ -84,21 +86,23 @@ async fn leader_that_cannot_send_or_cannot_receive_is_replaced() -> Result<()> {
     let clients = clients(&cluster)?;
     let history = History::start(&clients, &HistoryOptions::steady("kept"));
     history.wait_for(10).await?;
-    let mut times = Vec::new();
+
+    let mut fault_times = Vec::new();
     for (name, fault) in [("deaf", Network::drop_inbound as fn(&Network, u8) -> Result<()>), ("mute", Network::mute)] {
         let leader = cluster.leader().await?;
         let others = cluster.pacemakers_except(&[leader]);
 
-        times.push((name, Instant::now()));
+        fault_times.push((name, Instant::now()));
         fault(&cluster.network, leader)?;
         cluster.leader_among(&others).await?;
         history.wait_for(10).await?;
         cluster.network.heal()?;
         cluster.leader().await?;
     }
+
     let record = history.stop().await;
-    for (name, from) in times {
-        println!("{name}: the first write took {:?}", record.first_after(from));
+    for (name, started_at) in fault_times {
+        println!("{name}: the first write took {:?}", record.first_after(started_at));
     }
     record.check(&clients).await?;
     cluster.mark_passed();
@@ -111,33 +115,36 @@ async fn partition_between_two_pacemakers_changes_the_leader_at_most_once() -> R
     let clients = clients(&cluster)?;
     let history = History::start(&clients, &HistoryOptions::steady("kept"));
     history.wait_for(10).await?;
+
     for is_leader_cut_off in [true, false] {
         let leader = cluster.leader().await?;
         let others = cluster.pacemakers_except(&[leader]);
         let seen_by_both = if is_leader_cut_off { others[1] } else { leader };
-        let one = if is_leader_cut_off { leader } else { others[1] };
+        let parted = if is_leader_cut_off { leader } else { others[1] };
         let before = cluster.term(leader).await?;
 
-        cluster.network.part(one, others[0])?;
+        cluster.network.part(parted, others[0])?;
         lasts(QUIET).await;
         history.wait_for(20).await?;
 
         // Several terms can pass in one change of leader, when votes are split.
         let during = cluster.client_of(seen_by_both)?.cluster().await?;
         println!(
-            "leader parted: {is_leader_cut_off}; term {before} before and {} during; leader {leader} before and {:?} during",
+            "leader parted: {is_leader_cut_off}; term {before} before and {} during; \
+             leader {leader} before and {:?} during",
             during.term, during.leader
         );
         ensure!(during.term <= before + 2, "terms go by: {before} to {}", during.term);
         cluster.network.heal()?;
         cluster.leader().await?;
     }
+
     history.stop().await.check(&clients).await?;
     cluster.mark_passed();
     Ok(())
 }
 
-/// The links of three machines in an order that a number decides.
+/// The links of three machines as (from, to), in an order that depends on the seed.
 fn shuffled(mut seed: u64) -> Vec<(u8, u8)> {
     let mut links: Vec<(u8, u8)> =
         (1..=3).flat_map(|from| (1..=3).map(move |to| (from, to))).filter(|(from, to)| from != to).collect();
@@ -145,44 +152,47 @@ fn shuffled(mut seed: u64) -> Vec<(u8, u8)> {
     while !links.is_empty() {
         seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
         let count = u64::try_from(links.len()).unwrap_or(1);
-        let at = usize::try_from((seed >> 33) % count).unwrap_or_default();
-        order.push(links.swap_remove(at));
+        let index = usize::try_from((seed >> 33) % count).unwrap_or_default();
+        order.push(links.swap_remove(index));
     }
     order
 }
 
-/// What is seen throughout is checked at the end: every acknowledged write is there, once, everywhere.
+/// The records of all rounds are checked at the end: every pacemaker has every acknowledged write exactly once.
 #[tokio::test]
 async fn cluster_recovers_when_stalled_links_clear_in_any_order() -> Result<()> {
     let mut cluster = NamespaceCluster::start(&PACEMAKERS).await?;
     let clients = clients(&cluster)?;
     let mut records = Vec::new();
+
     for round in 0..ROUNDS {
         let options = HistoryOptions::burst(&format!("round-{round}"), WRITES_PER_ROUND);
         let history = History::start(&clients, &options);
         history.wait_for(10).await?;
-        let mut clogged = Vec::new();
+
+        let mut blocked_links = Vec::new();
         for link in shuffled(2 * round) {
-            clogged.push(link);
-            cluster.network.block_links(&clogged)?;
+            blocked_links.push(link);
+            cluster.network.block_links(&blocked_links)?;
             lasts(BLOCKED_FOR).await;
         }
         for link in shuffled(2 * round + 1) {
-            clogged.retain(|other| *other != link);
-            cluster.network.block_links(&clogged)?;
+            blocked_links.retain(|blocked| *blocked != link);
+            cluster.network.block_links(&blocked_links)?;
             lasts(BLOCKED_FOR).await;
         }
 
-        let cleared = Instant::now();
-        let probe = HistoryOptions::burst(&format!("healed-{round}"), 20);
-        let healed = History::start(&clients, &probe);
-        healed.wait_for(1).await?;
-        check_speed("the first write after healing", cleared.elapsed(), HEALS_WITHIN);
-        healed.wait_done().await?;
+        let cleared_at = Instant::now();
+        let probe_options = HistoryOptions::burst(&format!("healed-{round}"), 20);
+        let probe = History::start(&clients, &probe_options);
+        probe.wait_for(1).await?;
+        check_speed("the first write after healing", cleared_at.elapsed(), HEALS_WITHIN);
+        probe.wait_done().await?;
         history.wait_done().await?;
         cluster.leader().await?;
-        records.extend([history.stop().await, healed.stop().await]);
+        records.extend([history.stop().await, probe.stop().await]);
     }
+
     for record in records {
         record.check(&clients).await?;
     }

@@ -1,4 +1,4 @@
-//! Power that goes everywhere at once, and comes back in any order.
+//! All machines lose power at once, and come back in any order.
 
 use std::time::{Duration, Instant};
 
@@ -9,13 +9,13 @@ use testing::rounds;
 use super::pacemakers::clients;
 use super::{THREE, lasts, servers};
 
-/// How long the first machine is alone when power comes back bit by bit.
+/// How long the first machine is alone when power comes back gradually.
 const HEAD_START: Duration = Duration::from_secs(4);
-/// What a cluster keeps, shared by the rounds.
+/// The writes of all rounds together, which must fit the number of workspaces that a cluster can hold.
 const TOTAL_WRITES: usize = 800;
-/// Of those of a round, how many are acknowledged when others are under way.
+/// How many writes of a round are acknowledged before the power is cut, while further writes are under way.
 const WRITES_BEFORE_THE_CUT: usize = 16;
-/// In this order power comes back, one after the other.
+/// The orders in which the machines get their power back.
 const ORDERS: [[u8; 3]; 3] = [[1, 2, 3], [3, 2, 1], [2, 3, 1]];
 
 #[tokio::test]
@@ -23,6 +23,7 @@ async fn cluster_serves_again_after_repeated_power_cuts() -> Result<()> {
     let mut cluster = NamespaceCluster::start(&THREE).await?;
     cluster.deploy(&servers(3)?).await?;
     cluster.answers_through(&[1, 2, 3], "web").await?;
+
     let clients = clients(&cluster)?;
     let mut records = Vec::new();
     let cycles = rounds::<usize>(3, 3, 10);
@@ -37,23 +38,26 @@ async fn cluster_serves_again_after_repeated_power_cuts() -> Result<()> {
         cluster.cut_power(&[1, 2, 3])?;
         let record = history.stop().await;
         load.stop().await;
-        let restored = Instant::now();
+
+        let restored_at = Instant::now();
         for (step, machine) in order.into_iter().enumerate() {
             cluster.restore_power(machine)?;
-            // In the second cycle the others come when the first has long been waiting.
+            // In the second cycle the other machines start long after the first machine.
             if round == 1 && step == 0 {
                 lasts(HEAD_START).await;
                 cluster.all_agents_run_of(&[machine])?;
             }
         }
+
         cluster
             .answers_through(&[1, 2, 3], "web")
             .await
             .with_context(|| format!("round {round}, started in the order {order:?}"))?;
-        println!("round {round}: it serves {:?} after the power", restored.elapsed());
+        println!("round {round}: it serves {:?} after the power", restored_at.elapsed());
         cluster.wait_all_joined().await?;
         cluster.wait_for_exactly("web", 3, &[]).await?;
         cluster.has_servers(3).await?;
+
         records.push(record);
         for record in &records {
             record.check(&clients).await?;

@@ -63,7 +63,7 @@ async fn applications_get_their_grace_period_before_their_databases_stop() -> Re
     ensure!(logs.contains("exited with code 0"), "{logs}");
     cluster.wait_for_exactly("worker", 1, &[]).await?;
     let instances = cluster.instances("worker").await?;
-    ensure!(instances.iter().all(|one| one.restarts == 0), "{instances:?}");
+    ensure!(instances.iter().all(|instance| instance.restarts == 0), "{instances:?}");
     cluster.mark_passed();
     Ok(())
 }

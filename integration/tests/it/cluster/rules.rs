@@ -33,7 +33,8 @@ impl Shop {
     }
 
     async fn pm_with(&self, line: &str, input: &str) -> Result<String> {
-        let (home, words) = (self.cluster.directory().join("config"), Vec::from_iter(line.split(' ')));
+        let home = self.cluster.directory().join("config");
+        let words = Vec::from_iter(line.split(' '));
         Ok(PmOutput::with_input(&home, &words, input).await?.success()?.stdout)
     }
 
@@ -62,14 +63,18 @@ impl Shop {
     /// Turns HTTPS on. Returns the authority's certificate, and a client for each router.
     async fn with_https(&self) -> Result<(String, Vec<Client>)> {
         self.pm("cert authority cluster").await?;
-        let (root, mut clients) = (self.pm("cert root").await?, Vec::new());
+        let root = self.pm("cert root").await?;
+
+        let mut clients = Vec::new();
         let hosts = [self.cluster.host("shop"), self.console()];
         for router in ROUTERS.map(|router| self.cluster.https(router)) {
-            let builder = Client::builder()
+            let client = Client::builder()
                 .no_proxy()
                 .redirect(Policy::none())
-                .tls_certs_only([Certificate::from_pem(root.as_bytes())?]);
-            let client = builder.resolve(&hosts[0], router).resolve(&hosts[1], router).build()?;
+                .tls_certs_only([Certificate::from_pem(root.as_bytes())?])
+                .resolve(&hosts[0], router)
+                .resolve(&hosts[1], router)
+                .build()?;
             for host in &hosts {
                 let url = format!("https://{host}:{}/", router.port());
                 let poll = || async { status(client.get(&url)).await.ok().filter(|status| *status < 500) };
@@ -77,11 +82,12 @@ impl Shop {
             }
             clients.push(client);
         }
+
         Ok((root, clients))
     }
 }
 
-/// An application with `server.mjs`: for each type, the protocol of the server and the keys of the manifest.
+/// An application that runs `server.mjs`. Each type is given as the server's protocol and its keys in the manifest.
 fn application(name: &str, types: &[(&str, Value)]) -> Result<TestApp> {
     let mut application = TestApp::command(name, "true")?;
     application.file("server.mjs", include_str!("rules/server.mjs"))?;

@@ -10,11 +10,11 @@ use tokio::process::Command;
 
 const READ: &str = "cat /data/uploads/note";
 
-async fn mount(cluster: &NamespaceCluster, machine: u8, storage: &Path, at: &Path) -> Result<()> {
+async fn mount(cluster: &NamespaceCluster, machine: u8, storage: &Path, mount_point: &Path) -> Result<()> {
     let agent = cluster.agent_pid(machine)?.to_string();
     let mut command = Command::new("nsenter");
     command.args(["--target", &agent, "--mount", "mount", "--bind"]);
-    ensure!(command.args([storage, at]).status().await?.success(), "mounting the storage");
+    ensure!(command.args([storage, mount_point]).status().await?.success(), "mounting the storage");
     Ok(())
 }
 
@@ -27,14 +27,14 @@ fn application(name: &str, quantity: u32) -> Result<TestApp> {
 
 /// Runs a script in each running instance of an application, and returns what each printed.
 async fn run_in_each(cluster: &NamespaceCluster, name: &str, script: &str) -> Result<Vec<String>> {
-    let mut printed = Vec::new();
+    let mut outputs = Vec::new();
     for instance in cluster.instances(name).await? {
         if instance.pid.is_some() {
             let exec = ["exec", &instance.id.to_string(), "--", "sh", "-c", script];
-            printed.push(cluster.pm(&exec).await?.success()?.stdout);
+            outputs.push(cluster.pm(&exec).await?.success()?.stdout);
         }
     }
-    Ok(printed)
+    Ok(outputs)
 }
 
 fn entries(directory: &Path) -> Result<Vec<PathBuf>> {
@@ -46,6 +46,7 @@ async fn lose_second_machine(cluster: &mut NamespaceCluster) -> Result<()> {
     let node = cluster.node(2)?.to_string();
     let refused = cluster.pm(&["service", "move", "shop", "uploads", "--to", &node]).await?.failure()?.stderr;
     assert!(refused.contains("nothing to move"), "{refused}");
+
     cluster.cut_power(&[2])?;
     eventually("the machine is removed", || async {
         cluster.pm(&["node", "remove", &node]).await.ok()?.success().ok()
@@ -61,24 +62,24 @@ async fn lose_second_machine(cluster: &mut NamespaceCluster) -> Result<()> {
 #[tokio::test]
 async fn instances_on_two_machines_share_files_that_outlive_a_machine() -> Result<()> {
     let mut cluster = NamespaceCluster::start(&[ALL_ROLES, "heart"]).await?;
-    let [storage, bare] = ["storage", "nfs"].map(|name| cluster.directory().join(name));
+    let [storage, mount_point] = ["storage", "nfs"].map(|name| cluster.directory().join(name));
     fs::create_dir(&storage)?;
-    fs::create_dir(&bare)?;
-    let path = bare.to_str().context("the path is text")?;
+    fs::create_dir(&mount_point)?;
+    let path = mount_point.to_str().context("the path is text")?;
     let offer = ["offer", "add", "media", "--plugin", "paasmaker.service.filesystem", "--path", path];
     let shop = application("shop", 2)?;
 
     // Neither the leader nor a heart uses the bare mount point.
     let refused = cluster.pm(&offer).await?.failure()?.stderr;
     assert!(refused.contains("nothing is mounted at"), "{refused}");
-    mount(&cluster, 1, &storage, &bare).await?;
+    mount(&cluster, 1, &storage, &mount_point).await?;
     cluster.pm(&offer).await?.success()?;
     let refused = cluster.pm(&["deploy", shop.argument()?]).await?.failure()?.stderr;
     assert!(refused.contains("nothing is mounted at"), "{refused}");
-    assert!(entries(&bare)?.is_empty());
+    assert!(entries(&mount_point)?.is_empty());
 
     // Each instance sees what the other wrote, and another application sees nothing of it.
-    mount(&cluster, 2, &storage, &bare).await?;
+    mount(&cluster, 2, &storage, &mount_point).await?;
     cluster.deploy(&shop).await?;
     let instances = cluster.instances("shop").await?;
     assert_ne!(instances[0].node, instances[1].node);
@@ -98,7 +99,7 @@ async fn instances_on_two_machines_share_files_that_outlive_a_machine() -> Resul
     // Deleting an application deletes only its own folder.
     cluster.pm(&["delete", "shop", "--yes"]).await?.success()?;
     let remaining = entries(&entries(&storage)?[0])?;
-    assert!(matches!(&remaining[..], [one] if one.to_string_lossy().ends_with("-blog")), "{remaining:?}");
+    assert!(matches!(&remaining[..], [folder] if folder.to_string_lossy().ends_with("-blog")), "{remaining:?}");
     cluster.mark_passed();
     Ok(())
 }

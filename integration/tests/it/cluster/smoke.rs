@@ -27,6 +27,7 @@ async fn three_machines_form_a_cluster_that_serves_and_accepts_changes_under_loa
         tally.all_answered()?;
         ensure!(tally.bodies.contains_key("three"), "{tally:?}");
     }
+
     let nodes: std::collections::BTreeSet<_> =
         cluster.instances("web").await?.iter().map(|instance| instance.node).collect();
     ensure!(nodes.len() == 3, "instances are spread over {nodes:?}");

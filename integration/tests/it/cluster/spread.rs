@@ -12,8 +12,7 @@ const WORKER_ROLES: &str = "heart,router";
 async fn explains_the_losses(cluster: &NamespaceCluster) -> Result<()> {
     let output = cluster.pm(&["what-if", "lose", "machine-2"]).await?.success()?.stdout;
     ensure!(output.contains("Type `web` of `web` would be down until"), "{output}");
-    let loss = cluster.pm(&["what-if", "lose", "1", "--format", "json"]).await?;
-    let loss: NodeLoss = loss.success()?.json()?;
+    let loss: NodeLoss = cluster.pm(&["what-if", "lose", "1", "--format", "json"]).await?.success()?.json()?;
     ensure!(loss.stops[0].starts_with("Nothing could be changed"), "{loss:?}");
     Ok(())
 }
@@ -35,17 +34,17 @@ async fn instances_rebalance_after_an_outage_or_a_join_without_losing_requests()
     cluster.reports(1, &["all its 3 instances on", "`pm cluster rebalance`"]).await?;
     explains_the_losses(&cluster).await?;
     cluster.runs_on("web", 2).await?;
-    let accept = ["cluster", "backup", "--accept-risk"];
-    cluster.pm(&accept).await?.success()?;
+    cluster.pm(&["cluster", "backup", "--accept-risk"]).await?.success()?;
     cluster.wait_healthy().await?;
 
     let token = cluster.make_token(WORKER_ROLES).await?;
     cluster.join(4, WORKER_ROLES, &token)?;
     cluster.wait_all_joined().await?;
     cluster.wait_for_contact(4).await?;
+
     let before = placements(&cluster).await?;
-    let planned = cluster.pm(&["cluster", "rebalance", "--dry-run", "--format", "json"]).await?;
-    let planned: Vec<InstanceMove> = planned.success()?.json()?;
+    let dry_run = ["cluster", "rebalance", "--dry-run", "--format", "json"];
+    let planned: Vec<InstanceMove> = cluster.pm(&dry_run).await?.success()?.json()?;
     ensure!(planned.len() == 1 && planned[0].to == cluster.node(4)?, "{planned:?}");
     ensure!(before == placements(&cluster).await?, "a dry run has moved something");
     cluster.pm(&["cluster", "rebalance"]).await?.success()?;
@@ -56,6 +55,7 @@ async fn instances_rebalance_after_an_outage_or_a_join_without_losing_requests()
     ensure!(cluster.instances("single").await?[0].node == cluster.node(2)?);
     let audit = cluster.pm(&["audit"]).await?.success()?.stdout;
     ensure!(audit.matches("moved instance").count() == 2, "{audit}");
+
     // The machine that had everything can be lost now.
     cluster.cut_power(&[2])?;
     cluster.wait_for_exactly("web", 3, &[2]).await?;

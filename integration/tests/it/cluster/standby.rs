@@ -40,18 +40,19 @@ async fn add_standby(shop: &Shop) -> Result<String> {
     let before = shop.pm(&["service", "show", "shop"]).await?;
 
     let sleep = [url.trim(), "-c", "SELECT pg_sleep(600)"];
-    let sleeping = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep'";
-    let added = async {
+    let count_sleepers = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep'";
+    let add_and_count = async {
         eventually("a direct connection is open", || async {
-            shop.sql(sleeping).await.ok().filter(|count| count == "1")
+            shop.sql(count_sleepers).await.ok().filter(|count| count == "1")
         })
         .await?;
         shop.pm(&["service", "standby", "shop"]).await?;
-        shop.sql(sleeping).await
+        shop.sql(count_sleepers).await
     };
-    let (direct, remaining) = tokio::try_join!(shop.cluster.run_on(1, "psql", &sleep), added)?;
+    let (direct, remaining) = tokio::try_join!(shop.cluster.run_on(1, "psql", &sleep), add_and_count)?;
     assert!(direct.stderr.contains("terminating connection"), "{}", direct.stderr);
     assert_eq!(remaining, "0");
+
     eventually("the application reaches its database by name", || async {
         let view = shop.cluster.application("shop").await.ok()?;
         (view.current?.0 == 2 && view.job.is_none()).then_some(())
@@ -91,6 +92,7 @@ async fn move_and_drain(shop: &Shop) -> Result<()> {
     shop.pm(&["service", "move", "shop", "--to", &node]).await?;
     assert_eq!(shop.synced_pair().await?, (standby, primary));
     println!("move: {} ms", shop.history()?.longest_outage(started));
+
     let started = now();
     shop.pm(&["node", "drain", &node]).await?;
 
@@ -111,10 +113,11 @@ async fn lose_pacemakers_and_standby(shop: &mut Shop) -> Result<()> {
 
     shop.inject(standby, Fault::Frozen).await?;
     lasts(LEASES_END).await;
-    let stopped = now();
+    let stopped_at = now();
     let reason = shop.cluster.pm(&["why", "shop"]).await?.failure()?.stderr;
     assert!(reason.contains("pm service force-primary"), "{reason}");
-    assert_eq!(shop.history()?.writes_since(stopped), 0);
+    assert_eq!(shop.history()?.writes_since(stopped_at), 0);
+
     let force = ["service", "force-primary", "db.shop", "--yes"];
     shop.cluster.run_on(standby, "pm", &force).await?.failure()?;
     shop.cluster.run_on(primary, "pm", &force).await?.success()?;
@@ -138,13 +141,14 @@ async fn standby_is_added_takes_over_and_is_removed_without_losing_a_write() -> 
     split_brain(&mut shop, &url).await?;
     move_and_drain(&shop).await?;
     lose_pacemakers_and_standby(&mut shop).await?;
+
     let started = shop.sql("SELECT pg_postmaster_start_time()").await?;
     shop.pm(&["service", "standby", "shop", "--off"]).await?;
     shop.cluster.wait_for_exactly("db.shop", 1, &[]).await?;
 
     assert_eq!(shop.sql("SELECT pg_postmaster_start_time()").await?, started);
-    let releases = shop.cluster.application("shop").await?.current.context("it has a version")?;
-    assert_eq!(releases.0, 2, "no failover needs a release");
+    let current_release = shop.cluster.application("shop").await?.current.context("it has a version")?;
+    assert_eq!(current_release.0, 2, "no failover needs a release");
     shop.finish().await
 }
 
@@ -152,20 +156,27 @@ async fn standby_is_added_takes_over_and_is_removed_without_losing_a_write() -> 
 async fn direct_connections_to_a_frozen_primary_are_cut_by_the_failover() -> Result<()> {
     let shop = Shop::start(true).await?;
     let (primary, _) = shop.synced_pair().await?;
-    let direct = || async {
+    let direct_connections = || async {
         let filter = ["-Htn", "state", "established", "dst", "198.19.0.0/16"];
         let listed = shop.cluster.run_on(primary, "ss", &filter).await.ok()?;
         Some(listed.stdout.lines().count())
     };
-    let server = shop.cluster.network.processes(primary)?;
-    let gate = server.iter().find(|process| process.command_line().starts_with("pm default/db.shop server"));
-    let gate = gate.context("the primary has a supervisor")?;
-    eventually("the instance next to it has no relay", || async { direct().await.filter(|count| *count > 0) }).await?;
 
-    gate.pause();
-    let cut = eventually("its connection is cut", || async { direct().await.filter(|count| *count == 0) }).await;
+    let processes = shop.cluster.network.processes(primary)?;
+    let supervisor = processes
+        .iter()
+        .find(|process| process.command_line().starts_with("pm default/db.shop server"))
+        .context("the primary has a supervisor")?;
+    eventually("the instance next to it has no relay", || async {
+        direct_connections().await.filter(|count| *count > 0)
+    })
+    .await?;
+
+    supervisor.pause();
+    let cut =
+        eventually("its connection is cut", || async { direct_connections().await.filter(|count| *count == 0) }).await;
     let counted = shop.counts().await;
-    gate.resume();
+    supervisor.resume();
 
     cut.and(counted)?;
     shop.finish().await
@@ -181,10 +192,12 @@ async fn measure(shop: &mut Shop, name: &str, faults: &[(u8, Fault)], limit: Opt
     if limit.is_none() {
         shop.counts().await.context(name.to_owned())?;
     }
+
     shop.repair()?;
     shop.counts().await?;
     shop.cluster.wait_all_joined().await?;
     shop.synced_pair().await?;
+
     println!("{name}: {} ms", shop.history()?.longest_outage(started));
     shop.history()?.check().context(name.to_owned()).map(drop)
 }
@@ -204,31 +217,32 @@ mod gate {
         shop.history()?.check().context("after the takeover").map(drop)
     }
 
-    /// Each sequence has two or three faults, which overlap and last up to five seconds. `PM_TEST_SEED` is the seed of the
-    /// first one.
+    /// Each sequence has two or three faults, which overlap and last up to five seconds. `PM_TEST_SEED` is the seed of
+    /// the first sequence.
     #[tokio::test]
     async fn takeover_and_random_sequences_of_faults_lose_no_write() -> Result<()> {
         let mut shop = Shop::start(true).await?;
         standby_takes_over(&mut shop).await?;
 
-        let first = number_in("PM_TEST_SEED")?.unwrap_or(1);
+        let first_seed = number_in("PM_TEST_SEED")?.unwrap_or(1);
 
         // Both times outlast a lease.
-        let longest = if Tier::current() == Tier::Soak { 5_000 } else { 3_500 };
+        let longest_ms = if Tier::current() == Tier::Soak { 5_000 } else { 3_500 };
         let count: u64 = rounds(2, 3, 200);
 
-        for seed in first..first + count {
+        for seed in first_seed..first_seed + count {
             let (primary, standby) = shop.synced_pair().await?;
-            let (mut random, started) = (fastrand::Rng::with_seed(seed), now());
+            let mut random = fastrand::Rng::with_seed(seed);
+            let started = now();
             print!("seed {seed}, primary {primary}, standby {standby}:");
             for _ in 0..random.u8(2..=3) {
                 let machine = [primary, primary, standby, standby, 6 - primary - standby][random.usize(..5)];
-                let others = [Fault::NoLeader, Fault::PartedFrom(machine % 3 + 1)];
-                let fault = random.choice([&FAULTS[..], &others].concat()).context("there are faults")?;
-                let time = [100, 500, 1_000, longest][random.usize(..4)];
-                print!(" {fault:?} on {machine} for {time} ms;");
+                let network_faults = [Fault::NoLeader, Fault::PartedFrom(machine % 3 + 1)];
+                let fault = random.choice([&FAULTS[..], &network_faults].concat()).context("there are faults")?;
+                let duration_ms = [100, 500, 1_000, longest_ms][random.usize(..4)];
+                print!(" {fault:?} on {machine} for {duration_ms} ms;");
                 shop.inject(machine, fault).await?;
-                lasts(Duration::from_millis(time)).await;
+                lasts(Duration::from_millis(duration_ms)).await;
             }
             shop.repair()?;
             shop.counts().await.with_context(|| format!("seed {seed}"))?;
@@ -251,26 +265,29 @@ mod soak {
         let mut shop = Shop::start(true).await?;
 
         for fault in FAULTS {
-            // After a failover in the first round, the last one hits the other machine.
+            // After a failover in the first round, the last round hits the other machine.
             for role in ["primary", "standby", "primary"] {
                 let (primary, standby) = shop.synced_pair().await?;
                 let machine = if role == "primary" { primary } else { standby };
                 measure(&mut shop, &format!("{fault:?}, {role}"), &[(machine, fault)], None).await?;
             }
         }
+
         let (primary, standby) = shop.synced_pair().await?;
         measure(&mut shop, "parted", &[(primary, Fault::PartedFrom(standby))], None).await?;
         measure(&mut shop, "no leader", &[(primary, Fault::NoLeader)], None).await?;
+
         for role in ["primary", "standby"] {
             let (primary, standby) = shop.synced_pair().await?;
             let dead = if role == "primary" { primary } else { standby };
             let faults = [(dead, Fault::NoLeader), (dead, Fault::PowerCut)];
             measure(&mut shop, &format!("no leader and no {role} for 10 s"), &faults, Some(2 * LEASES_END)).await?;
         }
-        // The machine stays off until the third one has a standby.
+
+        // The primary's machine stays off until the third machine has a standby.
         let (primary, standby) = shop.synced_pair().await?;
         shop.inject(primary, Fault::PowerCut).await?;
-        let pair = shop.pair_where(|pair| pair.0 == standby).await?;
+        let pair = shop.pair_where(|(new_primary, _)| new_primary == standby).await?;
         shop.repair()?;
 
         assert_eq!(pair, (standby, 6 - primary - standby));
@@ -302,8 +319,7 @@ mod soak {
         let run = ["--workspace", "live", "run", "shop", "--", "sh", "-c", query];
         assert_eq!(shop.pm(&run).await?.trim(), "42");
         eventually("the copy has a standby", || async {
-            let shown = pm("--workspace live service show shop").await.ok()?;
-            shown.find("is in sync")
+            pm("--workspace live service show shop").await.ok()?.find("is in sync")
         })
         .await?;
         shop.cluster.mark_passed();

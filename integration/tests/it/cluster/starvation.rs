@@ -1,4 +1,4 @@
-//! Other work takes the processors, and nobody is declared dead for it.
+//! Other work takes the processors, and no node is declared dead because of it.
 
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
@@ -11,7 +11,7 @@ use super::{CHANGES_MAX, THREE, lasts, placements, servers};
 /// How long the machine is starved.
 const STARVED: Duration = Duration::from_secs(12);
 
-/// Busy loops, two for each core; they end when this is dropped.
+/// Busy loops, two for each core; they end when this value is dropped.
 struct BusyLoops(Vec<Child>);
 
 impl BusyLoops {
@@ -29,6 +29,7 @@ impl BusyLoops {
 impl Drop for BusyLoops {
     fn drop(&mut self) {
         for child in &mut self.0 {
+            // `drop` cannot report an error, and the remaining loops must still be stopped.
             child.kill().ok();
             child.wait().ok();
         }

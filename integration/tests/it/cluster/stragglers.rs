@@ -11,11 +11,11 @@ use tokio::time::Instant;
 use super::pacemakers::clients;
 use super::{CHANGES_MAX, PACEMAKERS};
 
-/// Below this, twice as long is chance: one turn of another test on the same cores.
+/// Below this latency, a doubling can be chance: one time slice of another test on the same cores.
 const NOISE_FLOOR: Duration = Duration::from_millis(25);
-/// Less than a call to the follower that hangs would wait, and far more than a write on a busy machine.
+/// Less than a call to the hung follower would wait, and far more than a write on a busy machine.
 const MAX_LATENCY: Duration = Duration::from_millis(500);
-/// Writes before the fault, and as many beside it.
+/// The number of writes that are measured in each phase: before, during and after the fault.
 const SAMPLE_SIZE: usize = 200;
 
 #[tokio::test]
@@ -35,6 +35,7 @@ async fn follower_on_a_slow_link_catches_up_without_disrupting_the_others() -> R
     let history = History::start(&others, &HistoryOptions::burst("behind", 800));
     history.wait_done().await?;
     let record = history.stop().await;
+
     let current_leader = cluster.leader().await?;
     let changes = cluster.term(current_leader).await?.saturating_sub(term);
     ensure!(changes <= CHANGES_MAX, "{changes} terms went by");
@@ -50,7 +51,7 @@ async fn follower_on_a_slow_link_catches_up_without_disrupting_the_others() -> R
 #[tokio::test]
 async fn hung_follower_at_most_doubles_write_latency() -> Result<()> {
     let mut cluster = NamespaceCluster::start(&PACEMAKERS).await?;
-    let all = clients(&cluster)?;
+    let all_clients = clients(&cluster)?;
     let leader = cluster.leader().await?;
     let hung = cluster.pacemakers_except(&[leader])[0];
     let leader_client = [cluster.client_of(leader)?];
@@ -58,33 +59,33 @@ async fn hung_follower_at_most_doubles_write_latency() -> Result<()> {
     let started = Instant::now();
     history.wait_for(SAMPLE_SIZE).await?;
 
-    let stopped = Instant::now();
+    let stopped_at = Instant::now();
     cluster.signal_agent(hung, Signal::SIGSTOP)?;
     history.wait_for(SAMPLE_SIZE).await?;
-    let resumed = Instant::now();
+    let resumed_at = Instant::now();
     cluster.signal_agent(hung, Signal::SIGCONT)?;
     cluster.wait_caught_up(hung).await?;
-    // Again without the fault: what else the machine does must not count as its cost.
-    let again = Instant::now();
+
+    // Measure again without the fault, so that other load on the machine does not count as the fault's cost.
+    let caught_up_at = Instant::now();
     history.wait_for(SAMPLE_SIZE).await?;
     let ended = Instant::now();
 
     let record = history.stop().await;
     for (percentile, at_least) in [(50, NOISE_FLOOR), (99, MAX_LATENCY)] {
-        let latency = |from, to| {
-            let latency = record.quantile(from, to, percentile);
-            latency.context("writes of each part")
-        };
-        let (before, after) = (latency(started, stopped)?, latency(again, ended)?);
-        let during = latency(stopped, resumed)?;
+        let latency = |from, to| record.quantile(from, to, percentile).context("writes of each part");
+        let before = latency(started, stopped_at)?;
+        let after = latency(caught_up_at, ended)?;
+        let during = latency(stopped_at, resumed_at)?;
         println!("p{percentile}: {before:?} before, {during:?} beside the one that hangs, {after:?} after");
         let bound = at_least.max(2 * before.max(after));
         check_speed("a write while a follower hangs", during, bound);
     }
-    let median = record.median(stopped, resumed).context("writes during the fault")?;
+
+    let median = record.median(stopped_at, resumed_at).context("writes during the fault")?;
     ensure!(median < MAX_LATENCY, "writes waited for the follower: {median:?}");
     ensure!(cluster.leader().await? == leader);
-    record.check(&all).await?;
+    record.check(&all_clients).await?;
     cluster.mark_passed();
     Ok(())
 }
@@ -94,35 +95,36 @@ async fn pacemaker_that_lost_its_disk_is_excluded_until_it_rejoins() -> Result<(
     let mut cluster = NamespaceCluster::start_with_spares(&PACEMAKERS, 1).await?;
     let leader = cluster.leader().await?;
     let emptied = cluster.pacemakers_except(&[leader])[0];
-    let rest: Vec<_> = cluster
+    let other_clients: Vec<_> = cluster
         .pacemakers_except(&[emptied])
         .into_iter()
         .map(|machine| cluster.client_of(machine))
         .collect::<Result<_>>()?;
-    let history = History::start(&rest, &HistoryOptions::steady("kept"));
+    let history = History::start(&other_clients, &HistoryOptions::steady("kept"));
     history.wait_for(20).await?;
 
     cluster.kill_agent(emptied)?;
     std::fs::remove_dir_all(cluster.data(emptied).join("pacemaker"))?;
     cluster.start_agent(emptied)?;
     history.wait_for(20).await?;
-    // It has promised things that it has forgotten: it is a member, and is not listened to.
+
+    // The pacemaker has forgotten what it promised, so it remains a member, but the others ignore it.
     let node = cluster.node(emptied)?;
     eventually("it is known not to take part", || async {
-        let status = rest[0].cluster_status().await.ok()?;
+        let status = other_clients[0].cluster_status().await.ok()?;
         let member = status.members.iter().find(|member| member.node == node)?;
         (!member.is_reachable && !status.problems.is_empty()).then_some(())
     })
     .await?;
 
-    // An admin takes it out, and lets the machine join as a new one.
-    let removed = ["cluster", "remove", &node.to_string()];
-    cluster.pm(&removed).await?.success()?;
+    // An admin removes the pacemaker, and lets a new machine join in its place.
+    cluster.pm(&["cluster", "remove", &node.to_string()]).await?.success()?;
     cluster.kill_agent(emptied)?;
     cluster.forget(emptied);
     let token = cluster.make_token("pacemaker").await?;
     cluster.join(4, "pacemaker", &token)?;
     cluster.wait_all_joined().await?;
+
     history.wait_for(10).await?;
     history.stop().await.check(&clients(&cluster)?).await?;
     cluster.mark_passed();

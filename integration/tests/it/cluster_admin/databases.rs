@@ -1,4 +1,4 @@
-//! Databases that are made and removed while the pacemaker that does it dies.
+//! The leader dies while it creates or removes a database.
 
 use anyhow::{Context as _, Result, ensure};
 use integration::eventually;
@@ -10,10 +10,10 @@ use crate::databases::servers;
 use crate::databases::writer::query;
 use crate::databases::{POSTGRES, application};
 
-/// Messages to the server between two deaths of a leader, where a night has time for each.
+/// Each round lets this many more messages reach the server before the leader dies. The soak tier uses a step of 1.
 const STEP: usize = 4;
 
-/// Kills whoever leads, and starts it again.
+/// Kills the leader, and starts it again.
 async fn replace_leader(admin: &mut Admin) -> Result<()> {
     let leader =
         eventually("somebody leads", || async { admin.json(&["cluster", "status"]).await.ok()?["leader"].as_u64() })
@@ -31,9 +31,9 @@ async fn is_gone(admin: &Admin) -> Option<bool> {
 /// How many databases and how many roles a server has for applications.
 async fn count(port: u16) -> Result<String> {
     let url = format!("postgres://admin@127.0.0.1:{port}/postgres?application_name=count");
-    let count = "SELECT (SELECT count(*) FROM pg_database WHERE datname LIKE 'shop%'), \
+    let statement = "SELECT (SELECT count(*) FROM pg_database WHERE datname LIKE 'shop%'), \
                  (SELECT count(*) FROM pg_roles WHERE rolname LIKE 'shop%')";
-    query(&url, count).await.context("the server counts")
+    query(&url, statement).await.context("the server counts")
 }
 
 #[tokio::test]
@@ -44,26 +44,28 @@ async fn leader_that_dies_at_any_step_leaves_one_database_or_none() -> Result<()
     let port = gate.port;
     servers::offer(&admin.config(), POSTGRES, ("admin", port)).await?;
     let shop = application("shop", POSTGRES, "true")?;
+
     let step = STEP.div_ceil(rounds(1, 1, 50));
     let mut kills = 0;
     for messages in (1..).step_by(step) {
         gate.close_after(messages);
         let deploy = ["deploy", "--detach", shop.argument()?];
         admin.pm(&deploy).await?.success()?;
-        let is_done = eventually("the database is made, or its maker stopped", || async {
+        let was_created = eventually("the database is made, or its maker stopped", || async {
             let status = admin.json(&["status", "shop"]).await.ok()?;
             let is_created = !status["current"].is_null();
             (is_created || gate.is_closed()).then_some(is_created)
         })
         .await?;
-        if !is_done {
+
+        if !was_created {
             replace_leader(&mut admin).await?;
             kills += 1;
         }
         gate.open();
         eventually("the application runs", || async {
             let status = admin.json(&["status", "shop"]).await.ok()?;
-            // The version before may be on its way out still.
+            // The previous version may still be stopping.
             (!status["current"].is_null() && status["job"].is_null()).then_some(())
         })
         .await
@@ -73,10 +75,11 @@ async fn leader_that_dies_at_any_step_leaves_one_database_or_none() -> Result<()
         gate.close_after(messages);
         admin.pm(&["delete", "shop", "--yes", "--detach", "--no-backup"]).await?.success()?;
         let was_removed = eventually("it is gone, or who removes it stopped", || async {
-            let is_done = is_gone(&admin).await?;
-            (is_done || gate.is_closed()).then_some(is_done)
+            let is_removed = is_gone(&admin).await?;
+            (is_removed || gate.is_closed()).then_some(is_removed)
         })
         .await?;
+
         if !was_removed {
             replace_leader(&mut admin).await?;
             kills += 1;
@@ -84,10 +87,12 @@ async fn leader_that_dies_at_any_step_leaves_one_database_or_none() -> Result<()
         gate.open();
         eventually("it is gone", || async { is_gone(&admin).await?.then_some(()) }).await?;
         assert_eq!(count(server.port).await?, "0|0", "after {messages} messages");
-        if is_done && was_removed {
+
+        if was_created && was_removed {
             break;
         }
     }
+
     println!("{kills} leaders died");
     ensure!(kills > 1, "no leader had to die");
     Ok(())

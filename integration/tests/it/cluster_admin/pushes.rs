@@ -1,4 +1,4 @@
-//! `git push` to a cluster of which machines die.
+//! `git push` to a cluster whose machines die.
 
 use std::fs;
 use std::path::PathBuf;
@@ -11,7 +11,7 @@ use tokio::process::{Child, Command};
 use super::{Admin, text};
 use crate::sources::{commit, git};
 
-/// Its build takes long enough for a machine to die meanwhile.
+/// An application whose build takes long enough for a machine to die meanwhile.
 const MANIFEST: &str = r#"
 manifest: {format: 1}
 application:
@@ -25,7 +25,7 @@ instances:
     runtime: {plugin: paasmaker.runtime.static, version: 1, parameters: {document_root: site}}
 "#;
 
-/// What somebody pushes.
+/// A Git repository with an application, and the token to push it with.
 struct WorkTree {
     directory: PathBuf,
     token: String,
@@ -53,20 +53,24 @@ impl WorkTree {
         let (_, port) = router.split_once(':').context("it has a port")?;
         let host = format!("paasmaker.localhost:{port}");
         let url = format!("http://ci:{}@{host}/git/default/shop.git", self.token);
-        let mut command = Command::new("git");
-        command.arg("-C").arg(&self.directory);
-        command.args(["push", &url, "main"]);
-        command.stdin(Stdio::null()).stderr(Stdio::piped());
-        Ok(command.kill_on_drop(true).spawn()?)
+
+        let push = Command::new("git")
+            .arg("-C")
+            .arg(&self.directory)
+            .args(["push", &url, "main"])
+            .stdin(Stdio::null())
+            .stderr(Stdio::piped())
+            .kill_on_drop(true)
+            .spawn()?;
+        Ok(push)
     }
 }
 
-/// Whether a push was taken, and what it said.
+/// Waits for a push to end. Returns whether it was accepted, and its standard error.
 async fn end_of(push: Child) -> Result<(bool, String)> {
-    let ended = tokio::time::timeout(default_timeout(), push.wait_with_output()).await;
-    let ended = ended.context("the push does not end")??;
-    let output = String::from_utf8_lossy(&ended.stderr).into_owned();
-    Ok((ended.status.success(), output))
+    let output =
+        tokio::time::timeout(default_timeout(), push.wait_with_output()).await.context("the push does not end")??;
+    Ok((output.status.success(), String::from_utf8_lossy(&output.stderr).into_owned()))
 }
 
 #[tokio::test]
@@ -84,18 +88,19 @@ async fn git_push_reports_a_result_even_if_its_pacemaker_dies() -> Result<()> {
         let (_, output) = end_of(push).await?;
         bail!("it is not built: {output}\n{}", admin.logs());
     }
+
     admin.kill_one(2).await?;
     let (accepted, output) = end_of(push).await?;
     assert!(accepted || output.contains("fatal") || output.contains("rejected"), "{output}");
 
-    // Other routers lead to whoever lives.
+    // The other routers forward a push to a pacemaker that is alive.
     work.write("second").await?;
     let (accepted, output) = end_of(work.push(&admin, 3)?).await?;
     ensure!(accepted, "{output}\n{}", admin.logs());
     for machine in [1, 3] {
         let mut connection = Connection::open(admin.router(machine).parse()?).await?;
-        let answer = connection.get("web.shop.default.localhost", "/").await?;
-        assert_eq!((answer.status, answer.text().as_str()), (200, "second"));
+        let response = connection.get("web.shop.default.localhost", "/").await?;
+        assert_eq!((response.status, response.text().as_str()), (200, "second"));
     }
     Ok(())
 }

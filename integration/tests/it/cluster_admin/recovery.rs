@@ -1,4 +1,4 @@
-//! Two of three machines are lost for good, and the last one goes on.
+//! Two of three machines are lost for good, and the last machine continues.
 
 use std::path::Path;
 
@@ -20,15 +20,15 @@ impl Admin {
 
     pub(super) async fn get_body(&self, machine: u16) -> Result<String> {
         let mut connection = Connection::open(self.router(machine).parse()?).await?;
-        let answer = connection.get(HOST, "/").await?;
-        Ok(format!("{} {}", answer.status, answer.text()))
+        let response = connection.get(HOST, "/").await?;
+        Ok(format!("{} {}", response.status, response.text()))
     }
 }
 
 fn tar(directory: &Path, arguments: &[&str]) -> Result<()> {
-    let output =
+    let status =
         std::process::Command::new("tar").arg("-C").arg(directory).args(arguments).status().context("running tar")?;
-    ensure!(output.success(), "tar ended with {output}");
+    ensure!(status.success(), "tar ended with {status}");
     Ok(())
 }
 
@@ -40,18 +40,20 @@ async fn last_pacemaker_can_be_forced_to_continue_alone() -> Result<()> {
 
     let output = admin.recover(1, &["--yes"]).await?.failure()?.stderr;
     assert!(output.contains("runs a cluster"), "{output}");
+
     admin.kill_one(2).await?;
     admin.kill_one(1).await?;
     let output = admin.recover(1, &["--yes"]).await?.failure()?.stderr;
     assert!(output.contains("pacemaker 3 answers"), "{output}");
+
     admin.kill_one(3).await?;
     let output = admin.recover(1, &[]).await?.failure()?.stderr;
     let confirm_flags = format!("--yes --data-dir {}", admin.data(1).display());
     assert!(output.contains(&confirm_flags), "{output}");
-    let printed = admin.recover(1, &["--yes", "--format", "json"]).await?;
-    let printed: Value = printed.success()?.json()?;
-    assert_eq!(printed["lost"][0]["node"], 2, "{printed}");
-    assert_eq!(printed["lost"][1]["node"], 3, "{printed}");
+
+    let recovery: Value = admin.recover(1, &["--yes", "--format", "json"]).await?.success()?.json()?;
+    assert_eq!(recovery["lost"][0]["node"], 2, "{recovery}");
+    assert_eq!(recovery["lost"][1]["node"], 3, "{recovery}");
     admin.start(1)?;
 
     eventually("one pacemaker leads alone", || async {
@@ -61,11 +63,12 @@ async fn last_pacemaker_can_be_forced_to_continue_alone() -> Result<()> {
     })
     .await
     .with_context(|| admin.logs())?;
+
     site.file("site/index.html", "two")?;
     admin.pm(&["deploy", site.argument()?]).await?.success()?;
     assert_eq!(admin.get_body(1).await?, "200 two");
 
-    // Those that were given up come back after all, a majority of the group that is on their disks.
+    // The lost machines come back after all. According to their disks, they are a majority of the group.
     admin.start(2)?;
     admin.start(3)?;
     eventually("they hear that they are out, and serve", || async {
@@ -80,11 +83,11 @@ async fn last_pacemaker_can_be_forced_to_continue_alone() -> Result<()> {
     })
     .await
     .with_context(|| admin.logs())?;
+
     admin.kill_one(2).await?;
     admin.forget(2).await?;
     let nodes = admin.json(&["node", "list"]).await?;
-    let numbers: Vec<_> = nodes.as_array().into_iter().flatten().collect();
-    let numbers: Vec<_> = numbers.iter().map(|node| node["id"].clone()).collect();
+    let numbers: Vec<_> = nodes.as_array().into_iter().flatten().map(|node| node["id"].clone()).collect();
     assert_eq!(numbers, [json!(1), json!(3)], "{nodes}");
     Ok(())
 }
@@ -97,6 +100,7 @@ mod gate {
         let mut admin = Admin::with_three_pacemakers().await?;
         let site = TestApp::site("hello", "one")?;
         admin.pm(&["deploy", site.argument()?]).await?.success()?;
+
         admin.stop_one(1).await?;
         let backup = admin.directory.path().join("paasmaker.tar.gz");
         let backup = backup.to_str().context("the directory's name is UTF-8")?;
@@ -105,23 +109,25 @@ mod gate {
         admin.start(1)?;
         admin.wait_for_voters(3).await?;
 
-        // All machines are lost, and one is put in place of the first.
+        // All machines are lost, and a new machine replaces the first.
         admin.kill().await?;
         for machine in 1..=3 {
             super::super::stop_applications(&admin.data(machine));
             host::remove_if_present(&admin.data(machine))?;
         }
+
         std::fs::create_dir(admin.data(1))?;
         tar(&admin.data(1), &["-xzf", backup])?;
         admin.recover(1, &["--yes"]).await?.success()?;
         admin.start(1)?;
 
         eventually("the application is served again", || async {
-            let answer = admin.get_body(1).await.ok()?;
-            (answer == "200 one").then_some(())
+            let body = admin.get_body(1).await.ok()?;
+            (body == "200 one").then_some(())
         })
         .await
         .with_context(|| admin.logs())?;
+
         site.file("site/index.html", "two")?;
         admin.pm(&["deploy", site.argument()?]).await?.success()?;
         assert_eq!(admin.get_body(1).await?, "200 two");

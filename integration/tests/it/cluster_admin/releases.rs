@@ -1,4 +1,4 @@
-//! Machines with released versions and machines with this one, in one cluster.
+//! Machines with released versions and machines with this build, in one cluster.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -19,7 +19,7 @@ use super::{ALL, Admin, text};
 
 /// Connections of each router's load.
 const CONNECTIONS: usize = 4;
-/// Requests that each load has had answered before and after something happens.
+/// How many requests of each load must be answered before and after a change.
 const REQUESTS: u64 = 40;
 /// How often the lead may be handed to the wrong machine.
 const HAND_OVERS: u32 = 10;
@@ -31,26 +31,29 @@ impl Admin {
     fn clients(&self, created: &Value) -> Result<Clients> {
         let authority = fs::read_to_string(self.data(1).join("tls/ca.pem"))?;
         let token = text(&created["administrator_token"])?;
-        let clients = (1..=3).map(|machine| {
-            let url = format!("https://{}", self.api(machine));
-            Ok((machine, Client::with_authority(&[url], token, &authority)?))
-        });
-        clients.collect()
+        (1..=3)
+            .map(|machine| {
+                let url = format!("https://{}", self.api(machine));
+                Ok((machine, Client::with_authority(&[url], token, &authority)?))
+            })
+            .collect()
     }
 
     /// Ends a machine's agent and starts it again, with the program that the machine has by then, while
     /// clients send requests through the routers of the others.
     async fn restart(&mut self, machine: u16) -> Result<()> {
-        let others = (1..=3).filter(|other| *other != machine);
-        let loads: Vec<Load> = others
+        let loads: Vec<Load> = (1..=3)
+            .filter(|other| *other != machine)
             .map(|other| Ok(Load::start(self.router(other).parse()?, HOST, CONNECTIONS)))
             .collect::<Result<_>>()?;
         for load in &loads {
             load.wait_for(REQUESTS).await?;
         }
+
         self.stop_one(machine).await?;
         self.start(machine)?;
         self.wait_for_voters(3).await?;
+
         for load in loads {
             load.wait_for(REQUESTS).await?;
             load.stop().await.all_answered()?;
@@ -64,7 +67,7 @@ impl Admin {
         self.restart(machine).await
     }
 
-    /// Starts leaders again until one of these leads.
+    /// Restarts the leader until one of `machines` leads.
     async fn ensure_leader_in(&mut self, machines: &[u64]) -> Result<()> {
         for _ in 0..HAND_OVERS {
             let status = self.wait_for_voters(3).await?;
@@ -83,8 +86,10 @@ impl Admin {
         if !rustix::process::geteuid().is_root() {
             return self.pm(&isolate).await?.failure().map(drop);
         }
-        let loads = (1..=3).map(|machine| Ok(Load::start(self.router(machine).parse()?, HOST, CONNECTIONS)));
-        let loads: Vec<Load> = loads.collect::<Result<_>>()?;
+
+        let loads: Vec<Load> = (1..=3)
+            .map(|machine| Ok(Load::start(self.router(machine).parse()?, HOST, CONNECTIONS)))
+            .collect::<Result<_>>()?;
         let output = self.pm(&isolate).await?.success()?;
         assert!(output.stderr.contains("restarts default/hello"), "{output:?}");
         for load in loads {
@@ -94,7 +99,7 @@ impl Admin {
         Ok(())
     }
 
-    /// Each pacemaker changes something, and another is asked to do it once more.
+    /// Each pacemaker changes something, and another pacemaker gets the same request again.
     async fn exercise(&self, clients: &Clients, site: &TestApp, round: &str) -> Result<()> {
         for (machine, client) in clients {
             let stub = format!("{round}-{machine}");
@@ -106,11 +111,14 @@ impl Admin {
             let refused = other.create_workspace(&different, &stub).await;
             assert!(refused.is_err(), "a key has been used for two requests");
         }
+
         site.file("site/index.html", round)?;
         self.pm(&["deploy", site.argument()?]).await?.success()?;
         self.pm(&["scale", "hello", "web=3"]).await?.success()?;
+
         let hello = &clients[&1].applications(None, Some("hello")).await?[0];
-        let (first, second) = (&clients[&2], &clients[&3]);
+        let first = &clients[&2];
+        let second = &clients[&3];
         let started = first.change(&RESTART, hello.id, &(), Some(round)).await?;
         let again = second.change(&RESTART, hello.id, &(), Some(round)).await?;
         assert_eq!(again, started);
@@ -119,17 +127,19 @@ impl Admin {
             job.state.is_final().then_some(())
         })
         .await?;
+
         for machine in 1..=3 {
             assert_eq!(self.get_body(machine).await?, format!("200 {round}"));
         }
+
         eventually("all have the same", || async {
-            let mut seen = Vec::new();
+            let mut states = Vec::new();
             for client in clients.values() {
                 let jobs = client.get(&LIST, (), &JobFilter::default()).await.ok()?;
-                seen.push((client.workspaces().await.ok()?, client.nodes().await.ok()?, jobs));
+                states.push((client.workspaces().await.ok()?, client.nodes().await.ok()?, jobs));
             }
-            seen.dedup();
-            (seen.len() == 1).then_some(())
+            states.dedup();
+            (states.len() == 1).then_some(())
         })
         .await
     }
@@ -166,16 +176,18 @@ async fn check_interop(released: Released) -> Result<()> {
     admin.programs = (1..=3).map(|machine| (machine, old.clone())).collect();
     let created = admin.make_three().await?;
     let clients = admin.clients(&created)?;
+
     let mut site = TestApp::site("hello", "before")?;
     site.set("/instances/0/quantity", 2.into())?;
     admin.pm(&["deploy", site.argument()?]).await?.success()?;
 
-    // An old one leads, then the new one.
+    // First an old pacemaker leads, then the upgraded pacemaker.
     admin.upgrade(3).await?;
     admin.ensure_leader_in(&[1, 2]).await?;
     admin.exercise(&clients, &site, "old-leads").await?;
     admin.ensure_leader_in(&[3]).await?;
     admin.exercise(&clients, &site, "new-leads").await?;
+
     let status = clients[&3].cluster_status().await?;
     assert_eq!(status.protocol.0, released.protocol);
     eventually("the mixed cluster is well", || async {
@@ -196,17 +208,20 @@ async fn check_interop(released: Released) -> Result<()> {
         .with_context(|| admin.logs())?;
     }
     admin.exercise(&clients, &site, "all-new").await?;
+
     // A request from before the upgrade is still the same request.
-    let stubs = async || -> Result<usize> { Ok(clients[&1].workspaces().await?.len()) };
-    let count = stubs().await?;
+    let count_workspaces = async || -> Result<usize> { Ok(clients[&1].workspaces().await?.len()) };
+    let count = count_workspaces().await?;
     for stub in ["old-leads-1", "new-leads-2"] {
         clients[&2].create_workspace(&workspace(stub)?, stub).await?;
     }
-    assert_eq!(stubs().await?, count);
+    assert_eq!(count_workspaces().await?, count);
+
     if released.protocol < Released::FIFTH.protocol {
         return admin.isolate_under_load().await;
     }
-    // Later releases isolate a new cluster if they can.
+
+    // Later versions of `pm` isolate a new cluster if they can.
     let isolation = admin.json(&["cluster", "isolate", "show"]).await?;
     assert_eq!(isolation["is_on"], rustix::process::geteuid().is_root());
     Ok(())
@@ -245,20 +260,23 @@ async fn older_agents_join_new_pacemakers_only_as_heart_and_router() -> Result<(
         admin.pm(&["delete", "new", "--yes"]).await?.success()?;
         admin.pm(&["cluster", "isolate", "--off"]).await?.success()?;
     }
+
     let mut site = TestApp::site("hello", "one")?;
     site.set("/instances/0/quantity", 3.into())?;
     admin.pm(&["deploy", site.argument()?]).await?.success()?;
     for machine in [2, 3] {
         assert_eq!(admin.get_body(machine).await?, "200 one");
     }
-    let expected = [ProtocolVersion::CURRENT, ProtocolVersion(2), ProtocolVersion::FIRST].map(|release| release.0);
+
+    let expected = [ProtocolVersion::CURRENT, ProtocolVersion(2), ProtocolVersion::FIRST].map(|protocol| protocol.0);
     let nodes = eventually("all have said their release", || async {
         let nodes = admin.wait_for_nodes(3).await.ok()?;
-        let releases: Vec<_> = nodes.iter().map(|node| &node["release"]).collect();
-        (releases == expected).then_some(nodes)
+        let protocols: Vec<_> = nodes.iter().map(|node| &node["release"]).collect();
+        (protocols == expected).then_some(nodes)
     })
     .await
     .with_context(|| admin.logs())?;
+
     for node in nodes {
         let view = admin.json(&["node", "show", &node["id"].to_string()]).await?;
         assert_eq!(view["instances"], 1, "{view}");
@@ -284,7 +302,7 @@ async fn old_routers_keep_a_private_application_closed(admin: &mut Admin) -> Res
     .await
 }
 
-/// Its certificates ended while it was off.
+/// The certificates in the old data have expired in the meantime.
 #[tokio::test]
 async fn data_written_by_older_agents_loads_completely() -> Result<()> {
     for released in Released::ALL {
@@ -297,16 +315,18 @@ async fn check_data_loads(released: Released) -> Result<()> {
     let mut admin = Admin::new()?;
     released.data("agent", admin.directory.path())?;
     fs::rename(admin.directory.path().join("data"), admin.data(1))?;
-    let login = admin.config().join("paasmaker");
-    fs::create_dir_all(&login)?;
-    let known = fs::read_to_string(admin.directory.path().join("login.json"))?;
+
+    let login_directory = admin.config().join("paasmaker");
+    fs::create_dir_all(&login_directory)?;
+    let login_json = fs::read_to_string(admin.directory.path().join("login.json"))?;
     let (address, hostname) = match released {
         Released::FIRST | Released::SECOND => ("127.0.0.1:4360", "apps.example.test"),
         _ => ("127.0.0.1:4350", "localhost"),
     };
-    // It has an address of its own here.
-    let known = known.replace(address, &admin.api(1));
-    fs::write(login.join("login.json"), known)?;
+    // The agent has a different address in this test.
+    let login_json = login_json.replace(address, &admin.api(1));
+    fs::write(login_directory.join("login.json"), login_json)?;
+
     let mut settings = admin.settings(1);
     settings.push(format!("--listen={}", admin.api(1)));
     let arguments: Vec<&str> = settings.iter().map(String::as_str).collect();
@@ -320,12 +340,13 @@ async fn check_data_loads(released: Released) -> Result<()> {
         let host = format!("web.{application}.default.{hostname}");
         eventually(&format!("{application} answers"), || async {
             let mut connection = Connection::open(admin.router(1).parse().ok()?).await.ok()?;
-            let answer = connection.get(&host, "/").await.ok()?;
-            (answer.status == 200).then_some(())
+            let response = connection.get(&host, "/").await.ok()?;
+            (response.status == 200).then_some(())
         })
         .await
         .with_context(|| admin.logs())?;
     }
+
     admin.pm(&["restart", "guestbook"]).await?.success()?;
     Ok(())
 }

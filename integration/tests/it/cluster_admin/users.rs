@@ -11,7 +11,7 @@ use tokio::process::Command;
 
 use super::{Admin, text};
 
-/// What must not be seen by who has the other application.
+/// The application that the owner of `tea` must not see.
 const OTHERS: &str = "coffee";
 
 impl Admin {
@@ -27,7 +27,7 @@ impl Admin {
         Ok(command)
     }
 
-    /// Types `pm` as somebody with another token.
+    /// Runs `pm` with another token than the admin's.
     async fn pm_by(&self, token: &str, arguments: &[&str]) -> Result<PmOutput> {
         let output = self.command_by(token, arguments)?.output().await?;
         Ok(PmOutput {
@@ -42,10 +42,11 @@ impl Admin {
         Ok(text(&created["token"])?.to_owned())
     }
 
-    /// Invites somebody, who chooses a password; gives the token of that login.
+    /// Invites a user, who chooses a password. Returns the token of that login.
     async fn user(&self, name: &str, arguments: &[&str]) -> Result<String> {
         let invite = [&["user", "invite", name], arguments].concat();
         let invited = self.json(&invite).await?;
+
         let home = self.directory.path().join(name);
         let mut login = Command::new(pm_program()?)
             .args(["login", &format!("https://{}", self.api(2)), "--invitation"])
@@ -55,24 +56,24 @@ impl Admin {
             .stdin(Stdio::piped())
             .spawn()?;
         let mut stdin = login.stdin.take().context("stdin is a pipe")?;
-        let typed = format!("{}\nfour green words\n", text(&invited["invitation"])?);
-        stdin.write_all(typed.as_bytes()).await?;
+        let input = format!("{}\nfour green words\n", text(&invited["invitation"])?);
+        stdin.write_all(input.as_bytes()).await?;
         drop(stdin);
         ensure!(login.wait().await?.success(), "{name} is let in");
-        let saved = std::fs::read(home.join("paasmaker/login.json"))?;
-        let saved: Value = serde_json::from_slice(&saved)?;
+
+        let saved: Value = serde_json::from_slice(&std::fs::read(home.join("paasmaker/login.json"))?)?;
         let clusters = saved["clusters"].as_object().context("there are logins")?;
         let login = clusters.values().next().context("there is one")?;
         Ok(text(&login["token"])?.to_owned())
     }
 
-    /// Asks one machine's API, and gives status and text.
+    /// Sends a request to one machine's API, and returns the status and the body.
     async fn request(&self, machine: u16, token: &str, method: &str, path: &str) -> Result<(u16, String)> {
         let client = reqwest::Client::builder().danger_accept_invalid_certs(true).no_proxy().build()?;
         let url = format!("https://{}{path}", self.api(machine));
         let method = reqwest::Method::from_bytes(method.as_bytes())?;
-        let answer = client.request(method, url).bearer_auth(token).send().await?;
-        Ok((answer.status().as_u16(), answer.text().await?))
+        let response = client.request(method, url).bearer_auth(token).send().await?;
+        Ok((response.status().as_u16(), response.text().await?))
     }
 }
 
@@ -83,7 +84,7 @@ async fn refused_channel_names_the_missing_role(admin: &Admin, token: &str) -> R
     Ok(())
 }
 
-/// One application for each of them.
+/// Deploys one application for each colleague.
 async fn deploy_both(admin: &Admin) -> Result<()> {
     for name in ["tea", OTHERS] {
         let mut application = TestApp::command(name, "python3 -u -m http.server %(port)d")?;
@@ -99,11 +100,11 @@ async fn users_see_only_their_own_applications() -> Result<()> {
     let mut admin = Admin::with_three_pacemakers().await?;
     deploy_both(&admin).await?;
     let laura = admin.user("laura", &["--app", "tea", "--role", "operator"]).await?;
-    // What she gives a program ends with her.
-    let created = admin.pm_by(&laura, &["token", "create", "build", "--app", "tea", "--format", "json"]);
-    let created: Value = created.await?.success()?.json()?;
-    let build = text(&created["token"])?.to_owned();
-    admin.pm_by(&build, &["restart", "tea"]).await?.success()?;
+    // A token that she creates for a program must stop working when she is removed.
+    let create = ["token", "create", "build", "--app", "tea", "--format", "json"];
+    let created: Value = admin.pm_by(&laura, &create).await?.success()?.json()?;
+    let build_token = text(&created["token"])?.to_owned();
+    admin.pm_by(&build_token, &["restart", "tea"]).await?.success()?;
     let omar = admin.token(&["omar", "--app", OTHERS]).await?;
 
     admin.pm_by(&laura, &["restart", "tea"]).await?.success()?;
@@ -119,8 +120,8 @@ async fn users_see_only_their_own_applications() -> Result<()> {
         let output = admin.pm_by(&laura, verb).await?.success()?;
         ensure!(!output.stdout.contains(OTHERS), "{verb:?}: {}", output.stdout);
     }
-    let refused = admin.pm_by(&laura, &["user", "list"]).await?;
-    let refused = refused.failure()?.stderr;
+
+    let refused = admin.pm_by(&laura, &["user", "list"]).await?.failure()?.stderr;
     assert!(refused.contains("the role `admin`"), "{refused}");
     for extra in [&["--role", "operator"][..], &["--in", "default"]] {
         let create = [&["token", "create", "more"], extra].concat();
@@ -130,22 +131,22 @@ async fn users_see_only_their_own_applications() -> Result<()> {
     refused_channel_names_the_missing_role(&admin, &laura).await?;
     every_path_to_the_other_is_closed(&admin, &laura).await?;
 
-    // She leaves, while she watches.
+    // She is removed while she follows the logs.
     let mut watching = admin.command_by(&laura, &["logs", "tea", "-f"])?.spawn()?;
     let get_status = || async { admin.pm_by(&laura, &["status"]).await.ok()?.success().ok() };
     eventually("she is let in", get_status).await?;
     admin.pm(&["user", "remove", "laura", "--yes"]).await?.success()?;
     let ended = tokio::time::timeout(Duration::from_secs(10), watching.wait()).await;
     ensure!(!ended.context("she watches on")??.success());
+
     for machine in [1, 2, 3] {
-        for token in [&laura, &build] {
-            let response = admin.request(machine, token, "GET", "/v1/applications");
-            let (status, output) = response.await?;
+        for token in [&laura, &build_token] {
+            let (status, output) = admin.request(machine, token, "GET", "/v1/applications").await?;
             ensure!(status == 401, "machine {machine}: {status} {output}");
         }
     }
 
-    // What she did stays on record, also when the pacemaker is gone that wrote it.
+    // Her changes stay in the audit log, even when the pacemaker that recorded them is gone.
     let status = admin.wait_for_voters(3).await?;
     let leader = status["leader"].as_u64().context("one leads")?;
     admin.kill_one(u16::try_from(leader)?).await?;
@@ -165,9 +166,11 @@ async fn every_path_to_the_other_is_closed(admin: &Admin, token: &str) -> Result
     let version = application["versions"][0].clone();
     let instance = &version["instance_types"][0]["instances"][0]["id"];
     let run = admin.json(&["cron", "run", OTHERS, "sweep"]).await?;
+
     let (_, document) = admin.request(1, token, "GET", "/v1/openapi.json").await?;
     let document: Value = serde_json::from_str(&document)?;
     let paths = document["paths"].as_object().context("there are paths")?;
+
     let mut tried = 0;
     for (path, methods) in paths {
         let filled = path
@@ -183,7 +186,8 @@ async fn every_path_to_the_other_is_closed(admin: &Admin, token: &str) -> Result
         if filled == *path || filled.contains('{') || is_public {
             continue;
         }
-        for method in methods.as_object().into_iter().flat_map(|all| all.keys()) {
+
+        for method in methods.as_object().into_iter().flat_map(|operations| operations.keys()) {
             if method == "parameters" {
                 continue;
             }
@@ -198,6 +202,7 @@ async fn every_path_to_the_other_is_closed(admin: &Admin, token: &str) -> Result
             }
         }
     }
+
     ensure!(tried >= 30, "only {tried} requests were tried");
     Ok(())
 }

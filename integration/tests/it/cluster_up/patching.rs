@@ -18,7 +18,7 @@ use crate::toolchains::mirror::Mirror;
 
 const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/cluster_up/patching.sh");
 const REQUEST_INTERVAL: Duration = Duration::from_millis(100);
-/// Each write starts `psql`.
+/// Longer than the time between two requests, because each write starts `psql`.
 const WRITE_INTERVAL: Duration = Duration::from_millis(400);
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The time between two checks for servers that have shut down.
@@ -107,9 +107,11 @@ async fn run_counted(
     let result = administrator.run(step).await;
     let resumed = more_writes().await;
 
-    let (requests, expected) = (balancer.take_requests(), acknowledged.borrow().clone());
+    let requests = balancer.take_requests();
+    let expected = acknowledged.borrow().clone();
     println!("measured {step}: {requests:?}, {} acknowledged writes so far", expected.len());
     result.and(resumed)?;
+
     administrator.run("stored_numbers").await?;
     let stored = fs::read_to_string(administrator.computer.0.join("stored"))?;
     let stored = stored.split_whitespace().map(str::parse).collect::<Result<BTreeSet<u32>, _>>()?;
@@ -125,6 +127,7 @@ async fn patch(servers: &mut Servers, administrator: &Administrator) -> Result<(
     for machine in 1..=3 {
         servers.serves(machine, ("site.test", "/"), "hello").await?;
     }
+
     let routers = [1, 2, 3].map(|machine| servers.port(machine, 80));
     let acknowledged = RefCell::default();
     let steps = async {
@@ -138,6 +141,7 @@ async fn patch(servers: &mut Servers, administrator: &Administrator) -> Result<(
         () = write_numbers(&routers, &acknowledged) => bail!("the writes have ended"),
         result = complete_reboots(servers) => result?,
     }
+
     administrator.record(administrator.run("nothing_reboots_unasked").await).await;
     administrator.run("stops_at_a_server_that_stays_off").await
 }

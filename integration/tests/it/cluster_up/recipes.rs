@@ -15,16 +15,18 @@ async fn check(system: System, steps: &str, pattern: &str) -> Result<()> {
     let wheels = need::RATTLER.path().join("wheels");
     let variables = format!("mirror={} wheels={}", mirror.url, wheels.display());
     servers.run_steps("languages.sh", &variables, &format!("up_with_mirror prepare_for_recipes {steps}")).await?;
+
     let site = Site::Server(&servers);
     let list = format!("pm install | awk 'NR > 1 && !/^warning/ && /{pattern}/ {{ print $1 }}'");
     let names = site.run(&list).await?;
     let mut failed = Vec::new();
 
     for name in names.lines() {
-        let result = async { Trial::prepare(&site, name).await?.check_installation().await };
-        let result = result.await;
+        let result = async { Trial::prepare(&site, name).await?.check_installation().await }.await;
         println!("--- {name}: {result:?}");
-        failed.extend(result.err().map(|_| name));
+        if result.is_err() {
+            failed.push(name);
+        }
     }
 
     ensure!(names.contains("wordpress"), "{names}");

@@ -1,4 +1,5 @@
-//! Servers as providers rent them: behind NAT, with `rp_filter`, a small MTU, and firewalls that drop forwarded packets.
+//! Servers as providers rent them: behind NAT, with `rp_filter`, a small MTU, and firewalls that drop forwarded
+//! packets.
 //!
 //! The steps are functions in `rented.sh`, because they are commands that an administrator types.
 

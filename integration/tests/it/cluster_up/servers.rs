@@ -11,7 +11,7 @@ use tempfile::TempDir;
 use testing::{need, require};
 use tokio::process::{Child, Command};
 
-use crate::support::typed;
+use crate::support::run_in_shell;
 
 /// The wildcard DNS service of the tests. Only the user's own list of hosts has its names.
 pub(crate) const WILDCARD_DNS: &str = "wildcard.test";
@@ -23,6 +23,7 @@ const REBOOT_REQUESTED: i32 = 133;
 pub(crate) struct Servers {
     pub(crate) network: Network,
     system: System,
+    /// The container of each machine that was switched on, with the machine's number.
     machines: Vec<(u8, Child)>,
     directory: TempDir,
 }
@@ -53,20 +54,26 @@ impl Servers {
         let network = Network::build(count + 2)?;
         let directory = tempfile::tempdir()?;
         let dir = directory.path();
-        let (mut config, mut hosts) = (String::new(), String::new());
+
+        let mut config = String::new();
+        let mut hosts = String::new();
         for (machine, name) in (1..=count).zip(["one", "two", "three", "four"]) {
             let address = network.address(machine);
             config += &format!("Host {name}\nHostName {address}\n");
             hosts += &format!("{address} paasmaker.{}\n", hostname(&network, machine));
         }
-        config += "Host *\nUser root\nBatchMode yes\nLogLevel error\nStrictHostKeyChecking no\nUserKnownHostsFile /dev/null\n";
+        config += "Host *\nUser root\nBatchMode yes\nLogLevel error\nStrictHostKeyChecking no\n\
+             UserKnownHostsFile /dev/null\n";
         config += &format!("IdentitiesOnly yes\nIdentityFile {}/key\n", dir.display());
+        // With the default algorithms, SSH takes a sixth of the processor time of an upgrade.
+        config += "Ciphers ^aes128-gcm@openssh.com\nKexAlgorithms ^curve25519-sha256\n";
         fs::write(dir.join("ssh_config"), config)?;
         fs::write(dir.join("hosts"), hosts)?;
-        // Without its debugging information, there is less to upload.
+
+        // The program is stripped of its debugging information, so that there is less to upload.
         let program = pm_program()?;
         let line = format!("ssh-keygen -qt ed25519 -N '' -f key; mkdir bin; strip -o bin/pm '{}'", program.display());
-        typed(Command::new("bash"), dir, &line).await?.success()?;
+        run_in_shell(Command::new("bash"), dir, &line).await?.success()?;
 
         let mut servers = Self { network, system, machines: Vec::new(), directory };
         servers.switch_on(&Vec::from_iter(1..=count)).await?;
@@ -75,22 +82,34 @@ impl Servers {
 
     /// Boots machines from their disks, and waits for their `sshd`.
     pub(crate) async fn switch_on(&mut self, machines: &[u8]) -> Result<()> {
-        let (dir, network) = (self.directory.path(), &self.network);
+        let dir = self.directory.path();
+        let network = &self.network;
         let debian = match self.system {
             System::Debian13 => need::DEBIAN_13_SERVER.path(),
             System::Empty | System::WithPrograms => need::DEBIAN_SERVER.path(),
         };
+
         for machine in machines {
-            let (namespace, gateway) = (network.namespace(*machine), network.observer());
+            let namespace = network.namespace(*machine);
+            let gateway = network.observer();
             let route = format!("ip -n {namespace} route replace default via {gateway}");
-            typed(Command::new("bash"), dir, &route).await?.success()?;
+            run_in_shell(Command::new("bash"), dir, &route).await?.success()?;
+
             let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it/cluster_up/boot.sh");
-            let mut boot = Command::new("unshare");
-            boot.args(["--mount", "bash"]).args([&script, &debian, &dir.join(&namespace)]);
-            boot.arg(&namespace).arg(dir.join("key.pub")).arg(format!("{:?}", self.system));
             let log = File::create(dir.join(format!("{namespace}.log")))?;
-            self.machines.push((*machine, boot.stdin(Stdio::null()).stdout(log).kill_on_drop(true).spawn()?));
+            let container = Command::new("unshare")
+                .args(["--mount", "bash"])
+                .args([&script, &debian, &dir.join(&namespace)])
+                .arg(&namespace)
+                .arg(dir.join("key.pub"))
+                .arg(format!("{:?}", self.system))
+                .stdin(Stdio::null())
+                .stdout(log)
+                .kill_on_drop(true)
+                .spawn()?;
+            self.machines.push((*machine, container));
         }
+
         for machine in machines {
             let sshd = (network.address(*machine), 22);
             eventually("sshd listens", || async { tokio::net::TcpStream::connect(sshd).await.ok() }).await?;
@@ -101,9 +120,10 @@ impl Servers {
     /// Takes a machine that has shut down for a reboot. It stays off until [`Self::switch_on`].
     pub(crate) fn take_rebooting(&mut self) -> Result<Option<u8>> {
         for index in 0..self.machines.len() {
-            let status = self.machines[index].1.try_wait()?;
-            if status.is_some_and(|status| status.code() == Some(REBOOT_REQUESTED)) {
-                return Ok(Some(self.machines.remove(index).0));
+            let (_, container) = &mut self.machines[index];
+            if container.try_wait()?.is_some_and(|status| status.code() == Some(REBOOT_REQUESTED)) {
+                let (machine, _) = self.machines.remove(index);
+                return Ok(Some(machine));
             }
         }
         Ok(None)
@@ -123,7 +143,7 @@ impl Servers {
         self.computer().try_run(line).await
     }
 
-    /// The same for one that must succeed. Returns all of its output.
+    /// Runs a command line that must succeed. Returns all of its output.
     pub(crate) async fn run(&self, line: &str) -> Result<String> {
         self.computer().run(line).await
     }
@@ -160,16 +180,19 @@ impl Servers {
 }
 
 impl Computer {
-    /// Its `bash`, and the commands that each line must follow.
+    /// The computer's `bash`, and the commands that must run before each line.
     pub(crate) fn shell(&self) -> (Command, &'static str) {
         let dir = &self.0;
         let mut command = Command::new("unshare");
-        command.args(["--mount", "bash"]).env_clear().env("HOME", dir);
-        command.env("PATH", format!("{}/bin:/usr/sbin:/usr/bin:/sbin:/bin", dir.display()));
         command
+            .args(["--mount", "bash"])
+            .env_clear()
+            .env("HOME", dir)
+            .env("PATH", format!("{}/bin:/usr/sbin:/usr/bin:/sbin:/bin", dir.display()))
             .env("PM_SSH_CONFIG", dir.join("ssh_config"))
             .env("PM_WILDCARD_DNS", WILDCARD_DNS)
             .env("PM_CHECK_TARGET", "ns.example.test:53");
+
         let prelude = r#"mount --bind hosts /etc/hosts; ssh() { command ssh -F "$PM_SSH_CONFIG" "$@"; }"#;
         (command, prelude)
     }
@@ -177,10 +200,10 @@ impl Computer {
     /// Runs a command line.
     pub(crate) async fn try_run(&self, line: &str) -> Result<PmOutput> {
         let (shell, prelude) = self.shell();
-        typed(shell, &self.0, &format!("{prelude}\n{line}")).await
+        run_in_shell(shell, &self.0, &format!("{prelude}\n{line}")).await
     }
 
-    /// The same for one that must succeed. Returns all of its output.
+    /// Runs a command line that must succeed. Returns all of its output.
     pub(crate) async fn run(&self, line: &str) -> Result<String> {
         let output = self.try_run(line).await?.success().context(line.to_owned())?;
         Ok(output.stderr + &output.stdout)

@@ -16,8 +16,9 @@ const PASSWORD: &str = "four quite unrelated words";
 
 /// The commands of a page. The test's servers need no packages, know their user, and have other hostnames.
 fn commands(page: &str) -> impl Iterator<Item = String> {
-    let lines = page.lines().filter(|line| line.starts_with("pm "));
-    lines.map(|line| line.replace("root@", "").replace("remove two", "remove 2").replace("pm up", "pm up --minimal"))
+    page.lines()
+        .filter(|line| line.starts_with("pm "))
+        .map(|line| line.replace("root@", "").replace("remove two", "remove 2").replace("pm up", "pm up --minimal"))
 }
 
 /// Sends a form to the console, as a person's browser would.
@@ -38,6 +39,7 @@ async fn go_to_production(servers: &Servers, receivers: &Receivers) -> Result<()
     let buckets = servers.directory().join("buckets");
     fs::create_dir_all(buckets.join("backups"))?;
     let bucket = serve_at(&buckets, servers.network.observer()).await?;
+
     for command in commands(PRODUCTION) {
         if command.starts_with("pm service standby") {
             // The primary must be on the server that will die.
@@ -46,17 +48,20 @@ async fn go_to_production(servers: &Servers, receivers: &Receivers) -> Result<()
                 moved.success()?;
             }
         }
+
         let line = match command.split(' ').take(3).collect::<Vec<_>>()[..] {
             [_, "cluster", "bucket"] => {
                 let command = command.replace("NAME", ACCESS_KEY);
                 format!(
-                    "printf '%s\\n' \"{SECRET}\" 'a long passphrase' | {command} --endpoint http://{bucket} --passphrase-stdin >lines.txt"
+                    "printf '%s\\n' \"{SECRET}\" 'a long passphrase' | {command} --endpoint http://{bucket} \
+                     --passphrase-stdin >lines.txt"
                 )
             }
             [_, "notify", _] => format!("echo {}/hook | {command}", receivers.http),
             _ => command,
         };
         let output = servers.run(&line).await?;
+
         if line.starts_with("pm up") {
             let invitation = format!("invitation={}", word_after(&output, "/invitation#")?);
             send_form(
@@ -82,6 +87,7 @@ async fn run_with_approvals(servers: &Servers, command: &str) -> Result<()> {
             // The status of a cluster with a problem has another exit code.
             return if command == "pm cluster status" { Ok(()) } else { output.success().map(drop) };
         };
+
         let fields = ["name=admin", &format!("password={PASSWORD}"), "code="];
         send_form(servers, &format!("/approvals/{number}"), &fields).await?;
     }
@@ -105,6 +111,7 @@ mod soak {
 
         go_to_production(&servers, &receivers).await?;
         sql("CREATE TABLE orders AS SELECT 4711 AS id").await?;
+
         servers.network.cut_power(&[2])?;
         receivers.wait_for("/hook", "is down").await?;
         let hostname = format!("web.shop.default.{}", servers.hostname(1));
@@ -116,9 +123,10 @@ mod soak {
 
         servers.serves(4, (&hostname, "/"), "open").await?;
         assert!(sql("SELECT * FROM orders").await?.contains("4711"));
+
         let status = || servers.run("pm cluster status");
         if eventually("the cluster has no problem", || async { status().await.ok() }).await.is_err() {
-            // Its error lists the problems.
+            // Unlike the timeout, the command's error lists the problems.
             status().await?;
         }
         Ok(())

@@ -6,12 +6,12 @@ use std::path::Path;
 
 use anyhow::Result;
 
-/// The reasons, each with its endpoints: the module of `common::api`, and the constant.
+/// The reasons why no page calls an endpoint. Each lists its endpoints as a module of `common::api` and a constant.
 const UNUSED: [(&str, &str); 7] = [
     (
         "A page runs `pm`, which calls it.",
-        "applications::DEPLOY backups::TEMPORARY backups::UPLOAD imports::ABANDON imports::BEGIN \
-         imports::FINISH jobs::SET_FINDINGS packages::ASSEMBLE packages::UPLOAD recovery::RECOVER services::ADD services::IMPORT",
+        "applications::DEPLOY backups::TEMPORARY backups::UPLOAD imports::ABANDON imports::BEGIN imports::FINISH \
+         jobs::SET_FINDINGS packages::ASSEMBLE packages::UPLOAD recovery::RECOVER services::ADD services::IMPORT",
     ),
     ("The Configuration page makes this change through a document.", "definitions::SET keep::CHANGE"),
     (
@@ -39,16 +39,16 @@ const UNUSED: [(&str, &str); 7] = [
 
 /// The name and the text of each source file below a directory.
 fn sources(directory: &Path) -> Result<Vec<(String, String)>> {
-    let mut all = Vec::new();
+    let mut files = Vec::new();
     for entry in fs::read_dir(directory)? {
         let path = entry?.path();
         if path.is_dir() {
-            all.extend(sources(&path)?);
+            files.extend(sources(&path)?);
         } else if let Some(name) = path.file_stem() {
-            all.push((name.to_string_lossy().into(), fs::read_to_string(&path)?));
+            files.push((name.to_string_lossy().into(), fs::read_to_string(&path)?));
         }
     }
-    Ok(all)
+    Ok(files)
 }
 
 #[test]
@@ -57,23 +57,24 @@ fn each_endpoint_without_a_page_has_a_reason() -> Result<()> {
     let pages = sources(&root.join("pacemaker/console/src"))?;
     let is_used = |module: &str, name: &str| {
         pages.iter().any(|(_, text)| {
-            let mut words = text.split(|one: char| !one.is_alphanumeric() && one != '_');
+            let mut words = text.split(|character: char| !character.is_alphanumeric() && character != '_');
             text.contains(&format!("{module}::")) && words.any(|word| word == name)
         })
     };
+
     let mut unused = BTreeSet::new();
     for (module, text) in sources(&root.join("common/src/api"))? {
         for item in text.split("pub const ").skip(1) {
             let (name, rest) = item.split_once(": ").unwrap_or_default();
             let (_, method) = rest.split_once("Endpoint::").unwrap_or_default();
-            let reads = method.starts_with("get") || method.starts_with("head");
-            if rest.starts_with("Endpoint<") && !reads && !is_used(&module, name) {
+            let is_read_only = method.starts_with("get") || method.starts_with("head");
+            if rest.starts_with("Endpoint<") && !is_read_only && !is_used(&module, name) {
                 unused.insert(format!("{module}::{name}"));
             }
         }
     }
 
-    let listed = UNUSED.iter().flat_map(|(_, all)| all.split_whitespace());
+    let listed = UNUSED.iter().flat_map(|(_, endpoints)| endpoints.split_whitespace());
     assert_eq!(unused, listed.map(str::to_owned).collect());
     Ok(())
 }
@@ -84,17 +85,20 @@ fn each_class_in_a_page_has_a_style() -> Result<()> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../pacemaker/console");
     let style = fs::read_to_string(root.join("assets/console.css"))?;
     let classes_in = |text: &str, start: &str| -> BTreeSet<String> {
-        let is_end = |one: char| !one.is_ascii_alphanumeric() && !"-_".contains(one);
-        let lines = text.lines().flat_map(|line| line.trim().split(start).skip(1));
-        let names = lines.filter_map(|rest| rest.split(is_end).next());
-        names.filter(|name| name.starts_with(char::is_lowercase)).map(str::to_owned).collect()
+        let is_end = |character: char| !character.is_ascii_alphanumeric() && !"-_".contains(character);
+        text.lines()
+            .flat_map(|line| line.trim().split(start).skip(1))
+            .filter_map(|rest| rest.split(is_end).next())
+            .filter(|name| name.starts_with(char::is_lowercase))
+            .map(str::to_owned)
+            .collect()
     };
 
     let pages = sources(&root.join("src"))?;
     let used: BTreeSet<_> = pages.iter().flat_map(|(_, text)| classes_in(text, " .")).collect();
 
     // Scripts find the reason for a refusal by this class.
-    let known = &classes_in(&style, ".") | &["detail".to_owned()].into();
-    assert_eq!(&used - &known, BTreeSet::new());
+    let defined = &classes_in(&style, ".") | &["detail".to_owned()].into();
+    assert_eq!(&used - &defined, BTreeSet::new());
     Ok(())
 }

@@ -15,7 +15,7 @@ use crate::images::registry::Registry;
 use crate::notifications::Receivers;
 use crate::repositories::Forge;
 
-/// A cluster with an administrator, and the address of its console and the invitation.
+/// Starts a cluster and invites an administrator. Returns the cluster, the console's address, and the invitation.
 async fn start() -> Result<(DevProcess, String, String)> {
     require(&[need::NODE, need::CHROMIUM, need::PLAYWRIGHT]);
     let dev = DevProcess::start().await?;
@@ -31,7 +31,8 @@ mod soak {
     async fn administration_needs_only_a_browser() -> Result<()> {
         require(&[need::KNOT]);
         let (dev, base, invitation) = start().await?;
-        let (receivers, ports) = (Receivers::start("127.0.0.1").await?, PortRange::take()?);
+        let receivers = Receivers::start("127.0.0.1").await?;
+        let ports = PortRange::take()?;
         let dns_port = *ports.ports().start();
         let _name_server = dns::start_name_server(dev.directory(), dns_port)?;
         let buckets = dev.directory().join("buckets");
@@ -72,10 +73,12 @@ mod soak {
         let registry = Registry::start().await?;
         for tag in ["1", "2"] {
             let site = format!(
-                "FROM library/busybox:1\nRUN mkdir /srv && echo version {tag} >/srv/index.html\nEXPOSE 80\nCMD exec httpd -f -h /srv"
+                "FROM library/busybox:1\nRUN mkdir /srv && echo version {tag} >/srv/index.html\nEXPOSE 80\n\
+                 CMD exec httpd -f -h /srv"
             );
             registry.push(&format!("library/site:{tag}"), &site).await?;
         }
+
         let (dev, base, invitation) = start().await?;
         let forge = Forge::start(&dev).await?;
         fs::copy(scripts_dir().join("app.py"), forge.work_tree().join("serve.py"))?;

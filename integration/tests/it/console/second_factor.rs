@@ -42,8 +42,8 @@ async fn join(dev: &DevProcess, name: &str) -> Result<Client> {
 
 async fn log_in(dev: &DevProcess, code: &str) -> Result<PmOutput> {
     let arguments = ["login", dev.api()?, "--user", "ada"];
-    let typed = format!("{PASSWORD}\n{code}\n");
-    PmOutput::with_input(&dev.directory().join("ada"), &arguments, &typed).await
+    let input = format!("{PASSWORD}\n{code}\n");
+    PmOutput::with_input(&dev.directory().join("ada"), &arguments, &input).await
 }
 
 #[tokio::test]
@@ -64,13 +64,15 @@ async fn pm_login_needs_an_unused_code_until_an_invitation_resets_it() -> Result
     let audit = dev.pm(&["audit"]).await?.success()?.stdout;
     ensure!(audit.contains("turned on two-factor"), "{audit}");
 
-    let next = code("30 seconds").await?;
-    log_in(&dev, &next).await?.success()?;
-    let again = log_in(&dev, &next).await?.failure()?;
+    let next_code = code("30 seconds").await?;
+    log_in(&dev, &next_code).await?.success()?;
+    let again = log_in(&dev, &next_code).await?.failure()?;
     ensure!(again.stderr.contains("already used"), "{again:?}");
-    let recovery = "12345 12345 12345 12345";
-    log_in(&dev, recovery).await?.success()?;
-    log_in(&dev, recovery).await?.failure()?;
+
+    let recovery_code = "12345 12345 12345 12345";
+    log_in(&dev, recovery_code).await?.success()?;
+    log_in(&dev, recovery_code).await?.failure()?;
+
     let missing = log_in(&dev, "").await?.failure()?;
     ensure!(missing.stderr.contains("authenticator app"), "{missing:?}");
 

@@ -25,7 +25,7 @@ const WARNED: [(&str, &str); 11] = [
     ("access/password", "user=guest"),
 ];
 
-/// The other forms whose changes the cluster compares. A request for a review shows that they take the same way.
+/// The other forms whose changes the cluster compares. A request for a review shows that they take the same path.
 const OTHERS: [(&str, &str); 15] = [
     ("scale", "instance_type=web&quantity=2"),
     ("stop", ""),
@@ -58,6 +58,7 @@ async fn deploy_shop(dev: &DevProcess) -> Result<ApplicationId> {
     ] {
         pm_line(dev, line).await?;
     }
+
     let id = dev.application("shop").await?.id;
     assert_eq!(post(dev, id, "access/password", "user=guest&password=open+sesame+now").await?.0, StatusCode::SEE_OTHER);
     dev.pm(&["exec", "shop", "--", "sh", "-c", "mkdir invoices; echo mine > invoices/1"]).await?.success()?;
@@ -91,34 +92,41 @@ async fn change_with_a_warning_has_no_effect_until_it_is_confirmed() -> Result<(
         ])
     };
     let before = history().await?;
+
     let archive = std::process::Command::new("tar")
         .arg("-cC")
         .arg(scripts_dir())
         .args(["app.py", "manifest.yml"])
         .output()?
         .stdout;
-    let upload = async |more: &str| {
-        let fields = format!("update=yes&application=shop&workspace=default&{more}\n");
+    let upload = async |extra_fields: &str| {
+        let fields = format!("update=yes&application=shop&workspace=default&{extra_fields}\n");
         anyhow::Ok(send_body(&dev, "/new/archive", [fields.as_bytes(), &archive].concat()).await?.1)
     };
 
     let mut faults = Vec::new();
     for (form, fields) in WARNED {
         let (_, page) = post(&dev, id, form, fields).await?;
-        faults.extend((!page.contains("Warning: ")).then(|| format!("{form}: {page}")));
+        if !page.contains("Warning: ") {
+            faults.push(format!("{form}: {page}"));
+        }
     }
     for (form, fields) in OTHERS {
         let (_, page) = post(&dev, id, form, &format!("review=yes&{fields}")).await?;
-        faults.extend((!page.contains("data-review")).then(|| format!("{form}: {page}")));
+        if !page.contains("data-review") {
+            faults.push(format!("{form}: {page}"));
+        }
     }
-    let asked = upload("").await?;
-    let (_, stale) = post(&dev, id, "rollback", &format!("confirms={}", comparison_in(&asked)?)).await?;
+    let confirmation_page = upload("").await?;
+    let (_, stale_page) =
+        post(&dev, id, "rollback", &format!("confirms={}", comparison_in(&confirmation_page)?)).await?;
 
     ensure!(faults.is_empty(), "{}", faults.join("\n"));
-    ensure!(asked.contains("invoices"), "{asked}");
-    ensure!(stale.contains("has changed since") && stale.contains("gets back a value"), "{stale}");
+    ensure!(confirmation_page.contains("invoices"), "{confirmation_page}");
+    ensure!(stale_page.contains("has changed since") && stale_page.contains("gets back a value"), "{stale_page}");
     assert_eq!(history().await?, before);
-    let deployed = upload(&format!("confirms={}", comparison_in(&asked)?)).await?;
+
+    let deployed = upload(&format!("confirms={}", comparison_in(&confirmation_page)?)).await?;
     ensure!(deployed.contains("/jobs/"), "{deployed}");
     dev.mark_passed();
     Ok(())
@@ -141,6 +149,7 @@ async fn secret_stays_unless_it_is_replaced() -> Result<()> {
         post(&dev, id, "variables/reveal?name=API_KEY", "").await?.1,
         pm_line(&dev, "env get shop API_KEY").await?.stdout.trim()
     );
+
     post(&dev, id, "variables", "value:/API_KEY=new").await?;
     eventually("it has the new value", async || {
         (post(&dev, id, "variables/reveal?name=API_KEY", "").await.ok()?.1 == "new").then_some(())

@@ -1,4 +1,4 @@
-//! Runs that people ask for: outcomes in words, attempts, what is refused and what is shown.
+//! Runs that are started by hand: how their outcomes are described, their attempts, and the refusals.
 
 use anyhow::{Result, ensure};
 use common::api::{CronRunState, CronRunView, CronTrigger};
@@ -25,10 +25,11 @@ async fn repeated_failures_are_shown(dev: &DevProcess) -> Result<()> {
         ensure!(output.contains("web/broken"), "{output}");
         ensure!(output.contains("3 times in a row"), "{output}");
     }
+
     let metrics = dev.metrics().await?;
     ensure!(metrics.contains("crons_failing 1\n"), "{metrics}");
-    let failed = "cron_runs_total{outcome=\"failed\"}";
-    ensure!(metrics.contains(failed), "{metrics}");
+    let failed_runs_metric = "cron_runs_total{outcome=\"failed\"}";
+    ensure!(metrics.contains(failed_runs_metric), "{metrics}");
     ensure!(list(dev).await?.iter().any(|cron| cron.failures == 3), "{:?}", list(dev).await);
     let table = dev.pm(&["cron", "list", APP]).await?.success()?.stdout;
     ensure!(table.contains("3 failures in a row"), "{table}");
@@ -36,8 +37,7 @@ async fn repeated_failures_are_shown(dev: &DevProcess) -> Result<()> {
 }
 
 async fn unknown_names_are_refused(dev: &DevProcess) -> Result<()> {
-    let unknown = ["cron", "run", APP, "no such"];
-    let output = dev.pm(&unknown).await?.failure()?.stderr;
+    let output = dev.pm(&["cron", "run", APP, "no such"]).await?.failure()?.stderr;
     ensure!(output.contains("pm cron list chores"), "{output}");
     let output = dev.pm(&["cron", "log", "4711"]).await?.failure()?.stderr;
     ensure!(output.contains("pm cron history"), "{output}");
@@ -48,6 +48,7 @@ async fn unknown_names_are_refused(dev: &DevProcess) -> Result<()> {
     idle.cron("clean", MANUAL, "/ok", &json!({}))?;
     let directory = idle.application().argument()?;
     dev.pm(&["deploy", directory, "--no-promote"]).await?.success()?;
+
     let output = dev.pm(&["cron", "run", "idle", "clean"]).await?.failure()?;
     ensure!(output.stderr.contains("next:"), "{}", output.stderr);
     let output = dev.pm(&["cron", "list", "idle"]).await?.success()?.stdout;
@@ -73,18 +74,18 @@ mod gate {
         let output = cron_run(&dev, "clean").await?.success()?.stdout;
         ensure!(output.contains("`web/clean` succeeded"), "{output}");
         ensure!(output.contains("    | done: /ok?clean\n"), "{output}");
+
         let run: CronRunView = super::super::json(&dev, &["cron", "run", APP, "web/clean"]).await?;
         ensure!(run.trigger == CronTrigger::Manual, "{run:?}");
-        let log = dev.pm(&["cron", "log", &run.id.to_string()]).await?;
-        let log = log.success()?.stdout;
+        let log = dev.pm(&["cron", "log", &run.id.to_string()]).await?.success()?.stdout;
         ensure!(log.contains("200") && log.contains("text/plain"), "{log}");
         ensure!(log.contains("\ndone: /ok?clean\n"), "{log}");
 
         cron_run(&dev, "flaky").await?.success()?;
         let output = cron_run(&dev, "late").await?.failure()?.stderr;
         ensure!(output.contains("took too long"), "{output}");
-        let fails = receiver.calls_of("/fail")?.len();
-        ensure!(fails == 0, "{fails}");
+        let failed_calls = receiver.calls_of("/fail")?.len();
+        ensure!(failed_calls == 0, "{failed_calls}");
 
         let calls = receiver.calls()?;
         for (cron, attempts, state) in [
@@ -99,6 +100,7 @@ mod gate {
                 check_matches(run, &calls)?;
             }
         }
+
         repeated_failures_are_shown(&dev).await?;
         unknown_names_are_refused(&dev).await?;
 

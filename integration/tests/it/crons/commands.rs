@@ -15,7 +15,7 @@ async fn cron_command_runs_in_its_own_instance_and_reports_its_outcome() -> Resu
     let dev = DevProcess::start().await?;
     let mut app = TestApp::command(APP, "sleep infinity")?;
     let record = dev.shared().join("record");
-    let waits =
+    let wait_command =
         format!("sh -c 'trap \"echo ended >> {0}; exit\" TERM; echo begun >> {0}; sleep 600 & wait'", record.display());
     let echo = "sh -c 'echo run $PM_CRON_RUN, attempt $PM_CRON_ATTEMPT, level $LEVEL'";
     app.set("/instances/0/standalone", json!(true))?.set("/instances/0/env", json!({ "LEVEL": "high" }))?.set(
@@ -23,7 +23,7 @@ async fn cron_command_runs_in_its_own_instance_and_reports_its_outcome() -> Resu
         json!([
             { "name": "says", "runspec": MANUAL, "command": echo },
             { "runspec": MANUAL, "command": "sh -c 'echo half; exit 3'", "retries": 1 },
-            { "name": "waits", "runspec": MANUAL, "command": waits, "timeout": "1s" },
+            { "name": "waits", "runspec": MANUAL, "command": wait_command, "timeout": "1s" },
             { "name": "missing", "runspec": MANUAL, "command": "no-such-program" },
         ]),
     )?;
@@ -40,6 +40,7 @@ async fn cron_command_runs_in_its_own_instance_and_reports_its_outcome() -> Resu
     for part in ["after 2 attempts: exit code 3", "    | half\n"] {
         ensure!(output.contains(part), "{output}");
     }
+
     let output = cron_run(&dev, "missing").await?.failure()?.stderr;
     ensure!(output.contains("no-such-program"), "{output}");
 

@@ -1,5 +1,5 @@
-//! `pm dev` is killed around a minute: what was begun is never begun again, unless the manifest
-//! asks for it, and what was due meanwhile is done.
+//! `pm dev` is killed around a scheduled minute. A run that has begun is never repeated, unless the manifest asks for
+//! that, and a run that became due in the meantime still happens.
 
 use std::time::Duration;
 
@@ -11,9 +11,9 @@ use serde_json::json;
 use super::{APP, PREPARATION, check_matches, finished_run, history, start_before, wait_for_calls};
 use crate::support::deploy;
 
-/// How long before the minute the one is killed that is away while it begins.
+/// How long before the scheduled minute `pm dev` is killed, so that it is offline when the minute begins.
 const BEFORE: Duration = Duration::from_millis(1500);
-/// How long after the minute it is started again.
+/// How long after the scheduled minute `pm dev` is started again.
 const AFTER: Duration = Duration::from_millis(200);
 
 #[tokio::test]
@@ -33,16 +33,17 @@ async fn kill_near_a_scheduled_minute_neither_repeats_nor_loses_cron_runs() -> R
 }
 
 async fn killed_with_requests_in_flight(dev: &mut DevProcess, slot: Slot) -> Result<()> {
-    let at = slot.runspec();
+    let runspec = slot.runspec();
     let mut receiver = Receiver::new(APP)?;
-    receiver.cron("quick", &at, "/ok?quick", &json!({}))?.cron("once", &at, "/hold?once", &json!({}))?.cron(
+    receiver.cron("quick", &runspec, "/ok?quick", &json!({}))?.cron("once", &runspec, "/hold?once", &json!({}))?.cron(
         "again",
-        &at,
+        &runspec,
         "/hold?again",
-        // Otherwise it would wait until the lost request can no longer be answered.
+        // Otherwise the retry would wait until the lost request can no longer be answered.
         &json!({ "retries": 1, "overlap": "allow" }),
     )?;
     deploy(dev, receiver.application()).await?;
+
     receiver.hold()?;
     slot.wait_before(Duration::ZERO).await?;
     wait_for_calls(&receiver, "/hold?once", 1).await?;
@@ -61,9 +62,10 @@ async fn killed_with_requests_in_flight(dev: &mut DevProcess, slot: Slot) -> Res
     let once = finished_run(dev, "once").await?;
     ensure!(once.state == CronRunState::Lost, "{once:?}");
     let quick = finished_run(dev, "quick").await?;
-    // Its answer may have come a moment before the end and not be on the disk.
-    let is_known = [CronRunState::Succeeded, CronRunState::Lost].contains(&quick.state);
-    ensure!(is_known, "{quick:?}");
+    // The response may have arrived just before the kill, too late to reach the disk.
+    let is_expected = [CronRunState::Succeeded, CronRunState::Lost].contains(&quick.state);
+    ensure!(is_expected, "{quick:?}");
+
     let calls = receiver.calls()?;
     for run in [&again, &once, &quick] {
         ensure!(run.scheduled == slot.time(), "{run:?}");
@@ -74,11 +76,11 @@ async fn killed_with_requests_in_flight(dev: &mut DevProcess, slot: Slot) -> Res
 }
 
 async fn offline_when_slot_starts(dev: &mut DevProcess, slot: Slot) -> Result<()> {
-    let at = slot.runspec();
+    let runspec = slot.runspec();
     let mut receiver = Receiver::new(APP)?;
-    receiver.cron("skips", &at, "/ok?skips", &json!({}))?.cron(
+    receiver.cron("skips", &runspec, "/ok?skips", &json!({}))?.cron(
         "once",
-        &at,
+        &runspec,
         "/ok?once",
         &json!({ "missed": "once" }),
     )?;

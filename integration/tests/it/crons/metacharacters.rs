@@ -1,5 +1,5 @@
-//! Whatever a shell, a URL, a header or a terminal could read in its own way stands in every
-//! field of a cron, and arrives as it was written or is refused at its place.
+//! Each field of a cron is tried with characters that are special to a shell, a URL, a header or a terminal. The text
+//! must arrive unchanged, or be refused with the position of its field.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use super::{APP, MANUAL, check_matches};
 use crate::support::deploy;
 
-/// Texts that something on the way could take for more than a text.
+/// Texts that a program on the way could interpret, instead of passing them on.
 const HOSTILE: [&str; 28] = [
     "; touch /tmp/pm-test-owned",
     "$(touch /tmp/pm-test-owned)",
@@ -42,12 +42,13 @@ const HOSTILE: [&str; 28] = [
     "*",
     "a<b>\"c\"{d}|e\\f^g`h'i~;$(j)&k",
 ];
+
 /// How an expression is written in the field `uri`, which begins with a slash.
 fn as_uri(text: &str) -> String {
     format!("/{text}")
 }
 
-/// The crons of the manifest: each has one hostile field.
+/// The crons of the manifest, each with the name of its one hostile field.
 fn crons() -> Vec<(&'static str, Value)> {
     let mut crons = Vec::new();
     for (number, text) in HOSTILE.into_iter().enumerate() {
@@ -66,22 +67,24 @@ fn crons() -> Vec<(&'static str, Value)> {
     crons
 }
 
-/// What a path of a fault such as `instances[0].crons[7].name` is about.
+/// The index of the cron and the field in the path of a fault, such as `instances[0].crons[7].name`.
 fn parse_path(path: &str) -> Option<(usize, &str)> {
     let (index, field) = path.strip_prefix("instances[0].crons[")?.split_once("].")?;
     Some((index.parse().ok()?, field))
 }
 
-/// What `pm app validate` takes exception to, by the number of the cron; each at the field that is hostile.
+/// The indexes of the crons that `pm app validate` refuses. Checks that each fault names the hostile field.
 async fn refused(dev: &DevProcess, crons: &[(&'static str, Value)]) -> Result<BTreeSet<usize>> {
     let mut receiver = Receiver::new(APP)?;
     for (_, cron) in crons {
         add(&mut receiver, cron)?;
     }
+
     let directory = receiver.application().argument()?;
     let output = dev.pm(&["validate", directory, "--format", "json"]).await?.failure()?;
     let output: Value = serde_json::from_str(&output.stderr).context("reading the faults")?;
     let faults = output["error"]["faults"].as_array().context("faults")?;
+
     let mut refused = BTreeSet::new();
     for fault in faults {
         let path = fault["path"].as_str().context("a fault has a path")?;
@@ -104,16 +107,19 @@ fn add(receiver: &mut Receiver, cron: &Value) -> Result<()> {
 async fn special_characters_in_cron_fields_arrive_unchanged_or_are_rejected() -> Result<()> {
     let dev = DevProcess::start().await?;
     let mut accepted = Vec::new();
-    // A type has at most a hundred crons, a deployment of each field shows them all.
+    // A type has at most a hundred crons, so the crons of each field are validated separately.
     for field in ["name", "uri", "username", "password", "timezone", "runspec"] {
-        let all: Vec<_> = crons().into_iter().filter(|(of, _)| *of == field).collect();
-        let refused = refused(&dev, &all).await?;
-        ensure!(refused.len() < all.len() || ["timezone", "runspec"].contains(&field));
-        let remaining = all.into_iter().enumerate();
-        accepted.extend(remaining.filter(|(index, _)| !refused.contains(index)).map(|(_, cron)| cron));
+        let candidates: Vec<_> = crons().into_iter().filter(|(hostile_field, _)| *hostile_field == field).collect();
+        let refused = refused(&dev, &candidates).await?;
+        ensure!(refused.len() < candidates.len() || ["timezone", "runspec"].contains(&field));
+        accepted.extend(
+            candidates.into_iter().enumerate().filter(|(index, _)| !refused.contains(index)).map(|(_, cron)| cron),
+        );
     }
+
     println!("{} of {} texts were taken", accepted.len(), crons().len());
     ensure!(accepted.iter().all(|(field, _)| *field != "timezone"));
+
     let mut receiver = Receiver::new(APP)?;
     for (_, cron) in &accepted {
         add(&mut receiver, cron)?;
@@ -123,13 +129,11 @@ async fn special_characters_in_cron_fields_arrive_unchanged_or_are_rejected() ->
     ensure!(listed.len() == accepted.len());
 
     for (field, cron) in &accepted {
-        let run = match *field {
-            "name" => typed(&dev, cron).await,
-            _ => trigger(&dev, cron).await,
-        };
+        let run = if *field == "name" { run_with_pm(&dev, cron).await } else { run_with_api(&dev, cron).await };
         let run = run.with_context(|| format!("the {field} of {cron}"))?;
         check_received(&receiver, cron, &run).with_context(|| format!("the {field} of {cron}"))?;
     }
+
     let table = dev.pm(&["cron", "list", APP]).await?.success()?.stdout;
     let is_control = |character: char| character.is_control() && character != '\n';
     ensure!(!table.contains(is_control), "{table:?}");
@@ -138,30 +142,32 @@ async fn special_characters_in_cron_fields_arrive_unchanged_or_are_rejected() ->
     Ok(())
 }
 
-/// Runs a cron as a person does, and reads all that is kept of it.
-async fn typed(dev: &DevProcess, cron: &Value) -> Result<CronRunView> {
+/// Runs a cron with `pm`, as a person does, and checks its history and its log.
+async fn run_with_pm(dev: &DevProcess, cron: &Value) -> Result<CronRunView> {
     let name = cron["name"].as_str().context("a name")?;
     let arguments = ["cron", "run", "--format", "json", "--", APP, name];
     let run: CronRunView = dev.pm(&arguments).await?.success()?.json()?;
+
     let arguments = ["cron", "history", "--format", "json", "--", APP, name];
     let runs: Vec<CronRunView> = dev.pm(&arguments).await?.success()?.json()?;
     ensure!(runs.len() == 1 && runs[0] == run, "{runs:?}");
-    let log = dev.pm(&["cron", "log", &run.id.to_string()]).await?;
-    let log = log.success()?.stdout;
+
+    let log = dev.pm(&["cron", "log", &run.id.to_string()]).await?.success()?.stdout;
     ensure!(log.contains("\ndone: /ok\n"), "{log:?}");
     Ok(run)
 }
 
-/// Runs a cron as a program does: a process for each would take long.
-async fn trigger(dev: &DevProcess, cron: &Value) -> Result<CronRunView> {
+/// Runs a cron through the API, because starting `pm` for each cron would take too long.
+async fn run_with_api(dev: &DevProcess, cron: &Value) -> Result<CronRunView> {
     let client = dev.client()?;
     let application = dev.application(APP).await?.id;
     let name = cron["name"].as_str().context("a name")?;
-    // A key is a header: the name itself cannot be one.
+    // The idempotency key is sent as a header, so it cannot contain the hostile name itself.
     let key = format!("hostile-{}", common::digest::Digest::of(cron.to_string().as_bytes()));
-    let run = client.start_cron_run(application, name, &key).await?.id;
+    let run_id = client.start_cron_run(application, name, &key).await?.id;
+
     eventually("the run has ended", || async {
-        let run = client.cron_run(run).await.ok()?;
+        let run = client.cron_run(run_id).await.ok()?;
         run.state.is_final().then_some(run)
     })
     .await
@@ -171,6 +177,7 @@ fn check_received(receiver: &Receiver, cron: &Value, run: &CronRunView) -> Resul
     ensure!(run.state == CronRunState::Succeeded, "{run:?}");
     let name = cron["name"].as_str().context("a name")?;
     ensure!(run.cron == format!("web/{name}"), "{run:?}");
+
     let calls = receiver.calls()?;
     check_matches(run, &calls)?;
     let call = calls.last().context("a call")?;

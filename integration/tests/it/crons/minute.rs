@@ -16,20 +16,20 @@ const QUIET: Duration = Duration::from_secs(2);
 /// The application whose crons are all due at the slot.
 fn cron_app(slot: Slot) -> Result<Receiver> {
     let (username, password) = CREDENTIALS;
-    let at = slot.runspec();
+    let runspec = slot.runspec();
     let mut receiver = Receiver::new(APP)?;
     receiver
-        .cron("tick", &at, "/ok?tick", &json!({ "timezone": "UTC" }))?
+        .cron("tick", &runspec, "/ok?tick", &json!({ "timezone": "UTC" }))?
         .cron(
             "guarded",
-            &at,
+            &runspec,
             "/auth?a=1&b=%20z",
             &json!({ "method": "POST", "username": username, "password": password }),
         )?
-        .cron("asleep", &at, "/ok?asleep", &json!({}))?
-        .cron("forbids", &at, "/hold?forbids", &json!({}))?
-        .cron("replaces", &at, "/hold?replaces", &json!({ "overlap": "replace" }))?
-        .cron("allows", &at, "/hold?allows", &json!({ "overlap": "allow" }))?;
+        .cron("asleep", &runspec, "/ok?asleep", &json!({}))?
+        .cron("forbids", &runspec, "/hold?forbids", &json!({}))?
+        .cron("replaces", &runspec, "/hold?replaces", &json!({ "overlap": "replace" }))?
+        .cron("allows", &runspec, "/hold?allows", &json!({ "overlap": "allow" }))?;
     Ok(receiver)
 }
 
@@ -44,12 +44,10 @@ async fn crons_due_in_the_same_minute_all_run_as_configured() -> Result<()> {
     // Three requests are under way when a new version takes over.
     receiver.hold()?;
     for cron in ["forbids", "replaces", "allows"] {
-        let run = ["cron", "run", APP, cron, "--detach"];
-        dev.pm(&run).await?.success()?;
+        dev.pm(&["cron", "run", APP, cron, "--detach"]).await?.success()?;
         wait_for_calls(&receiver, &format!("/hold?{cron}"), 1).await?;
     }
-    let refused = ["cron", "run", APP, "forbids", "--detach"];
-    let output = dev.pm(&refused).await?.failure()?.stderr;
+    let output = dev.pm(&["cron", "run", APP, "forbids", "--detach"]).await?.failure()?.stderr;
     ensure!(output.contains("pm cron history chores forbids"), "{output}");
     dev.pm(&["cron", "suspend", APP, "asleep"]).await?.success()?;
     deploy(&dev, receiver.application()).await?;
@@ -64,9 +62,10 @@ async fn crons_due_in_the_same_minute_all_run_as_configured() -> Result<()> {
 
     due_crons_are_called_once(&dev, &receiver, slot).await?;
     overlap_policies_are_applied(&dev, &receiver, slot).await?;
+
     dev.pm(&["cron", "resume", APP, "asleep"]).await?.success()?;
-    let asleep = list(&dev).await?;
-    let asleep = asleep.iter().find(|cron| cron.name == "asleep");
+    let crons = list(&dev).await?;
+    let asleep = crons.iter().find(|cron| cron.name == "asleep");
     let next = asleep.and_then(|cron| cron.next).context("it is due again")?;
     ensure!(next > slot.time(), "{asleep:?}");
     ensure!(receiver.calls_of("/ok?asleep")?.is_empty());
@@ -87,6 +86,7 @@ async fn secrets_are_never_shown(dev: &DevProcess) -> Result<()> {
     ] {
         output.push_str(&dev.pm(arguments).await?.success()?.stdout);
     }
+
     let line = output.lines().find(|line| line.contains(canary));
     ensure!(line.is_none(), "{line:?}");
     Ok(())
@@ -102,9 +102,11 @@ async fn due_crons_are_called_once(dev: &DevProcess, receiver: &Receiver, slot: 
         ensure!(run.state == CronRunState::Succeeded, "{run:?}");
         ensure!(run.trigger == CronTrigger::Schedule, "{run:?}");
         ensure!(run.scheduled == slot.time(), "{run:?}");
+
         let calls = receiver.calls_of(uri)?;
         ensure!(calls.len() == 1 && history(dev, cron).await?.len() == 1, "{calls:?}");
         check_matches(&run, &calls)?;
+
         let call = &calls[0];
         ensure!(call.started >= slot.real_ms(), "it came too early: {call:?}");
         ensure!(call.version == 2, "the version before was called: {call:?}");
@@ -118,7 +120,7 @@ async fn due_crons_are_called_once(dev: &DevProcess, receiver: &Receiver, slot: 
 
 async fn overlap_policies_are_applied(dev: &DevProcess, receiver: &Receiver, slot: Slot) -> Result<()> {
     let calls = receiver.calls()?;
-    for (cron, before, due, requests) in [
+    for (cron, manual_state, scheduled_state, requests) in [
         ("forbids", CronRunState::Succeeded, CronRunState::Skipped, 1),
         ("replaces", CronRunState::Replaced, CronRunState::Succeeded, 2),
         ("allows", CronRunState::Succeeded, CronRunState::Succeeded, 2),
@@ -130,18 +132,20 @@ async fn overlap_policies_are_applied(dev: &DevProcess, receiver: &Receiver, slo
             run.state.is_final().then_some(run)
         })
         .await?;
+
         let runs = history(dev, cron).await?;
         ensure!(runs.len() == 2, "{runs:?}");
-        ensure!(manual_run.state == before, "{manual_run:?}");
+        ensure!(manual_run.state == manual_state, "{manual_run:?}");
         let version = manual_run.version.map(|version| version.0);
         ensure!(version == Some(1), "{manual_run:?}");
-        let run = runs.iter().find(|run| run.trigger == CronTrigger::Schedule);
-        let run = run.with_context(|| format!("{runs:?}"))?;
-        ensure!(run.state == due && run.scheduled == slot.time(), "{run:?}");
+
+        let run = runs.iter().find(|run| run.trigger == CronTrigger::Schedule).with_context(|| format!("{runs:?}"))?;
+        ensure!(run.state == scheduled_state && run.scheduled == slot.time(), "{run:?}");
+
         let uri = format!("/hold?{cron}");
-        let seen = calls.iter().filter(|call| call.uri == uri).count();
-        ensure!(seen == requests, "{seen} requests of {cron} arrived");
-        if due == CronRunState::Skipped {
+        let call_count = calls.iter().filter(|call| call.uri == uri).count();
+        ensure!(call_count == requests, "{call_count} requests of {cron} arrived");
+        if scheduled_state == CronRunState::Skipped {
             ensure!(!run.outcome.is_empty(), "{run:?}");
         }
     }

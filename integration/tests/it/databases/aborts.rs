@@ -8,12 +8,14 @@ use testing::{need, require};
 use super::{MYSQL, POSTGRES};
 use crate::support::{deploy, pm_line};
 
-/// Aborts a deployment during its statement, which takes an hour. `running` prints `busy` while that runs.
+/// Aborts a deployment during its statement, which takes an hour. The query `running` prints `busy` while the
+/// statement runs.
 async fn statement_ends(plugin: &str, statement: &str, running: &str) -> Result<()> {
     let dev = DevProcess::start_isolated().await?;
     let mut shop = TestApp::site("shop", "ready")?;
     shop.set("/services", json!([{ "name": "db", "plugin": plugin }]))?;
     deploy(&dev, &shop).await?;
+
     let command = format!("echo '{statement}' | /run/paasmaker/pm service client shell");
     shop.set("/application/release", json!({ "commands": [command] }))?;
     let is_running = async || {

@@ -58,7 +58,11 @@ table! {
         "before_archive_copy; unable_to_start; command_of_why",
         "before_archive_copy; directory_gone_and_restarted; advice",
     ];
-    postgres_is_undeleted: "postgres" ["changed_password; undelete", "dropped; undelete_last_backup", "unable_to_start; undelete_last_backup"];
+    postgres_is_undeleted: "postgres" [
+        "changed_password; undelete",
+        "dropped; undelete_last_backup",
+        "unable_to_start; undelete_last_backup",
+    ];
     mysql_comes_back_from_a_backup: "mysql" [
         "emptied; backup",
         "changed_password; backup",
@@ -75,7 +79,11 @@ table! {
         "unable_to_start; failed_restore_and_backup",
         "emptied; undelete_last_backup",
     ];
-    mongodb_comes_back: "mongodb" ["directory_gone; backup", "unable_to_start; backup", "dropped; undelete_last_backup"];
+    mongodb_comes_back: "mongodb" [
+        "directory_gone; backup",
+        "unable_to_start; backup",
+        "dropped; undelete_last_backup",
+    ];
     files_come_back: "files" ["emptied; backup", "locked; backup", "directory_gone; undelete_last_backup", "undelete"];
 }
 
@@ -97,6 +105,7 @@ async fn check_rows(engine: &str, rows: &[&str]) -> Result<()> {
         "mongodb" => Some(mirror_mongodb(&site).await?),
         _ => None,
     };
+
     run(&site, engine, "create").await?;
 
     for row in rows {
@@ -116,7 +125,8 @@ async fn mirror_mongodb(site: &Site<'_>) -> Result<Registry> {
 
 #[tokio::test]
 async fn offered_postgres_names_what_it_cannot_read_and_restores_the_rest() -> Result<()> {
-    let (server, dev) = (super::servers::postgres().await?, DevProcess::start_isolated().await?);
+    let server = super::servers::postgres().await?;
+    let dev = DevProcess::start_isolated().await?;
     server.offer(&dev, super::POSTGRES, "admin").await?;
 
     run(&Site::Dev(&dev), "postgres", "offered_server").await?;
@@ -141,16 +151,18 @@ async fn everything_comes_back_on_a_new_server_twice() -> Result<()> {
     const ENGINES: [&str; 4] = ["postgres", "mysql", "redis", "files"];
     require(&[need::POSTGRES, need::MARIADB, need::REDIS]);
     let servers = Servers::boot_with(3, System::WithPrograms).await?;
-    let (site, buckets) = (Site::Server(&servers), servers.directory().join("buckets"));
+    let site = Site::Server(&servers);
+    let buckets = servers.directory().join("buckets");
     fs::create_dir_all(buckets.join("backups"))?;
     let bucket = serve_at(&buckets, servers.network.observer()).await?;
+
     site.run("echo one >node; pm up --minimal one").await?;
     for engine in ENGINES {
         run(&site, engine, "create").await?;
     }
     site.run(&format!(
-        "printf '%s\\n' \"{SECRET}\" 'a long passphrase' | \
-         pm cluster bucket s3://backups/cluster --access-key {ACCESS_KEY} --endpoint http://{bucket} --passphrase-stdin >lines"
+        "printf '%s\\n' \"{SECRET}\" 'a long passphrase' | pm cluster bucket s3://backups/cluster --access-key \
+         {ACCESS_KEY} --endpoint http://{bucket} --passphrase-stdin >lines"
     ))
     .await?;
 

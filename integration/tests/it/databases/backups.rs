@@ -1,4 +1,4 @@
-//! Backups that users did not have to think of, their test restores, and copies next to the live data.
+//! Automatic backups, their test restores, and copies next to the live data.
 
 use std::fs;
 
@@ -158,6 +158,7 @@ async fn backups_protect_postgres_from_user_mistakes() -> Result<()> {
     assert_eq!(output["backups"][0]["occasion"], "import");
     pm(&dev, &format!("service restore shop --yes --backup {}", output["backups"][0]["number"])).await?;
     assert_eq!(POSTGRESQL.read_value(&dev, "shop db").await?, "repaired");
+
     dev.mark_passed();
     Ok(())
 }

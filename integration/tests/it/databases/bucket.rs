@@ -1,4 +1,4 @@
-//! Backups in a bucket: of a server that speaks S3 and keeps objects as files.
+//! Backups in a bucket, on a server that speaks S3 and stores objects as files.
 
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -26,18 +26,20 @@ async fn serve(root: &Path) -> Result<SocketAddr> {
     serve_at(root, Ipv4Addr::LOCALHOST).await
 }
 
-/// The same at another address of this machine.
+/// Like `serve`, but at the given address of this machine.
 pub(crate) async fn serve_at(root: &Path, address: Ipv4Addr) -> Result<SocketAddr> {
     let files = FileSystem::new(root).map_err(|error| anyhow!("{error:?}"))?;
     let mut service = S3ServiceBuilder::new(files);
     service.set_auth(SimpleAuth::from_single(ACCESS_KEY, SECRET));
     let service = service.build();
+
     let listener = TcpListener::bind((address, 0)).await?;
     let address = listener.local_addr()?;
+
     tokio::spawn(async move {
-        while let Ok((visitor, _)) = listener.accept().await {
+        while let Ok((connection, _)) = listener.accept().await {
             let service = service.clone();
-            // A bucket that is called `versioned` responds like one that keeps versions, and `like-r2` only to writes.
+            // The bucket `versioned` responds like a bucket that keeps versions. `like-r2` does so only for writes.
             let service = hyper::service::service_fn(move |request: hyper::Request<hyper::body::Incoming>| {
                 let path = request.uri().path();
                 let is_r2_write = path.starts_with("/like-r2/") && request.method() == hyper::Method::PUT;
@@ -49,11 +51,12 @@ pub(crate) async fn serve_at(root: &Path, address: Ipv4Addr) -> Result<SocketAdd
             });
             tokio::spawn(async move {
                 let server = Builder::new(TokioExecutor::new());
-                // Whoever breaks off has what he wanted.
-                drop(server.serve_connection(TokioIo::new(visitor), service).await);
+                // A client may disconnect at any time, which is not a failure of the test.
+                drop(server.serve_connection(TokioIo::new(connection), service).await);
             });
         }
     });
+
     Ok(address)
 }
 
@@ -78,23 +81,19 @@ services:
 
 /// The files below a directory.
 fn files(directory: &Path) -> Result<Vec<PathBuf>> {
-    let mut found = Vec::new();
+    let mut paths = Vec::new();
     for entry in fs::read_dir(directory)? {
         let path = entry?.path();
-        match path.is_dir() {
-            true => found.extend(files(&path)?),
-            false => found.push(path),
-        }
+        if path.is_dir() { paths.extend(files(&path)?) } else { paths.push(path) }
     }
-    Ok(found)
+    Ok(paths)
 }
 
-/// Keeps backups in the bucket from now on, by one of its addresses.
+/// Tells the cluster to keep backups in a bucket. `address` is the bucket's URL and its endpoint.
 async fn store(dev: &DevProcess, address: [&str; 2], secret: &str) -> Result<PmOutput> {
     let [url, endpoint] = address;
-    let store = ["service", "store", url, "--endpoint", endpoint];
-    let store = [&store[..], &["--access-key", ACCESS_KEY]].concat();
-    PmOutput::with_input(&dev.directory().join("config"), &store, secret).await
+    let arguments = ["service", "store", url, "--endpoint", endpoint, "--access-key", ACCESS_KEY];
+    PmOutput::with_input(&dev.directory().join("config"), &arguments, secret).await
 }
 
 /// Starts a server with a bucket, and keeps backups there.
@@ -116,10 +115,12 @@ mod gate {
         fs::create_dir_all(root.join("backups"))?;
         let port = serve(&root).await?.port();
         let address = ["s3://backups/cluster", &format!("http://127.0.0.1:{port}")];
+
         let typo = store(&dev, [address[0], &format!("localhost:{port}")], SECRET).await?.failure()?.stderr;
         assert!(typo.contains("is not a URL such as"), "{typo}");
         let refused = store(&dev, address, "wrong").await?.failure()?.stderr;
         assert!(refused.contains("SignatureDoesNotMatch"), "{refused}");
+
         fs::create_dir(root.join("versioned"))?;
         // X16
         fs::create_dir(root.join("like-r2"))?;
@@ -127,13 +128,14 @@ mod gate {
             let output = store(&dev, [url, address[1]], SECRET).await?.success()?.stdout;
             assert_eq!(output.contains("lifecycle rule"), keeps_versions, "{output}");
         }
+
         let shop = counter_app()?;
         deploy(&dev, &shop).await?;
         let backup = ["service", "backup", "shop", "--format", "json"];
         let created: Value = dev.pm(&backup).await?.success()?.json()?;
         assert_eq!(created["number"], 1);
 
-        // This one is newer than the copy of the state that the cluster continues with.
+        // This object stands for a backup that is newer than the copy of the state that the cluster continues with.
         let backup_dir = root.join("backups/cluster");
         let [first] = &files(&backup_dir)?[..] else {
             anyhow::bail!("there is one object");
@@ -144,8 +146,9 @@ mod gate {
         let other_address = ["s3://backups/cluster/", &format!("http://localhost:{port}")];
         let listed = store(&dev, other_address, SECRET).await?.success()?.stdout;
         assert!(listed.contains(&object), "{listed}");
-        let give_up = ["service", "backup", "shop", "--delete", "1"];
-        dev.pm(&give_up).await?.success()?;
+
+        let delete = ["service", "backup", "shop", "--delete", "1"];
+        dev.pm(&delete).await?.success()?;
         dev.pm(&backup).await?.success()?;
         eventually("the first backup is deleted", || async { (!first.exists()).then_some(()) }).await?;
         assert_eq!(files(&backup_dir)?.len(), 2, "the second one and the lost one");
@@ -157,7 +160,7 @@ mod gate {
         assert_eq!(read(&dev, "shop", "/starts").await?, "start\nstart");
         let restore = ["service", "restore", "shop", "--backup", "3", "--yes"];
         dev.pm(&restore).await?.success()?;
-        // What the backup has, and the start after the restore.
+        // The start that is in the backup, and the start after the restore.
         assert_eq!(read(&dev, "shop", "/starts").await?, "start\nstart");
         dev.mark_passed();
         Ok(())

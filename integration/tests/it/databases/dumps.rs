@@ -10,7 +10,8 @@ use tokio::process::Command;
 
 use super::servers::{self, PASSWORD, Server};
 
-/// What an administrator has made: a table like PostGIS's, which applications only read, and one that they may not even read.
+/// What an administrator has created: a table like PostGIS's, which applications only read, and a table that they may
+/// not even read.
 const POSTGRES_ADMIN: &str = "
 CREATE EXTENSION pg_trgm;
 CREATE TABLE spatial_ref_sys (id int);
@@ -77,15 +78,14 @@ impl Databases {
         output(command, input).await
     }
 
-    /// An export, without what differs between two of the same data.
+    /// An export, without the lines that differ between two exports of the same data.
     async fn export(&self, words: &[&str]) -> Result<Vec<u8>> {
         let dump = self.client(&[&["export"], words].concat(), b"").await?;
-        let mut lines = dump.split_inclusive(|byte| *byte == b'\n');
-        let is_same = |line: &&[u8]| {
+        let is_stable = |line: &&[u8]| {
             let prefixes = [&b"\\restrict"[..], b"\\unrestrict", b"-- Host", b"-- Dump"];
-            !prefixes.iter().any(|begin| line.starts_with(begin))
+            !prefixes.iter().any(|prefix| line.starts_with(prefix))
         };
-        Ok(lines.by_ref().filter(is_same).collect::<Vec<_>>().concat())
+        Ok(dump.split_inclusive(|byte| *byte == b'\n').filter(is_stable).collect::<Vec<_>>().concat())
     }
 
     /// Imports an export over the same data, and into the empty database.
@@ -108,20 +108,22 @@ impl Databases {
     }
 }
 
-/// What a program writes that succeeds.
+/// Runs a program, which must succeed, and returns its standard output.
 async fn output(mut command: Command, input: &[u8]) -> Result<Vec<u8>> {
-    let pipes = command.stdin(Stdio::piped()).stdout(Stdio::piped());
-    let mut child = pipes.stderr(Stdio::piped()).kill_on_drop(true).spawn()?;
+    let mut child =
+        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true).spawn()?;
     let mut pipe = child.stdin.take().context("it reads")?;
+
     let write = async move {
-        // It may refuse the rest.
+        // The program may stop reading before the end of the input.
         pipe.write_all(input).await.ok();
     };
-    let (ended, ()) = tokio::join!(child.wait_with_output(), write);
-    let ended = ended?;
-    let output = String::from_utf8_lossy(&ended.stderr);
-    ensure!(ended.status.success(), "{output}");
-    Ok(ended.stdout)
+    let (result, ()) = tokio::join!(child.wait_with_output(), write);
+
+    let result = result?;
+    let stderr = String::from_utf8_lossy(&result.stderr);
+    ensure!(result.status.success(), "{stderr}");
+    Ok(result.stdout)
 }
 
 #[tokio::test]
@@ -135,6 +137,7 @@ async fn whatever_postgres_exports_can_be_imported_again() -> Result<()> {
         output(psql, script.as_bytes()).await
     };
     eventually("it lets somebody in", || async { psql("admin", "postgres", "").await.ok() }).await?;
+
     let password = PASSWORD.replace('\'', "''");
     let account = format!(
         "CREATE ROLE app LOGIN PASSWORD '{password}'; ALTER ROLE app SET search_path = app, public;\n\
@@ -149,7 +152,7 @@ async fn whatever_postgres_exports_can_be_imported_again() -> Result<()> {
 
     databases.round_trip().await?;
 
-    // As others make dumps: without `DROP`, and with what is about the other server.
+    // Dumps as other people make them: without `DROP`, and with statements that concern the other server.
     let url = format!("postgres://admin@127.0.0.1:{}/shop", server.port);
     for option in ["--create", "--format=custom"] {
         let mut dump = Command::new("pg_dump");
@@ -160,7 +163,8 @@ async fn whatever_postgres_exports_can_be_imported_again() -> Result<()> {
         databases.client(&["import"], &plain).await?;
         ensure!(databases.export(&[]).await? == before, "{option} changes data");
     }
-    // What stays would lose what it uses.
+
+    // The import is refused, because a table that is not in the dump would lose the type that it uses.
     psql("app", "shop", "CREATE TABLE public.later (mood mood)").await?;
     let refused = databases.client(&["import"], b"CREATE TYPE app.mood AS ENUM ();\n").await;
     let reason = refused.err().context("a type that is used is replaced")?.to_string();
@@ -178,6 +182,7 @@ async fn whatever_mariadb_exports_can_be_imported_again() -> Result<()> {
         output(mysql, script.as_bytes()).await
     };
     eventually("it lets somebody in", || async { mysql("admin", "").await.ok() }).await?;
+
     let password = PASSWORD.replace('\'', "''");
     let account = format!(
         "SET GLOBAL max_allowed_packet = 1073741824;\nCREATE USER app IDENTIFIED BY '{password}';\n\

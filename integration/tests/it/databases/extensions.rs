@@ -27,6 +27,7 @@ async fn extensions_of_the_manifest_are_created_imported_and_restored() -> Resul
     let programs = need::POSTGRES.path();
     let dev = DevProcess::start_isolated().await?;
     deploy(&dev, &shop("pg_trgm")?).await?;
+
     fs::write(dev.directory().join("dump.sql"), DUMP)?;
     let import = ["service", "import", "shop"];
     let refused = piped(&dev, &import, Some("dump.sql"), "said").await;
@@ -39,8 +40,9 @@ async fn extensions_of_the_manifest_are_created_imported_and_restored() -> Resul
     dev.pm(&["service", "restore", "shop", "--yes"]).await?.success()?;
 
     let select = "SELECT round(latitude(place)), similarity('a', 'a') FROM shops";
-    let found = query(&database_url(&dev).await?, select).await;
-    assert_eq!(found.as_deref(), Some("48|1"));
+    let row = query(&database_url(&dev).await?, select).await;
+    assert_eq!(row.as_deref(), Some("48|1"));
+
     let dangerous = shop("file_fdw")?;
     let validated = dev.pm(&["validate", dangerous.argument()?]).await?;
     assert_ne!(validated.code, Some(0));

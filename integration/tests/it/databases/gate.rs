@@ -1,4 +1,4 @@
-//! A way to a server that closes after some messages, as if the one who talks to it had died.
+//! A proxy to a server that closes after a number of messages, as if the client had died.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -7,7 +7,7 @@ use anyhow::Result;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 
-/// Leads to a server, and takes no more than so many messages for it.
+/// Forwards a limited number of messages to a server.
 #[derive(Clone)]
 pub(crate) struct Gate {
     pub(crate) port: u16,
@@ -22,13 +22,14 @@ impl Gate {
         tokio::spawn(async move {
             while let Ok((client, _)) = listener.accept().await {
                 let remaining = Arc::clone(&remaining);
+                // An error only ends this connection, which its client notices.
                 tokio::spawn(async move { proxy(client, server, &remaining).await.ok() });
             }
         });
         Ok(gate)
     }
 
-    /// Lets so many messages through, and then nothing.
+    /// Lets this number of messages through, and then nothing.
     pub(crate) fn close_after(&self, messages: usize) {
         self.remaining.store(messages, Ordering::SeqCst);
     }
@@ -44,9 +45,10 @@ impl Gate {
 
 async fn proxy(client: TcpStream, server: u16, remaining: &AtomicUsize) -> Result<()> {
     let server = TcpStream::connect(("127.0.0.1", server)).await?;
-    let ((mut from_client, mut to_client), (mut from_server, mut to_server)) =
-        (client.into_split(), server.into_split());
+    let (mut from_client, mut to_client) = client.into_split();
+    let (mut from_server, mut to_server) = server.into_split();
     let downstream = tokio::spawn(async move { tokio::io::copy(&mut from_server, &mut to_client).await });
+
     let mut buffer = vec![0; 16 * 1024];
     loop {
         let count = from_client.read(&mut buffer).await?;

@@ -60,6 +60,7 @@ async fn application_moves_in_from_heroku_with_its_data() -> Result<()> {
     dev.pm(&promote).await?.success()?;
     let live = dev.get("web.shop.live.localhost", "/").await?;
     assert_eq!(live.text(), "first\n");
+
     let delete = ["delete", "shop", "--workspace", "live", "--yes"];
     dev.pm(&delete).await?.success()?;
     dev.pm(&["delete", "shop", "--yes"]).await?.success()?;
@@ -67,18 +68,21 @@ async fn application_moves_in_from_heroku_with_its_data() -> Result<()> {
     Ok(())
 }
 
-/// Heroku's database is left out; whoever forgets that is told how to undo it.
+/// Leaves out Heroku's database. A user who forgets to do that is told how to undo the mistake.
 async fn import_variables(dev: &DevProcess) -> Result<()> {
     let import = async |except: &[&str]| {
         let arguments = [&["env", "import", "shop", "-"], except].concat();
         let config = dev.directory().join("config");
         PmOutput::with_input(&config, &arguments, VARIABLES).await
     };
+
     let output = import(&[]).await?.success()?.stderr;
     assert!(output.contains("`DATABASE_URL` overrides the service `db`"), "{output}");
     dev.pm(&["env", "unset", "shop", "DATABASE_URL"]).await?.success()?;
+
     let output = import(&["--except", "DATABASE_URI"]).await?.failure()?.stderr;
     assert!(output.contains("did you mean `DATABASE_URL`?"), "{output}");
+
     let output = import(&["--except", "DATABASE_URL, "]).await?.success()?.stderr;
     assert!(!output.contains("overrides"), "{output}");
     let list = dev.pm(&["env", "list", "shop"]).await?.success()?.stdout;

@@ -9,10 +9,10 @@ use super::{COUNT_IN_POSTGRES, POSTGRES, application, read, servers};
 const ACCOUNTS: &str = "select count(*) from pg_roles where rolname like 'shop%'";
 const DATABASES: &str = "select count(*) from pg_database where datname like 'shop%'";
 
-/// Waits until the server says this to its administrator.
+/// Waits until a query returns `answer`.
 async fn until(url: &str, sql: &str, answer: &str) -> Result<()> {
-    let level = format!("`{sql}` gives {answer}");
-    eventually(&level, || async { (query(url, sql).await? == answer).then_some(()) }).await
+    let description = format!("`{sql}` gives {answer}");
+    eventually(&description, || async { (query(url, sql).await? == answer).then_some(()) }).await
 }
 
 async fn crash(dev: &mut DevProcess) -> Result<()> {
@@ -29,24 +29,25 @@ async fn leader_crash_never_duplicates_or_leaks_a_database_account() -> Result<(
     let url = format!("postgresql://admin@127.0.0.1:{}/postgres", server.port);
     let shop = application("shop", POSTGRES, COUNT_IN_POSTGRES)?;
 
-    // At once, with an account, and with a database.
+    // The leader crashes immediately, after the step for the account, and after the step for the database.
     for (made, dropped) in [("select 1", "select 1"), (ACCOUNTS, DATABASES), (DATABASES, ACCOUNTS)] {
         let deploy = ["deploy", "--detach", shop.argument()?];
         dev.pm(&deploy).await?.success()?;
         until(&url, made, "1").await?;
         crash(&mut dev).await?;
+
         eventually("the application has its database", || async {
-            // It may have started before the end, and again.
+            // The application may have started both before and after the crash.
             let starts = read(&dev, "shop", "/count").await.ok()?;
             starts.parse::<u32>().ok()
         })
         .await?;
         for sql in [ACCOUNTS, DATABASES] {
-            let found = query(&url, sql).await;
-            ensure!(found.as_deref() == Some("1"), "`{sql}` gives {found:?}");
+            let count = query(&url, sql).await;
+            ensure!(count.as_deref() == Some("1"), "`{sql}` gives {count:?}");
         }
 
-        // The deployment has some more to do when the application answers.
+        // The deployment is not quite finished when the application first responds.
         eventually("the application can be deleted", || async {
             let delete = ["delete", "shop", "--yes", "--detach", "--no-backup"];
             dev.pm(&delete).await.ok()?.success().ok()

@@ -1,4 +1,4 @@
-//! Backups of files are of one moment, a freeze always ends, and sets restore databases and files together.
+//! A backup of files captures a single moment, a freeze always ends, and sets restore databases and files together.
 
 use std::fs;
 
@@ -7,7 +7,7 @@ use integration::{DevProcess, TestApp, eventually, pm_program};
 use serde_json::json;
 use testing::{need, require};
 
-use crate::support::{deploy, typed};
+use crate::support::{deploy, run_in_shell};
 
 /// Counts in two mapped files, which are never more than one apart. Its first argument is their prefix.
 const COUNTER: &str = "import mmap, os, sys, time
@@ -32,7 +32,8 @@ async fn deploy_counter(dev: &DevProcess) -> Result<()> {
 async fn shell(dev: &DevProcess, line: &str) -> Result<String> {
     let mut bash = tokio::process::Command::new("bash");
     bash.env("XDG_CONFIG_HOME", dev.config_home()).env("PROGRAM", pm_program()?);
-    let output = typed(bash, dev.directory(), &format!("pm() {{ \"$PROGRAM\" \"$@\"; }}\n{line}")).await?.success()?;
+    let output =
+        run_in_shell(bash, dev.directory(), &format!("pm() {{ \"$PROGRAM\" \"$@\"; }}\n{line}")).await?.success()?;
     Ok(output.stderr + &output.stdout)
 }
 
@@ -52,13 +53,14 @@ async fn backup_of_memory_mapped_files_is_consistent_across_all_writers() -> Res
     ensure!(output.contains("are of one moment"), "{output}");
     for writer in ["instance", "command"] {
         let number = |name| {
-            anyhow::Ok(
-                str::from_utf8(&fs::read(dev.directory().join(format!("{writer}-{name}")))?[..9])?.parse::<u64>()?,
-            )
+            let bytes = fs::read(dev.directory().join(format!("{writer}-{name}")))?;
+            anyhow::Ok(str::from_utf8(&bytes[..9])?.parse::<u64>()?)
         };
-        let (first, second) = (number('a')?, number('b')?);
+        let first = number('a')?;
+        let second = number('b')?;
         ensure!(first > 0 && first.abs_diff(second) <= 1, "{writer}: {first}, {second}");
     }
+
     let advice = shell(&dev, "pm cluster what-if lose 1; pm cluster status").await?;
     ensure!(advice.contains("pm cluster bucket") && advice.contains("All is well"), "{advice}");
     dev.mark_passed();
@@ -70,7 +72,7 @@ async fn freeze_ends_even_if_the_agent_is_killed_or_hangs() -> Result<()> {
     require(&[need::ROOT]);
     let mut dev = DevProcess::start_isolated().await?;
     deploy_counter(&dev).await?;
-    let pid = dev.instances("shop").await?.iter().find_map(|one| one.pid).context("it runs")?;
+    let pid = dev.instances("shop").await?.iter().find_map(|instance| instance.pid).context("it runs")?;
     // Enough files for a freeze that a loop can notice.
     shell(&dev, "pm run shop -- sh -c 'cd /data/files; seq 5000 | xargs touch'").await?;
 
@@ -92,6 +94,7 @@ async fn freeze_ends_even_if_the_agent_is_killed_or_hangs() -> Result<()> {
         })
         .await?;
     }
+
     dev.ended().await?;
     dev.mark_passed();
     Ok(())
@@ -102,6 +105,7 @@ async fn one_command_restores_a_database_and_files_together() -> Result<()> {
     require(&[need::REDIS]);
     let dev = DevProcess::start_isolated().await?;
     deploy_counter(&dev).await?;
+
     let write = |word| {
         format!(
             "echo 'set word {word}' | pm service shell shop db; pm run shop -- sh -c 'echo {word} >/data/files/word'"
@@ -114,10 +118,10 @@ async fn one_command_restores_a_database_and_files_together() -> Result<()> {
     let command = backup.split('`').find(|part| part.starts_with("pm service restore")).context(backup.clone())?;
     shell(&dev, &format!("{command} --yes")).await?;
 
-    let found =
+    let output =
         shell(&dev, "echo 'get word' | pm service shell shop db; pm run shop -- cat /data/files/word; pm job list")
             .await?;
-    ensure!(found.matches("kept").count() == 2 && found.matches("restore").count() == 2, "{found}");
+    ensure!(output.matches("kept").count() == 2 && output.matches("restore").count() == 2, "{output}");
     dev.mark_passed();
     Ok(())
 }

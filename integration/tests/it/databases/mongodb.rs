@@ -35,6 +35,7 @@ async fn documents_survive_a_restart_a_restore_and_a_deletion() -> Result<()> {
     let dev = DevProcess::start_isolated().await?;
     let mirror = format!("registry add docker.io --mirror {}", registry.host);
     pm(&dev, &mirror).await?.success()?;
+
     let mut shop = TestApp::server("shop", "ready")?;
     shop.file("notes.py", NOTES)?;
     let service = json!({ "name": "db", "plugin": "paasmaker.service.mongodb" });
@@ -47,11 +48,11 @@ async fn documents_survive_a_restart_a_restore_and_a_deletion() -> Result<()> {
         let refused = pm(&dev, &words).await?.failure()?.stderr;
         assert!(refused.contains(reason), "{refused}");
     }
+
     for (verb, reason) in
         [("rotate", "has only one"), ("upgrade --yes", "keeps the image"), ("export", "has no export")]
     {
-        let refused = pm(&dev, &format!("service {verb} shop db")).await?;
-        let refused = refused.failure()?.stderr;
+        let refused = pm(&dev, &format!("service {verb} shop db")).await?.failure()?.stderr;
         assert!(refused.contains(reason), "{refused}");
     }
 
@@ -61,14 +62,15 @@ async fn documents_survive_a_restart_a_restore_and_a_deletion() -> Result<()> {
     let restore = "service restore shop --yes --backup";
     pm(&dev, &format!("{restore} 1")).await?.success()?;
     assert_eq!(notes(&dev, "").await?, "first\n");
-    // The restore has kept what it replaced.
+
+    // The restore has saved the data that it replaced as backup 2.
     pm(&dev, &format!("{restore} 2")).await?.success()?;
     let input = "db.notes.distinct('text').join('+')\n";
     let printed =
         PmOutput::with_input(&dev.config_home(), &["service", "shell", "shop"], input).await?.success()?.stdout;
     assert!(printed.contains("first+second"), "{printed}");
 
-    // The new server has another password than its final backup.
+    // The password of the new server differs from the password in its final backup.
     pm(&dev, "delete shop --yes").await?.success()?;
     pm(&dev, "app undelete shop").await?.success()?;
     assert_eq!(notes(&dev, "").await?, "first second\n");
@@ -83,6 +85,7 @@ async fn a_driver_in_a_new_project_gets_a_server() -> Result<()> {
     let dev = DevProcess::start_isolated().await?;
     let mirror = format!("registry add docker.io --mirror {}", registry.host);
     pm(&dev, &mirror).await?.success()?;
+
     let procfile = "release: python notes.py first\nweb: python -m http.server $PORT";
     let notes = NOTES.replace("MONGODB_URI", "DB_URL");
     let files = [("requirements.txt", "pymongo"), ("notes.py", &notes), ("Procfile", procfile)];

@@ -1,4 +1,4 @@
-//! Services of a program of the administrator's, and of another application.
+//! Services that an administrator's program provides, and services of another application.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -10,7 +10,7 @@ use serde_json::Value;
 use super::{application, read};
 use crate::support::deploy;
 
-/// Keeps an index as a file, which has the number of requests for it.
+/// Keeps each index as a file, with one line for each request to create the index.
 const PROGRAM: &str = r#"#!/bin/bash
 set -eu
 here=$(dirname "$0")
@@ -27,8 +27,9 @@ esac
 async fn service_provided_by_a_program_can_be_shared_between_applications() -> Result<()> {
     let dev = DevProcess::start_isolated().await?;
     let add = ["offer", "add", "search", "--program"];
-    let absent = dev.pm(&add).await?.failure()?.stderr;
-    assert!(absent.contains("every machine with a pacemaker"), "{absent}");
+    let refusal = dev.pm(&add).await?.failure()?.stderr;
+    assert!(refusal.contains("every machine with a pacemaker"), "{refusal}");
+
     let programs = dev.data().join("services");
     fs::create_dir_all(&programs)?;
     fs::write(programs.join("search"), PROGRAM)?;

@@ -34,8 +34,10 @@ impl Snapshot {
             INSERT INTO orders SELECT FROM generate_series(1, 1000)";
         let now = "SELECT ceil(extract(epoch FROM now()) * 1000)::bigint";
         let run_sql = async |statement| query(url, statement).await.context(statement);
+
         run_sql(write).await?;
-        let (time, rows) = (Timestamp(run_sql(now).await?.parse()?), run_sql(ROWS).await?);
+        let time = Timestamp(run_sql(now).await?.parse()?);
+        let rows = run_sql(ROWS).await?;
         run_sql(write).await?;
         Ok(Self { time, rows })
     }
@@ -91,10 +93,12 @@ async fn kill_during_recoveries(dev: &mut DevProcess, url: &str) -> Result<u32> 
         if backup(dev).await.is_some() {
             return writer.finish().await.map(|()| kills);
         }
+
         replace_leader(dev).await?;
         kills += 1;
         let number = eventually("the time is recovered", || backup(dev)).await?;
         writer.finish().await?;
+
         let number = number.to_string();
         let restore = ["service", "restore", "shop", "--backup", &number, "--yes"];
         dev.pm(&restore).await?.success()?;
@@ -107,7 +111,7 @@ async fn kill_during_base_backups(dev: &mut DevProcess, url: &str) -> Result<u32
     let mut kills = 0_u32;
     loop {
         let chains = archive(dev).await?.windows.len();
-        // A new leader acts immediately: the first ends the chain, and the second begins another.
+        // A new leader acts immediately: the first new leader ends the chain, and the second begins another chain.
         let off = ["service", "backup", "shop", "--every", "0"];
         dev.pm(&off).await?.success()?;
         replace_leader(dev).await?;
@@ -116,6 +120,7 @@ async fn kill_during_base_backups(dev: &mut DevProcess, url: &str) -> Result<u32
             (slots == "0").then_some(())
         })
         .await?;
+
         dev.pm(&SCHEDULE).await?.success()?;
         let writer = Writer::start(url).await?;
         replace_leader(dev).await?;
@@ -123,10 +128,12 @@ async fn kill_during_base_backups(dev: &mut DevProcess, url: &str) -> Result<u32
         if archive(dev).await?.windows.len() > chains {
             return writer.finish().await.map(|()| kills);
         }
+
         replace_leader(dev).await?;
         kills += 1;
         wait_for_archive(dev).await?;
         writer.finish().await?;
+
         let snapshot = Snapshot::between_writes(url).await?;
         snapshot.restore(dev, url).await?;
     }
@@ -143,12 +150,13 @@ mod gate {
         let url = database_url(&dev).await?;
         dev.pm(&SCHEDULE).await?.success()?;
         wait_for_archive(&dev).await?;
+
         let first = Snapshot::between_writes(&url).await?;
         let second = Snapshot::between_writes(&url).await?;
         query(&url, "DROP TABLE orders").await.context("dropping")?;
 
         first.restore(&dev, &url).await?;
-        // That restore has replaced the database in which this was written.
+        // That restore has replaced the database in which the rows of `second` were written.
         let time = second.time.to_string();
         let copy = ["service", "restore", "shop", "--to", &time, "--into", "check"];
         dev.pm(&copy).await?.success()?;
@@ -162,6 +170,7 @@ mod gate {
         assert!(refused.contains("choose a time since"), "{refused}");
         let output = dev.pm(&["service", "show", "shop"]).await?.success()?;
         assert!(output.stdout.contains("any time since"), "{}", output.stdout);
+
         dev.pm(&["delete", "shop", "--yes"]).await?.success()?;
         dev.mark_passed();
         Ok(())

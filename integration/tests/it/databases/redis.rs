@@ -1,4 +1,4 @@
-//! What a Redis has, copied out of it and into another, of both kinds.
+//! Copying the keys of a Redis to another Redis, between managed and external servers.
 
 use std::fs;
 
@@ -13,7 +13,7 @@ use crate::support::deploy;
 
 const OFFERED: &str = "paasmaker.service.redis";
 const MANAGED: &str = "paasmaker.service.managedredis";
-/// Makes keys of several kinds that begin with `ARGV[1]`; one lives for a day.
+/// Creates keys of several types whose names begin with `ARGV[1]`. One key expires after a day.
 const FILL: &str = r"
     local key = function(name) return ARGV[1] .. name end
     redis.call('set', key('bytes'), '\0\r\n\255$5\r\n*1')
@@ -27,7 +27,7 @@ const FILL: &str = r"
     redis.call('select', 3)
     redis.call('hset', key('hash'), 'a', '1')
     return 1";
-/// Says of each key that begins so what it has, and whether it ends; others are told apart by nothing but their names.
+/// Returns the number of keys with the prefix `ARGV[1]`, and a hash of their names, values and whether they expire.
 const DUMP_KEYS: &str = r"
     local said = {}
     for _, database in ipairs({0, 3}) do
@@ -41,32 +41,32 @@ const DUMP_KEYS: &str = r"
     table.sort(said)
     return #said .. redis.sha1hex(table.concat(said))";
 
-/// A Redis of an application, reached as whoever may do everything there.
+/// The Redis of an application, accessed with an account that may do everything there.
 struct Keys {
     url: String,
     prefix: String,
 }
 
 impl Keys {
-    /// Those of an application; on a server that others use too, the test looks as its administrator.
+    /// The keys of an application. On a shared server, whose port is given, the test connects as the administrator.
     async fn for_app(dev: &DevProcess, application: &str, port: Option<u16>) -> Result<Self> {
         let run = ["run", application, "--", "printenv", "PM_SERVICES"];
         let services: Value = serde_json::from_str(&dev.pm(&run).await?.success()?.stdout)?;
         let cache = &services["cache"];
         let app_url = cache["url"].as_str().context("it has a URL")?;
+
         let password = servers::PASSWORD.replace('\'', "%27").replace(' ', "%20");
-        Ok(Self {
-            url: match port {
-                Some(port) => format!("redis://default:{password}@127.0.0.1:{port}/0"),
-                None => managed_url(dev, &format!("cache.{application}"), app_url).await?,
-            },
-            prefix: cache["prefix"].as_str().unwrap_or_default().to_owned(),
-        })
+        let url = match port {
+            Some(port) => format!("redis://default:{password}@127.0.0.1:{port}/0"),
+            None => managed_url(dev, &format!("cache.{application}"), app_url).await?,
+        };
+        // The keys on a managed server have no prefix.
+        let prefix = cache["prefix"].as_str().unwrap_or_default().to_owned();
+        Ok(Self { url, prefix })
     }
 
     async fn redis_cli(&self, words: &[&str]) -> Result<String> {
-        let mut client = Command::new("redis-cli");
-        let result = client.args(["-u", &self.url]).args(words).output().await?;
+        let result = Command::new("redis-cli").args(["-u", &self.url]).args(words).output().await?;
         let output = String::from_utf8_lossy(&result.stdout).trim().to_owned();
         ensure!(!output.starts_with("ERR"), "{output}");
         Ok(output)
@@ -83,7 +83,7 @@ impl Keys {
     }
 }
 
-/// An application with a Redis.
+/// Deploys an application, and gives it a Redis.
 async fn with_redis(dev: &DevProcess, name: &str, plugin: &str) -> Result<()> {
     deploy(dev, &TestApp::site(name, "ready")?).await?;
     let create = ["service", "create", name, "cache", "--plugin", plugin];
@@ -101,6 +101,7 @@ async fn keys_move_between_managed_and_external_redis_servers() -> Result<()> {
     let shop = Keys::for_app(&dev, "shop", Some(server.port)).await?;
     let blog = Keys::for_app(&dev, "blog", None).await?;
     assert!(!shop.prefix.is_empty() && blog.prefix.is_empty());
+
     shop.fill().await?;
     let filled = shop.dump().await?;
     assert!(filled.starts_with("3006"), "{filled}");
@@ -112,22 +113,23 @@ async fn keys_move_between_managed_and_external_redis_servers() -> Result<()> {
 
     assert_eq!(blog.redis_cli(&["getdel", "other"]).await?, "stays");
     assert_eq!(blog.dump().await?, filled);
+
     shop.redis_cli(&["flushall"]).await?;
     shop.redis_cli(&["set", "neighbour", "1"]).await?;
     piped(&dev, &["service", "export", "blog", "cache"], None, "keys").await?;
-    let mut gzip = Command::new("gzip");
-    let packed = gzip.arg(dev.directory().join("keys")).status().await?;
-    ensure!(packed.success(), "gzip packs it");
+    let gzip = Command::new("gzip").arg(dev.directory().join("keys")).status().await?;
+    ensure!(gzip.success(), "gzip packs it");
     piped(&dev, &["service", "import", "shop", "cache"], Some("keys.gz"), "said").await?;
     assert_eq!(shop.dump().await?, filled);
     let audit = dev.pm(&["audit"]).await?.success()?.stdout;
     assert!(audit.contains("imported data into `cache`"), "{audit}");
 
-    for name in ["shop", "blog"] {
-        backups_are_exact(&dev, name, if name == "shop" { &shop } else { &blog }).await?;
+    for (name, keys) in [("shop", &shop), ("blog", &blog)] {
+        backups_are_exact(&dev, name, keys).await?;
     }
     assert_eq!(shop.redis_cli(&["get", "neighbour"]).await?, "1");
     wrong_files_are_refused(&dev, &server, &shop).await?;
+
     dev.pm(&["delete", "shop", "--yes"]).await?.success()?;
     assert_eq!(shop.dump().await?.split_at(1).0, "0");
     dev.pm(&["delete", "blog", "--yes"]).await?.success()?;
@@ -139,27 +141,30 @@ async fn backups_are_exact(dev: &DevProcess, name: &str, keys: &Keys) -> Result<
     let before = keys.dump().await?;
     let backup = ["service", "backup", name, "--format", "json"];
     let number = dev.pm(&backup).await?.success()?.json::<Value>()?["number"].to_string();
-    let (key, later) = (format!("{}list", keys.prefix), format!("{}new", keys.prefix));
-    keys.redis_cli(&["del", &key]).await?;
-    keys.redis_cli(&["set", &later, "1"]).await?;
+    let list_key = format!("{}list", keys.prefix);
+    let new_key = format!("{}new", keys.prefix);
+    keys.redis_cli(&["del", &list_key]).await?;
+    keys.redis_cli(&["set", &new_key, "1"]).await?;
 
     let restore = ["service", "restore", name, "cache", "--yes"];
     dev.pm(&restore).await?.success()?;
 
     // On a server of its own, the replaced keys are there until they are stored as a backup.
     eventually("the keys are what they were", || async { (keys.dump().await.ok()? == before).then_some(()) }).await?;
+
     let show = ["service", "show", name, "cache", "--format", "json"];
     let details: Value = dev.pm(&show).await?.success()?.json()?;
     let replaced = details["backups"][1]["number"].to_string();
     let restore = [&restore[..], &["--backup", &replaced]].concat();
     dev.pm(&restore).await?.success()?;
-    assert_eq!(keys.redis_cli(&["get", &later]).await?, "1");
+    assert_eq!(keys.redis_cli(&["get", &new_key]).await?, "1");
+
     dev.pm(&["service", "restore", name, "cache", "--yes", "--backup", &number]).await?.success()?;
     eventually("the keys are what they were again", || async { (keys.dump().await.ok()? == before).then_some(()) })
         .await
 }
 
-/// What a server has saved is refused with words; what it has written as commands is taken.
+/// An RDB file and other unsuitable input are refused with a reason. An append-only file of commands is accepted.
 async fn wrong_files_are_refused(dev: &DevProcess, server: &servers::Server, keys: &Keys) -> Result<()> {
     let before = keys.dump().await?;
     let file = |name: &str| dev.directory().join(name);
@@ -171,7 +176,8 @@ async fn wrong_files_are_refused(dev: &DevProcess, server: &servers::Server, key
     fs::write(file("half"), "*3\r\n$3\r\nSET\r\n$4\r\nhalf\r\n$9\r\nval")?;
     let full_dump = fs::read(file("keys.gz"))?;
     fs::write(file("half.gz"), &full_dump[..full_dump.len() - 9])?;
-    let refused = [
+
+    let refusals = [
         ("dump.rdb", "it is an RDB file"),
         ("text", "it is neither an export of a Redis"),
         ("empty", "the input is empty"),
@@ -180,21 +186,22 @@ async fn wrong_files_are_refused(dev: &DevProcess, server: &servers::Server, key
         ("half.gz", "cache"),
     ];
     let import = ["service", "import", "shop", "cache"];
-    for (name, reason) in refused {
+    for (name, reason) in refusals {
         let output = piped(dev, &import, Some(name), "said").await;
         assert!(format!("{output:?}").contains(reason), "{name}: {output:?}");
     }
     assert_eq!(keys.dump().await?, before);
 
-    // As the manual shows it.
+    // Import an append-only file, as the manual describes.
     keys.redis_cli(&["flushall"]).await?;
     keys.redis_cli(&["eval", FILL, "0", ""]).await?;
     keys.redis_cli(&["config", "set", "aof-use-rdb-preamble", "no"]).await?;
     keys.redis_cli(&["config", "set", "appendonly", "yes"]).await?;
-    let written = server.directory().join("appendonlydir/appendonly.aof.1.base.aof");
-    eventually("the server has written its keys", || async { written.exists().then_some(()) }).await?;
+    let append_only_file = server.directory().join("appendonlydir/appendonly.aof.1.base.aof");
+    eventually("the server has written its keys", || async { append_only_file.exists().then_some(()) }).await?;
+
     keys.redis_cli(&["flushall"]).await?;
-    fs::copy(&written, file("commands"))?;
+    fs::copy(&append_only_file, file("commands"))?;
     piped(dev, &import, Some("commands"), "said").await?;
     assert!(keys.dump().await?.starts_with("3006"));
     Ok(())

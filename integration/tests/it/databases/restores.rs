@@ -1,5 +1,5 @@
-//! Restores whose leader dies at any step, and imports that are cut off, while an application writes. The service has what it
-//! had, or what the backup has, and neither is lost.
+//! Restores whose leader dies at any step, and imports that are cut off, while an application writes. The service has
+//! either its previous data or the data of the backup, and neither is lost.
 
 use std::fs;
 
@@ -19,17 +19,17 @@ use super::writer::Writer;
 use super::{MYSQL, POSTGRES, application, piped};
 use crate::support::deploy;
 
-/// Messages to the server between two deaths of a leader, where a night has time for each.
+/// The number of messages to the server from one death of a leader to the next. The soak tier tries every number.
 const STEP: usize = 50;
 
-/// What the service has when a backup is made, and afterwards.
+/// The service's data when a backup is made, and afterwards.
 const BEFORE: &str = "CREATE TABLE writes (number bigint PRIMARY KEY); \
     CREATE TABLE content (a int PRIMARY KEY); INSERT INTO content VALUES (1);\n";
 const AFTER: &str = "DELETE FROM content; INSERT INTO content VALUES (2), (3);\n";
 /// Another table, which an import may load again.
 const EXTRA_TABLE: &str =
     "DROP TABLE IF EXISTS more;\nCREATE TABLE more (a int PRIMARY KEY);\nINSERT INTO more VALUES (1);\n";
-/// Works only if all of it is in the same database as its tables.
+/// Stored code that works only if all of it is in the same database as its tables.
 const CODE: &str = "\
 CREATE TABLE parts (a int, FOREIGN KEY (a) REFERENCES content (a) ON DELETE CASCADE);\n\
 CREATE FUNCTION twice(a int) RETURNS int DETERMINISTIC RETURN 2 * a;\n\
@@ -63,7 +63,7 @@ const MARIADB: DatabaseKind = DatabaseKind {
 };
 
 impl DatabaseKind {
-    /// What a statement answers its administrator.
+    /// Runs a statement as the server's administrator, and returns the lines of output.
     async fn query(&self, port: u16, database: &str, statement: &str) -> Result<Vec<String>> {
         let (program, options) = self.client.split_first().context("it has a name")?;
         let mut client = Command::new(program);
@@ -72,6 +72,7 @@ impl DatabaseKind {
             "psql" => client.args(["-d", database, "-c", statement]),
             _ => client.args([database, "-e", statement]),
         };
+
         let secrets = [("PGPASSWORD", PASSWORD), ("MYSQL_PWD", PASSWORD)];
         let output = client.envs(secrets).output().await?;
         let errors = String::from_utf8_lossy(&output.stderr);
@@ -92,14 +93,15 @@ impl DatabaseKind {
         Ok(names)
     }
 
-    /// Ends a writer. Each write is in the live data or in what was replaced, and only there.
+    /// Stops a writer, and checks that each write is in either the live data or the replaced data, but not in both.
     async fn has_all(&self, port: u16, writer: Writer) -> Result<()> {
         writer.wait_for_writes(1).await?;
-        let (written, count) = writer.stop();
+        let (written, count_query) = writer.stop();
+
         let mut found = 0;
         for database in self.databases(port).await? {
-            // What an import replaced has only its own tables.
-            if let Ok(answer) = self.query(port, &database, &count).await {
+            // A database that an import replaced has only the imported tables, so the query may fail there.
+            if let Ok(answer) = self.query(port, &database, &count_query).await {
                 found += answer.first().context("it counts")?.parse::<usize>()?;
             }
         }
@@ -117,12 +119,14 @@ fn request(backup: u64) -> RestoreRequest {
     RestoreRequest { backup: Some(backup), ..RestoreRequest::default() }
 }
 
-/// Restores a backup, which may take several leaders; true if one had to die.
+/// Restores a backup, which may take several leaders. Returns true if a leader was killed.
 async fn restore(dev: &mut DevProcess, gate: &Gate, request: RestoreRequest, messages: usize) -> Result<bool> {
     let shop = dev.application("shop").await?.id;
     let names = (shop, ServiceName::parse("db")?);
+
     gate.close_after(messages);
     let order = dev.client()?.change(&RESTORE, names, &request, None).await?.order;
+
     let ended = async |dev: &DevProcess| {
         let ended = show_service(dev).await.ok()?["ended"].take();
         let ended: EndedOrder = serde_json::from_value(ended).ok()?;
@@ -139,6 +143,7 @@ async fn restore(dev: &mut DevProcess, gate: &Gate, request: RestoreRequest, mes
         gate.open();
         dev.ready().await?;
     }
+
     let ended = eventually("the backup is restored", || ended(dev)).await?;
     ensure!(ended.failure.is_none(), "{ended:?}");
     gate.open();
@@ -149,18 +154,20 @@ async fn restore(dev: &mut DevProcess, gate: &Gate, request: RestoreRequest, mes
 async fn import_in_chunks(dev: &DevProcess, gate: &Gate, step: usize) -> Result<()> {
     for messages in (step.div_ceil(2)..).step_by(step) {
         gate.close_after(messages);
-        let mut import = Command::new(pm_program()?);
-        import
+        let mut import = Command::new(pm_program()?)
             .args(["service", "import", "shop", "db", "--no-backup"])
             .env("XDG_CONFIG_HOME", dev.directory().join("config"))
-            .stdin(fs::File::open(dev.directory().join("more"))?);
-        let mut import = import.kill_on_drop(true).spawn()?;
+            .stdin(fs::File::open(dev.directory().join("more"))?)
+            .kill_on_drop(true)
+            .spawn()?;
+
         tokio::select! {
             ended = import.wait() => { ended?; }
             closed = eventually("the way to the server is closed", || async {
                 gate.is_closed().then_some(())
             }) => closed?,
         }
+
         import.kill().await?;
         let was_cut = gate.is_closed();
         gate.open();
@@ -168,6 +175,7 @@ async fn import_in_chunks(dev: &DevProcess, gate: &Gate, step: usize) -> Result<
             break;
         }
     }
+
     eventually("the table is imported", || async {
         // The leader may still be busy with the last attempt.
         let import = ["service", "import", "shop", "db", "--no-backup"];
@@ -183,10 +191,12 @@ async fn shop_with_backup(kind: &DatabaseKind, server: &Server) -> Result<(DevPr
     let config = dev.directory().join("config");
     servers::offer(&config, kind.plugin, ("admin", gate.port)).await?;
     deploy(&dev, &application("shop", kind.plugin, "true")?).await?;
+
     fs::write(dev.directory().join("before"), [BEFORE, kind.code].concat())?;
     fs::write(dev.directory().join("after"), AFTER)?;
     let [header, footer] = kind.dump;
     fs::write(dev.directory().join("more"), [header, EXTRA_TABLE, footer].concat())?;
+
     let import = ["service", "import", "shop", "db", "--no-backup"];
     piped(&dev, &import, Some("before"), "said").await?;
     dev.pm(&["service", "backup", "shop", "db"]).await?.success()?;
@@ -198,38 +208,46 @@ async fn shop_with_backup(kind: &DatabaseKind, server: &Server) -> Result<(DevPr
 /// Kills the leader during a copy, its swap, and a clone: with 50 rounds, after each message to the server.
 async fn copies_survive(kind: &DatabaseKind, server: Server) -> Result<()> {
     let (mut process, gate) = shop_with_backup(kind, &server).await?;
-    let (dev, gate, port) = (&mut process, &gate, server.port);
+    let dev = &mut process;
+    let gate = &gate;
+    let port = server.port;
+
     deploy(dev, &application("source", kind.plugin, "true")?).await?;
     let fill = ["service", "clone", "shop", "source", "--yes"];
     dev.pm(&fill).await?.success()?;
     dev.pm(&["service", "backup", "source"]).await?.success()?;
-    let (name, live) = (ServiceName::parse("check")?, kind.databases(port).await?.remove(0));
+
+    let name = ServiceName::parse("check")?;
+    let live = kind.databases(port).await?.remove(0);
     let copy = RestoreRequest { copy: Some(name), ..request(1) };
     let clone = RestoreRequest {
         of: Some(Origin { application: dev.application("source").await?.id, service: ServiceName::parse("db")? }),
         ..RestoreRequest::default()
     };
     wait_tested(dev, "source", 2).await?;
+
     let mut kills = 0;
     for messages in (1..).step_by(STEP.div_ceil(rounds(1, 1, 50))) {
-        let before = kills;
+        let kills_before = kills;
         kills += usize::from(restore(dev, gate, copy.clone(), messages).await?);
         assert_eq!(kind.query(port, &live, SUM_QUERY).await?, ["5"], "copied after {messages} messages");
+
         let number = show_service(dev).await?["backups"][1]["number"].as_u64();
         let swap = request(number.context("the copy is listed")?);
         for (request, sum) in [(swap, "1"), (clone.clone(), "5")] {
             kills += usize::from(restore(dev, gate, request, messages).await?);
             assert_eq!(kind.query(port, &live, SUM_QUERY).await?, [sum], "after {messages} messages");
             if !kind.code.is_empty() {
-                let found = kind.query(port, &live, "SELECT count(*) FROM doubled").await?;
-                assert_eq!(found.len(), 1, "after {messages} messages");
+                let rows = kind.query(port, &live, "SELECT count(*) FROM doubled").await?;
+                assert_eq!(rows.len(), 1, "after {messages} messages");
             }
             delete_replaced(kind, dev, port).await?;
         }
-        if kills == before {
+        if kills == kills_before {
             break;
         }
     }
+
     println!("{kills} leaders died");
     process.mark_passed();
     Ok(())
@@ -238,10 +256,10 @@ async fn copies_survive(kind: &DatabaseKind, server: Server) -> Result<()> {
 async fn delete_replaced(kind: &DatabaseKind, dev: &DevProcess, port: u16) -> Result<()> {
     let replaced = show_service(dev).await?["backups"][1]["number"].to_string();
     let delete = ["service", "backup", "shop", "db", "--delete", &replaced];
-    let databases = kind.databases(port).await?.len();
+    let count_before = kind.databases(port).await?.len();
     dev.pm(&delete).await?.success()?;
     eventually("the replaced database is deleted", || async {
-        (kind.databases(port).await.ok()?.len() < databases).then_some(())
+        (kind.databases(port).await.ok()?.len() < count_before).then_some(())
     })
     .await
 }
@@ -259,18 +277,21 @@ async fn survives(kind: &DatabaseKind, server: &Server) -> Result<()> {
         writer.wait_for_writes(1).await?;
         let has_died = restore(&mut dev, &gate, request(1), messages).await?;
         kind.has_all(server.port, writer).await?;
-        let found = kind.query(server.port, &live, SUM_QUERY).await?;
-        assert_eq!(found, ["1"], "after {messages} messages");
+
+        let rows = kind.query(server.port, &live, SUM_QUERY).await?;
+        assert_eq!(rows, ["1"], "after {messages} messages");
         if !kind.code.is_empty() {
-            let found = kind.query(server.port, &live, CODE_QUERY).await?;
-            assert_eq!(found, ["20", "0"], "after {messages} messages");
+            let rows = kind.query(server.port, &live, CODE_QUERY).await?;
+            assert_eq!(rows, ["20", "0"], "after {messages} messages");
         }
-        // What was replaced comes back, and what it replaces is deleted.
+
+        // Restore the replaced data, and delete the data that this second restore replaces.
         let replaced = show_service(&dev).await?["backups"][1]["number"].as_u64();
         let replaced = replaced.context("the replaced data is kept")?;
         let has_died_again = restore(&mut dev, &gate, request(replaced), messages).await?;
-        let found = kind.query(server.port, &live, SUM_QUERY).await?;
-        assert_eq!(found, ["5"], "after {messages} messages");
+        let rows = kind.query(server.port, &live, SUM_QUERY).await?;
+        assert_eq!(rows, ["5"], "after {messages} messages");
+
         let backup_number = show_service(&dev).await?["backups"][1]["number"].to_string();
         let delete = ["service", "backup", "shop", "db", "--delete", &backup_number];
         dev.pm(&delete).await?.success()?;
@@ -279,6 +300,7 @@ async fn survives(kind: &DatabaseKind, server: &Server) -> Result<()> {
             (remaining == [live.clone()]).then_some(())
         })
         .await?;
+
         kills += usize::from(has_died) + usize::from(has_died_again);
         if !has_died && !has_died_again {
             break;
@@ -287,8 +309,8 @@ async fn survives(kind: &DatabaseKind, server: &Server) -> Result<()> {
 
     let writer = Writer::start(&url).await?;
     import_in_chunks(&dev, &gate, step).await?;
-    let found = kind.query(server.port, &live, "SELECT a FROM more").await?;
-    assert_eq!(found, ["1"]);
+    let rows = kind.query(server.port, &live, "SELECT a FROM more").await?;
+    assert_eq!(rows, ["1"]);
     kind.has_all(server.port, writer).await?;
 
     println!("{kills} leaders died");

@@ -14,12 +14,12 @@ use tempfile::TempDir;
 use testing::{need, require};
 use tokio::process::{Child, ChildStdin, Command};
 
-/// That of the account which makes others.
+/// The password of the administrator, who creates the other accounts.
 pub(crate) const PASSWORD: &str = "it's the admin's";
 /// `nobody`: PostgreSQL does not run as root.
 const NOBODY: u32 = 65_534;
 
-/// Who is still there after this long is let in.
+/// A client that still runs after this time is taken to be connected.
 const CONNECT_GRACE: Duration = Duration::from_millis(300);
 
 /// A server that can be stopped and started.
@@ -27,15 +27,15 @@ pub(crate) struct Server {
     program: PathBuf,
     arguments: Vec<String>,
     pub(crate) port: u16,
-    /// Keeps its port.
+    /// Reserves the server's port.
     _ports: PortRange,
-    /// Has its data.
+    /// Holds the server's data.
     directory: TempDir,
     child: Option<Child>,
 }
 
 impl Server {
-    /// Starts a program that listens on this port.
+    /// Starts a program that listens on the first port of `ports`.
     async fn new(program: &Path, (directory, ports): (TempDir, PortRange), arguments: &[String]) -> Result<Self> {
         let mut server = Self {
             program: program.to_owned(),
@@ -77,46 +77,47 @@ impl Server {
         self.directory.path()
     }
 
-    /// Takes every connection of a PostgreSQL, as long as the answer lives.
+    /// Occupies every connection of a PostgreSQL until the returned clients are dropped.
     pub(crate) async fn fill_connections(&self) -> Result<Vec<(Child, Option<ChildStdin>)>> {
         let connect = || {
-            let mut connect = Command::new("psql");
-            connect
+            Command::new("psql")
                 .args(["-h", "127.0.0.1", "-p", &self.port.to_string()])
                 .args(["-U", "admin", "-d", "postgres"])
                 .env("PGPASSWORD", PASSWORD)
-                // It waits for somebody to type.
+                // `psql` stays connected while it waits for input.
                 .stdin(Stdio::piped())
                 .stdout(Stdio::null())
                 .stderr(Stdio::null())
-                .kill_on_drop(true);
-            connect.spawn()
+                .kill_on_drop(true)
+                .spawn()
         };
+
         let mut clients = Vec::new();
         loop {
-            let mut next = connect()?;
-            let input = next.stdin.take();
-            // Whoever gets in stays.
-            let exited = tokio::time::timeout(CONNECT_GRACE, next.wait()).await;
+            let mut client = connect()?;
+            let input = client.stdin.take();
+            // A client exits only if the server refuses it.
+            let exited = tokio::time::timeout(CONNECT_GRACE, client.wait()).await;
             if exited.is_ok() {
                 return Ok(clients);
             }
-            clients.push((next, input));
+            clients.push((client, input));
         }
     }
 
-    /// Offers it to applications.
+    /// Offers the server to applications.
     pub(crate) async fn offer(&self, dev: &DevProcess, plugin: &str, user: &str) -> Result<String> {
         offer(&dev.directory().join("config"), plugin, (user, self.port)).await
     }
 }
 
-/// Offers what listens on a port of this machine, as whoever is logged in there.
+/// Offers the server on a port of this machine, with the login that is stored in `config`.
 pub(crate) async fn offer(config: &Path, plugin: &str, (user, port): (&str, u16)) -> Result<String> {
     let port = port.to_string();
     let server = ["--host", "127.0.0.1", "--port", &port, "--user", user];
     let add = [&["offer", "add", plugin], &server[..]].concat();
-    // One that listens may not let anybody in yet.
+
+    // A server that listens may not accept logins yet.
     let output = eventually("the server is offered", || async {
         let output = PmOutput::with_input(config, &add, PASSWORD).await.ok()?;
         output.success().ok()
@@ -128,12 +129,15 @@ pub(crate) async fn offer(config: &Path, plugin: &str, (user, port): (&str, u16)
 pub(crate) async fn postgres() -> Result<Server> {
     let programs = need::POSTGRES.path();
     let directory = server_dir()?;
-    let (data, password) = (directory.path().join("data"), directory.path().join("password"));
+    let data = directory.path().join("data");
+    let password = directory.path().join("password");
     fs::write(&password, PASSWORD)?;
+
     let mut init = as_nobody(&programs.join("initdb"));
     init.args(["--username=admin", "--auth=scram-sha-256", "--no-sync", "--encoding=UTF8", "--locale=C"]);
     init.arg("--pgdata").arg(&data).arg("--pwfile").arg(&password);
     run_setup(init).await?;
+
     let ports = PortRange::take()?;
     let port = *ports.ports().start();
     let arguments = [
@@ -151,18 +155,22 @@ pub(crate) async fn postgres() -> Result<Server> {
 pub(crate) async fn mariadb() -> Result<Server> {
     let program = &need::MARIADB.path();
     let directory = server_dir()?;
-    let (data, first) = (directory.path().join("data"), directory.path().join("first.sql"));
+    let data = directory.path().join("data");
+    let init_file = directory.path().join("first.sql");
     let password = PASSWORD.replace('\'', "''");
     fs::write(
-        &first,
+        &init_file,
         format!(
-            "CREATE OR REPLACE USER admin IDENTIFIED BY '{password}';\nGRANT ALL PRIVILEGES ON *.* TO admin WITH GRANT OPTION;\n"
+            "CREATE OR REPLACE USER admin IDENTIFIED BY '{password}';\n\
+             GRANT ALL PRIVILEGES ON *.* TO admin WITH GRANT OPTION;\n"
         ),
     )?;
+
     let mut init = as_nobody(Path::new("mariadb-install-db"));
     init.args(["--no-defaults", "--skip-test-db", "--auth-root-authentication-method=normal"]);
     init.arg(format!("--datadir={}", data.display()));
     run_setup(init).await?;
+
     let ports = PortRange::take()?;
     let port = *ports.ports().start();
     let arguments = [
@@ -171,7 +179,7 @@ pub(crate) async fn mariadb() -> Result<Server> {
         format!("--port={port}"),
         "--bind-address=127.0.0.1".to_owned(),
         format!("--socket={}", directory.path().join("socket").display()),
-        format!("--init-file={}", first.display()),
+        format!("--init-file={}", init_file.display()),
         "--skip-name-resolve".to_owned(),
     ];
     Server::new(program, (directory, ports), &arguments).await
@@ -183,15 +191,16 @@ pub(crate) async fn redis() -> Result<Server> {
     let directory = server_dir()?;
     let ports = PortRange::take()?;
     let settings = directory.path().join("redis.conf");
-    let written = format!(
+    let content = format!(
         "port {}\nbind 127.0.0.1\ndir {}\nrequirepass \"{PASSWORD}\"\n",
         ports.ports().start(),
         text(directory.path())?
     );
-    fs::write(&settings, written)?;
+    fs::write(&settings, content)?;
     if nix::unistd::geteuid().is_root() {
         chown(&settings, Some(NOBODY), Some(NOBODY))?;
     }
+
     let arguments = [text(&settings)?];
     Server::new(Path::new("/usr/bin/redis-server"), (directory, ports), &arguments).await
 }
@@ -209,7 +218,7 @@ fn server_dir() -> Result<TempDir> {
     Ok(directory)
 }
 
-/// Runs a program to its end, which makes a server's data.
+/// Runs a program that creates a server's data directory, and waits for it to succeed.
 async fn run_setup(mut program: Command) -> Result<()> {
     let output = program.stdin(Stdio::null()).output().await?;
     let text = String::from_utf8_lossy(&output.stderr);
@@ -221,6 +230,7 @@ fn as_nobody(program: &Path) -> Command {
     if !nix::unistd::geteuid().is_root() {
         return Command::new(program);
     }
+
     let mut command = Command::new("setpriv");
     let uid = format!("{NOBODY}");
     command.args(["--reuid", &uid, "--regid", &uid, "--clear-groups"]);

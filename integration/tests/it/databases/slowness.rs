@@ -30,6 +30,7 @@ async fn explain_to_viewer(dev: &DevProcess) -> Result<String> {
     let invite = ["user", "invite", "ada", "--role=viewer", "--format=json"];
     let invited: Value = dev.pm(&invite).await?.success()?.json()?;
     let invitation = invited["invitation"].as_str().context("it is printed")?;
+
     let home = tempfile::tempdir()?;
     let login = ["login", dev.api()?, "--invitation"];
     let input = format!("{invitation}\nfour green words\n");
@@ -51,6 +52,7 @@ async fn why_leads_to_a_missing_index_and_a_lock() -> Result<()> {
     for command in [WHY, SHOW] {
         output_with(&dev, command, &["WHERE email = $1", "missing index"]).await?;
     }
+
     let dump = dev.pm(&["service", "export", "shop"]).await?.success()?;
     let lock = || query(&url, "LOCK orders; SELECT 'ada@example.com', pg_sleep(600)");
     let observe = Box::pin(async {
@@ -64,6 +66,7 @@ async fn why_leads_to_a_missing_index_and_a_lock() -> Result<()> {
             .await?;
         anyhow::Ok(log)
     });
+
     let log = tokio::select! {
         log = observe => log?,
         ended = join(lock(), lock()) => bail!("the sessions ended: {ended:?}"),

@@ -1,4 +1,4 @@
-//! Buckets of applications, on a server that lets nobody in without a key, and makes accounts as Amazon does.
+//! Buckets of applications, on a server that requires a key for every request and creates accounts as Amazon does.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -14,9 +14,9 @@ use super::{application, read};
 use crate::support::deploy;
 
 const BUCKET: &str = "paasmaker.service.s3bucket";
-/// What an application of 2013 is told, and what a client of today finds.
+/// Prints the variables that applications of 2013 and current clients read.
 const PRINT_ENV: &str = "env | grep -E '^(AWS_|BUCKET_NAME)'";
-/// Requests that make the first account: before it is there, nobody can have a key.
+/// The number of unsigned requests that create the first account. No key can exist before that account does.
 const UNSIGNED: &str = "3";
 
 type Variables = BTreeMap<String, String>;
@@ -26,7 +26,7 @@ struct Storage {
     port: u16,
     _ports: PortRange,
     _server: Child,
-    /// Of whoever makes accounts.
+    /// The variables of the account that creates other accounts.
     admin: Variables,
 }
 
@@ -45,31 +45,36 @@ impl Storage {
             .spawn()?;
         eventually("the server listens", || async { tokio::net::TcpStream::connect(("127.0.0.1", port)).await.ok() })
             .await?;
+
         let anonymous = [
             ("AWS_ENDPOINT_URL_S3", format!("http://127.0.0.1:{port}")),
             ("AWS_DEFAULT_REGION", "us-east-1".to_owned()),
             ("AWS_ACCESS_KEY_ID", "nobody".to_owned()),
             ("AWS_SECRET_ACCESS_KEY", "nothing".to_owned()),
-        ];
-        let anonymous = anonymous.map(|(name, value)| (name.to_owned(), value));
+        ]
+        .map(|(name, value)| (name.to_owned(), value));
         let mut storage = Self { programs, port, _ports: ports, _server: server, admin: anonymous.into() };
+
         let key = storage.client(&storage.admin, &["found"]).await?;
         let [id, secret]: [String; 2] = serde_json::from_str(&key)?;
-        let names = ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"];
-        let names = names.map(ToOwned::to_owned);
+        let names = ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"].map(ToOwned::to_owned);
         storage.admin.extend(names.into_iter().zip([id, secret]));
         Ok(storage)
     }
 
     /// Runs a client that has these variables only.
     async fn client(&self, variables: &Variables, arguments: &[&str]) -> Result<String> {
-        let script = Path::new(env!("CARGO_MANIFEST_DIR"));
-        let mut client = Command::new(self.programs.join("python3"));
-        client.arg(script.join("tests/it/databases/storage/client.py")).args(arguments);
-        let client = client.env_clear().envs(variables).output().await?;
-        let output = String::from_utf8_lossy(&client.stderr);
-        ensure!(client.status.success(), "{arguments:?}: {output}");
-        Ok(String::from_utf8(client.stdout)?.trim().to_owned())
+        let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it/databases/storage/client.py");
+        let output = Command::new(self.programs.join("python3"))
+            .arg(script)
+            .args(arguments)
+            .env_clear()
+            .envs(variables)
+            .output()
+            .await?;
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        ensure!(output.status.success(), "{arguments:?}: {stderr}");
+        Ok(String::from_utf8(output.stdout)?.trim().to_owned())
     }
 
     async fn offer(&self, dev: &DevProcess) -> Result<PmOutput> {
@@ -85,11 +90,14 @@ impl Storage {
     }
 }
 
-/// What the current version of an application was told.
+/// The variables that the current version of an application received.
 async fn variables(dev: &DevProcess, application: &str) -> Result<Variables> {
     let reported = read(dev, application, "/count").await?;
-    let reported = reported.lines().filter_map(|line| line.split_once('='));
-    Ok(reported.map(|(name, value)| (name.to_owned(), value.to_owned())).collect())
+    Ok(reported
+        .lines()
+        .filter_map(|line| line.split_once('='))
+        .map(|(name, value)| (name.to_owned(), value.to_owned()))
+        .collect())
 }
 
 #[tokio::test]
@@ -98,22 +106,24 @@ async fn application_keys_grant_access_only_to_their_own_buckets() -> Result<()>
     let dev = DevProcess::start_isolated().await?;
     let output = storage.offer(&dev).await?.success()?.stdout;
     assert!(output.contains("S3 at http://127.0.0.1"), "{output}");
-    let (shop, blog) = (application("shop", BUCKET, PRINT_ENV)?, application("blog", BUCKET, PRINT_ENV)?);
+    let shop = application("shop", BUCKET, PRINT_ENV)?;
+    let blog = application("blog", BUCKET, PRINT_ENV)?;
     deploy(&dev, &shop).await?;
     deploy(&dev, &blog).await?;
 
-    let (first, other) = (variables(&dev, "shop").await?, variables(&dev, "blog").await?);
-    assert_eq!(storage.client(&first, &["keep"]).await?, "kept");
-    let mut attacker = first.clone();
-    attacker.insert("BUCKET_NAME".to_owned(), other["BUCKET_NAME"].clone());
+    let old_variables = variables(&dev, "shop").await?;
+    let blog_variables = variables(&dev, "blog").await?;
+    assert_eq!(storage.client(&old_variables, &["keep"]).await?, "kept");
+    let mut attacker = old_variables.clone();
+    attacker.insert("BUCKET_NAME".to_owned(), blog_variables["BUCKET_NAME"].clone());
     assert_eq!(storage.client(&attacker, &["keep"]).await?, "AccessDenied");
 
     dev.pm(&["service", "rotate", "shop"]).await?.success()?;
-    let second = variables(&dev, "shop").await?;
-    assert_ne!(second["AWS_ACCESS_KEY_ID"], first["AWS_ACCESS_KEY_ID"]);
-    assert_eq!(storage.client(&second, &["keep"]).await?, "kept");
+    let new_variables = variables(&dev, "shop").await?;
+    assert_ne!(new_variables["AWS_ACCESS_KEY_ID"], old_variables["AWS_ACCESS_KEY_ID"]);
+    assert_eq!(storage.client(&new_variables, &["keep"]).await?, "kept");
     eventually("the key before opens nothing", || async {
-        let output = storage.client(&first, &["keep"]).await.ok()?;
+        let output = storage.client(&old_variables, &["keep"]).await.ok()?;
         (output == "InvalidAccessKeyId").then_some(())
     })
     .await?;
@@ -121,19 +131,18 @@ async fn application_keys_grant_access_only_to_their_own_buckets() -> Result<()>
     // As if a leader had died before it could write the key down.
     let before = storage.list().await?;
     let accounts = before["accounts"].as_object().context("it has accounts")?;
-    let login = accounts.keys().find(|name| name.starts_with("shop_db_"));
-    let login = login.context("the account says whose it is")?;
+    let login = accounts.keys().find(|name| name.starts_with("shop_db_")).context("the account says whose it is")?;
     storage.client(&storage.admin, &["strand", login]).await?;
     deploy(&dev, &shop).await?;
-    assert_eq!(variables(&dev, "shop").await?, second);
+    assert_eq!(variables(&dev, "shop").await?, new_variables);
     assert_eq!(storage.list().await?, before);
 
     dev.pm(&["delete", "shop", "--yes"]).await?.success()?;
     let remaining = storage.list().await?;
-    assert_eq!(remaining["buckets"], serde_json::json!([other["BUCKET_NAME"]]));
+    assert_eq!(remaining["buckets"], serde_json::json!([blog_variables["BUCKET_NAME"]]));
     let accounts = remaining["accounts"].as_object().context("it has accounts")?;
     assert_eq!(accounts.len(), 2, "{accounts:?}");
-    assert_eq!(storage.client(&other, &["keep"]).await?, "kept");
+    assert_eq!(storage.client(&blog_variables, &["keep"]).await?, "kept");
     dev.mark_passed();
     Ok(())
 }

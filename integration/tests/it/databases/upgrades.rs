@@ -19,19 +19,28 @@ use crate::full_disk::DataDisk;
 use crate::protection::protect;
 use crate::support::pm_line;
 
-/// A step of an upgrade, and how to recognize it in the live data directory and in the copy.
-type Step = (&'static str, fn(&Path, &Path) -> bool);
+/// A step of an upgrade.
+#[derive(Clone, Copy)]
+struct Step {
+    name: &'static str,
+    /// Recognizes the step from the live data directory and the copy.
+    is_reached: fn(&Path, &Path) -> bool,
+}
 
 const STEPS: [Step; 7] = [
-    ("it is ordered", |_, _| true),
-    ("the server has stopped", |live, _| !is_running(live)),
-    ("the old data is read", |live, _| is_test_running(live)),
-    ("the copy is created", |_, copy| copy.exists()),
-    ("pg_upgrade runs", |_, copy| copy.join("pg_upgrade_output.d").exists() && is_running(copy)),
-    ("the copy is tried", |_, copy| is_test_running(copy)),
-    ("the data is swapped", |live, _| {
-        fs::read_to_string(live.join("PG_VERSION")).is_ok_and(|major| major.trim() == NEW)
-    }),
+    Step { name: "it is ordered", is_reached: |_, _| true },
+    Step { name: "the server has stopped", is_reached: |live, _| !is_running(live) },
+    Step { name: "the old data is read", is_reached: |live, _| is_test_running(live) },
+    Step { name: "the copy is created", is_reached: |_, copy| copy.exists() },
+    Step {
+        name: "pg_upgrade runs",
+        is_reached: |_, copy| copy.join("pg_upgrade_output.d").exists() && is_running(copy),
+    },
+    Step { name: "the copy is tried", is_reached: |_, copy| is_test_running(copy) },
+    Step {
+        name: "the data is swapped",
+        is_reached: |live, _| fs::read_to_string(live.join("PG_VERSION")).is_ok_and(|major| major.trim() == NEW),
+    },
 ];
 
 fn is_running(data: &Path) -> bool {
@@ -39,6 +48,7 @@ fn is_running(data: &Path) -> bool {
 }
 
 fn is_test_running(data: &Path) -> bool {
+    // The file is missing until a server has been started in this directory.
     let options = fs::read_to_string(data.join("postmaster.opts")).unwrap_or_default();
     is_running(data) && options.contains("autovacuum=off")
 }
@@ -49,11 +59,11 @@ async fn upgrade_killed(machine: &mut Machine, step: Step, victim: Victim) -> Re
     writer.wait_for_writes(1).await?;
 
     let number = machine.start_upgrade(false).await?;
-    let was_reached = machine.wait_for_step(number, step.1).await?;
+    let was_reached = machine.wait_for_step(number, step.is_reached).await?;
     machine.kill(victim).await?;
     let failure = machine.ended(number).await?.failure;
 
-    let name = step.0;
+    let name = step.name;
     println!("killed {victim:?} when {name} (reached: {was_reached}), failure: {failure:?}");
     writer.wait_for_writes(1).await?;
     writer.finish().await?;
@@ -68,9 +78,9 @@ async fn upgrade_loses_no_write_whenever_it_is_killed() -> Result<()> {
     machine.install_new()?;
     assert!(!machine.processes_with_data()?.is_empty());
     let victims = [Victim::Agent, Victim::Sandboxes, Victim::Both];
-    let all = STEPS.iter().flat_map(|step| victims.map(|one| (*step, one)));
+    let all_cases = STEPS.iter().flat_map(|step| victims.map(|victim| (*step, victim)));
     let cases = match Tier::current() {
-        Tier::Soak => all.collect::<Vec<_>>().repeat(rounds(1, 1, 2)),
+        Tier::Soak => all_cases.collect::<Vec<_>>().repeat(rounds(1, 1, 2)),
         Tier::Default | Tier::All => vec![(STEPS[3], Victim::Both)],
     };
 
@@ -78,8 +88,8 @@ async fn upgrade_loses_no_write_whenever_it_is_killed() -> Result<()> {
         if upgrade_killed(&mut machine, step, victim).await? {
             let number = machine.start_upgrade(true).await?;
             if Tier::current() == Tier::Soak {
-                let is_back: fn(&Path, &Path) -> bool = |live, copy| !STEPS[6].1(live, copy);
-                let step = [STEPS[1].1, is_back][index % 2];
+                let is_back: fn(&Path, &Path) -> bool = |live, copy| !(STEPS[6].is_reached)(live, copy);
+                let step = [STEPS[1].is_reached, is_back][index % 2];
                 machine.wait_for_step(number, step).await?;
                 machine.kill(victim).await?;
                 println!("killed {victim:?} while going back");
@@ -119,9 +129,10 @@ async fn archive_reaches_the_point_before_an_upgrade() -> Result<()> {
 #[tokio::test]
 async fn removed_programs_are_reported_and_the_server_is_not_stopped() -> Result<()> {
     let machine = Machine::start(None).await?;
-    let (dev, install) = (&machine.dev, format!("install postgresql-{}", machine.old));
-    let started = "SELECT pg_postmaster_start_time()";
-    let before = query(&machine.url, started).await.context("it runs")?;
+    let dev = &machine.dev;
+    let install = format!("install postgresql-{}", machine.old);
+    let start_time_query = "SELECT pg_postmaster_start_time()";
+    let before = query(&machine.url, start_time_query).await.context("it runs")?;
     let status = async || Some(dev.pm(&["cluster", "status"]).await.ok()?.stdout);
     let refused = machine.upgrade(&[]).await?.failure()?.stderr;
     assert!(refused.contains("install a newer one first"), "{refused}");
@@ -136,7 +147,8 @@ async fn removed_programs_are_reported_and_the_server_is_not_stopped() -> Result
     assert!(output.contains("pm service upgrade shop db"), "{output}");
     let refused = machine.upgrade(&[]).await?.failure()?.stderr;
     assert!(refused.contains(&install), "{refused}");
-    assert_eq!(query(&machine.url, started).await, Some(before));
+    assert_eq!(query(&machine.url, start_time_query).await, Some(before));
+
     if Tier::current() == Tier::Soak {
         machine.move_old("removed", "programs")?;
         eventually("the warning ends", || async { status().await.filter(|output| !output.contains(&install)) }).await?;
@@ -158,13 +170,14 @@ mod soak {
         fs::write(disk.ballast(), vec![0; 250 << 20])?;
         let refused = machine.upgrade(&[]).await?.failure()?.stderr;
         assert!(refused.contains("MiB of disk space free"), "{refused}");
+
         for step in STEPS[2..6].repeat(rounds(1, 1, 2)) {
             fs::write(disk.ballast(), "")?;
             let number = machine.start_upgrade(false).await?;
-            machine.wait_for_step(number, step.1).await?;
+            machine.wait_for_step(number, step.is_reached).await?;
             disk.fill()?;
             let failure = machine.ended(number).await?.failure;
-            println!("filled the disk when {}, failure: {failure:?}", step.0);
+            println!("filled the disk when {}, failure: {failure:?}", step.name);
             fs::write(disk.ballast(), "")?;
             writer.wait_for_writes(1).await?;
             if failure.is_none() {

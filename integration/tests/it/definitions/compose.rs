@@ -11,7 +11,7 @@ use super::driver::{Driver, Interface};
 use super::every_feature::{DOMAIN, PREVIEW, add_rules_and_receivers, end_previews, pid, visit};
 use crate::notifications::Receivers;
 use crate::repositories::{Forge, preview_with_data};
-use crate::support::{is_alive, pm_line};
+use crate::support::{http_client, is_alive, pm_line};
 
 /// A database that stores one order. It is reached over HTTP, so that BusyBox is enough.
 const DATABASE: &str = r#"FROM library/busybox:1
@@ -57,8 +57,10 @@ async fn application_with_every_feature_is_operated_as_a_compose_file() -> Resul
     for version in ["15", "16"] {
         registry.push(&format!("acme/db:{version}"), &format!("{DATABASE}ENV VERSION={version}\n")).await?;
     }
-    let (receivers, forge) = (Receivers::start("127.0.0.1").await?, Forge::start(&dev).await?);
-    let http = reqwest::Client::builder().no_proxy().timeout(default_timeout()).build()?;
+
+    let receivers = Receivers::start("127.0.0.1").await?;
+    let forge = Forge::start(&dev).await?;
+    let http = http_client().timeout(default_timeout()).build()?;
     let shop = Driver { dev: &dev, interface: Interface::Cli, workspace: "default", http: &http };
     let live = Driver { workspace: "live", ..shop };
     let project = forge.work_tree();
@@ -91,8 +93,8 @@ async fn state<const N: usize>(shop: &Driver<'_>, host: &str, keys: [&str; N]) -
     Ok(keys.map(|key| state[key].clone()))
 }
 
-async fn variable(shop: &Driver<'_>, of: &str, name: &str) -> Result<String> {
-    let run = ["run", "shop", "--type", of, "--", "sh", "-c", &format!("printf %s ${name}")];
+async fn variable(shop: &Driver<'_>, instance_type: &str, name: &str) -> Result<String> {
+    let run = ["run", "shop", "--type", instance_type, "--", "sh", "-c", &format!("printf %s ${name}")];
     Ok(shop.dev.pm(&run).await?.success()?.stdout)
 }
 
@@ -165,7 +167,8 @@ async fn stop_apply_publish_and_undelete(shop: &Driver<'_>, live: &Driver<'_>) -
     assert!(!is_alive(database));
     pm(shop, "start shop").await?;
 
-    let (export, release) = (shop.export().await?, shop.view().await?.current);
+    let export = shop.export().await?;
+    let release = shop.view().await?.current;
     shop.apply(&export, "--prune").await?;
     assert_eq!(shop.view().await?.current, release);
 

@@ -32,6 +32,7 @@ impl Driver<'_> {
         if self.interface == Interface::Api {
             return self.send(request, body).await;
         }
+
         let line = format!("--workspace {} {line}", self.workspace);
         let output = pm_line(self.dev, &line).await?;
         if line.contains("--detach") {
@@ -60,15 +61,18 @@ impl Driver<'_> {
         if self.interface == Interface::Cli {
             return deploy(self.dev, source).await;
         }
-        let mut tar = Command::new("sh");
-        tar.args(["-c", "tar -czf - *"]).current_dir(source.path());
-        let package = tar.output().await?.stdout;
+
+        let package = Command::new("sh").args(["-c", "tar -czf - *"]).current_dir(source.path()).output().await?.stdout;
         let digest = Digest::of(&package);
-        let upload = self
-            .request(&format!("PUT /v1/packages/{digest}"))?
+
+        self.request(&format!("PUT /v1/packages/{digest}"))?
             .header("upload-offset", "0")
-            .header("upload-length", package.len());
-        upload.body(package).send().await?.error_for_status()?;
+            .header("upload-length", package.len())
+            .body(package)
+            .send()
+            .await?
+            .error_for_status()?;
+
         let manifest = fs::read_to_string(source.path().join("manifest.yml"))?;
         let body = json!({"workspace": self.workspace, "manifest": manifest, "source": digest, "promote": true});
         self.send("POST /v1/deployments", body).await.map(drop)
@@ -86,6 +90,8 @@ impl Driver<'_> {
         let text = format!("\u{feff}{}", export.replace('\n', "\r\n"));
         let bytes: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
         fs::write(&file, bytes)?;
+
+        // The CLI's export is YAML and does not parse, but only the API uses `document`.
         let document: Value = serde_json::from_str(export).unwrap_or_default();
         let body = json!({"workspace": self.workspace, "document": document, "prune": flags == "--prune"});
         let line = format!("app apply {} {flags}", file.display());
@@ -116,9 +122,13 @@ impl Driver<'_> {
         if !body.is_null() {
             request = request.json(&body);
         }
+
         let response = request.send().await?;
-        let (status, text) = (response.status(), response.text().await?);
+        let status = response.status();
+        let text = response.text().await?;
         ensure!(status.is_success(), "{line}: {status}: {text}");
+
+        // A response that is not JSON names no jobs.
         self.wait_for_jobs(&serde_json::from_str(&text).unwrap_or_default()).await?;
         Ok(text)
     }
@@ -131,7 +141,8 @@ impl Driver<'_> {
             let job = eventually("the job ends", || async {
                 let request = self.request(&format!("GET /v1/jobs/{id}")).ok()?;
                 let mut view: Value = request.send().await.ok()?.json().await.ok()?;
-                Some(view["job"].take()).filter(|job| !job["finished"].is_null())
+                let job = view["job"].take();
+                (!job["finished"].is_null()).then_some(job)
             })
             .await?;
             ensure!(job["state"] == "succeeded", "{job}");

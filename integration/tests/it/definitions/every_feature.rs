@@ -8,7 +8,7 @@ use super::driver::{Driver, Interface};
 use crate::databases::{POSTGRES, servers};
 use crate::notifications::Receivers;
 use crate::repositories::{Forge, preview_with_data};
-use crate::support::{is_alive, pm_line};
+use crate::support::{http_client, is_alive, pm_line};
 
 pub(super) const DOMAIN: &str = "shop.test";
 pub(super) const PREVIEW: &str = "web.shop.shop-pr-7.localhost";
@@ -31,7 +31,7 @@ async fn operate(interface: Interface) -> Result<()> {
     let receivers = Receivers::start("127.0.0.1").await?;
     let dev = DevProcess::start().await?;
     server.offer(&dev, POSTGRES, "admin").await?;
-    let http = reqwest::Client::builder().no_proxy().timeout(default_timeout()).build()?;
+    let http = http_client().timeout(default_timeout()).build()?;
     let shop = Driver { dev: &dev, interface, workspace: "default", http: &http };
     let live = Driver { workspace: "live", ..shop };
     let source = create(&shop).await?;
@@ -52,7 +52,13 @@ async fn operate(interface: Interface) -> Result<()> {
 }
 
 async fn create(shop: &Driver<'_>) -> Result<TestApp> {
-    let runtime = |command: &str| json!({"plugin": "paasmaker.runtime.shell", "version": 1, "parameters": {"launch_command": command}});
+    let runtime = |command: &str| {
+        json!({
+            "plugin": "paasmaker.runtime.shell",
+            "version": 1,
+            "parameters": {"launch_command": command}
+        })
+    };
     let types = json!([
         {"name": "web", "runtime": runtime("python3 -u shop.py"), "sleep": "1h"},
         {"name": "worker", "runtime": runtime("sleep 1000"), "standalone": true},
@@ -64,6 +70,7 @@ async fn create(shop: &Driver<'_>) -> Result<TestApp> {
         .set("/application/keep", json!(["uploads"]))?;
     source.file("shop.py", include_str!("shop.py"))?;
     source.file("code.txt", "one")?;
+
     shop.set_token("hidden-first").await?;
     let reference = json!({"name": "ORDERS", "value": REFERENCE});
     shop.set_variable(&format!("ORDERS={REFERENCE}"), reference).await?;
@@ -72,7 +79,8 @@ async fn create(shop: &Driver<'_>) -> Result<TestApp> {
 }
 
 pub(super) async fn add_rules_and_receivers(shop: &Driver<'_>, receivers: &Receivers) -> Result<()> {
-    let (id, url) = (shop.view().await?.id, format!("{}/hidden", receivers.http));
+    let id = shop.view().await?.id;
+    let url = format!("{}/hidden", receivers.http);
     let add_domain = format!("PUT /v1/SHOP/domains/{DOMAIN}");
     for (line, request, body) in [
         (format!("domain add shop {DOMAIN}"), add_domain.as_str(), json!({})),
@@ -95,6 +103,7 @@ pub(super) async fn add_rules_and_receivers(shop: &Driver<'_>, receivers: &Recei
     ] {
         shop.run(&line, request, body).await?;
     }
+
     shop.add_cron("sweep").await.map(drop)
 }
 
@@ -102,8 +111,8 @@ pub(super) async fn add_rules_and_receivers(shop: &Driver<'_>, receivers: &Recei
 pub(super) async fn visit(shop: &Driver<'_>, host: &str, path: &str) -> Result<Value> {
     let url = format!("http://{}{path}", shop.dev.router()?);
     eventually(&format!("{host}{path} answers"), || async {
-        let request = shop.http.get(&url).header("host", host);
-        let response = request.basic_auth("customer", Some(PASSWORD)).send().await.ok()?;
+        let response =
+            shop.http.get(&url).header("host", host).basic_auth("customer", Some(PASSWORD)).send().await.ok()?;
         response.error_for_status().ok()?.json::<Value>().await.ok()
     })
     .await
@@ -113,9 +122,9 @@ pub(super) async fn visit(shop: &Driver<'_>, host: &str, path: &str) -> Result<V
 pub(super) async fn pid(shop: &Driver<'_>, name: &str) -> Result<u32> {
     eventually(&format!("`{name}` runs"), || async {
         let view = shop.view().await.ok()?;
-        let current = view.versions.iter().find(|one| one.is_current)?;
-        let of = current.instance_types.iter().find(|one| one.name.as_str() == name)?;
-        of.instances.first()?.pid.filter(|pid| is_alive(*pid))
+        let current = view.versions.iter().find(|version| version.is_current)?;
+        let type_view = current.instance_types.iter().find(|instance_type| instance_type.name.as_str() == name)?;
+        type_view.instances.first()?.pid.filter(|pid| is_alive(*pid))
     })
     .await
 }
@@ -131,7 +140,8 @@ async fn override_and_restart_one_type(shop: &Driver<'_>) -> Result<()> {
     shop.run("set shop health=/up", "POST /v1/SHOP/overrides", health).await?;
     assert_eq!(visit(shop, DOMAIN, "/state").await?["is_probed"], true);
 
-    let (web, worker) = (pid(shop, "web").await?, pid(shop, "worker").await?);
+    let web = pid(shop, "web").await?;
+    let worker = pid(shop, "worker").await?;
     let queue = json!({"name": "QUEUE", "value": "mail", "instance_type": "worker"});
     let output = shop.set_variable("QUEUE=mail --type worker", queue).await?;
     assert!(output.contains("`web` keeps running"), "{output}");
@@ -182,7 +192,8 @@ pub(super) async fn end_previews(shop: &Driver<'_>) -> Result<()> {
 
 async fn stop_and_start(shop: &Driver<'_>) -> Result<()> {
     visit(shop, DOMAIN, "/write").await?;
-    let (web, worker) = (pid(shop, "web").await?, pid(shop, "worker").await?);
+    let web = pid(shop, "web").await?;
+    let worker = pid(shop, "worker").await?;
 
     shop.run("stop shop", "POST /v1/SHOP/stop", Value::Null).await?;
     assert!(!is_alive(web) && !is_alive(worker));
@@ -193,12 +204,14 @@ async fn stop_and_start(shop: &Driver<'_>) -> Result<()> {
 }
 
 async fn export_and_apply(shop: &Driver<'_>) -> Result<()> {
-    let (export, release) = (shop.export().await?, shop.view().await?.current);
+    let export = shop.export().await?;
+    let release = shop.view().await?.current;
     let names = "TOKEN worker/QUEUE /up customer Sorry sweep log_drains channels";
     for name in names.split(' ').chain([DOMAIN, REFERENCE]) {
         assert!(export.contains(name), "{name}: {export}");
     }
     assert!(!export.contains("hidden"), "{export}");
+
     shop.add_cron("extra").await?;
     let extended = shop.export().await?;
 
@@ -213,7 +226,8 @@ async fn export_and_apply(shop: &Driver<'_>) -> Result<()> {
 }
 
 async fn publish(shop: &Driver<'_>, live: &Driver<'_>) -> Result<()> {
-    let (export, worker) = (shop.export().await?, pid(shop, "worker").await?);
+    let export = shop.export().await?;
+    let worker = pid(shop, "worker").await?;
     let workspace = json!({"name": "live", "stub": "live"});
     shop.run("workspace create live", "POST /v1/workspaces", workspace).await?;
 
@@ -243,7 +257,14 @@ async fn delete_and_undelete(live: &Driver<'_>) -> Result<()> {
 async fn check_copy(live: &Driver<'_>, export: &str) -> Result<()> {
     assert_eq!(live.export().await?, export);
     pid(live, "worker").await?;
-    let expected = json!({"code": "one", "token": "hidden-third", "order": "42", "kept": "photo", "unkept": null, "is_probed": true});
+    let expected = json!({
+        "code": "one",
+        "token": "hidden-third",
+        "order": "42",
+        "kept": "photo",
+        "unkept": null,
+        "is_probed": true
+    });
     assert_eq!(visit(live, DOMAIN, "/state").await?, expected);
     assert_eq!(live.dev.get(DOMAIN, "/").await?.status, 401);
     Ok(())

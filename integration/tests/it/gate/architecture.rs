@@ -69,7 +69,7 @@ const EDGES: &[(&str, &[&str])] = &[
 /// The crates that decide: no clock, no randomness, no IO, no async.
 const PURE: [&str; 3] = ["common", "pacemaker-core", "project"];
 
-/// What a pure crate never lists outside of its tests, or anything that begins so.
+/// The crates that a pure crate may list only for its tests. Each entry also covers the names that begin with it.
 const IMPURE: [&str; 22] = [
     "async-",
     "axum",
@@ -95,7 +95,7 @@ const IMPURE: [&str; 22] = [
     "tracing",
 ];
 
-/// Outside crates that belong to a few of ours, each with them.
+/// External crates that only a few of our crates may use, each with those crates.
 const CONFINED: [(&str, &[&str]); 6] = [
     ("clap", &["client", "paasmaker", "service-tools"]),
     ("clap_complete", &["client"]),
@@ -105,8 +105,8 @@ const CONFINED: [(&str, &[&str]); 6] = [
     ("openraft-rt", &["pacemaker-raft"]),
 ];
 
-/// Files that may name axum beside those under a name with `http`: the API of a role, and where a
-/// role puts its routes together.
+/// Files that may name axum, in addition to files whose path contains `http`: the API of a role, and the files where a
+/// role assembles its routes.
 const COMPOSING: [&str; 4] = ["api.rs", "lib.rs", "role.rs", "start.rs"];
 
 /// Folders of the router that have code of their own, but whose modules still count one by one.
@@ -157,7 +157,7 @@ struct Package {
 #[derive(Deserialize)]
 struct Dependency {
     name: String,
-    /// `dev` or `build`; none for an ordinary one.
+    /// `dev` or `build`, or `None` for an ordinary dependency.
     kind: Option<String>,
 }
 
@@ -180,14 +180,14 @@ fn names(package: &Package, is_wanted: impl Fn(&Dependency) -> bool) -> BTreeSet
         .collect()
 }
 
-/// A source file, its path from the root of the repository.
+/// A source file, with its path from the root of the repository.
 struct Source {
     path: String,
     text: String,
 }
 
 impl Source {
-    /// True when code reaches into the crate `name`. A text or a comment may say its name.
+    /// True if the code uses the crate `name`. A mere mention in a string or a comment does not count.
     fn uses(&self, name: &str) -> bool {
         let path = format!("{name}::");
         let is_part = |character: char| character.is_alphanumeric() || character == '_';
@@ -221,6 +221,7 @@ fn sources() -> Vec<Source> {
             collect(&directory.join(part), &mut files);
         }
     }
+
     files
         .into_iter()
         .map(|file| Source {
@@ -245,7 +246,8 @@ fn violations(sources: &[Source], violates: impl Fn(&Source) -> bool) -> Vec<&st
     sources.iter().filter(|source| violates(source)).map(|source| source.path.as_str()).collect()
 }
 
-/// True when a rule about the crate `word` has something to look at; one over no files would hold.
+/// True if the pacemaker uses the crate `word`. Otherwise, a rule about that crate would pass without checking
+/// anything.
 fn found_in_pacemaker(sources: &[Source], word: &str) -> bool {
     sources.iter().any(|source| source.path.starts_with("pacemaker/") && source.uses(word))
 }
@@ -260,7 +262,7 @@ fn module<'a>(mut path: impl Iterator<Item = &'a str>, folders: &[&str]) -> Stri
     }
 }
 
-/// The modules below `directory` that only list others. Those count one by one.
+/// The modules below `directory` that only list submodules. Those submodules count individually.
 fn folders<'a>(sources: &'a [Source], directory: &str) -> Vec<&'a str> {
     let is_list = |source: &&Source| {
         source.text.lines().all(|line| line.is_empty() || line.starts_with("//") || line.contains("mod "))
@@ -275,12 +277,13 @@ fn folders<'a>(sources: &'a [Source], directory: &str) -> Vec<&'a str> {
 /// The paths with `crate::` or `super::` in the code of the module `here`, from the root of the crate.
 fn paths<'a>(code: &'a str, here: &[&'a str]) -> Vec<Vec<&'a str>> {
     let is_path = |letter: char| letter.is_alphanumeric() || "_:".contains(letter);
-    let mut found = Vec::new();
+    let mut resolved_paths = Vec::new();
     let starts = code.match_indices("crate::").chain(code.match_indices("super::"));
     for (before, text) in starts.map(|(start, _)| code.split_at(start)) {
         if before.ends_with(is_path) {
             continue;
         }
+
         let (path, rest) = text.split_at(text.find(|letter| !is_path(letter)).unwrap());
         let list = rest.strip_prefix('{').and_then(|rest| rest.split('}').next());
         for item in list.unwrap_or_default().split(',') {
@@ -295,10 +298,10 @@ fn paths<'a>(code: &'a str, here: &[&'a str]) -> Vec<Vec<&'a str>> {
                     name => resolved.push(name),
                 }
             }
-            found.push(resolved);
+            resolved_paths.push(resolved);
         }
     }
-    found
+    resolved_paths
 }
 
 /// The modules that each module below `directory` names. All of a module's files count as one, without their tests.
@@ -312,11 +315,15 @@ fn imports(sources: &[Source], directory: &str, folders: &[&str]) -> BTreeMap<St
         if path == "lib.rs" || path.ends_with("tests.rs") {
             continue;
         }
+
         let here: Vec<&str> = path.trim_end_matches(".rs").split('/').collect();
-        let own = module(here.iter().copied(), folders);
+        let importer = module(here.iter().copied(), folders);
         let code = source.code();
         let imported = paths(&code, &here).into_iter().map(|path| module(path.into_iter(), folders));
-        imports.entry(own.clone()).or_default().extend(imported.filter(|name| *name != own && name != here[0]));
+        imports
+            .entry(importer.clone())
+            .or_default()
+            .extend(imported.filter(|name| *name != importer && name != here[0]));
     }
     imports
 }
@@ -342,9 +349,10 @@ fn imports_inside_folders(sources: &[Source], directory: &str) -> BTreeMap<Strin
         let Some(path) = source.path.strip_prefix(directory) else {
             continue;
         };
-        let (here, code): (Vec<&str>, _) = (path.trim_end_matches(".rs").split('/').collect(), source.code());
+        let here: Vec<&str> = path.trim_end_matches(".rs").split('/').collect();
+        let code = source.code();
         for target in paths(&code, &here) {
-            let depth = here.iter().zip(&target).position(|(own, other)| own != other);
+            let depth = here.iter().zip(&target).position(|(here_part, target_part)| here_part != target_part);
             if let Some(depth @ 1..) = depth {
                 let folder = folders.entry(format!("{directory}{}", here[..depth].join("/"))).or_default();
                 folder.entry(here[depth].to_owned()).or_default().insert(target[depth].to_owned());
@@ -364,9 +372,9 @@ fn crates_use_only_allowed_dependencies() {
         let name = package.name.as_str();
         let (_, allowed) = EDGES
             .iter()
-            .find(|(known, _)| *known == name)
+            .find(|(crate_name, _)| *crate_name == name)
             .unwrap_or_else(|| panic!("the crate {name} is not in the list of edges"));
-        let imported = names(&package, |one| one.name != "testing" || one.kind.is_none());
+        let imported = names(&package, |dependency| dependency.name != "testing" || dependency.kind.is_none());
         let refused: Vec<&String> =
             imported.intersection(&ours).filter(|imported| !allowed.contains(&imported.as_str())).collect();
         assert!(refused.is_empty(), "{name} must not import {refused:?}");
@@ -377,7 +385,8 @@ fn crates_use_only_allowed_dependencies() {
 #[test]
 fn client_depends_on_no_role_even_indirectly() {
     let packages = packages();
-    let (mut reached, mut pending) = (BTreeSet::new(), vec!["client".to_owned()]);
+    let mut reached = BTreeSet::new();
+    let mut pending = vec!["client".to_owned()];
 
     while let Some(name) = pending.pop() {
         if let Some(package) = packages.iter().find(|package| package.name == name)
@@ -394,10 +403,10 @@ fn client_depends_on_no_role_even_indirectly() {
 fn only_the_listed_files_choose_code_by_the_system() {
     let sources = sources();
 
-    let found = violations(&sources, |source| source.path.contains("/src/") && source.code().contains("target_os"));
+    let files = violations(&sources, |source| source.path.contains("/src/") && source.code().contains("target_os"));
 
     assert_eq!(
-        found,
+        files,
         [
             "cli/client/src/system.rs",
             "cli/src/main.rs",
@@ -428,10 +437,10 @@ fn pure_crates_list_no_runtime_no_clock_and_no_randomness() {
 fn restricted_dependencies_are_used_only_by_their_designated_crates() {
     for package in packages() {
         let listed = names(&package, |_| package.name != "workspace-features");
-        for (outside, allowed_in) in CONFINED {
+        for (external, allowed_in) in CONFINED {
             assert!(
-                !listed.contains(outside) || allowed_in.contains(&package.name.as_str()),
-                "{} must not list {outside}, which belongs to {allowed_in:?}",
+                !listed.contains(external) || allowed_in.contains(&package.name.as_str()),
+                "{} must not list {external}, which belongs to {allowed_in:?}",
                 package.name
             );
         }
@@ -443,11 +452,11 @@ fn openraft_is_named_only_by_the_raft_modules() {
     let sources = sources();
     assert!(found_in_pacemaker(&sources, "openraft"));
 
-    let breaking = violations(&sources, |source| {
+    let offenders = violations(&sources, |source| {
         !source.path.starts_with("pacemaker/raft/") && (source.uses("openraft") || source.uses("openraft_rt"))
     });
 
-    assert_eq!(breaking, NONE);
+    assert_eq!(offenders, NONE);
 }
 
 #[test]
@@ -455,7 +464,7 @@ fn axum_is_named_only_by_http_modules() {
     let sources = sources();
     assert!(found_in_pacemaker(&sources, "axum"));
 
-    let breaking = violations(&sources, |source| {
+    let offenders = violations(&sources, |source| {
         // The console is nothing but pages.
         let is_http = source.path.contains("http")
             || source.path.starts_with("pacemaker/console/")
@@ -464,7 +473,7 @@ fn axum_is_named_only_by_http_modules() {
         !is_http && source.uses("axum")
     });
 
-    assert_eq!(breaking, NONE);
+    assert_eq!(offenders, NONE);
 }
 
 #[test]
@@ -476,7 +485,10 @@ fn modules_have_no_import_cycles() {
         let directory = package.manifest_path.with_file_name("src");
         let directory = format!("{}/", directory.strip_prefix(root()).unwrap().display());
         let mut folders = folders(&sources, &directory);
-        folders.extend(ROUTER_FOLDERS.iter().filter(|_| name == "router"));
+        if name == "router" {
+            folders.extend(ROUTER_FOLDERS);
+        }
+
         let mut remaining = imports(&sources, &directory, &folders);
         assert!(
             !remaining.is_empty() || ["smoke", "version", "workspace-features"].contains(&name.as_str()),
@@ -490,28 +502,29 @@ fn modules_have_no_import_cycles() {
 /// A6
 #[test]
 fn modules_inside_folders_have_no_import_cycles() {
-    let (sources, mut found) = (sources(), BTreeMap::new());
+    let sources = sources();
+    let mut cycles = BTreeMap::new();
 
     for package in packages() {
         let directory = package.manifest_path.with_file_name("src");
         let directory = format!("{}/", directory.strip_prefix(root()).unwrap().display());
-        found.extend(imports_inside_folders(&sources, &directory));
+        cycles.extend(imports_inside_folders(&sources, &directory));
     }
-    found.retain(|_, graph| {
+    cycles.retain(|_, graph| {
         keep_cycles(graph);
         !graph.is_empty()
     });
 
-    assert_eq!(Vec::from_iter(found.keys()), FOLDERS_WITH_CYCLES, "{found:#?}");
+    assert_eq!(Vec::from_iter(cycles.keys()), FOLDERS_WITH_CYCLES, "{cycles:#?}");
 }
 
 #[test]
 fn every_file_starts_with_a_module_comment() {
     let sources = sources();
 
-    let breaking = violations(&sources, |source| !source.text.starts_with("//! "));
+    let offenders = violations(&sources, |source| !source.text.starts_with("//! "));
 
-    assert_eq!(breaking, NONE);
+    assert_eq!(offenders, NONE);
 }
 
 #[test]
@@ -554,18 +567,16 @@ fn pure_crates_repeat_the_root_clippy_settings() {
 
 #[test]
 fn other_crates_have_no_clippy_file_of_their_own() {
-    let root_lines = root().join("clippy.toml");
-    let mut found = BTreeMap::new();
+    let root_file = root().join("clippy.toml");
+    let mut has_own_file = BTreeMap::new();
 
     for package in packages() {
         let file = package.manifest_path.parent().unwrap().join("clippy.toml");
-        found.insert(
-            package.name,
-            // Crates below `common` have a link to the root's, or that of `common` would apply.
-            file.exists() && file.canonicalize().unwrap() != root_lines,
-        );
+        // Crates below `common` have a link to the root's file, because the file of `common` would apply otherwise.
+        let is_own = file.exists() && file.canonicalize().unwrap() != root_file;
+        has_own_file.insert(package.name, is_own);
     }
 
-    found.retain(|name, exists| *exists && !PURE.contains(&name.as_str()));
-    assert!(found.is_empty(), "a crate's clippy.toml replaces the root's: {found:?}");
+    has_own_file.retain(|name, is_own| *is_own && !PURE.contains(&name.as_str()));
+    assert!(has_own_file.is_empty(), "a crate's clippy.toml replaces the root's: {has_own_file:?}");
 }

@@ -1,4 +1,4 @@
-//! What released versions let people and programs type, write and ask is still there.
+//! The verbs, flags and manifest keys of released versions still exist.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,10 +8,9 @@ use serde_json::Value;
 
 #[tokio::test]
 async fn every_released_verb_and_flag_is_still_there() -> Result<()> {
-    let texts = Released::ALL.iter().map(|released| released.text("cli.txt"));
-    let text = texts.collect::<Result<String, _>>()?;
+    let text = Released::ALL.iter().map(|released| released.text("cli.txt")).collect::<Result<String, _>>()?;
     let mut flags: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
-    // The others say what comes after the flags.
+    // The other lines describe the arguments that come after the flags.
     for line in text.lines().filter(|line| line.starts_with("pm")) {
         let (verb, flag) = line.rsplit_once(" --").context("a line has a flag")?;
         flags.entry(verb).or_default().push(flag);
@@ -36,13 +35,13 @@ async fn every_released_verb_and_flag_is_still_there() -> Result<()> {
 
 #[tokio::test]
 async fn every_released_key_of_a_manifest_is_still_there() -> Result<()> {
-    // Each schema contains those before it.
+    // Each released schema contains the earlier schemas.
     let text = Released::SIXTH.text("manifest.schema.json")?;
     let home = tempfile::tempdir()?;
-    let now = PmOutput::of(home.path(), &["validate", "--schema"]).await?;
+    let current_schema = PmOutput::of(home.path(), &["validate", "--schema"]).await?;
 
     let released = keys(&serde_json::from_str(&text)?);
-    let offered = keys(&now.success()?.json()?);
+    let offered = keys(&current_schema.success()?.json()?);
 
     assert!(released.len() > 60, "{released:#?}");
     let missing: Vec<&String> = released.difference(&offered).collect();
@@ -50,27 +49,29 @@ async fn every_released_key_of_a_manifest_is_still_there() -> Result<()> {
     Ok(())
 }
 
-/// Every key that a schema names, by its place.
+/// Every key that a schema names, as a path within the schema.
 fn keys(schema: &Value) -> BTreeSet<String> {
-    let mut found = BTreeSet::new();
-    collect("", schema, &mut found);
-    found
+    let mut paths = BTreeSet::new();
+    collect("", schema, &mut paths);
+    paths
 }
 
-fn collect(path: &str, schema: &Value, found: &mut BTreeSet<String>) {
+fn collect(path: &str, schema: &Value, paths: &mut BTreeSet<String>) {
     match schema {
         Value::Object(entries) => {
             for (name, value) in entries {
                 let path = format!("{path}/{name}");
-                collect(&path, value, found);
-                if let (true, Value::Object(keys)) = (name == "properties", value) {
-                    found.extend(keys.keys().map(|key| format!("{path}/{key}")));
+                collect(&path, value, paths);
+                if name == "properties"
+                    && let Value::Object(keys) = value
+                {
+                    paths.extend(keys.keys().map(|key| format!("{path}/{key}")));
                 }
             }
         }
         Value::Array(values) => {
             for (position, value) in values.iter().enumerate() {
-                collect(&format!("{path}/{position}"), value, found);
+                collect(&format!("{path}/{position}"), value, paths);
             }
         }
         _ => {}

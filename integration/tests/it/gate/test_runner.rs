@@ -18,13 +18,16 @@ fn libraries(selection: &str) -> BTreeSet<String> {
             .args(["tree", "--frozen", "--prefix=none", "--format={p} {f}"])
             .args(selection.split(' ')),
     );
-    let lines = tree.lines().filter(|line| !line.is_empty() && !line.contains("(/"));
-    lines.map(|line| line.replace("(*)", "").trim().to_owned()).collect()
+    tree.lines()
+        .filter(|line| !line.is_empty() && !line.contains("(/"))
+        .map(|line| line.replace("(*)", "").trim().to_owned())
+        .collect()
 }
 
 #[test]
 fn the_sample_and_the_tests_of_each_crate_share_their_libraries() {
-    let (all, selected) = (libraries("--workspace"), libraries("--package=workspace-features --edges=no-dev"));
+    let all = libraries("--workspace");
+    let selected = libraries("--package=workspace-features --edges=no-dev");
 
     let different: Vec<_> = all.symmetric_difference(&selected).collect();
 

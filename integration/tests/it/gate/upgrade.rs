@@ -1,4 +1,4 @@
-//! What released versions stored opens whole, and goes on.
+//! The data that released versions stored loads completely, and keeps working.
 
 use anyhow::{Context as _, Result, ensure};
 use common::id::WorkspaceStub;
@@ -7,7 +7,7 @@ use integration::{DevOptions, DevProcess, Released, eventually};
 use serde_json::Value;
 use testing::{need, require};
 
-use crate::support::body;
+use crate::support::{body, http_client};
 
 /// 2027-01-02, in seconds of Unix time.
 const DAY_AFTER_FIFTH_RELEASE: i64 = 1_798_848_000;
@@ -95,7 +95,7 @@ async fn dev_data_from_the_sixth_pm_version_loads_and_keeps_working() -> Result<
 /// Starts a cluster on released data, no later than at a time in Unix seconds: points and copies last only for a week.
 async fn start_before(time: i64, released: Released) -> Result<DevProcess> {
     require(&[need::POSTGRES]);
-    // With a clock that is ahead of the kernel's, the heart would take new control groups for abandoned ones.
+    // If its clock were ahead of the kernel's, the heart would mistake new control groups for abandoned groups.
     let now = i64::try_from(std::time::UNIX_EPOCH.elapsed()?.as_secs())?;
     let options = DevOptions { seconds_ahead: (time - now).min(0), ..DevOptions::default() };
     DevProcess::start_with_data_of(released, options).await
@@ -120,7 +120,7 @@ async fn has_command_cron_copy_and_failed_release(dev: &DevProcess) -> Result<()
 
 /// Checks the data that the fifth release has added.
 async fn has_protection(dev: &DevProcess) -> Result<()> {
-    // Its page is the number of its rows.
+    // The page of `ledger` shows the number of its rows.
     answers(dev, "ledger", "2").await?;
     prints(dev, "protect ledger", &["omar", "release 2", ", backup 1"]).await?;
     prints(dev, "protect ledger --restore 1 --yes", &[]).await?;
@@ -131,12 +131,15 @@ async fn has_protection(dev: &DevProcess) -> Result<()> {
 async fn has_definitions_and_backup_sets(dev: &DevProcess) -> Result<()> {
     prints(dev, "app export guestbook", &["memory: 300M"]).await?;
     prints(dev, "run wiki -- printenv SITE", &["http://", "wiki"]).await?;
+
     // The secret is newer than the release.
     prints(dev, "--workspace staging restart hello", &[]).await?;
     let secret = "--workspace staging run hello -- printenv SHARED_KEY";
     prints(dev, secret, &["secret-of-staging"]).await?;
+
     prints(dev, "service restore wiki --all --yes", &[]).await?;
     prints(dev, "run wiki -- ls pages", &["first.txt"]).await?;
+
     let paused = DevProcess::host("paused");
     assert_eq!(dev.get(&paused, "/").await?.status, 503);
     prints(dev, "start paused", &[]).await?;
@@ -148,14 +151,17 @@ async fn has_definitions_and_backup_sets(dev: &DevProcess) -> Result<()> {
 async fn has_rules_and_kept_files(dev: &DevProcess) -> Result<()> {
     let redirect = dev.get("old.example.test", "/").await?;
     assert!(redirect.header("location").is_some_and(|to| to.contains("guestbook.example.test")), "{redirect:?}");
+
     let wiki = DevProcess::host("wiki");
     assert_eq!(dev.get(&wiki, "/").await?.status, 401);
-    let (client, url) = (reqwest::Client::builder().no_proxy().build()?, format!("http://{}/", dev.router()?));
+    let client = http_client().build()?;
+    let url = format!("http://{}/", dev.router()?);
     eventually("the visitor's password opens the wiki", || async {
         let request = client.get(&url).header("host", &wiki).basic_auth("reader", Some("password-of-the-wiki"));
         request.send().await.ok()?.error_for_status().ok()
     })
     .await?;
+
     prints(dev, "run wiki -- ls pages", &["first.txt"]).await?;
     prints(dev, "--workspace staging run hello -- env", &["STAGE="]).await
 }
@@ -181,30 +187,35 @@ async fn has_settings_services_and_users(dev: &DevProcess) -> Result<()> {
     prints(dev, "cron list chores", &["clean", "report"]).await?;
     prints(dev, "user list", &["laura"]).await?;
     prints(dev, "token list", &["ci"]).await?;
-    let drop = "\\set own :DBNAME\n\\connect postgres\nDROP DATABASE :own WITH (FORCE);\n";
+
+    let drop_database = "\\set own :DBNAME\n\\connect postgres\nDROP DATABASE :own WITH (FORCE);\n";
     // The application cannot end the session of a backup, and an overdue backup begins at the start.
     eventually("the database is dropped", || async {
-        let (home, shell) = (dev.config_home(), ["service", "shell", "notes"]);
-        let output = integration::PmOutput::with_input(&home, &shell, drop).await;
+        let home = dev.config_home();
+        let shell = ["service", "shell", "notes"];
+        let output = integration::PmOutput::with_input(&home, &shell, drop_database).await;
         println!("{output:?}");
         output.ok()?.stdout.contains("DROP DATABASE").then_some(())
     })
     .await?;
+
     prints(dev, "service restore notes db --backup 1 --yes", &[]).await?;
     answers(dev, "notes", "released").await
 }
 
-/// Everything is there and runs; `others` came after the first release.
+/// Checks that all applications exist and run. `guestbook` is that application's current release, and `others` are
+/// the applications that came after the first version of `pm`.
 async fn has_applications(dev: &DevProcess, guestbook: u64, others: &[(&str, u64)]) -> Result<()> {
     let applications = dev.client()?.applications(None, None).await?;
-    let mut found: Vec<(&str, &str, u64)> = applications
+    let mut actual: Vec<(&str, &str, u64)> = applications
         .iter()
-        .map(|one| {
-            let current = one.current.map_or(0, |version| version.0);
-            (one.workspace.as_str(), one.name.as_str(), current)
+        .map(|application| {
+            let current = application.current.map_or(0, |version| version.0);
+            (application.workspace.as_str(), application.name.as_str(), current)
         })
         .collect();
-    found.sort_unstable();
+    actual.sort_unstable();
+
     let mut expected = vec![
         ("default", "hello", 1),
         ("default", "guestbook", guestbook),
@@ -214,12 +225,12 @@ async fn has_applications(dev: &DevProcess, guestbook: u64, others: &[(&str, u64
     ];
     expected.extend(others.iter().map(|(name, version)| ("default", *name, *version)));
     expected.sort_unstable();
-    assert_eq!(found, expected);
+    assert_eq!(actual, expected);
+
     eventually("all instances run again", || async {
         for (name, count) in [("hello", 1), ("guestbook", 3), ("chores", 2), ("worker", 1)] {
             let instances = dev.instances(name).await.ok()?;
-            let running = instances.iter().filter(|instance| instance.pid.is_some());
-            if running.count() != count {
+            if instances.iter().filter(|instance| instance.pid.is_some()).count() != count {
                 return None;
             }
         }
@@ -227,13 +238,14 @@ async fn has_applications(dev: &DevProcess, guestbook: u64, others: &[(&str, u64
     })
     .await?;
     answers(dev, "guestbook", "Guestbook").await?;
+
     let crons = json(dev, &["cron", "list", "chores"]).await?;
     assert_eq!(crons[0]["name"], "clean");
     assert_eq!(crons[0]["suspended"], true);
     let runs = json(dev, &["cron", "history", "chores"]).await?;
-    // Those that were missed since have no end.
-    let mut runs = runs.as_array().context("there are runs")?.iter();
-    assert!(runs.any(|run| run["cron"] == "web/clean" && !run["ended"].is_null()));
+    // Runs that were missed since the data was stored have no end.
+    let runs = runs.as_array().context("there are runs")?;
+    assert!(runs.iter().any(|run| run["cron"] == "web/clean" && !run["ended"].is_null()));
     Ok(())
 }
 
@@ -246,14 +258,16 @@ async fn answers(dev: &DevProcess, application: &str, words: &str) -> Result<()>
     .await
 }
 
-/// A lone pacemaker uses its own release at once, and goes back over what was stored before.
+/// A lone pacemaker uses its own protocol version immediately, and can roll back to a release in the stored data.
 async fn rolls_back(dev: &DevProcess, guestbook: u64) -> Result<()> {
     let status = dev.client()?.cluster_status().await?;
     assert_eq!(status.protocol, ProtocolVersion::CURRENT);
     let nodes = json(dev, &["node", "list"]).await?;
     assert_eq!(nodes[0]["release"], ProtocolVersion::CURRENT.0, "{nodes}");
+
     dev.pm(&["rollback", "guestbook"]).await?.success()?;
-    assert_eq!(dev.application("guestbook").await?.current.map(|one| one.0), Some(guestbook));
+    assert_eq!(dev.application("guestbook").await?.current.map(|version| version.0), Some(guestbook));
+
     let staging = WorkspaceStub::parse("staging").context("naming a workspace")?;
     let applications = dev.client()?.applications(Some(&staging), None).await?;
     assert_eq!(applications.len(), 1);

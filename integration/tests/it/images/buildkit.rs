@@ -34,10 +34,12 @@ pub(super) async fn cluster() -> Result<DevProcess> {
 
 /// The names of the builder's processes in this cluster.
 fn builder_processes(dev: &DevProcess) -> Vec<String> {
-    let names =
-        processes_of(&dev.data()).into_iter().filter_map(|pid| fs::read_to_string(format!("/proc/{pid}/comm")).ok());
-    let names = names.map(|name| name.trim().to_owned());
-    names.filter(|name| ["dockerd", "containerd", "docker-buildx", "tail"].contains(&name.as_str())).collect()
+    processes_of(&dev.data())
+        .into_iter()
+        .filter_map(|pid| fs::read_to_string(format!("/proc/{pid}/comm")).ok())
+        .map(|name| name.trim().to_owned())
+        .filter(|name| ["dockerd", "containerd", "docker-buildx", "tail"].contains(&name.as_str()))
+        .collect()
 }
 
 #[tokio::test]
@@ -67,8 +69,8 @@ async fn builder_is_fetched_once_and_renewed_when_it_is_old() -> Result<()> {
 #[tokio::test]
 async fn failure_names_its_line_and_an_abort_ends_all_processes() -> Result<()> {
     let (dev, _registry) = super::cluster().await?;
-    let long = "true \\\n && ".repeat(100);
-    let failing = format!("FROM busybox:1\nEXPOSE 80\nRUN {long} cat /missing\nCMD httpd -f\n");
+    let long_prefix = "true \\\n && ".repeat(100);
+    let failing = format!("FROM busybox:1\nEXPOSE 80\nRUN {long_prefix} cat /missing\nCMD httpd -f\n");
 
     let error = deploy(&dev, "built", &[("Dockerfile", &failing)]).await?.failure()?.stderr;
 
@@ -126,7 +128,8 @@ async fn secrets_reach_only_their_steps_and_never_the_cache() -> Result<()> {
     pm_line(&dev, "env set private HTTPS_PROXY <<< http://me:hush-hush@proxy.test").await?;
     let dockerfile = format!(
         "FROM busybox:1\nARG TOKEN\n\
-         RUN --mount=type=secret,id=TOKEN echo $(wc -c </run/secrets/TOKEN) ${{#HTTPS_PROXY}} ${{#TOKEN}} >/index.html\n\
+         RUN --mount=type=secret,id=TOKEN echo $(wc -c </run/secrets/TOKEN) ${{#HTTPS_PROXY}} ${{#TOKEN}} \
+         >/index.html\n\
          RUN grep -rlsE 'h-token|auths' /dev/shm /var /run /proc/*/environ >>/index.html || true\n{SERVE_ROOT}"
     );
 
@@ -134,12 +137,12 @@ async fn secrets_reach_only_their_steps_and_never_the_cache() -> Result<()> {
 
     assert_eq!(page(&dev, "private").await?, "15 30 0\n");
     assert_has(&output.stderr, &["TOKEN is a secret, so it is not a build argument"]);
-    let found = Command::new("grep")
+    let grep = Command::new("grep")
         .args(["-rlE", "hush-hush|open-sesame"])
         .arg(dev.data().join("heart/cache"))
         .output()
         .await?;
-    assert_eq!(found.status.code(), Some(1), "{found:?}");
+    assert_eq!(grep.status.code(), Some(1), "{grep:?}");
     dev.mark_passed();
     Ok(())
 }
@@ -157,6 +160,7 @@ async fn ignored_file_is_built_only_if_it_is_named_also_after_pm_init() -> Resul
 
     assert_has(&output.stderr, &[".gitignore", "key"]);
     assert_eq!(page(&dev, "built").await?, "bundle\n");
+
     let project = dev.directory().join("built");
     git(&project, &["init", "--quiet"]).await?;
     pm(&dev, &format!("init {}", project.display())).await?;

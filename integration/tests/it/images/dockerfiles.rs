@@ -153,6 +153,7 @@ httpd -f -p 80 -h /var/lib/notes & wait";
     let output = deploy(&dev, "notes", &files).await?.success()?;
 
     assert_has(&output.stderr, &["keeping `/app/notes.db`, `/var/lib/notes`, where"]);
+
     run_inside(&dev, "notes", "echo note > /var/lib/notes/index.html; echo ' and a row' >> notes.db").await?;
     deploy(&dev, "notes", &[("index.js", "// sqlite, changed")]).await?.success()?;
     assert_eq!(page(&dev, "notes").await?, "note\n");

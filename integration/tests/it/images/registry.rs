@@ -36,6 +36,7 @@ impl Registry {
         fs::write(root.join("users"), USERS)?;
         fs::create_dir(root.join("context"))?;
         fs::copy("/bin/busybox", root.join("context/busybox"))?;
+
         let settings = "storage: {filesystem: {rootdirectory: blobs}}\nauth: {htpasswd: {realm: test, path: users}}";
         let registry = Self::spawn(directory, settings).await?;
         registry.push("library/busybox:1", BASE).await?;
@@ -51,12 +52,18 @@ impl Registry {
     }
 
     async fn spawn(directory: TempDir, settings: &str) -> Result<Self> {
-        let (root, host) = (directory.path(), testing::reserved_address().to_string());
+        let root = directory.path();
+        let host = testing::reserved_address().to_string();
         let settings = format!("version: 0.1\nhttp: {{addr: '{host}'}}\n{settings}\n");
         fs::write(root.join("registry.yml"), settings)?;
-        let mut command = Command::new("docker-registry");
-        command.args(["serve", "registry.yml"]).current_dir(root).stdout(Stdio::null()).stderr(Stdio::null());
-        let server = command.kill_on_drop(true).spawn()?;
+
+        let server = Command::new("docker-registry")
+            .args(["serve", "registry.yml"])
+            .current_dir(root)
+            .stdout(Stdio::null())
+            .stderr(Stdio::null())
+            .kill_on_drop(true)
+            .spawn()?;
         eventually("the registry listens", || async { tokio::net::TcpStream::connect(&host).await.ok() }).await?;
         Ok(Self { host, directory, _server: server })
     }
@@ -65,13 +72,21 @@ impl Registry {
     pub(crate) async fn push(&self, name: &str, dockerfile: &str) -> Result<()> {
         let root = self.directory.path();
         fs::write(root.join("context/Dockerfile"), dockerfile)?;
+
         let target = format!("docker://{}/{name}", self.host);
         let build = ["build", "--layers", "--isolation=chroot", "--format=docker", "--tag", name, "context"];
         let push = ["push", "--tls-verify=false", "--creds=ci:open-sesame", name, &target];
         for words in [&build[..], &push] {
-            let mut command = Command::new("buildah");
-            command.arg("--root").arg(root.join("storage")).arg("--runroot").arg(root.join("run"));
-            let output = command.arg("--storage-driver=vfs").args(words).current_dir(root).output().await?;
+            let output = Command::new("buildah")
+                .arg("--root")
+                .arg(root.join("storage"))
+                .arg("--runroot")
+                .arg(root.join("run"))
+                .arg("--storage-driver=vfs")
+                .args(words)
+                .current_dir(root)
+                .output()
+                .await?;
             ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         }
         Ok(())

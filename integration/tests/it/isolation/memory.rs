@@ -55,9 +55,10 @@ struct SmallServer(PathBuf);
 impl SmallServer {
     fn enter() -> Result<Self> {
         let memberships = fs::read_to_string("/proc/self/cgroup")?;
-        let own = memberships.lines().find_map(|line| line.split_once(":memory:/"));
-        let group = PathBuf::from("/sys/fs/cgroup/memory").join(own.context("a group")?.1);
-        let group = group.join(format!("pm-test-{}", std::process::id()));
+        let (_, own_group) = memberships.lines().find_map(|line| line.split_once(":memory:/")).context("a group")?;
+        let group =
+            PathBuf::from("/sys/fs/cgroup/memory").join(own_group).join(format!("pm-test-{}", std::process::id()));
+
         fs::create_dir(&group)?;
         fs::write(group.join("memory.limit_in_bytes"), "1G")?;
         fs::write(group.join("cgroup.procs"), "0")?;
@@ -69,8 +70,7 @@ impl Drop for SmallServer {
     fn drop(&mut self) {
         // An empty group that stays behind does no harm.
         fs::write(self.0.with_file_name("cgroup.procs"), "0").ok();
-        let mut find = std::process::Command::new("find");
-        find.arg(&self.0).args(["-type", "d", "-delete"]).output().ok();
+        std::process::Command::new("find").arg(&self.0).args(["-type", "d", "-delete"]).output().ok();
     }
 }
 
@@ -88,6 +88,7 @@ async fn greedy_application_and_build_cost_their_neighbors_no_request() -> Resul
     let _server = SmallServer::enter()?;
     let dev = DevProcess::start().await?;
     receivers.add(&dev.config_home(), "/hook", &["webhook"]).await?.success()?;
+
     let mut loads = Vec::new();
     for name in ["shop", "blog"] {
         deploy(&dev, &site(name)?).await?;
@@ -103,6 +104,7 @@ async fn greedy_application_and_build_cost_their_neighbors_no_request() -> Resul
             dev.pm(&["exec", "greedy", "--", "true"]).await.ok()?.success().ok()
         })
         .await?;
+
         // The command may be ended together with the instance.
         dev.pm(&["exec", "greedy", "--", "sh", "-c", &script]).await?;
         eventually(&format!("it was ended for `{way}`"), || async {
@@ -116,6 +118,7 @@ async fn greedy_application_and_build_cost_their_neighbors_no_request() -> Resul
             assert!(pm(&dev, "why greedy").await?.contains(advice));
         }
     }
+
     greedy.prepare(&["python3 greedy.py workers"])?;
     let build = dev.pm(&["deploy", greedy.argument()?]).await?.failure()?;
 

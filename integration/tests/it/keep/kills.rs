@@ -7,9 +7,9 @@ use integration::pm_program;
 use testing::{need, require};
 use tokio::process::Command;
 
-use crate::support::typed;
+use crate::support::run_in_shell;
 
-/// Two instances and an earlier one, each with a database whose rows are only in its log.
+/// Two instances and an earlier instance, each with a database whose rows are only in its log.
 const FILES: &str = r#"
 database() { mkdir -p "${1%/*}"; sqlite3 "$1" '.dbconfig no_ckpt_on_close on' "PRAGMA journal_mode = wal; CREATE TABLE t AS SELECT '$2'"; }
 mkdir -p files/store/var && cd files
@@ -30,13 +30,14 @@ cd round/package; sqlite3 var/db 'SELECT * FROM t'; sqlite3 var/earlier 'SELECT 
 "#;
 
 async fn bash(directory: &Path, script: &str) -> Result<integration::PmOutput> {
-    typed(Command::new("bash"), directory, script).await?.success()
+    run_in_shell(Command::new("bash"), directory, script).await?.success()
 }
 
 #[tokio::test]
 async fn killed_merge_keeps_each_database_with_its_log() -> Result<()> {
     require(&[need::STRACE, need::SQLITE]);
-    let (directory, pm) = (tempfile::tempdir()?, pm_program()?);
+    let directory = tempfile::tempdir()?;
+    let pm = pm_program()?;
     bash(directory.path(), FILES).await?;
 
     for call in ["/^rename", "/^link", "/^unlink", "/^mkdir", "/^symlink", "/chmod", "syncfs"] {

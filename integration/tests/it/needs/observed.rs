@@ -144,11 +144,11 @@ async fn scaling_to_zero_names_the_command_that_brings_a_late_database_back() ->
     let dev = cluster_with_late_database().await?;
     create_database(&dev).await?;
 
-    let warned = pm_line(&dev, "scale shop web=0").await?.stderr;
+    let warning = pm_line(&dev, "scale shop web=0").await?.stderr;
     pm_line(&dev, "scale shop web=1").await?;
     pm_line(&dev, "keep shop notes.data").await?;
 
-    assert_has(&warned, &["`pm keep shop notes.data`"]);
+    assert_has(&warning, &["`pm keep shop notes.data`"]);
     expect_database(&dev).await?;
     dev.mark_passed();
     Ok(())
@@ -160,12 +160,12 @@ async fn drain_names_the_commands_that_keep_a_late_database() -> Result<()> {
     let dev = cluster_with_late_database().await?;
     create_database(&dev).await?;
 
-    let warned = pm_line(&dev, "node drain 1 --yes --detach").await?.stderr;
+    let warning = pm_line(&dev, "node drain 1 --yes --detach").await?.stderr;
     let refused = dev.pm(&["keep", "shop", "notes.data"]).await?.failure()?;
     pm_line(&dev, "node undrain 1").await?;
     pm_line(&dev, "keep shop notes.data").await?;
 
-    assert_has(&warned, &["`pm keep shop notes.data`"]);
+    assert_has(&warning, &["`pm keep shop notes.data`"]);
     assert_has(&refused.stderr, &["pm node undrain 1"]);
     expect_database(&dev).await?;
     dev.mark_passed();
@@ -233,9 +233,9 @@ async fn guessed_database_gives_way_to_the_one_that_is_used() -> Result<()> {
     deploy(&dev, "shop", &files).await?.success()?;
 
     assert_has(&first, &["which the application has created, instead of `notes.db`"]);
-    let kept = pm_line(&dev, "keep shop").await?.stdout;
-    assert_has(&kept, &["`site/uploads`", "`tmp/notes.db`", "`uploads`"]);
-    assert!(!kept.contains("`notes.db`"), "{kept}");
+    let kept_paths = pm_line(&dev, "keep shop").await?.stdout;
+    assert_has(&kept_paths, &["`site/uploads`", "`tmp/notes.db`", "`uploads`"]);
+    assert!(!kept_paths.contains("`notes.db`"), "{kept_paths}");
     dev.mark_passed();
     Ok(())
 }
@@ -246,8 +246,8 @@ async fn new_database_without_a_connection_is_reported() -> Result<()> {
     require(&[need::POSTGRES]);
     let dev = DevProcess::start().await?;
     let web = "web: python3 -m http.server $PORT";
-    let used = format!("release: psql $DATABASE_URL -c 'select 1'\n{web}");
-    for (name, procfile) in [("unused", web), ("used", &used)] {
+    let procfile_with_query = format!("release: psql $DATABASE_URL -c 'select 1'\n{web}");
+    for (name, procfile) in [("unused", web), ("used", &procfile_with_query)] {
         let files = [("Procfile", procfile), ("app.json", r#"{"addons": ["heroku-postgresql"]}"#), ("index.html", "")];
 
         let output = deploy(&dev, name, &files).await?.success()?.stderr;
@@ -286,6 +286,7 @@ require('http').createServer((_, response) => response.end()).listen(process.env
     deploy(&dev, "shop", &files).await?.success()?;
 
     assert_has(&pm_line(&dev, "keep shop").await?.stdout, &["keeps no paths"]);
+
     let procfile = ("Procfile", "release: echo more >> words\nweb: node server.js");
     let released = deploy(&dev, "released", &[&files[..], &[procfile]].concat()).await?;
     assert_has(&released.failure()?.stderr, &["`pm keep released words`"]);
@@ -336,9 +337,11 @@ async fn visit_names_missing_files_and_redirects_that_lead_nowhere() -> Result<(
 
         assert_has(&output.stderr, &[warning]);
     }
+
     let api = server.replace("TARGET", "'/nothing'");
     let output = deploy(&dev, "shop", &[PACKAGE, ("server.js", &api)]).await?.success()?.stderr;
     assert!(!output.contains("warning"), "{output}");
+
     let files = [PACKAGE, ("server.js", &api), ("views/index.ejs", "")];
     let output = deploy(&dev, "pages", &files).await?.success()?.stderr;
     assert_has(&output, &["404 Not Found, although the project has pages"]);
@@ -355,7 +358,10 @@ async fn workspace_runs_as_a_whole_and_by_its_member() -> Result<()> {
         ("package.json", r#"{"workspaces": ["apps/*", "packages/*"]}"#),
         (
             "packages/words/package.json",
-            r#"{"name": "words", "version": "1.0.0", "scripts": {"build": "echo 'exports.word = `built`' | tr '`' '\"' > index.js"}}"#,
+            concat!(
+                r#"{"name": "words", "version": "1.0.0", "#,
+                r#""scripts": {"build": "echo 'exports.word = `built`' | tr '`' '\"' > index.js"}}"#,
+            ),
         ),
         (
             "apps/api/package.json",
@@ -363,7 +369,8 @@ async fn workspace_runs_as_a_whole_and_by_its_member() -> Result<()> {
         ),
         (
             "apps/api/main.js",
-            "require('http').createServer((_, response) => response.end(require('words').word)).listen(process.env.PORT)",
+            "require('http').createServer((_, response) => \
+             response.end(require('words').word)).listen(process.env.PORT)",
         ),
         (
             "apps/worker/package.json",
@@ -373,12 +380,12 @@ async fn workspace_runs_as_a_whole_and_by_its_member() -> Result<()> {
     let project = write(&dev, "shop", &files)?;
 
     dev.pm(&["deploy", &project]).await?.success()?;
-    let alone = dev.pm(&["deploy", &format!("{project}/apps/api")]).await?.success()?;
+    let member_deployment = dev.pm(&["deploy", &format!("{project}/apps/api")]).await?.success()?;
 
     let host = DevProcess::host("shop").replacen("web", "api", 1);
     assert_eq!(dev.get(&host, "/").await?.text(), "built");
     assert_eq!(dev.instances("shop").await?.len(), 2);
-    assert_has(&alone.stderr, &["the whole workspace is uploaded"]);
+    assert_has(&member_deployment.stderr, &["the whole workspace is uploaded"]);
     assert_eq!(body(&dev, "api").await?, "built");
     assert_eq!(dev.instances("api").await?.len(), 1);
     dev.mark_passed();

@@ -38,7 +38,8 @@ async fn postinstall_runs_once_in_each_build_also_with_cached_packages() -> Resu
     let package = r#"{"scripts": {"postinstall": "sh generate.sh", "start": "node server.js"}}"#;
     let generate = "mkdir -p node_modules; cp schema node_modules/client; echo -n + >>runs";
     let server = "const read = require('fs').readFileSync;
-        require('http').createServer((_, out) => out.end(`${read('node_modules/client')}${read('runs')}`)).listen(process.env.PORT)";
+        require('http').createServer((_, out) => \
+        out.end(`${read('node_modules/client')}${read('runs')}`)).listen(process.env.PORT)";
     let lock = r#"{"lockfileVersion": 3, "packages": {"": {}}}"#;
     let files =
         [("package.json", package), ("package-lock.json", lock), ("generate.sh", generate), ("server.js", server)];

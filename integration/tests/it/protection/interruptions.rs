@@ -18,31 +18,31 @@ use crate::support::{body, deploy, pm_line};
 async fn kill_client(dev: &DevProcess, line: &str, step: StepName) -> Result<JobId> {
     let newest = jobs(dev).await?.first().map(|job| job.id);
     let reached = eventually("the job reaches the step", async || {
-        let mut jobs = jobs(dev).await.ok()?.into_iter();
-        jobs.find(|job| {
-            let mut steps = job.steps.iter();
-            let is_own = Some(job.id) > newest && job.parent.is_none() && job.kind != JobKind::Backup;
-            is_own && steps.any(|own| own.name == step && own.started.is_some())
+        jobs(dev).await.ok()?.into_iter().find(|job| {
+            let is_from_command = Some(job.id) > newest && job.parent.is_none() && job.kind != JobKind::Backup;
+            is_from_command && job.steps.iter().any(|job_step| job_step.name == step && job_step.started.is_some())
         })
     });
     let client = async {
         pm_line(dev, line).await?;
         std::future::pending().await
     };
+
     Ok(tokio::select! { job = reached => job, failure = client => failure }?.id)
 }
 
-/// Kills the cluster too. The job must still succeed.
+/// Kills `pm` at a step of its job, and then the cluster. The job must still succeed.
 async fn interrupt(dev: &mut DevProcess, line: &str, step: StepName) -> Result<()> {
     let job = kill_client(dev, line, step).await?;
 
     dev.upgrade().await?;
 
-    let ended = eventually("the job ends", async || {
+    let job = eventually("the job ends", async || {
         let job = dev.client().ok()?.job(job).await.ok()?.job;
         job.state.is_final().then_some(job)
-    });
-    let job = ended.await.with_context(|| format!("{line} at {step:?}"))?;
+    })
+    .await
+    .with_context(|| format!("{line} at {step:?}"))?;
     ensure!(job.state == JobState::Succeeded, "{line} at {step:?}: {job:#?}");
     Ok(())
 }
@@ -128,8 +128,8 @@ getattr(http, 'HTTPServer')(('', 39000 + 418), http.SimpleHTTPRequestHandler).se
         interrupt(&mut dev, &line, step).await?;
 
         assert_eq!(body(&dev, name).await?, "up");
-        let kept = pm_line(&dev, &format!("keep {name}")).await?.stdout;
-        assert!(kept.contains("`notes.db`"), "{kept}");
+        let kept_paths = pm_line(&dev, &format!("keep {name}")).await?.stdout;
+        assert!(kept_paths.contains("`notes.db`"), "{kept_paths}");
     }
     dev.mark_passed();
     Ok(())

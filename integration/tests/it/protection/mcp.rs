@@ -30,7 +30,11 @@ async fn agent_fixes_a_broken_project_and_cannot_delete_a_protected_one() -> Res
     protect(&dev, "shop").await?;
     let blog = TestApp::command("blog", "sh start")?;
     blog.file("index.html", "fixed")?;
-    blog.file("start", "echo \"key: $API_KEY\"; test \"$API_KEY\" || { echo API_KEY is missing; exit 1; }; exec busybox httpd -f -p $PORT")?;
+    blog.file(
+        "start",
+        "echo \"key: $API_KEY\"; test \"$API_KEY\" || { echo API_KEY is missing; exit 1; }; \
+         exec busybox httpd -f -p $PORT",
+    )?;
 
     run_agent(&dev, include_str!("agent.py"), &blog).await?;
 

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use testing::{need, require};
 
 use super::{PASSWORD, TOKEN, approve, attempt, protect, run, shop_with_data, undo_command, with_approval};
-use crate::support::{body, deploy, pm_line};
+use crate::support::{body, deploy, http_client, pm_line};
 
 /// A shop that does not start if its files are from a newer release.
 pub(super) async fn shop_with_files() -> Result<(DevProcess, TestApp)> {
@@ -125,6 +125,7 @@ async fn point_is_restored_after_one_of_its_services_was_deleted() -> Result<()>
     let mut shop = TestApp::command("shop", "busybox httpd -f -p %(port)d")?;
     shop.set("/application/keep", json!(["uploads"]))?;
     with_approval(&dev, &format!("deploy {} --yes", shop.argument()?)).await?;
+
     let too_early = with_approval(&dev, "service delete shop db --yes").await;
     assert!(format!("{too_early:?}").contains("`pm release stop shop 1`"), "{too_early:?}");
     pm_line(&dev, "release stop shop 1").await?;
@@ -133,10 +134,11 @@ async fn point_is_restored_after_one_of_its_services_was_deleted() -> Result<()>
     let restored = pm_line(&dev, "protect shop --restore 1 --yes").await?;
 
     assert!(restored.stderr.contains("`db` was deleted") && !restored.stdout.contains("`db`"), "{restored:?}");
-    let shown = pm_line(&dev, "service show shop db").await?.stdout;
-    let row = shown.lines().find(|line| line.contains("delet"));
-    let number = row.and_then(|row| row.split_whitespace().next()).context(shown.clone())?;
-    pm_line(&dev, &format!("service restore shop db --backup {number} --yes")).await.context(shown.clone())?;
+    let listing = pm_line(&dev, "service show shop db").await?.stdout;
+    let row = listing.lines().find(|line| line.contains("delet"));
+    let number = row.and_then(|row| row.split_whitespace().next()).context(listing.clone())?;
+    pm_line(&dev, &format!("service restore shop db --backup {number} --yes")).await.context(listing.clone())?;
+
     // The new database has the same name, but not the archive of the point.
     let again = pm_line(&dev, "protect shop --restore 1 --yes").await?;
     assert!(again.stderr.contains("`db` was deleted"), "{again:?}");
@@ -162,6 +164,7 @@ async fn each_command_that_can_write_names_its_point() -> Result<()> {
 
         assert!(output.stderr.contains("`pm protect shop --restore "), "{line}: {output:?}");
     }
+
     let status = pm_line(&dev, "status shop --format json").await?.stdout;
     let status: Value = serde_json::from_str(&status)?;
     let points = status["protection"]["points"].as_array().context("it lists the points")?;
@@ -178,7 +181,7 @@ async fn console_waits_for_the_backup_of_a_point_and_restores_it() -> Result<()>
     run(&dev, "head -c 40000000 /dev/urandom >uploads/video").await?;
     protect(&dev, "shop").await?;
     let pages = format!("http://{}/apps/{}", dev.router()?, dev.application("shop").await?.id);
-    let client = reqwest::Client::builder().no_proxy().redirect(reqwest::redirect::Policy::none()).build()?;
+    let client = http_client().redirect(reqwest::redirect::Policy::none()).build()?;
     let send = |method, page: &str, form: &'static str| {
         client
             .request(method, format!("{pages}/{page}").trim_end_matches('/'))
@@ -195,10 +198,12 @@ async fn console_waits_for_the_backup_of_a_point_and_restores_it() -> Result<()>
     assert_eq!(restarted.status(), StatusCode::SEE_OTHER);
     let page = send(Method::GET, "protection", "").await?.text().await?;
     assert!(page.contains("Point 1") && page.contains("asked to restart"), "{page}");
+
     run(&dev, "rm uploads/video; echo newer >uploads/a").await?;
     attempt(&dev, "app delete shop --yes").await?.failure()?;
     let overview = send(Method::GET, "", "").await?.text().await?;
     assert!(overview.contains("wants to delete the application"), "{overview}");
+
     let restored = send(Method::POST, "protection/restore", "point=1&no_data=false").await?;
     let job = restored.headers()["location"].to_str()?.rsplit('/').next().context("it leads to the job")?;
     pm_line(&dev, &format!("job follow {job}")).await?;

@@ -1,4 +1,5 @@
-//! Random sequences of all that a token may do, with visitors writing in between. Each printed undo must be whole.
+//! Random sequences of all that a token may do, with visitors writing in between. Each printed undo command must
+//! restore the whole application.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +16,7 @@ use super::{PASSWORD, approve, jobs, protect, send, undo_command};
 use crate::repositories::{Forge, PASSWORD as FORGE_PASSWORD, USER};
 use crate::support::{deploy, pm_line};
 
-/// The number of tests that share the operations.
+/// The number of tests among which the operations are divided.
 const SHARES: usize = 8;
 const CONNECT: &str = "repository connect shop {forge} --user {user} --branch none{N} --detach <<< {password}";
 const DEPLOY: &str = "deploy {shop} --yes";
@@ -29,7 +30,7 @@ const fn key<P, Q, B, A>(endpoint: &Endpoint<P, Q, B, A>) -> (&'static str, &'st
     (endpoint.method.as_str(), endpoint.path)
 }
 
-/// The commands that use each endpoint. All but the last only prepare it.
+/// The commands that use each endpoint. The last command calls the endpoint, and the others prepare for it.
 #[rustfmt::skip]
 const OPERATIONS: &[((&str, &str), &[&str])] = &[
     (key(&applications::DEPLOY), &[DEPLOY]),
@@ -85,7 +86,7 @@ const OPERATIONS: &[((&str, &str), &[&str])] = &[
 #[derive(Clone, Debug)]
 struct Snapshot {
     definition: String,
-    /// Its code and its secret, and its orders. None while it serves no visitors.
+    /// The page's first line (code and secret) and the rest (orders). `None` while the shop serves no visitors.
     page: Option<(String, String)>,
 }
 
@@ -105,6 +106,7 @@ impl Shop {
     async fn start() -> Result<Self> {
         require(&[need::POSTGRES, need::MARIADB]);
         let dev = DevProcess::start().await?;
+
         let mut code = TestApp::command("shop", "python3 shop.py")?;
         code.file("shop.py", include_str!("shop.py"))?;
         code.file("code", "first")?;
@@ -115,6 +117,7 @@ impl Shop {
             {"name": "stock", "plugin": "paasmaker.service.mysql", "env": stock},
         ]);
         deploy(&dev, code.set("/services", services)?).await?;
+
         pm_line(&dev, "env set shop KEY <<< first").await?;
         protect(&dev, "shop").await?;
         let forge = Forge::start(&dev).await?;
@@ -133,12 +136,15 @@ impl Shop {
         Ok(())
     }
 
+    /// Replaces the placeholders of a command line, and changes the shop's code for its next deployment.
     async fn fill(&self, line: &str, number: u32) -> Result<String> {
-        let (client, application) = (self.dev.client()?, self.dev.application("shop").await?);
+        let client = self.dev.client()?;
+        let application = self.dev.application("shop").await?;
         let mut points = client.get(&protection::VIEW, application.id, &NoQuery {}).await?.points;
         let mut drains = client.get(&log_drains::LIST, application.id, &NoQuery {}).await?;
         let release = application.versions.iter().map(|version| version.number).max();
         self.code.file("code", &format!("code{number}"))?;
+
         let values = [
             ("{N}", number.to_string()),
             ("{shop}", self.code.argument()?.to_owned()),
@@ -162,6 +168,7 @@ impl Shop {
             }
             output => output?,
         };
+
         eventually("all jobs have ended", async || {
             let jobs = jobs(&self.dev).await.ok()?;
             jobs.iter().all(|job| job.state.is_final()).then_some(())
@@ -178,11 +185,13 @@ impl Shop {
         if is_closed {
             return Ok(Snapshot { definition, page: None });
         }
-        let text = eventually("the shop serves a page", async || {
+
+        eventually("the shop serves a page", async || {
             let response = self.dev.get(&DevProcess::host("shop"), "/").await.ok()?;
             response.text().contains("\n[[").then_some(())
-        });
-        text.await?;
+        })
+        .await?;
+
         let text = self.dev.get(&DevProcess::host("shop"), path).await?.text();
         let (code, orders) = text.split_once('\n').context(text.clone())?;
         orders.clone_into(&mut self.orders);
@@ -197,27 +206,35 @@ impl Shop {
     /// Runs a command between two orders. Returns its undo, with the state before it.
     async fn operate(&mut self, line: &str) -> Result<(String, Snapshot)> {
         let before = self.order().await?;
-        let entry = (undo_command(&self.run(line).await?)?, before);
-        self.history.extend(entry.1.page.is_some().then(|| entry.clone()));
-        Ok(entry)
+        let command = undo_command(&self.run(line).await?)?;
+        if before.page.is_some() {
+            self.history.push((command.clone(), before.clone()));
+        }
+        Ok((command, before))
     }
 
     async fn undo(&mut self, (command, before): (String, Snapshot)) -> Result<()> {
-        // A command that changes nothing has no undo of its own.
         let present = self.order().await?;
         let output = self.run(&format!("{command} --yes")).await?;
-        let redo = undo_command(&output).ok().filter(|_| present.page.is_some());
-        self.history.extend(redo.map(|command| (command, present)));
-        let mut wanted = before.page;
-        if let Some((_, orders)) = wanted.as_mut().filter(|_| command.contains("--no-data")) {
+        // A command that changes nothing has no undo of its own.
+        if present.page.is_some()
+            && let Ok(redo) = undo_command(&output)
+        {
+            self.history.push((redo, present));
+        }
+
+        let mut expected_page = before.page;
+        if command.contains("--no-data")
+            && let Some((_, orders)) = &mut expected_page
+        {
             orders.clone_from(&self.orders);
         }
 
         let after = self.visit("/").await?;
 
         ensure!(after.definition == before.definition, "{}\nis not\n{}", after.definition, before.definition);
-        ensure!(after.page == wanted, "{:?} is not {wanted:?}", after.page);
-        if wanted.is_none() {
+        ensure!(after.page == expected_page, "{:?} is not {expected_page:?}", after.page);
+        if expected_page.is_none() {
             self.run("start shop").await?;
         }
         Ok(())
@@ -227,19 +244,25 @@ impl Shop {
 /// Tries one share of the operations, in a random order.
 async fn undo_is_whole(share: usize) -> Result<()> {
     for seed in 0..testing::rounds::<u64>(1, 1, 3) {
-        let (mut shop, mut random) = (Shop::start().await?, fastrand::Rng::with_seed(seed));
+        let mut shop = Shop::start().await?;
+        let mut random = fastrand::Rng::with_seed(seed);
         let mut operations = OPERATIONS.to_vec();
         random.shuffle(&mut operations);
-        let own = operations.iter().skip(share).step_by(SHARES);
-        for (last, earlier) in own.filter_map(|(_, lines)| lines.split_last()) {
+        let operations_of_share = operations.iter().skip(share).step_by(SHARES);
+
+        for (last, preparations) in operations_of_share.filter_map(|(_, lines)| lines.split_last()) {
             let number = shop.counter;
             shop.prepare_for(last).await?;
-            for line in earlier {
+            for line in preparations {
                 shop.run(&shop.fill(line, number).await?).await?;
             }
+
             let undo = shop.operate(&shop.fill(last, number).await?).await?;
             shop.undo(undo).await.with_context(|| format!("seed {seed}: {last}"))?;
-            if let Some(earlier) = random.choice(&shop.history).filter(|_| random.bool()).cloned() {
+
+            if let Some(earlier) = random.choice(&shop.history).cloned()
+                && random.bool()
+            {
                 shop.undo(earlier).await.with_context(|| format!("seed {seed}: an earlier undo"))?;
             }
         }
@@ -270,8 +293,7 @@ mod gate {
 
         let mut listed = BTreeSet::new();
         for (path, methods) in paths {
-            let methods = methods.as_object().into_iter().flatten();
-            let with_points = methods.filter(|(_, operation)| {
+            let with_points = methods.as_object().into_iter().flatten().filter(|(_, operation)| {
                 operation["x-protection"].as_str().is_some_and(|name| name.starts_with("point"))
             });
             listed.extend(with_points.map(|(method, _)| format!("{} {path}", method.to_uppercase())));

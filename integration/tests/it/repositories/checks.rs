@@ -24,7 +24,7 @@ impl Scenario {
         let intervals = "repository_poll=1000,repository_checks=1000";
         let dev = DevProcess::start_with(DevOptions { intervals, ..DevOptions::default() }).await?;
         let forge = Forge::start(&dev).await?;
-        let api = json!({ "kind": kind, "statuses": [job(&newest(&forge)?, 0, "success")] });
+        let api = json!({ "kind": kind, "statuses": [job(&newest_commit(&forge)?, 0, "success")] });
         fs::write(forge.directory.join("api.json"), api.to_string())?;
         let hook = connect(&dev, &forge, &[option]).await?;
         wait_for_body(&dev, "first").await?;
@@ -40,26 +40,28 @@ impl Scenario {
 
     pub(super) async fn push(&self, text: &str) -> Result<String> {
         self.forge.push("main", text).await?;
-        newest(&self.forge)
+        newest_commit(&self.forge)
     }
 
     async fn shows(&self, reason: &str) -> Result<()> {
         eventually(&format!("the cluster says `{reason}`"), || async {
-            let shown = pm_line(&self.dev, "repository show shop").await.ok()?;
-            shown.stdout.contains(reason).then_some(())
+            let output = pm_line(&self.dev, "repository show shop").await.ok()?;
+            output.stdout.contains(reason).then_some(())
         })
         .await
     }
 
-    /// Waits for enough looks at a commit to deploy it, and asserts that the first is still live.
+    /// Waits until the cluster has checked a commit often enough to deploy it, and asserts that `first` is still live.
     async fn holds(&self, commit: &str) -> Result<()> {
-        let looks = || {
+        let count_checks = || {
             let log = fs::read_to_string(self.forge.directory.join("requests"));
             log.map(|log| log.matches(&format!("sha={commit}&page=1&")).count())
         };
-        let before = looks()?;
-        eventually("the cluster has looked three times", || async { (looks().ok()? >= before + 3).then_some(()) })
-            .await?;
+        let before = count_checks()?;
+        eventually("the cluster has looked three times", || async {
+            (count_checks().ok()? >= before + 3).then_some(())
+        })
+        .await?;
         assert_eq!(body(&self.dev, "shop").await?, "first");
         Ok(())
     }
@@ -71,20 +73,35 @@ impl Scenario {
     }
 }
 
-fn newest(forge: &Forge) -> Result<String> {
+fn newest_commit(forge: &Forge) -> Result<String> {
     let reference = forge.directory.join("acme/shop.git/refs/heads/main");
     Ok(fs::read_to_string(reference)?.trim().to_owned())
 }
 
 fn workflow(commit: &str, id: u64, conclusion: Option<&str>) -> Value {
+    let status = if conclusion.is_some() { "completed" } else { "pending" };
     json!({
-        "sha": commit, "id": id, "check_suite_id": id, "workflow_id": 1, "run_attempt": 1, "name": "CI", "event": "push",
-        "head_branch": "main", "status": conclusion.map_or("pending", |_| "completed"), "conclusion": conclusion,
+        "sha": commit,
+        "id": id,
+        "check_suite_id": id,
+        "workflow_id": 1,
+        "run_attempt": 1,
+        "name": "CI",
+        "event": "push",
+        "head_branch": "main",
+        "status": status,
+        "conclusion": conclusion,
     })
 }
 
 fn check_run(commit: &str, suite: u64, conclusion: &str) -> Value {
-    json!({ "sha": commit, "name": "tests", "check_suite": { "id": suite }, "status": "completed", "conclusion": conclusion })
+    json!({
+        "sha": commit,
+        "name": "tests",
+        "check_suite": { "id": suite },
+        "status": "completed",
+        "conclusion": conclusion,
+    })
 }
 
 fn pipeline(commit: &str, id: u64, status: &str) -> Value {
@@ -199,7 +216,7 @@ async fn skipped_pipeline_does_not_ship_the_failed_commit_below_it() -> Result<(
 #[tokio::test]
 async fn task_names_the_parent_of_a_commit_without_checks() -> Result<()> {
     let mut scenario = Scenario::start("github", "--poll=false").await?;
-    let parent = newest(&scenario.forge)?;
+    let parent = newest_commit(&scenario.forge)?;
     scenario.set("statuses", json!([job(&parent, 0, "failed")]))?;
     scenario.push("a typo [skip ci]").await?;
     let task = json!({
@@ -209,10 +226,13 @@ async fn task_names_the_parent_of_a_commit_without_checks() -> Result<()> {
 
     for kind in ["github", "gitlab"] {
         scenario.set("kind", json!(kind))?;
-        let mut command = Command::new(integration::pm_program()?);
-        command.args(["git", "forge"]).env("PM_FETCH", task.to_string());
-        command.env("XDG_CONFIG_HOME", scenario.dev.config_home());
-        let result: Value = serde_json::from_slice(&command.output().await?.stdout)?;
+        let output = Command::new(integration::pm_program()?)
+            .args(["git", "forge"])
+            .env("PM_FETCH", task.to_string())
+            .env("XDG_CONFIG_HOME", scenario.dev.config_home())
+            .output()
+            .await?;
+        let result: Value = serde_json::from_slice(&output.stdout)?;
 
         assert_eq!(result["parent"], parent, "{result}");
         assert_eq!(result["is_parent_held"], true, "{result}");

@@ -64,7 +64,8 @@ async fn renewing_a_token_changes_and_deploys_nothing_else() -> Result<()> {
 async fn empty_credentials_do_not_replace_a_token() -> Result<()> {
     let (dev, forge) = start().await?;
     connect(&dev, &forge, &[]).await?;
-    let (client, id) = (dev.client()?, view(&dev).await?.application);
+    let client = dev.client()?;
+    let id = view(&dev).await?.application;
 
     let result = client.change(&RENEW, id, &Keys::default(), None).await;
 
@@ -88,6 +89,7 @@ async fn omitted_branch_stays_until_head_is_chosen() -> Result<()> {
         assert!(view.polls && !view.has_previews, "{view:?}");
         assert_eq!(body(&dev, "shop").await?, "released");
     }
+
     connect_again(&dev, &forge.url, "--branch HEAD").await?;
     assert_eq!(view(&dev).await?.branch, None);
     assert_eq!(body(&dev, "shop").await?, "unfinished");
@@ -101,10 +103,10 @@ async fn dry_run_names_the_options_that_would_be_reset() -> Result<()> {
     connect(&dev, &forge, &PRODUCTION).await?;
     let before = view(&dev).await?;
 
-    let shown = connect_again(&dev, &forge.url, "--dry-run").await?.stdout;
+    let changes = connect_again(&dev, &forge.url, "--dry-run").await?.stdout;
 
-    assert!(shown.contains("`previews`: private → off"), "{shown}");
-    assert!(!shown.contains("`branch`"), "{shown}");
+    assert!(changes.contains("`previews`: private → off"), "{changes}");
+    assert!(!changes.contains("`branch`"), "{changes}");
     assert_eq!(view(&dev).await?, before);
     dev.mark_passed();
     Ok(())
@@ -129,6 +131,7 @@ async fn connecting_again_keeps_a_rollback_until_there_is_a_new_commit() -> Resu
         .await?;
         assert_eq!(body(&dev, "shop").await?, "released");
     }
+
     forge.push("production", "fixed").await?;
     connect_again(&dev, &forge.url, "").await?;
     wait_for_body(&dev, "fixed").await?;

@@ -22,19 +22,21 @@ struct Ssh {
 impl Ssh {
     async fn start(directory: &Path) -> Result<Self> {
         fs::create_dir_all(directory)?;
-        let (host, key) = (directory.join("host"), directory.join("key"));
-        for key in [&host, &key] {
+        let host_key = directory.join("host");
+        let key = directory.join("key");
+        for key in [&host_key, &key] {
             let mut keygen = Command::new("ssh-keygen");
             keygen.args(["-q", "-t", "ed25519", "-N", "", "-f"]).arg(key);
             ensure!(keygen.status().await?.success(), "no key was made");
         }
-        // It separates its privileges there.
+
+        // `sshd` separates its privileges in this directory. It does so only as root, so other users may fail here.
         fs::create_dir_all("/run/sshd").unwrap_or_default();
         let ports = integration::PortRange::take()?;
         let port = *ports.ports().start();
         let mut server = Command::new(need::SSHD.path());
         server.args(["-D", "-e", "-f", "/dev/null", "-p", &port.to_string()]);
-        server.arg("-h").arg(&host);
+        server.arg("-h").arg(&host_key);
         for option in [
             "ListenAddress=127.0.0.1".to_owned(),
             "PidFile=none".to_owned(),
@@ -44,6 +46,7 @@ impl Ssh {
         ] {
             server.args(["-o", &option]);
         }
+
         let server = server.stderr(Stdio::null()).kill_on_drop(true).spawn()?;
         eventually("the server listens", || async { tokio::net::TcpStream::connect(("127.0.0.1", port)).await.ok() })
             .await?;
@@ -57,20 +60,19 @@ async fn repository_is_fetched_with_a_deploy_key() -> Result<()> {
     let dev = DevProcess::start().await?;
     let forge = Forge::start(&dev).await?;
     let ssh = Ssh::start(&dev.directory().join("ssh")).await?;
-    let user = nix::unistd::User::from_uid(nix::unistd::geteuid())?;
-    let user = user.context("the user has a name")?.name;
+    let user = nix::unistd::User::from_uid(nix::unistd::geteuid())?.context("the user has a name")?.name;
     let shop = forge.directory.join("acme/shop.git");
     let url = format!("ssh://{user}@127.0.0.1:{}{}", ssh.port, shop.display());
 
-    let unknown = ["repository", "connect", "shop", &url];
-    let keygen = dev.pm(&unknown).await?.success()?.stdout;
-    assert!(keygen.contains("ssh-ed25519 "), "{keygen}");
+    let connect = ["repository", "connect", "shop", &url];
+    let output = dev.pm(&connect).await?.success()?.stdout;
+    assert!(output.contains("ssh-ed25519 "), "{output}");
     let refused = dev.pm(&["repository", "fetch", "shop"]).await?.failure()?;
     assert!(refused.stderr.contains("Permission denied"), "{}", refused.stderr);
 
     let key = ssh.key.to_str().context("the name is UTF-8")?;
-    let known = [&unknown[..], &["--key", key]].concat();
-    dev.pm(&known).await?.success()?;
+    let connect_with_key = [&connect[..], &["--key", key]].concat();
+    dev.pm(&connect_with_key).await?.success()?;
     wait_for_body(&dev, "first").await?;
 
     let renewed = pm_line(&dev, "repository credentials shop").await?.stdout;

@@ -14,7 +14,7 @@ use tokio::process::{Child, Command};
 
 use super::wait_for_body;
 use crate::protection;
-use crate::support::{body, deploy, pm_line};
+use crate::support::{body, deploy, http_client, pm_line};
 
 const PASSWORD: &str = "password-of-ada";
 /// The file in which Gitea logs each request.
@@ -27,17 +27,20 @@ struct Gitea {
 }
 
 impl Gitea {
-    /// Starts it with the private repository `ada/shop`. Its webhooks go to the router, whatever their hostname.
+    /// Starts Gitea with the private repository `ada/shop`. Its webhooks go to the router, whatever their hostname.
     async fn start(dev: &DevProcess) -> Result<Self> {
-        let (home, router) = (dev.directory().join("gitea"), dev.router()?);
+        let home = dev.directory().join("gitea");
+        let router = dev.router()?;
         let port = TcpListener::bind("127.0.0.1:0")?.local_addr()?.port();
         let settings = format!(
-            "I_AM_BEING_UNSAFE_RUNNING_AS_ROOT = true\n[server]\nHTTP_ADDR = 127.0.0.1\nHTTP_PORT = {port}\nDISABLE_SSH = true\n\
+            "I_AM_BEING_UNSAFE_RUNNING_AS_ROOT = true\n[server]\nHTTP_ADDR = 127.0.0.1\nHTTP_PORT = {port}\n\
+             DISABLE_SSH = true\n\
              [database]\nDB_TYPE = sqlite3\n[security]\nINSTALL_LOCK = true\n[cron.update_checker]\nENABLED = false\n\
              [webhook]\nALLOWED_HOST_LIST = *\nPROXY_URL = http://{router}\nPROXY_HOSTS = *\n"
         );
         fs::create_dir_all(home.join("custom/conf"))?;
         fs::write(home.join("custom/conf/app.ini"), settings)?;
+
         let gitea = |line: &str| {
             let mut command = Command::new(need::GITEA.path());
             command
@@ -48,13 +51,16 @@ impl Gitea {
                 .kill_on_drop(true);
             command
         };
-        let user = format!(
-            "admin user create --username ada --password {PASSWORD} --email ada@example.com --must-change-password=false"
+
+        let create_user = format!(
+            "admin user create --username ada --password {PASSWORD} --email ada@example.com \
+             --must-change-password=false"
         );
-        for line in ["migrate", &user] {
+        for line in ["migrate", &create_user] {
             let output = gitea(line).output().await?;
             ensure!(output.status.success(), "{output:?}");
         }
+
         let forge = Self {
             url: format!("http://127.0.0.1:{port}"),
             _server: gitea("web").stdout(fs::File::create(dev.directory().join(LOG))?).spawn()?,
@@ -66,11 +72,9 @@ impl Gitea {
     }
 
     async fn send(&self, method: &str, path: &str, body: &Value) -> Result<Value> {
-        let request = reqwest::Client::builder()
-            .no_proxy()
-            .build()?
-            .request(method.parse()?, format!("{}/api/v1{path}", self.url));
+        let request = http_client().build()?.request(method.parse()?, format!("{}/api/v1{path}", self.url));
         let response = request.basic_auth("ada", Some(PASSWORD)).json(body).send().await?.error_for_status()?;
+        // A response without a JSON body becomes `null`.
         Ok(serde_json::from_slice(&response.bytes().await?).unwrap_or_default())
     }
 
@@ -81,9 +85,11 @@ impl Gitea {
 
     async fn push_file(&self, name: &str, text: &str) -> Result<String> {
         let path = format!("{REPOSITORY}/contents/{name}");
-        let old = self.send("GET", &path, &Value::Null).await.unwrap_or_default();
-        let method = if old["sha"].is_null() { "POST" } else { "PUT" };
-        let pushed = self.send(method, &path, &json!({ "content": STANDARD.encode(text), "sha": old["sha"] })).await?;
+        // The request fails if the file is new.
+        let old_file = self.send("GET", &path, &Value::Null).await.unwrap_or_default();
+        let method = if old_file["sha"].is_null() { "POST" } else { "PUT" };
+        let pushed =
+            self.send(method, &path, &json!({ "content": STANDARD.encode(text), "sha": old_file["sha"] })).await?;
         Ok(pushed["commit"]["sha"].as_str().context("it names the commit")?.to_owned())
     }
 
@@ -103,8 +109,8 @@ impl Gitea {
         let url = format!("{}/ada/shop.git", self.url);
         let arguments = ["repository", "connect", "shop", &url, "--user", "ada", option];
         let config = dev.config_home();
-        let output = PmOutput::with_input(&config, &arguments, token["sha1"].as_str().context("it has a secret")?);
-        Ok(output.await?.success()?.stdout)
+        let secret = token["sha1"].as_str().context("it has a secret")?;
+        Ok(PmOutput::with_input(&config, &arguments, secret).await?.success()?.stdout)
     }
 }
 
@@ -118,8 +124,8 @@ async fn start() -> Result<(DevProcess, Gitea)> {
 
 async fn wait_for_reason(dev: &DevProcess, reason: &str) -> Result<()> {
     eventually(&format!("the cluster says that it {reason}"), || async {
-        let shown = pm_line(dev, "repository show shop").await.ok()?.stdout;
-        shown.contains(reason).then_some(())
+        let output = pm_line(dev, "repository show shop").await.ok()?.stdout;
+        output.contains(reason).then_some(())
     })
     .await
 }
@@ -147,11 +153,13 @@ async fn webhook_is_created_and_polls_cover_for_it_without_undoing_a_rollback() 
 
     gitea.send("DELETE", "/users/ada/tokens/second", &Value::Null).await?;
     wait_for_reason(&dev, "refused the token").await?;
+
     pm_line(&dev, "cluster hostname moved.localhost").await?;
     gitea.connect(&dev, "third", "--detach").await?;
-    let moved = gitea.hooks().await?;
-    assert_eq!(moved.len(), 1);
-    assert_ne!(moved[0]["config"]["url"], hooks[0]["config"]["url"]);
+    let moved_hooks = gitea.hooks().await?;
+    assert_eq!(moved_hooks.len(), 1);
+    assert_ne!(moved_hooks[0]["config"]["url"], hooks[0]["config"]["url"]);
+
     pm_line(&dev, "repository disconnect shop").await?.success()?;
     assert!(gitea.hooks().await?.is_empty());
     dev.mark_passed();
@@ -172,6 +180,7 @@ async fn commit_is_deployed_only_once_all_its_checks_have_passed() -> Result<()>
         gitea.set_status(&commit, &format!("lint {number}"), "success").await?;
     }
     wait_for_reason(&dev, "has failed its checks: tests").await?;
+
     gitea.set_status(&replaced, "tests", "success").await?;
     dev.kill().await?;
     dev.spawn()?;
@@ -198,7 +207,8 @@ async fn corrected_folder_is_deployed_and_later_polls_leave_the_api_alone() -> R
 
     wait_for_body(&dev, "corrected").await?;
     let requests = |path: &str| fs::read_to_string(dev.directory().join(LOG)).map(|log| log.matches(path).count());
-    let (checks, polls) = (requests("/status?")?, requests("/info/refs")?);
+    let checks = requests("/status?")?;
+    let polls = requests("/info/refs")?;
     // A poll takes two requests, because git first tries without the token.
     eventually("the cluster has polled twice", || async { (requests("/info/refs").ok()? >= polls + 4).then_some(()) })
         .await?;

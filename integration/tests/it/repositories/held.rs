@@ -23,6 +23,7 @@ async fn every_view_explains(dev: &DevProcess, cause: HoldCause, reason: &str) -
         (view.held_commit?.cause == cause).then_some(view.id)
     })
     .await?;
+
     for command in ["status", "status --format=json", "status shop", "why shop"] {
         let text = pm_line(dev, command).await?.stdout;
         assert!(text.contains(reason), "{command}: {text}");

@@ -9,7 +9,7 @@ use tokio::process::Command;
 
 use super::{Forge, Hook, connect, pull_request_event};
 use crate::sources::MANIFEST;
-use crate::support::pm_line;
+use crate::support::{http_client, pm_line};
 
 const PREVIEW: &str = "web.shop.shop-pr-7.localhost";
 
@@ -21,11 +21,13 @@ async fn shop(dev: &DevProcess, script: &str) -> Result<(Forge, Hook)> {
     fs::write(work.join("manifest.yml"), manifest)?;
     fs::write(work.join("scrub.sh"), script)?;
     forge.push("main", "with data").await?;
+
     pm_line(dev, "env set shop PLACE <<< live-secret").await?;
     let hook = connect(dev, &forge, &["--pull-requests"]).await?;
     let store = "echo 1,ada > uploads/customers";
     dev.pm(&["run", "shop", "--", "sh", "-c", store]).await?.success()?;
     dev.pm(&["repository", "previews", "shop", "--scrub", "sh scrub.sh"]).await?.success()?;
+
     fs::write(work.join("scrub.sh"), "true")?;
     forge.push("idea", "an idea").await?;
     Ok((forge, hook))
@@ -37,7 +39,7 @@ async fn preview_gets_scrubbed_data_and_its_own_secret_and_follows_a_password() 
     let (_forge, hook) = shop(&dev, "sed -i s/ada/anonymous/ uploads/customers").await?;
     pm_line(&dev, "repository previews shop PLACE <<< preview-secret").await?;
     pm_line(&dev, "access password shop customer <<< first-password").await?;
-    let http = reqwest::Client::builder().no_proxy().build()?;
+    let http = http_client().build()?;
     let read = async |path: &str, password: &str| {
         let request = http.get(format!("http://{}{path}", dev.router()?)).header("host", PREVIEW);
         let response = request.basic_auth("customer", Some(password)).send().await?;
@@ -55,6 +57,7 @@ async fn preview_gets_scrubbed_data_and_its_own_secret_and_follows_a_password() 
         let line = format!("--workspace {workspace} run shop -- cat uploads/customers");
         assert_eq!(pm_line(&dev, &line).await?.stdout, customers);
     }
+
     pm_line(&dev, "access password shop customer <<< second-password").await?;
     eventually("the preview has the new password", || async {
         // Failed attempts with the new password could run into a rate limit.
@@ -73,9 +76,9 @@ async fn failing_scrub_deploys_no_branch_and_a_developer_cannot_turn_scrubbing_o
 
     hook.deliver("pull_request", &pull_request_event("opened", "acme/shop")).await?;
     eventually("the failure is reported, and the copy is deleted", || async {
-        let shown = pm_line(&dev, "repository show shop").await.ok()?.stdout;
+        let repository = pm_line(&dev, "repository show shop").await.ok()?.stdout;
         let workspaces = pm_line(&dev, "workspace list").await.ok()?.stdout;
-        (shown.contains("copy and scrub") && !workspaces.contains("shop-pr-7")).then_some(())
+        (repository.contains("copy and scrub") && !workspaces.contains("shop-pr-7")).then_some(())
     })
     .await?;
     assert_eq!(dev.get(PREVIEW, "/").await?.status, 404);
@@ -87,8 +90,9 @@ async fn failing_scrub_deploys_no_branch_and_a_developer_cannot_turn_scrubbing_o
         .env("XDG_CONFIG_HOME", dev.config_home())
         .env("PM_URL", dev.api()?)
         .env("PM_TOKEN", created["token"].as_str().context("it has a token")?)
-        .output();
-    let refusal = PmOutput::from(attempt.await?).failure()?.stderr;
+        .output()
+        .await?;
+    let refusal = PmOutput::from(attempt).failure()?.stderr;
     assert!(refusal.contains("the role `operator`"), "{refusal}");
     dev.mark_passed();
     Ok(())

@@ -25,12 +25,15 @@ impl Mirror {
             .stdout(Stdio::piped())
             .kill_on_drop(true)
             .spawn()?;
-        let mut lines = BufReader::new(process.stdout.take().context("the mirror has no output")?).lines();
-        let port = lines.next_line().await?.context("the mirror did not start")?;
+        let port = BufReader::new(process.stdout.take().context("the mirror has no output")?)
+            .lines()
+            .next_line()
+            .await?
+            .context("the mirror did not start")?;
         Ok(Self { process, url: format!("http://{address}:{port}") })
     }
 
-    /// Cuts the way out.
+    /// Stops the mirror, so that no toolchain can be downloaded any more.
     pub(crate) async fn stop(&mut self) -> Result<()> {
         Ok(self.process.kill().await?)
     }

@@ -11,7 +11,7 @@ use serde_json::json;
 use super::traffic::{PASSWORD, Visitors, Visits};
 use crate::support::{deploy, pm_line};
 
-/// Enough for the 20 requests that a comparison needs, and to see that a recovery lasts.
+/// A time that is long enough for the 20 requests that a comparison needs, and to see that a recovery lasts.
 const SAMPLE: Duration = Duration::from_secs(4);
 /// A bad release must be gone within this time, so a good one is observed for as long.
 const RECOVERY_MAX: Duration = Duration::from_secs(30);
@@ -75,6 +75,7 @@ pub(super) async fn first_release(dev: &DevProcess, name: &str, mode: &str, setu
     if setup == Setup::Sleep {
         site.set("/instances/0/sleep", json!("5s"))?;
     }
+
     deploy(dev, &site).await?;
     if setup == Setup::Password {
         let line = format!("route access password {name} customer <<< {PASSWORD}");
@@ -83,31 +84,36 @@ pub(super) async fn first_release(dev: &DevProcess, name: &str, mode: &str, setu
     Ok(site)
 }
 
-/// Runs all cases at once, prints their figures, and then fails if any of them has.
+/// Runs all cases at once, prints their figures, and then fails if any case has failed.
 pub(super) async fn run_all(dev: &DevProcess, cases: &[Case]) -> Result<()> {
     let results = join_all(cases.iter().map(|case| case.run(dev))).await;
     println!("| case | expected | as expected | requests | failed | recovery | longest wait |");
     println!("| --- | --- | --- | --- | --- | --- | --- |");
+
     let mut errors = Vec::new();
     for (case, result) in cases.iter().zip(results) {
-        let checked = result.and_then(|(outcome, visits)| {
-            let checked = outcome.and_then(|()| case.check(&visits));
-            println!(
-                "| {} | {:?} | {} | {} | {} | {:.1} s | {:.1} s |",
-                case.name,
-                case.expected,
-                checked.is_ok(),
-                visits.requests,
-                visits.failed,
-                visits.recovery.as_secs_f64(),
-                visits.longest_wait.as_secs_f64()
-            );
-            checked
-        });
+        let checked = match result {
+            Ok((outcome, visits)) => {
+                let checked = outcome.and_then(|()| case.check(&visits));
+                println!(
+                    "| {} | {:?} | {} | {} | {} | {:.1} s | {:.1} s |",
+                    case.name,
+                    case.expected,
+                    checked.is_ok(),
+                    visits.requests,
+                    visits.failed,
+                    visits.recovery.as_secs_f64(),
+                    visits.longest_wait.as_secs_f64()
+                );
+                checked
+            }
+            Err(error) => Err(error),
+        };
         if let Err(error) = checked {
             errors.push(format!("{}: {error:#}", case.name));
         }
     }
+
     ensure!(errors.is_empty(), "{}", errors.join("\n"));
     Ok(())
 }
@@ -124,6 +130,7 @@ impl Case {
         if self.setup == Setup::LongPolls {
             visitors.paths = &["/poll"];
         }
+
         Ok(visitors.during(Box::pin(self.second_release(dev, &site))).await)
     }
 
@@ -135,6 +142,7 @@ impl Case {
         site.file("mode", self.modes[1])?;
         site.file("CHANGES", "The second release.")?;
         let output = dev.pm(&["deploy", site.argument()?]).await?;
+
         match self.expected {
             Verdict::Refused => {
                 let text = output.failure()?.stderr;
@@ -151,6 +159,7 @@ impl Case {
                 return self.observe(dev).await;
             }
         }
+
         let poll = || async { (self.current(dev).await.ok()? == 1).then_some(()) };
         eventually("the first release is current", poll).await?;
         Visitors::of(dev, self.name)?.wait_until_served().await?;
@@ -170,16 +179,17 @@ impl Case {
         } else {
             lasts(RECOVERY_MAX).await;
         }
+
         ensure!(self.current(dev).await? == 2, "it was rolled back");
         let instances = dev.instances(self.name).await?;
-        ensure!(instances.iter().all(|one| one.restarts == 0), "it was restarted");
+        ensure!(instances.iter().all(|instance| instance.restarts == 0), "it was restarted");
         Ok(())
     }
 
     async fn current(&self, dev: &DevProcess) -> Result<u64> {
         let versions = dev.application(self.name).await?.versions;
-        let current = versions.iter().find(|one| one.is_current);
-        Ok(current.context("no release is current")?.number.0)
+        let current = versions.iter().find(|version| version.is_current).context("no release is current")?;
+        Ok(current.number.0)
     }
 
     fn check(&self, visits: &Visits) -> Result<()> {

@@ -44,7 +44,7 @@ impl Visitors {
         })
     }
 
-    /// The status of one request; none without a response.
+    /// The status of one request, or `None` if it gets no response.
     pub(super) async fn get(self, path: &str) -> Option<u16> {
         let host = DevProcess::host(self.application);
         let request = format!("GET {path} HTTP/1.1\r\nhost: {host}\r\n{AUTHORIZATION}\r\n\r\n");
@@ -75,6 +75,7 @@ impl Visitors {
                 (has_failed.then_some(sent), sent.elapsed())
             });
         };
+
         let results = requests.join_all().await;
         let failures = || results.iter().filter_map(|(failed_at, _)| *failed_at);
         let period = failures().min().zip(failures().max());

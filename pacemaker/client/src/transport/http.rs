@@ -16,7 +16,8 @@ use crate::transport::configuration;
 const LOCAL_API: &str = "paasmaker.localhost";
 /// How long connecting may take; the nodes of a cluster are close to each other.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-/// The same for a user with a single endpoint: there is no other to try, and a mobile connection may be that slow.
+/// The connect timeout of a user with a single endpoint: there is no other endpoint to try, and a mobile connection may
+/// be that slow.
 const ONLY_CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
 /// A connection between nodes is closed if sent data is not acknowledged for this long. Linux includes the time in
 /// which the receiving process reads nothing, and a slow disk may delay an upload for seconds. Reports detect a dead
@@ -26,7 +27,7 @@ const NODE_TCP_TIMEOUT: Duration = Duration::from_secs(10);
 const NODE_KEEPALIVE: Duration = Duration::from_secs(2);
 /// The unanswered probes that close an idle connection. They take as long as [`NODE_TCP_TIMEOUT`].
 const NODE_KEEPALIVE_RETRIES: u32 = 4;
-/// Users may be farther away.
+/// The equivalent of [`NODE_TCP_TIMEOUT`] for users, who may be farther away.
 const USER_TCP_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A connection pool.
@@ -34,7 +35,7 @@ const USER_TCP_TIMEOUT: Duration = Duration::from_secs(20);
 pub(crate) enum Http {
     /// Never replaced.
     Fixed(reqwest::Client),
-    /// Replaced whenever the node's identity is.
+    /// Replaced whenever the node's identity changes.
     Node(Arc<NodeConnections>),
 }
 
@@ -42,8 +43,15 @@ pub(crate) enum Http {
 #[derive(Debug)]
 pub(crate) struct NodeConnections {
     tls: Tls,
-    /// The pool, and the generation of the identity that it presents.
-    pool: Mutex<(u64, reqwest::Client)>,
+    pool: Mutex<NodePool>,
+}
+
+/// A pool that presents a node's identity.
+#[derive(Debug)]
+struct NodePool {
+    /// The generation of the identity that `client` presents.
+    generation: u64,
+    client: reqwest::Client,
 }
 
 impl Http {
@@ -64,10 +72,8 @@ impl Http {
 
     /// Presents a node's certificate.
     pub(crate) fn for_node(tls: &Tls) -> Result<Self, Error> {
-        let connections = NodeConnections {
-            pool: Mutex::new((tls.generation(), node_pool(tls, ExpectedPeer::Pacemaker)?)),
-            tls: tls.clone(),
-        };
+        let pool = NodePool { generation: tls.generation(), client: node_pool(tls, ExpectedPeer::Pacemaker)? };
+        let connections = NodeConnections { pool: Mutex::new(pool), tls: tls.clone() };
         Ok(Self::Node(Arc::new(connections)))
     }
 
@@ -79,18 +85,19 @@ impl Http {
         }
     }
 
-    /// The current pool; a server would reject an expired identity.
+    /// The pool, rebuilt if the node's identity has changed, because a server would reject an expired identity.
     pub(crate) fn current(&self) -> Result<reqwest::Client, Error> {
         let connections = match self {
             Self::Fixed(client) => return Ok(client.clone()),
             Self::Node(connections) => connections,
         };
+
         let mut pool = connections.pool.lock();
         let generation = connections.tls.generation();
-        if pool.0 != generation {
-            *pool = (generation, node_pool(&connections.tls, ExpectedPeer::Pacemaker)?);
+        if pool.generation != generation {
+            *pool = NodePool { generation, client: node_pool(&connections.tls, ExpectedPeer::Pacemaker)? };
         }
-        Ok(pool.1.clone())
+        Ok(pool.client.clone())
     }
 }
 

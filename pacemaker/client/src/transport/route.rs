@@ -19,7 +19,7 @@ pub(crate) struct Route {
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct KnownEndpoints {
     endpoints: Arc<[String]>,
-    /// The one that answered last.
+    /// The index of the endpoint that answered last.
     preferred: usize,
 }
 
@@ -39,21 +39,22 @@ impl Route {
 
     /// Replaces the endpoints. The one that answered last stays preferred if it is among them.
     pub(crate) fn replace(&self, endpoints: &[String]) {
-        let (good, bad): (Vec<_>, Vec<_>) =
+        let (valid, bad): (Vec<_>, Vec<_>) =
             endpoints.iter().cloned().partition(|endpoint| reqwest::Url::parse(endpoint).is_ok());
         if !bad.is_empty() {
             tracing::warn!(?bad, "skipped pacemakers whose addresses are not URLs");
         }
-        let Ok(endpoints) = validate(&good) else {
+        let Ok(endpoints) = validate(&valid) else {
             return;
         };
+
         self.known.send_if_modified(|known| {
             let previous = known.preferred();
             let preferred = endpoints.iter().position(|endpoint| *endpoint == previous);
             let newer = KnownEndpoints { preferred: preferred.unwrap_or(0), endpoints };
-            let is_other = newer != *known;
+            let has_changed = newer != *known;
             *known = newer;
-            is_other
+            has_changed
         });
     }
 
@@ -73,8 +74,8 @@ impl Route {
     pub(crate) fn candidates(&self) -> Vec<Candidate> {
         let known = self.known.borrow();
         let preferred = known.preferred();
-        let (before, from) = known.endpoints.split_at(known.preferred);
-        from.iter()
+        let (before, rest) = known.endpoints.split_at(known.preferred);
+        rest.iter()
             .chain(before)
             .map(|endpoint| Candidate { endpoint: endpoint.clone(), preferred: preferred.clone() })
             .collect()
@@ -85,14 +86,14 @@ impl Route {
         if candidate.endpoint == candidate.preferred {
             return;
         }
+
         self.known.send_if_modified(|known| {
-            let index_of = |wanted: &String| known.endpoints.iter().position(|e| e == wanted);
-            let Some(found) = index_of(&candidate.endpoint) else {
+            let Some(index) = known.endpoints.iter().position(|endpoint| *endpoint == candidate.endpoint) else {
                 return false;
             };
             let is_unchanged = known.preferred() == candidate.preferred;
             if is_unchanged {
-                known.preferred = found;
+                known.preferred = index;
             }
             is_unchanged
         });
@@ -177,8 +178,8 @@ mod tests {
         let candidates = route.candidates();
 
         route.prefer(&candidates[0]);
-        let early = std::time::Duration::from_millis(1);
-        assert!(tokio::time::timeout(early, switches.switched()).await.is_err());
+        let brief_wait = std::time::Duration::from_millis(1);
+        assert!(tokio::time::timeout(brief_wait, switches.switched()).await.is_err());
         route.prefer(&candidates[1]);
 
         switches.switched().await;

@@ -15,7 +15,7 @@ const BUSY: &str = "HTTP/1.1 503 Service Unavailable\r\ncontent-length: 0\r\n\r\
 const CLOSE: &str = "close";
 const DONE: &str = "HTTP/1.1 200 OK\r\ncontent-length: 1\r\n\r\n7";
 
-/// A pacemaker that sends these answers and repeats the last one. An empty one is never sent.
+/// A pacemaker that sends these answers and repeats the last answer. For an empty answer, it hangs instead.
 struct ScriptedServer {
     url: String,
     requests: Arc<AtomicUsize>,
@@ -26,11 +26,11 @@ impl ScriptedServer {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
         let requests = Arc::new(AtomicUsize::new(0));
-        let counted = Arc::clone(&requests);
+        let counter = Arc::clone(&requests);
         tokio::spawn(async move {
             loop {
                 let (stream, _) = listener.accept().await.unwrap();
-                tokio::spawn(answer(stream, answers, Arc::clone(&counted)));
+                tokio::spawn(answer(stream, answers, Arc::clone(&counter)));
             }
         });
         Self { url, requests }
@@ -49,15 +49,17 @@ async fn answer(mut stream: tokio::net::TcpStream, answers: &'static [&'static s
             Ok(0) | Err(_) => return,
             Ok(length) => request.extend_from_slice(&part[..length]),
         }
-        let head = request.windows(4).position(|end| end == b"\r\n\r\n");
-        let is_complete = match head {
-            Some(head) if request.starts_with(b"POST") => request.len() > head + 4,
+
+        let head_length = request.windows(4).position(|end| end == b"\r\n\r\n");
+        let is_complete = match head_length {
+            Some(head_length) if request.starts_with(b"POST") => request.len() > head_length + 4,
             Some(_) => true,
             None => false,
         };
         if !is_complete {
             continue;
         }
+
         request.clear();
         let index = requests.fetch_add(1, Ordering::SeqCst).min(answers.len() - 1);
         if answers[index].is_empty() {
@@ -76,7 +78,8 @@ fn transport_to(endpoints: &[&str]) -> Transport {
 
 #[tokio::test]
 async fn client_fails_over_to_the_next_pacemaker_and_stays_with_it() {
-    let (busy, good) = (ScriptedServer::start(&[BUSY]).await, ScriptedServer::start(&[DONE]).await);
+    let busy = ScriptedServer::start(&[BUSY]).await;
+    let good = ScriptedServer::start(&[DONE]).await;
     let transport = transport_to(&["http://127.0.0.1:1", &busy.url, &good.url]);
 
     for _ in 0..3 {
@@ -89,17 +92,19 @@ async fn client_fails_over_to_the_next_pacemaker_and_stays_with_it() {
 
 #[tokio::test]
 async fn busy_pacemakers_are_retried_except_for_reports() {
-    let (one, other) = (ScriptedServer::start(&[BUSY]).await, ScriptedServer::start(&[BUSY, BUSY, DONE]).await);
-    let transport = transport_to(&[&one.url, &other.url]);
+    let always_busy = ScriptedServer::start(&[BUSY]).await;
+    let recovering = ScriptedServer::start(&[BUSY, BUSY, DONE]).await;
+    let transport = transport_to(&[&always_busy.url, &recovering.url]);
 
     let answer: u32 = transport.get("ask", "/", &NoQuery {}).await.unwrap();
 
     assert_eq!(answer, 7);
-    assert_eq!((one.requests(), other.requests()), (3, 3));
+    assert_eq!((always_busy.requests(), recovering.requests()), (3, 3));
+
     // A newer report follows soon, so this one is not sent again.
-    let single = transport_to(&[&one.url]);
+    let single = transport_to(&[&always_busy.url]);
     let refused = single.report(&REPORT, &1).await.unwrap_err();
-    assert_eq!((refused.status(), one.requests()), (Some(503), 4));
+    assert_eq!((refused.status(), always_busy.requests()), (Some(503), 4));
 }
 
 #[tokio::test]
@@ -143,10 +148,11 @@ async fn request_fails_immediately_if_the_only_pacemaker_is_unreachable() {
 
 #[tokio::test]
 async fn watch_fails_over_with_the_reports_when_a_pacemaker_is_paused() {
-    let (paused, good) = (ScriptedServer::start(&[""]).await, ScriptedServer::start(&[DONE]).await);
+    let paused = ScriptedServer::start(&[""]).await;
+    let good = ScriptedServer::start(&[DONE]).await;
     let transport = transport_to(&[&paused.url, &good.url]);
-    let watching = transport.clone();
-    let watching = tokio::spawn(async move { watching.watch::<u32>("watch", "/", &NoQuery {}).await });
+    let watcher = transport.clone();
+    let watching = tokio::spawn(async move { watcher.watch::<u32>("watch", "/", &NoQuery {}).await });
 
     transport.report(&REPORT, &1).await.unwrap();
 

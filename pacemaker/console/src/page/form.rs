@@ -23,7 +23,7 @@ use crate::{Console, session, visitor_connection};
 #[derive(Debug)]
 pub(crate) enum FormResponse {
     /// Redirect to this path.
-    Go(String),
+    Redirect(String),
     /// Show this page, which contains a secret and cannot be loaded again.
     Show(Box<Page>),
     /// Show the form again, with the reason below the field that was not accepted.
@@ -34,7 +34,7 @@ pub(crate) enum FormResponse {
 
 /// Redirects to a path.
 pub(crate) fn redirect(path: impl Into<String>) -> PageResult<FormResponse> {
-    Ok(FormResponse::Go(path.into()))
+    Ok(FormResponse::Redirect(path.into()))
 }
 
 /// Adds a confirmation to a form. The script asks for it in a dialog; without the script, a page does.
@@ -55,15 +55,18 @@ fn question_page(sent: &SentForm<'_>) -> Option<Page> {
 /// The page with the effects of a change that has not been made.
 fn review_page(sent: &SentForm<'_>, comparison: &[Difference]) -> Page {
     let content = html! {
-        @if sent.fields.iter().any(|(name, _)| name == CONFIRMS) { p { "The application has changed since you confirmed this." } }
+        @if sent.fields.iter().any(|(name, _)| name == CONFIRMS) {
+            p { "The application has changed since you confirmed this." }
+        }
         @if comparison.is_empty() { p { "The code and the settings stay the same." } }
         (effects(comparison))
     };
-    let title = sent.fields.iter().find(|(name, _)| name == "review");
-    let title = title.map_or("This change has a warning", |(_, title)| title);
-    let mut verbs = ["Apply", "Publish", "Roll back"].into_iter();
-    let verb = verbs.find(|verb| title.starts_with(verb));
+
+    let review_field = sent.fields.iter().find(|(name, _)| name == "review");
+    let title = review_field.map_or("This change has a warning", |(_, title)| title);
+    let verb = ["Apply", "Publish", "Roll back"].into_iter().find(|verb| title.starts_with(verb));
     let button = confirm_button(comparison, verb.unwrap_or("Confirm"));
+
     sent.confirmation_page(title, &content, &button)
 }
 
@@ -109,13 +112,17 @@ where
 fn serve_form<P: DeserializeOwned + Send + 'static>(
     handler: Erased<P, Bytes, FormResponse>,
 ) -> MethodRouter<Arc<Console>> {
-    post(
-        move |mut visitor: Visitor, headers: HeaderMap, params: PageParameters<P, NoQuery>, request: Request| async move {
-            let (back_url, path) = (referer_path(&headers), request.uri().path().to_owned());
+    post(move |mut visitor: Visitor, headers: HeaderMap, params: PageParameters<P, NoQuery>, request: Request| {
+        let back_url = referer_path(&headers);
+        let path = request.uri().path().to_owned();
+
+        async move {
+            // If the body cannot be read, the fields are empty here, and the refusal is shown below.
             let body = fields_of(request).await;
             let bytes = body.as_deref().unwrap_or_default();
             visitor.consent = read_fields(bytes).unwrap_or_default();
             let sent = SentForm { fields: read_fields(bytes).unwrap_or_default(), path: &path, back_url: &back_url };
+
             let result = match (body, question_page(&sent)) {
                 (Ok(_), Some(page)) => Ok(FormResponse::Show(Box::new(page))),
                 (Ok(body), None) => {
@@ -127,11 +134,12 @@ fn serve_form<P: DeserializeOwned + Send + 'static>(
                 Some(comparison) => Ok(FormResponse::Show(Box::new(review_page(&sent, comparison)))),
                 None => Err(refusal),
             });
+
             match result {
-                Ok(FormResponse::Go(path)) => Redirect::to(&path).into_response(),
+                Ok(FormResponse::Redirect(path)) => Redirect::to(&path).into_response(),
                 Ok(FormResponse::Show(page)) => {
                     let rights = visitor.rights().await.ok();
-                    let page = page.shown_once();
+                    let page = page.without_updates();
                     Html(page.render(rights.as_ref()).into_string()).into_response()
                 }
                 Ok(FormResponse::Invalid(page)) => {
@@ -145,15 +153,18 @@ fn serve_form<P: DeserializeOwned + Send + 'static>(
                     refuse(&refusal, rights.as_ref(), &back_url, Some(&back_url))
                 }
             }
-        },
-    )
+        }
+    })
 }
 
-/// The fields for the handler, whose type may refuse others; none if there is nothing to remove.
+/// The fields without those of the confirmation, which the handler's type may refuse. `None` if nothing is removed.
 fn without_consent(sent: &SentForm<'_>) -> Option<Bytes> {
-    let own = sent.fields.iter().filter(|(name, _)| name != CONFIRMS && name != "review");
-    let own: Vec<_> = own.collect();
-    (own.len() < sent.fields.len()).then(|| serde_urlencoded::to_string(own).ok().map(Bytes::from))?
+    let handler_fields: Vec<_> = sent.fields.iter().filter(|(name, _)| name != CONFIRMS && name != "review").collect();
+    if handler_fields.len() == sent.fields.len() {
+        return None;
+    }
+
+    serde_urlencoded::to_string(handler_fields).ok().map(Bytes::from)
 }
 
 /// Reads the fields of a form.
@@ -181,6 +192,9 @@ fn invalid_form(reason: String) -> Refusal {
 pub(crate) fn referer_path(headers: &HeaderMap) -> String {
     let referer = headers.get(REFERER).and_then(|referer| referer.to_str().ok());
     let uri: Option<Uri> = referer.and_then(|referer| referer.parse().ok());
-    let same_host = uri.filter(|uri| uri.authority().map(|one| one.as_str()) == visitor_connection::host(headers));
-    same_host.map_or_else(|| "/".to_owned(), |uri| path_of(&uri))
+    let host = visitor_connection::host(headers);
+    match uri {
+        Some(uri) if uri.authority().map(|authority| authority.as_str()) == host => path_of(&uri),
+        _ => "/".to_owned(),
+    }
 }

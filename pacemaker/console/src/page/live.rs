@@ -35,17 +35,18 @@ pub(crate) fn is_requested(headers: &HeaderMap) -> bool {
 }
 
 /// Sends the parts of the page that change, until the browser disconnects or loses access.
-pub(crate) fn respond(visitor: Visitor, show: PageBuilder) -> Response {
+pub(crate) fn respond(visitor: Visitor, build: PageBuilder) -> Response {
     let (sender, receiver) = tokio::sync::mpsc::channel(QUEUED_EVENTS);
     let visitor = visitor.watching();
     host::spawn(async move {
         let shutdown = visitor.console.shutdown.clone();
         tokio::select! {
-            () = follow(visitor, show, &sender) => {}
+            () = follow(visitor, build, &sender) => {}
             () = sender.closed() => {}
             () = shutdown.cancelled() => {}
         }
     });
+
     events(receiver)
 }
 
@@ -56,8 +57,8 @@ pub(crate) fn events(receiver: tokio::sync::mpsc::Receiver<Event>) -> Response {
         let event = receiver.recv().await?;
         Some((event, receiver))
     });
-    let events = stream::iter([first]).chain(events);
-    let events = events.map(Ok::<Event, Infallible>);
+    let events = stream::iter([first]).chain(events).map(Ok::<Event, Infallible>);
+
     let mut response = Sse::new(events).keep_alive(KeepAlive::new().interval(KEEPALIVE)).into_response();
     // Without this header, nginx buffers several kilobytes of events.
     response.headers_mut().insert(HeaderName::from_static("x-accel-buffering"), HeaderValue::from_static("no"));
@@ -71,16 +72,17 @@ fn reconnect_delay() -> Duration {
     Duration::from_millis(1000 + jitter % 4000)
 }
 
-async fn follow(visitor: Visitor, show: PageBuilder, sender: &tokio::sync::mpsc::Sender<Event>) {
+async fn follow(visitor: Visitor, build: PageBuilder, sender: &tokio::sync::mpsc::Sender<Event>) {
     let mut changes = visitor.console.changes.clone();
     // The browser's copy came with the page, or from another pacemaker, so each part is sent once.
-    let mut sent: HashMap<&'static str, u64> = HashMap::new();
+    let mut sent_hashes: HashMap<&'static str, u64> = HashMap::new();
+
     loop {
         changes.mark_unchanged();
-        let page = match show(visitor.clone()).await {
+        let page = match build(visitor.clone()).await {
             Ok(page) => page.leader_notice(visitor.has_leader()),
             Err(refusal) if refusal.is_final() => {
-                // The reloaded page says why.
+                // The reloaded page shows the refusal. Sending fails only if the browser has already left.
                 sender.send(Event::default().event("reload").data("now")).await.unwrap_or_default();
                 return;
             }
@@ -90,24 +92,26 @@ async fn follow(visitor: Visitor, show: PageBuilder, sender: &tokio::sync::mpsc:
                 continue;
             }
         };
+
         for part in &page.parts {
             let Some(name) = part.name else { continue };
             let markup = part.render().into_string();
             let mut hasher = DefaultHasher::new();
             markup.hash(&mut hasher);
             let hash = hasher.finish();
-            if sent.insert(name, hash) != Some(hash) {
+            if sent_hashes.insert(name, hash) != Some(hash) {
                 let event = Event::default().event("part").data(markup);
                 if sender.send(event).await.is_err() {
                     return;
                 }
             }
         }
-        let next = Instant::now() + UPDATE_INTERVAL;
+
+        let earliest_update = Instant::now() + UPDATE_INTERVAL;
         tokio::select! {
             changed = changes.changed() => if changed.is_err() { return },
             () = host::delay(REFRESH_INTERVAL) => {}
         }
-        sleep_until(next.max(Instant::now() + DEBOUNCE)).await;
+        sleep_until(earliest_update.max(Instant::now() + DEBOUNCE)).await;
     }
 }

@@ -4,7 +4,7 @@ use common::api::comparison::{Difference, comparison_id};
 use maud::{Markup, html};
 
 use super::sentence;
-use crate::start_command::typed_command;
+use crate::start_command::displayed_command;
 
 /// The field with the ID of the comparison that the visitor has confirmed.
 pub(super) const CONFIRMS: &str = "confirms";
@@ -19,7 +19,11 @@ pub(crate) fn effects(comparison: &[Difference]) -> Markup {
     let (warnings, others): (Vec<_>, Vec<_>) = comparison.iter().partition(|effect| effect.needs_consent());
     html! {
         @for effect in warnings { p .note { b { "Warning: " } (sentence(&effect.text)) } }
-        @if !others.is_empty() { ul .effects { @for effect in others { li { (sentence(&typed_command(&effect.text))) } } } }
+        @if !others.is_empty() {
+            ul .effects {
+                @for effect in others { li { (sentence(&displayed_command(&effect.text))) } }
+            }
+        }
     }
 }
 

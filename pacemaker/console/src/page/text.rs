@@ -5,7 +5,8 @@ use maud::{Markup, html};
 
 use crate::labels::{capitalized, wrapping};
 
-/// The verbs of `pm`, each with the place in the console that does the same, and its path below the application's.
+/// The places in the console that do the same as verbs of `pm`: the verbs, the label of the place, and its path below
+/// that of the application.
 const CONTROLS: [(&str, &str, &str); 10] = [
     ("env", "Variables", "/variables"),
     ("service", "Data", "/data"),
@@ -19,46 +20,61 @@ const CONTROLS: [(&str, &str, &str); 10] = [
     ("rollback release", "Deployments", "/deployments"),
 ];
 
-/// Formats an error of the API as a sentence: it starts in lower case, and has names in backticks.
+/// Formats an error of the API, which starts in lower case and has names in backticks, as a sentence.
 pub(crate) fn sentence(text: &str) -> Markup {
     with_code(text, |_| None)
 }
 
-/// The same for advice, in which controls replace the commands of `pm`. With an application, they are links.
+/// Formats advice as a sentence, with controls in place of `pm` commands. Given an application, the controls are links.
 pub(crate) fn advice(text: &str, application: Option<ApplicationId>) -> Markup {
     with_code(text, |command| {
         if command.starts_with("pm cluster bucket") {
             return Some(html! { a href="/admin/backups" { "A backup bucket" } });
         }
-        let (label, path) = control(command)?;
-        Some(
-            html! { @if let Some(id) = application { a href={ "/apps/" (id) (path) } { (label) } } @else { b { (label) } } },
-        )
+
+        let Control { label, path } = control(command)?;
+        Some(html! {
+            @if let Some(id) = application {
+                a href={ "/apps/" (id) (path) } { (label) }
+            } @else {
+                b { (label) }
+            }
+        })
     })
 }
 
-/// The label and the path of the control for the first command in a text.
-pub(crate) fn control_in(text: &str) -> Option<(String, String)> {
+/// The place in the console that does what a `pm` command does.
+pub(crate) struct Control {
+    pub(crate) label: String,
+    /// The path below the application's page.
+    pub(crate) path: String,
+}
+
+/// The control for the first command in a text.
+pub(crate) fn control_in(text: &str) -> Option<Control> {
     text.split('`').skip(1).step_by(2).find_map(control)
 }
 
-fn control(command: &str) -> Option<(String, String)> {
+fn control(command: &str) -> Option<Control> {
     let mut words = command.strip_prefix("pm ")?.split(' ');
     let verb = words.next()?;
-    let (_, label, path) = CONTROLS.iter().find(|(verbs, ..)| verbs.split(' ').any(|own| own == verb))?;
-    // The rest is the next verb and the application, and then what the user must enter.
+    let (_, label, path) = CONTROLS.iter().find(|(verbs, ..)| verbs.split(' ').any(|candidate| candidate == verb))?;
+
+    // The remaining words are a second verb, if any, the application, and then the values that the user must enter.
     let values: Vec<&str> = match verb {
         "env" => words.skip(2).take_while(|word| !word.starts_with('-')).collect(),
         "keep" | "set" | "scale" => words.skip(1).take_while(|word| !word.starts_with('-')).collect(),
         "run" => words.skip_while(|word| *word != "--").skip(1).collect(),
         _ => Vec::new(),
     };
+
     let variable = if verb == "env" { values.first() } else { None };
     let name = variable.map(|name| [("name", name.split('=').next())]);
     let query = name.and_then(|name| serde_urlencoded::to_string(name).ok());
     let path = query.map_or_else(|| (*path).to_owned(), |query| format!("{path}?{query}"));
     let label = if values.is_empty() { (*label).to_owned() } else { format!("{label} ({})", values.join(" ")) };
-    Some((label, path))
+
+    Some(Control { label, path })
 }
 
 /// Formats a sentence, and each part in backticks as code, unless `replace` has something else for it.
@@ -67,11 +83,14 @@ fn with_code(text: &str, replace: impl Fn(&str) -> Option<Markup>) -> Markup {
     if sentence.ends_with(|last: char| last.is_alphanumeric() || matches!(last, '`' | ')')) {
         sentence.push('.');
     }
-    let (mut rest, mut parts) = (sentence.as_str(), Vec::new());
-    while let Some((before, (name, after))) =
-        rest.split_once('`').and_then(|(before, tail)| Some((before, tail.split_once('`')?)))
+
+    let mut rest = sentence.as_str();
+    let mut parts = Vec::new();
+    while let Some((before, tail)) = rest.split_once('`')
+        && let Some((name, after)) = tail.split_once('`')
     {
-        parts.push(match (replace(name), before.strip_suffix("run ").or_else(|| before.strip_suffix("Run "))) {
+        let before_run = before.strip_suffix("run ").or_else(|| before.strip_suffix("Run "));
+        parts.push(match (replace(name), before_run) {
             (Some(control), Some(start)) => {
                 html! { (start) @if before.ends_with("Run ") { "Use " } @else { "use " } (control) }
             }
@@ -80,6 +99,7 @@ fn with_code(text: &str, replace: impl Fn(&str) -> Option<Markup>) -> Markup {
         });
         rest = after;
     }
+
     html! { @for part in parts { (part) } (rest) }
 }
 
@@ -91,13 +111,14 @@ pub(crate) fn field_error(field: &str, reason: &str) -> Markup {
 /// The longest text that is shown unfolded: about two lines.
 const UNFOLDED_MAX_CHARACTERS: usize = 160;
 
-/// Formats a text as a sentence. A long one is folded away behind its beginning.
+/// Formats a text as a sentence. A long text is folded away behind its beginning.
 pub(crate) fn folded(text: &str) -> Markup {
     if text.chars().count() <= UNFOLDED_MAX_CHARACTERS {
         return html! { div { (sentence(text)) } };
     }
-    let start = text.chars().take(UNFOLDED_MAX_CHARACTERS / 2);
-    let summary = format!("{}…", start.collect::<String>());
+
+    let start: String = text.chars().take(UNFOLDED_MAX_CHARACTERS / 2).collect();
+    let summary = format!("{start}…");
     html! { details .folded { summary { (sentence(&summary.replace('`', ""))) } (sentence(text)) } }
 }
 

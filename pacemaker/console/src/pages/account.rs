@@ -18,7 +18,7 @@ use maud::{Markup, html};
 use serde::Deserialize;
 
 use super::entry::{code_input, is_code_problem, new_session, random_error};
-use super::users::{role_label, scope, scopes};
+use super::users::{Scope, role_label, scope, scopes};
 use super::{second_factor, ssh_keys};
 use crate::api_calls::{PageResult, Refusal, Visitor};
 use crate::labels::{non_empty, time};
@@ -50,16 +50,23 @@ struct AccountQuery {
 
 async fn show(visitor: Visitor, (): (), query: AccountQuery) -> PageResult<Page> {
     let rights = visitor.rights().await?;
-    let who = rights.who();
+    let who = rights.identity();
     let mut page = Page::new(Section::Outside, "My account").with_manual(MANUAL).fixed(html! {
         div .head { h1 { "My account" } }
         @if query.changed { p .note role="status" { "Your password was changed, and your other sessions have ended." } }
         dl .facts {
             dt { @if who.is_person { "Name" } @else { "Token" } } dd { (who.name) }
-            dt { "Roles" } dd { @for role in &who.roles { div { (role_label(role)) } } @if who.roles.is_empty() { "None" } }
-            @if let Some(expires) = who.expires.filter(|_| !who.is_person) { dt { "Expires" } dd { (time(expires)) } }
+            dt { "Roles" }
+            dd {
+                @for role in &who.roles { div { (role_label(role)) } }
+                @if who.roles.is_empty() { "None" }
+            }
+            @if !who.is_person {
+                @if let Some(expires) = who.expires { dt { "Expires" } dd { (time(expires)) } }
+            }
         }
     });
+
     if who.is_person {
         let account = visitor.get(&VIEW, (), &NoQuery {}).await?;
         page = page.fixed(html! {
@@ -68,12 +75,16 @@ async fn show(visitor: Visitor, (): (), query: AccountQuery) -> PageResult<Page>
         });
         page = page.fixed(ssh_keys::section(&visitor, &who.name).await?);
     }
+
     // The token of a program cannot create more tokens, unless it is an administrator's.
     let may_create = who.is_person || rights.everywhere(UserRole::Admin);
-    let highest = who.roles.iter().map(|one| one.role).max();
-    let Some(highest) = highest.filter(|_| may_create) else {
+    if !may_create {
+        return Ok(page);
+    }
+    let Some(highest_role) = who.roles.iter().map(|grant| grant.role).max() else {
         return Ok(page);
     };
+
     let filter = ApplicationFilter::default();
     let (tokens, workspaces, applications) = tokio::join!(
         visitor.get(&LIST, (), &NoQuery {}),
@@ -81,16 +92,21 @@ async fn show(visitor: Visitor, (): (), query: AccountQuery) -> PageResult<Page>
         visitor.get(&APPLICATIONS, (), &filter),
     );
     let places = scopes(&rights, &workspaces?, &applications?);
-    Ok(page.fixed(list(&tokens?)).fixed(html! {
+
+    Ok(page.fixed(token_list(&tokens?)).fixed(html! {
         h2 { "Create a token" }
         form .fields .across method="post" action="/account/tokens" {
             label { "Token name" input name="name" placeholder="ci" autocomplete="off" autocapitalize="none" required; }
             label { "Role" select name="role" {
-                @for role in UserRole::ALL.into_iter().filter(|role| *role <= highest) { option { (role) } }
+                @for role in UserRole::ALL.into_iter().filter(|role| *role <= highest_role) { option { (role) } }
             } }
-            label { "Scope" select name="place" { @for (value, name) in &places { option value=(value) { (name) } } } }
+            label { "Scope" select name="place" {
+                @for place in &places { option value=(place.value) { (place.label) } }
+            } }
             label { "Expires" select name="days" {
-                option value="30" { "In 30 days" } option value="365" { "In a year" } option value="0" { "Never" }
+                option value="30" { "In 30 days" }
+                option value="365" { "In a year" }
+                option value="0" { "Never" }
             } }
             button .main { "Create token" }
         }
@@ -102,7 +118,11 @@ fn password_form(account: &AccountView) -> Markup {
         h2 { "Password" }
         form .fields .across method="post" action="/account/password" {
             label { "Current password" input type="password" name="password" autocomplete="current-password" required; }
-            label { "New password" input type="password" name="new" autocomplete="new-password" minlength=(PASSWORD_MIN_CHARACTERS) required; }
+            label {
+                "New password"
+                input type="password" name="new" autocomplete="new-password" minlength=(PASSWORD_MIN_CHARACTERS)
+                    required;
+            }
             label { "Repeat new password" input type="password" name="again" autocomplete="new-password" required; }
             @if account.has_second_factor { label { "Code from your authenticator app" (code_input()) } }
             button { "Change password" }
@@ -115,14 +135,33 @@ fn sessions(sessions: &[AccountSession]) -> Markup {
     html! {
         h2 { "Sessions" }
         table .rows {
-            thead { tr { th { "Signed in" } th { "Last used" } th .wide { "Expires" } th { span .unseen { "Actions" } } } }
+            thead { tr {
+                th { "Signed in" }
+                th { "Last used" }
+                th .wide { "Expires" }
+                th { span .unseen { "Actions" } }
+            } }
             tbody { @for session in sessions { tr {
-                th scope="row" { (time(session.created)) @if let Some(address) = session.address { small { "from " (address) } } }
-                td { @match session.last_used { _ if session.is_current => "now", Some(at) => (time(at)), None => "–" } }
+                th scope="row" {
+                    (time(session.created))
+                    @if let Some(address) = session.address { small { "from " (address) } }
+                }
+                td {
+                    @match session.last_used {
+                        _ if session.is_current => "now",
+                        Some(at) => (time(at)),
+                        None => "–"
+                    }
+                }
                 td .wide { (time(session.expires)) }
                 td .actions {
-                    @if session.is_current { "This session" }
-                    @else { form method="post" action={ "/account/sessions/" (session.id) "/end" } { button .quiet { "End" } } }
+                    @if session.is_current {
+                        "This session"
+                    } @else {
+                        form method="post" action={ "/account/sessions/" (session.id) "/end" } {
+                            button .quiet { "End" }
+                        }
+                    }
                 }
             } } }
         }
@@ -145,13 +184,20 @@ async fn end_other_sessions(visitor: Visitor, (): (), _: NoQuery) -> PageResult<
     redirect("/account")
 }
 
-fn list(tokens: &[TokenView]) -> Markup {
+fn token_list(tokens: &[TokenView]) -> Markup {
     html! {
         h2 { "Tokens" }
-        @if tokens.is_empty() { p .empty { "No tokens yet. Programs use them instead of a password." } }
-        @else {
+        @if tokens.is_empty() {
+            p .empty { "No tokens yet. Programs use them instead of a password." }
+        } @else {
             table .rows {
-                thead { tr { th { "Token" } th { "Role" } th .wide { "Last used" } th .wide { "Expires" } th { span .unseen { "Actions" } } } }
+                thead { tr {
+                    th { "Token" }
+                    th { "Role" }
+                    th .wide { "Last used" }
+                    th .wide { "Expires" }
+                    th { span .unseen { "Actions" } }
+                } }
                 tbody { @for token in tokens { tr {
                     th scope="row" { (token.name) @if let Some(owner) = &token.owner { small { "of " (owner) } } }
                     td {
@@ -162,8 +208,9 @@ fn list(tokens: &[TokenView]) -> Markup {
                     td .wide { @match token.last_used { Some(at) => (time(at)), None => "–" } }
                     td .wide { @match token.expires { Some(at) => (time(at)), None => "Never" } }
                     td .actions {
+                        @let question = format!("Revoke {}? Programs that use it lose access immediately.", token.name);
                         form method="post" action={ "/account/tokens/" (token.id) "/revoke" } {
-                            (confirmation(&format!("Revoke {}? Programs that use it lose access immediately.", token.name)))
+                            (confirmation(&question))
                             button .quiet .danger { "Revoke" }
                         }
                     }
@@ -189,20 +236,22 @@ async fn change_password(visitor: Visitor, (): (), form: PasswordForm) -> PageRe
     if form.new != form.again {
         return Err(unchanged("The new passwords do not match."));
     }
+
     let proof = LogInProof::Password {
         name,
         password: Secret::new(form.password),
         code: non_empty(&form.code).map(|code| Secret::new(code.to_owned())),
         new_password: Some(Secret::new(form.new)),
     };
+
     match new_session(&visitor, proof).await {
         Ok(token) => Ok(FormResponse::SignIn(token, "/account?changed=true")),
-        // The visitor is still signed in.
+        // The visitor is still signed in, so these refusals must not lead to the sign-in page.
         Err(refusal) if is_code_problem(&refusal.0) && form.code.trim().is_empty() => {
             Err(unchanged("Enter the code from your authenticator app."))
         }
         Err(refusal) if is_code_problem(&refusal.0) => Err(unchanged(refusal.0.message())),
-        Err(refusal) if refusal.is_unknown() => Err(unchanged("The current password is wrong.")),
+        Err(refusal) if refusal.needs_sign_in() => Err(unchanged("The current password is wrong.")),
         Err(refusal) => Err(refusal),
     }
 }
@@ -217,9 +266,10 @@ struct TokenForm {
 }
 
 async fn create_token(visitor: Visitor, (): (), form: TokenForm) -> PageResult<FormResponse> {
-    let (workspace, application) = scope(&form.place)?;
+    let Scope { workspace, application } = scope(&form.place)?;
     let random = session::new_secret().map_err(|error| random_error(&error))?;
     let token = format!("{TOKEN_PREFIX}{}", random.reveal());
+
     let request = CreateToken {
         name: form.name.trim().to_owned(),
         hash: Digest::of(token.as_bytes()),
@@ -229,6 +279,7 @@ async fn create_token(visitor: Visitor, (): (), form: TokenForm) -> PageResult<F
         ttl: (form.days > 0).then(|| Span::seconds(u64::from(form.days) * 24 * 3600)),
     };
     visitor.change(&CREATE, (), &request).await?;
+
     let page = Page::new(Section::Outside, "Token").fixed(html! {
         h1 { "Token " (request.name) }
         p { code data-copy { (token) } }

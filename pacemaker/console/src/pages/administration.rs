@@ -28,7 +28,7 @@ const TABS: [(&str, &str, &str); 5] = [
     ("/admin/certificates", "Domain and certificates", "applications/domains.md"),
 ];
 
-/// The endings of hostnames that a cluster has before it gets its own.
+/// The endings of hostnames that a cluster has until it gets its own domain.
 const PROVISIONAL_HOSTNAMES: [&str; 3] = ["localhost", ".sslip.io", ".nip.io"];
 
 pub(super) fn routes() -> Router<Arc<Console>> {
@@ -39,12 +39,13 @@ pub(super) fn routes() -> Router<Arc<Console>> {
 
 /// The page of a tab, with the heading.
 fn frame(rights: &Rights, path: &str) -> Page {
-    let (_, title, manual) = TABS.into_iter().find(|(own, ..)| *own == path).unwrap_or(TABS[0]);
-    let shown = TABS.into_iter().take(if rights.everywhere(UserRole::Admin) { 5 } else { 3 });
-    let shown = shown.map(|(path, label, _)| (path.to_owned(), label));
+    let (_, title, manual) = TABS.into_iter().find(|(tab_path, ..)| *tab_path == path).unwrap_or(TABS[0]);
+    let tab_count = if rights.everywhere(UserRole::Admin) { 5 } else { 3 };
+    let links = TABS.into_iter().take(tab_count).map(|(path, label, _)| (path.to_owned(), label));
+
     Page::new(Section::Administration, title)
         .with_manual(manual)
-        .fixed(html! { div .head { h1 { "Administration" } } (tabs("Administration", shown, path)) })
+        .fixed(html! { div .head { h1 { "Administration" } } (tabs("Administration", links, path)) })
 }
 
 /// The remaining setup steps of a new cluster, for administrators.
@@ -52,11 +53,13 @@ pub(super) async fn next_steps(visitor: &Visitor, rights: &Rights) -> Markup {
     if !rights.everywhere(UserRole::Admin) {
         return html! {};
     }
+
     let (cluster, bucket, channels) = tokio::join!(
         visitor.get(&cluster::VIEW, (), &NoQuery {}),
         visitor.get(&buckets::BUCKET, (), &NoQuery {}),
         visitor.get(&common::api::notifications::LIST, (), &NoQuery {}),
     );
+
     let is_provisional = |hostname: &str| PROVISIONAL_HOSTNAMES.iter().any(|end| hostname.ends_with(end));
     let steps = [
         (
@@ -65,13 +68,18 @@ pub(super) async fn next_steps(visitor: &Visitor, rights: &Rights) -> Markup {
             "Give the cluster your domain",
         ),
         (bucket.is_ok_and(|bucket| bucket.url.is_none()), "/admin/backups", "Keep backups outside the cluster"),
-        (channels.is_ok_and(|all| all.is_empty()), "/admin/notifications", "Get notified of problems"),
+        (channels.is_ok_and(|channels| channels.is_empty()), "/admin/notifications", "Get notified of problems"),
     ];
+
     html! {
         @if steps.iter().any(|(is_open, ..)| *is_open) {
             section .card .below {
                 h2 { "Left to set up" }
-                ul { @for (_, path, text) in steps.iter().filter(|(is_open, ..)| *is_open) { li { a href=(path) { (text) } } } }
+                ul {
+                    @for (_, path, text) in steps.iter().filter(|(is_open, ..)| *is_open) {
+                        li { a href=(path) { (text) } }
+                    }
+                }
             }
         }
     }

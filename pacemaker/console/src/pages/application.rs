@@ -43,7 +43,7 @@ use crate::Console;
 use crate::api_calls::{PageResult, Visitor};
 use crate::fields::{action, menu};
 use crate::icons::release_icon;
-use crate::labels::{app_status, current, state};
+use crate::labels::{Status, app_status, current, state};
 use crate::page::{FormResponse, Page, Section, redirect, tabs};
 use crate::rights::Rights;
 
@@ -72,35 +72,52 @@ pub(super) fn routes() -> Router<Arc<Console>> {
     .fold(Router::new(), Router::merge)
 }
 
-/// A page that a menu leads to: its path below that of the application, its label, the role that has something to do
-/// there, and the part of the manual that explains it.
-type Tab = (&'static str, &'static str, UserRole, &'static str);
+/// A page that a menu leads to.
+pub(super) struct Tab {
+    /// The path below that of the application.
+    path: &'static str,
+    label: &'static str,
+    /// The role that has something to do on the page.
+    role: UserRole,
+    /// The part of the manual that explains the page.
+    pub(super) manual: &'static str,
+}
+
+impl Tab {
+    const fn new(path: &'static str, label: &'static str, role: UserRole, manual: &'static str) -> Self {
+        Self { path, label, role, manual }
+    }
+}
 
 /// The tabs before Settings.
 #[rustfmt::skip]
 pub(super) const TABS: [Tab; 6] = [
-    ("", "Overview", Viewer, "start/console.md#problems"),
-    ("/deployments", "Deployments", Viewer, "applications/releases.md"),
-    ("/logs", "Logs", Viewer, "applications/logs.md"),
-    ("/variables", "Variables", Developer, "applications/settings.md"),
-    ("/data", "Data", Viewer, "data/services.md"),
-    ("/terminal", "Terminal", Developer, "start/console.md#the-terminal"),
+    Tab::new("", "Overview", Viewer, "start/console.md#problems"),
+    Tab::new("/deployments", "Deployments", Viewer, "applications/releases.md"),
+    Tab::new("/logs", "Logs", Viewer, "applications/logs.md"),
+    Tab::new("/variables", "Variables", Developer, "applications/settings.md"),
+    Tab::new("/data", "Data", Viewer, "data/services.md"),
+    Tab::new("/terminal", "Terminal", Developer, "start/console.md#the-terminal"),
 ];
 
 /// The pages of the tab Settings.
 #[rustfmt::skip]
 pub(super) const SETTINGS: [Tab; 8] = [
-    ("/configuration", "Processes", Developer, "start/console.md#changing-an-application"),
-    ("/domains", "Domains", Viewer, "applications/domains.md#domains"),
-    ("/access", "Access", Developer, "applications/routing.md"),
-    ("/crons", "Crons", Viewer, "applications/crons.md"),
-    ("/repository", "Repository", Developer, "applications/repositories.md#from-a-forge"),
-    ("/log-drains", "Log drains", Developer, "applications/logs.md"),
-    ("/protection", "Protection", Developer, "operations/protection.md"),
-    ("/more", "Publish and delete", Developer, "start/console.md#pages"),
+    Tab::new("/configuration", "Processes", Developer, "start/console.md#changing-an-application"),
+    Tab::new("/domains", "Domains", Viewer, "applications/domains.md#domains"),
+    Tab::new("/access", "Access", Developer, "applications/routing.md"),
+    Tab::new("/crons", "Crons", Viewer, "applications/crons.md"),
+    Tab::new("/repository", "Repository", Developer, "applications/repositories.md#from-a-forge"),
+    Tab::new("/log-drains", "Log drains", Developer, "applications/logs.md"),
+    Tab::new("/protection", "Protection", Developer, "operations/protection.md"),
+    Tab::new("/more", "Publish and delete", Developer, "start/console.md#pages"),
 ];
 
-/// Leads from an earlier address of a tab to its present one.
+fn find_tab(path: &str) -> Option<&'static Tab> {
+    TABS.iter().chain(&SETTINGS).find(|tab| tab.path == path)
+}
+
+/// Redirects from an earlier address of a tab to its present address.
 fn moved_to(tab: &'static str) -> MethodRouter<Arc<Console>> {
     get(move |Path(id): Path<ApplicationId>| async move { Redirect::to(&format!("/apps/{id}{tab}")) })
 }
@@ -128,8 +145,7 @@ impl ApplicationPage {
 
     /// True if a first release was built but is not live, so that it can start again with other settings.
     fn can_retry(&self) -> bool {
-        let newest = self.view.versions.first();
-        let is_built = newest.is_some_and(|newest| newest.state != VersionState::New);
+        let is_built = self.view.versions.first().is_some_and(|newest| newest.state != VersionState::New);
         is_built && self.view.current.is_none() && self.view.job.is_none()
     }
 
@@ -139,58 +155,64 @@ impl ApplicationPage {
     }
 
     /// A page of the application, with heading and tabs.
-    fn page(&self, tab: &str) -> Page {
-        let found = TABS.iter().chain(&SETTINGS).find(|(path, ..)| *path == tab);
-        self.titled_page(tab, found.map_or("", |(_, label, ..)| label))
+    fn page(&self, tab_path: &str) -> Page {
+        self.titled_page(tab_path, find_tab(tab_path).map_or("", |tab| tab.label))
     }
 
-    /// The same for a page below a tab.
-    fn titled_page(&self, tab: &str, title: &str) -> Page {
-        let found = TABS.iter().chain(&SETTINGS).find(|(path, ..)| *path == tab);
-        let links = |all: &[Tab]| {
-            let shown = all.iter().filter(|(_, _, role, _)| self.may(*role));
-            Vec::from_iter(shown.map(|(path, label, ..)| (self.path(path), *label)))
+    /// A page below a tab, with heading and tabs, and a title of its own.
+    fn titled_page(&self, tab_path: &str, title: &str) -> Page {
+        let mut main_links = self.links(&TABS);
+        let setting_links = self.links(&SETTINGS);
+        let first_setting = setting_links.first().map(|(path, _)| path.clone()).unwrap_or_default();
+        let is_setting = SETTINGS.iter().any(|tab| tab.path == tab_path);
+        let current = if is_setting { first_setting.clone() } else { self.path(tab_path) };
+        main_links.push((first_setting, "Settings"));
+
+        let head = html! {
+            (self.head())
+            (tabs("Application", main_links, &current))
+            @if is_setting { div .sections { (tabs("Settings", setting_links, &self.path(tab_path))) } }
         };
-        let (mut main, settings) = (links(&TABS), links(&SETTINGS));
-        let first_setting = settings.first().map(|(path, _)| path.clone()).unwrap_or_default();
-        let is_setting = SETTINGS.iter().any(|(path, ..)| *path == tab);
-        let current = if is_setting { first_setting.clone() } else { self.path(tab) };
-        main.push((first_setting, "Settings"));
+
         Page::new(Section::Applications, format!("{title} · {}", self.view.name))
-            .with_manual(found.unwrap_or(&TABS[0]).3)
-            .live(
-                "head",
-                html! {
-                    (self.head())
-                    (tabs("Application", main, &current))
-                    @if is_setting { div .sections { (tabs("Settings", settings, &self.path(tab))) } }
-                },
-            )
+            .with_manual(find_tab(tab_path).unwrap_or(&TABS[0]).manual)
+            .live("head", head)
+    }
+
+    /// The path and label of each of these tabs for which the visitor has the role.
+    fn links(&self, tabs: &[Tab]) -> Vec<(String, &'static str)> {
+        tabs.iter().filter(|tab| self.may(tab.role)).map(|tab| (self.path(tab.path), tab.label)).collect()
     }
 
     fn head(&self) -> Markup {
         let view = &self.view;
-        let (tone, words) = app_status(view);
-        let rare = html! {
+        let Status { tone, label } = app_status(view);
+        let rare_actions = html! {
             @if view.current.is_some() && view.stopped.is_none() {
                 (action(&self.path("/restart"), "Restart", "", &[]))
-                (action(&self.path("/stop"), "Stop", &format!("Stop all instances and crons of {}? It keeps its data.", view.name), &[]))
+                @let question = format!("Stop all instances and crons of {}? It keeps its data.", view.name);
+                (action(&self.path("/stop"), "Stop", &question, &[]))
             }
         };
+
         html! {
             div .head {
                 span .symbol { (release_icon(current(view).or_else(|| view.versions.first()))) }
                 h1 { (view.name) }
-                (state(tone, &words))
+                (state(tone, &label))
                 @if let Some(job) = view.job { a .progress href={ "/jobs/" (job) } { "View progress" } }
                 span .space {}
                 div .actions {
                     @for url in view.urls.iter().take(1) { a .button href=(url) rel="noreferrer" { "Open" } }
                     @if self.may_change() {
-                        @if view.stopped.is_some() { form method="post" action=(self.path("/start")) { button { "Start" } } }
-                        @if self.can_retry() { form method="post" action=(self.path("/restart")) { button { "Try again" } } }
+                        @if view.stopped.is_some() {
+                            form method="post" action=(self.path("/start")) { button { "Start" } }
+                        }
+                        @if self.can_retry() {
+                            form method="post" action=(self.path("/restart")) { button { "Try again" } }
+                        }
                         a .button .main href=(self.path("/deploy")) { "Deploy" }
-                        (menu(&view.name, &rare))
+                        (menu(&view.name, &rare_actions))
                     }
                 }
             }

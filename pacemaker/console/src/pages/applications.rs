@@ -21,7 +21,7 @@ use serde::{Deserialize, Serialize};
 use super::jobs::failed_deployment;
 use crate::api_calls::{PageResult, Visitor};
 use crate::graph::{has_request_count, is_measured, sparkline};
-use crate::labels::{Tone, app_status, author, current, milli, missing, state, time, variant_label, wrapping};
+use crate::labels::{Status, Tone, app_status, author, current, milli, missing, state, time, variant_label, wrapping};
 use crate::page::{Page, Section, page};
 use crate::{Console, problems};
 
@@ -59,22 +59,32 @@ struct ListQuery {
 /// An application in the list.
 struct ApplicationRow<'a> {
     view: &'a ApplicationView,
-    status: (Tone, String),
+    tone: Tone,
+    label: String,
     has_failed_deployment: bool,
     points: &'a [Point],
 }
 
+/// The rank of a row in the order by state. The fields are compared from top to bottom, and the lowest rank is first.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Urgency {
+    tone: Tone,
+    /// False sorts first, so a broken application comes before one in which only the last deployment has failed.
+    is_intact: bool,
+}
+
 impl ApplicationRow<'_> {
     /// Orders by urgency. All healthy states are equal, so that a row does not move during a deployment.
-    fn urgency(&self) -> (Tone, bool) {
-        let tone = if self.has_failed_deployment { Tone::Bad } else { self.status.0 };
-        (tone.min(Tone::Busy), self.status.0 != Tone::Bad)
+    fn urgency(&self) -> Urgency {
+        let tone = if self.has_failed_deployment { Tone::Bad } else { self.tone };
+        Urgency { tone: tone.min(Tone::Busy), is_intact: self.tone != Tone::Bad }
     }
 
     fn compare(&self, other: &Self, column: SortColumn) -> Ordering {
         let last = |row: &Self| row.points.last().copied().unwrap_or_default();
         let deployed = |row: &Self| current(row.view).map(|version| version.created);
         let name = |row: &Self| (row.view.name.to_lowercase(), row.view.workspace.clone());
+
         let order = match column {
             SortColumn::Name => Ordering::Equal,
             SortColumn::State => self.urgency().cmp(&other.urgency()),
@@ -88,21 +98,25 @@ impl ApplicationRow<'_> {
 
 /// The applications whose last deployment failed, the most recent first.
 async fn failed_deployments(visitor: &Visitor, views: &[ApplicationView]) -> Vec<ApplicationId> {
-    let suspects = views.iter().filter_map(|view| {
-        let newest = view.versions.first()?;
-        let is_suspect = newest.is_untried && newest.state != VersionState::Running;
-        is_suspect.then_some((newest.created, view))
-    });
-    let mut suspects: Vec<_> = suspects.collect();
+    let mut suspects: Vec<_> = views
+        .iter()
+        .filter_map(|view| {
+            let newest = view.versions.first()?;
+            let is_suspect = newest.is_untried && newest.state != VersionState::Running;
+            is_suspect.then_some((newest.created, view))
+        })
+        .collect();
     suspects.sort_by_key(|(created, _)| Reverse(*created));
+
     let mut requests = Vec::new();
     for (_, view) in suspects.into_iter().take(FAILURES_SEARCHED) {
         requests.push(async move {
             let filter = JobFilter::newest(view.id, 1);
             let jobs = visitor.get(&jobs::LIST, (), &filter).await.ok()?;
-            failed_deployment(view, &jobs).map(|_| view.id)
+            failed_deployment(view, &jobs).is_some().then_some(view.id)
         });
     }
+
     join_all(requests).await.into_iter().flatten().collect()
 }
 
@@ -116,24 +130,38 @@ async fn list(visitor: Visitor, (): (), query: ListQuery) -> PageResult<Page> {
         visitor.rights(),
         problems::load(&visitor),
     );
-    let (views, rights) = (views?, rights?);
+    let views = views?;
+    let rights = rights?;
+
     let failed = failed_deployments(&visitor, &views).await;
-    let silent = statistics.as_ref().map_or(&[][..], |one| &one.silent);
-    // Each change of a figure sends the whole list to every open page.
-    let figures = statistics.iter().filter(|_| views.len() <= FIGURES_MAX);
-    let series = figures.flat_map(|statistics| &statistics.series);
-    let points: BTreeMap<_, _> = series.map(|one| (one.application, &one.points[..])).collect();
-    let rows = views.iter().map(|view| ApplicationRow {
-        view,
-        status: app_status(view),
-        has_failed_deployment: failed.contains(&view.id),
-        points: points.get(&view.id).copied().unwrap_or_default(),
-    });
-    let mut rows: Vec<_> = rows.collect();
+    let silent = statistics.as_ref().map_or(&[][..], |statistics| &statistics.silent);
+    // Each change of a figure sends the whole list to every open page, so a long list has no figures.
+    let figures = if views.len() <= FIGURES_MAX { statistics.as_ref() } else { None };
+    let points: BTreeMap<_, _> = figures
+        .into_iter()
+        .flat_map(|statistics| &statistics.series)
+        .map(|series| (series.application, &series.points[..]))
+        .collect();
+
+    let mut rows: Vec<_> = views
+        .iter()
+        .map(|view| {
+            let Status { tone, label } = app_status(view);
+            ApplicationRow {
+                view,
+                tone,
+                label,
+                has_failed_deployment: failed.contains(&view.id),
+                points: points.get(&view.id).copied().unwrap_or_default(),
+            }
+        })
+        .collect();
     rows.sort_by(|a, b| a.compare(b, query.sort));
+
     // Managed database servers are folded away while they work.
-    let is_folded = |row: &ApplicationRow<'_>| row.view.name.contains('.') && row.status.0 != Tone::Bad;
+    let is_folded = |row: &ApplicationRow<'_>| row.view.name.contains('.') && row.tone != Tone::Bad;
     let (servers, apps): (Vec<_>, Vec<_>) = rows.into_iter().partition(is_folded);
+
     let may_deploy = rights.in_any_workspace(UserRole::Developer);
     let page = Page::new(Section::Applications, "Applications").fixed(html! {
         div .head {
@@ -143,33 +171,35 @@ async fn list(visitor: Visitor, (): (), query: ListQuery) -> PageResult<Page> {
             @if may_deploy { a .button .main href="/new/catalog" { "New application" } }
         }
     });
-    let page = page.live(
-        "problems",
-        html! {
-            @if !problems.is_empty() { p .trouble { "The cluster has problems. " a href="/machines" { "View problems" } } }
-            (super::approvals::waiting(&requests.unwrap_or_default()))
-        },
-    );
+    let notices = html! {
+        @if !problems.is_empty() {
+            p .trouble { "The cluster has problems. " a href="/machines" { "View problems" } }
+        }
+        (super::approvals::waiting(&requests.unwrap_or_default()))
+    };
+    let page = page.live("problems", notices);
+
     let next_steps = super::administration::next_steps(&visitor, &rights).await;
     if views.is_empty() {
         return Ok(page.live("list", empty_state(may_deploy)).live("setup", next_steps));
     }
-    let page = page.live(
-        "list",
-        html! {
-            (table(&apps, query.sort, silent))
-            (missing(silent))
-            @if !servers.is_empty() {
-                details .below { summary { "Database servers (" (servers.len()) ")" } (table(&servers, query.sort, silent)) }
+
+    let tables = html! {
+        (table(&apps, query.sort, silent))
+        (missing(silent))
+        @if !servers.is_empty() {
+            details .below {
+                summary { "Database servers (" (servers.len()) ")" }
+                (table(&servers, query.sort, silent))
             }
-        },
-    );
-    Ok(page.live("setup", next_steps))
+        }
+    };
+    Ok(page.live("list", tables).live("setup", next_steps))
 }
 
 fn table(rows: &[ApplicationRow<'_>], sort: SortColumn, silent: &[NodeId]) -> Markup {
-    let first = rows.first().map(|row| &row.view.workspace);
-    let has_workspaces = rows.iter().any(|row| Some(&row.view.workspace) != first);
+    let first_workspace = rows.first().map(|row| &row.view.workspace);
+    let has_workspaces = rows.iter().any(|row| Some(&row.view.workspace) != first_workspace);
     let header = |column: SortColumn, label: &str| {
         let is_numeric = !matches!(column, SortColumn::Name | SortColumn::State);
         let direction = if is_numeric { "descending" } else { "ascending" };
@@ -179,25 +209,30 @@ fn table(rows: &[ApplicationRow<'_>], sort: SortColumn, silent: &[NodeId]) -> Ma
             }
         }
     };
+
     html! {
         table .rows .roomy {
             thead { tr {
-                (header(SortColumn::Name, "Application")) (header(SortColumn::State, "State"))
-                (header(SortColumn::Requests, "Requests")) (header(SortColumn::Memory, "Memory"))
+                (header(SortColumn::Name, "Application"))
+                (header(SortColumn::State, "State"))
+                (header(SortColumn::Requests, "Requests"))
+                (header(SortColumn::Memory, "Memory"))
                 (header(SortColumn::Deployed, "Current release"))
             } }
             tbody { @for row in rows {
-                @let (view, (tone, words)) = (row.view, &row.status);
+                @let view = row.view;
                 @let memory = row.points.last().filter(|point| is_measured(point));
                 tr data-text={ (view.name) " " (view.workspace) } {
                     th scope="row" {
                         span .symbol { (release_icon(current(view).or_else(|| view.versions.first()))) }
-                            a .row href={ "/apps/" (view.id) } { (view.name) }
+                        a .row href={ "/apps/" (view.id) } { (view.name) }
                         @if has_workspaces { " " span .tag { (view.workspace) } }
-                        @if let Some(url) = view.urls.first() { small .wide { (wrapping(url.split('/').nth(2).unwrap_or(url))) } }
+                        @if let Some(url) = view.urls.first() {
+                            small .wide { (wrapping(url.split('/').nth(2).unwrap_or(url))) }
+                        }
                     }
                     td {
-                        @if view.current.is_some() || !row.has_failed_deployment { (state(*tone, words)) " " }
+                        @if view.current.is_some() || !row.has_failed_deployment { (state(row.tone, &row.label)) " " }
                         @if row.has_failed_deployment { (state(Tone::Bad, "Deployment failed")) }
                     }
                     td .wide { (requests(row.points, silent)) }
@@ -210,12 +245,13 @@ fn table(rows: &[ApplicationRow<'_>], sort: SortColumn, silent: &[NodeId]) -> Ma
 }
 
 fn requests(points: &[Point], silent: &[NodeId]) -> Markup {
-    let known = |point: &Point| has_request_count(point, silent).then_some(point.requests);
-    let Some(newest) = points.last().and_then(known) else {
+    let request_count = |point: &Point| has_request_count(point, silent).then_some(point.requests);
+    let Some(newest) = points.last().and_then(request_count) else {
         return html! { small { "–" } };
     };
+
     html! {
-        (sparkline(&points.iter().map(known).collect::<Vec<_>>(), "Requests in the last half hour"))
+        (sparkline(&points.iter().map(request_count).collect::<Vec<_>>(), "Requests in the last half hour"))
         span .figure { (milli(newest * 1000 / 60)) "/s" }
     }
 }
@@ -224,11 +260,13 @@ fn version(view: &ApplicationView) -> Markup {
     let Some(version) = current(view) else {
         return html! { "–" };
     };
-    let committer = version.revision.as_ref().filter(|_| version.repeats.is_none());
-    let by = committer.map(|revision| revision.author.as_str());
+
+    let revision = if version.repeats.is_none() { version.revision.as_ref() } else { None };
+    let by = revision.map(|revision| revision.author.as_str()).or_else(|| version.by.as_deref().map(author));
+
     html! {
         span title=[version.revision.as_ref()] { "Release " (version.number) }
-        small { (time(version.created)) @if let Some(by) = by.or_else(|| version.by.as_deref().map(author)) { " by " (by) } }
+        small { (time(version.created)) @if let Some(by) = by { " by " (by) } }
     }
 }
 
@@ -238,9 +276,16 @@ fn empty_state(may_deploy: bool) -> Markup {
             @if may_deploy {
                 (icon("image"))
                 h2 { "Deploy your first application" }
-                p { a href="/new/catalog" { "Install a ready one" } ", " a href="/new/archive" { "upload your project" } ", or " a href="/new/repository" { "deploy a repository" } "." }
+                p {
+                    a href="/new/catalog" { "Install a ready one" } ", "
+                    a href="/new/archive" { "upload your project" } ", or "
+                    a href="/new/repository" { "deploy a repository" } "."
+                }
             } @else {
-                p { "You do not have access to any applications yet. An administrator can grant it under " b { "Users" } "." }
+                p {
+                    "You do not have access to any applications yet. An administrator can grant it under "
+                    b { "Users" } "."
+                }
             }
         }
     }

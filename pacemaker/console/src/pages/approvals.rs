@@ -36,7 +36,10 @@ pub(super) fn path(number: u64) -> String {
 pub(super) fn waiting(requests: &[ApprovalView]) -> Markup {
     html! {
         @for request in requests.iter().filter(|request| request.approved_by.is_none()) {
-            p .note { (request.by) " wants to " (request.action) ". " a href=(path(request.number)) { "Review this request" } }
+            p .note {
+                (request.by) " wants to " (request.action) ". "
+                a href=(path(request.number)) { "Review this request" }
+            }
         }
     }
 }
@@ -50,8 +53,10 @@ async fn show(visitor: Visitor, number: u64, _: NoQuery) -> PageResult<Page> {
             p { "It was carried out or rejected, or it has expired." }
         }));
     };
+
     let name = visitor.get(&WHOAMI, (), &NoQuery {}).await?.name;
     let has_provider = visitor.get(&PROVIDER, (), &NoQuery {}).await?.issuer.is_some();
+
     Ok(page.fixed(html! {
         (summary(request))
         @if let Some(approver) = &request.approved_by {
@@ -63,7 +68,9 @@ async fn show(visitor: Visitor, number: u64, _: NoQuery) -> PageResult<Page> {
                 (field("Code", "code").hint("Only with two-factor authentication."))
                 div .actions {
                     button .main .danger { "Approve" }
-                    @if has_provider { a .button href={ "/sign-in/provider?approves=" (number) } { "Approve with single sign-on" } }
+                    @if has_provider {
+                        a .button href={ "/sign-in/provider?approves=" (number) } { "Approve with single sign-on" }
+                    }
                 }
             }
         }
@@ -95,9 +102,9 @@ struct ApprovalForm {
 
 async fn approve(visitor: Visitor, number: u64, form: ApprovalForm) -> PageResult<FormResponse> {
     // The session of this login is never used.
-    let unused = session::new_secret().map_err(|error| random_error(&error))?;
+    let unused_token = session::new_secret().map_err(|error| random_error(&error))?;
     let login = LogInRequest {
-        hash: Digest::of(unused.reveal().as_bytes()),
+        hash: Digest::of(unused_token.reveal().as_bytes()),
         proof: LogInProof::Password {
             name: form.name,
             password: form.password,
@@ -105,10 +112,10 @@ async fn approve(visitor: Visitor, number: u64, form: ApprovalForm) -> PageResul
             new_password: None,
         },
     };
-    let approved = visitor.change(&APPROVE, number, &login).await;
-    approved.map_err(|mut refusal| {
+
+    visitor.change(&APPROVE, number, &login).await.map_err(|mut refusal| {
         // A wrong password must not look like the end of the visitor's session.
-        if refusal.is_unknown() {
+        if refusal.needs_sign_in() {
             refusal.0.status = http::StatusCode::UNPROCESSABLE_ENTITY.as_u16();
         }
         refusal

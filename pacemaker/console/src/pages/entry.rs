@@ -90,14 +90,15 @@ async fn show_sign_in(visitor: Visitor, headers: HeaderMap, Query(query): Query<
     if visitor.has_token() && visitor.get(&WHOAMI, (), &NoQuery {}).await.is_ok() {
         return axum::response::Redirect::to(query.page()).into_response();
     }
-    let undone = (!query.undone.is_empty()).then(|| {
+
+    let signed_out = (!query.undone.is_empty()).then(|| {
         Refusal::new(
             StatusCode::OK,
             "You were signed out.",
             "You were signed out, so nothing was changed. Sign in and try again.",
         )
     });
-    let problem = undone.as_ref().map(|refusal| &refusal.0);
+    let problem = signed_out.as_ref().map(|refusal| &refusal.0);
     sign_in_page(&visitor, &headers, SignInFields { next: query.page(), name: "" }, problem).await
 }
 
@@ -117,13 +118,16 @@ async fn sign_in_page(
     if let Some(page) = insecure_page(headers) {
         return page.into_response();
     }
-    let provider = visitor.get(&PROVIDER, (), &NoQuery {}).await;
-    let issuer = provider.ok().and_then(|provider| provider.issuer);
-    let issuer = issuer.map(|issuer| issuer.split("://").last().unwrap_or_default().to_owned());
+
+    // If the provider cannot be read, the page offers no single sign-on.
+    let provider = visitor.get(&PROVIDER, (), &NoQuery {}).await.ok();
+    let issuer = provider
+        .and_then(|provider| provider.issuer)
+        .map(|issuer| issuer.split("://").last().unwrap_or_default().to_owned());
     let next_query = serde_urlencoded::to_string([("next", next)]).unwrap_or_default();
     let needs_code = problem.is_some_and(is_code_problem);
-    let page = Page::new(Section::Outside, "Sign in");
-    let page = page.with_manual("start/console.md#signing-in").fixed(html! {
+
+    let page = Page::new(Section::Outside, "Sign in").with_manual("start/console.md#signing-in").fixed(html! {
         div .entrance {
             h1 { "Sign in" }
             (error_message(problem))
@@ -133,7 +137,10 @@ async fn sign_in_page(
             }
             form method="post" action="/sign-in" data-in-place {
                 input type="hidden" name="next" value=(next);
-                label { "Name" input name="name" value=(name) autocomplete="username" autocapitalize="none" required autofocus; }
+                label {
+                    "Name"
+                    input name="name" value=(name) autocomplete="username" autocapitalize="none" required autofocus;
+                }
                 label { "Password" input type="password" name="password" autocomplete="current-password" required; }
                 label hidden[!needs_code] { "Code" (code_input()) }
                 button .main { "Sign in" }
@@ -147,9 +154,12 @@ async fn sign_in_page(
                 }
             }
             p .hint { "No password yet, or lost your password or authenticator app? Ask an administrator for a link." }
-            @if visitor_connection::is_local(headers) { p .hint { "On the cluster's own machine, " code { "pm console" } " signs you in without a password." } }
+            @if visitor_connection::is_local(headers) {
+                p .hint { "On the cluster's own machine, " code { "pm console" } " signs you in without a password." }
+            }
         }
     });
+
     let status = problem.and_then(|problem| StatusCode::from_u16(problem.status).ok());
     (status.unwrap_or_default(), page).into_response()
 }
@@ -186,14 +196,17 @@ pub(super) fn insecure_page(headers: &HeaderMap) -> Option<Page> {
     if visitor_connection::is_safe(headers) {
         return None;
     }
+
     let host = visitor_connection::host(headers).unwrap_or_default();
     let host = host.split(':').next().unwrap_or_default();
     let page = Page::new(Section::Outside, "This connection is not encrypted").fixed(html! {
         h1 { "This connection is not encrypted" }
         p { "Others on the network could read your password, so you cannot sign in here." }
         p { a .button .main href={ "https://" (host) "/" } { "Go to https://" (host) "/" } }
-        p .hint { "If that address does not work, an administrator has to give the routers an HTTPS port and certificates ("
-            code { "pm domain cert authority" } ")." }
+        p .hint {
+            "If that address does not work, an administrator has to give the routers an HTTPS port and certificates ("
+            code { "pm domain cert authority" } ")."
+        }
     });
     Some(page)
 }
@@ -203,27 +216,26 @@ async fn sign_in(visitor: Visitor, headers: HeaderMap, request: Request) -> Resp
         Ok(login) => login,
         Err(refusal) => return refusal.into_response(),
     };
+
     let query = ReturnQuery::to(login.next);
     let name = login.name.trim();
     let result = match name.parse::<UserName>() {
         Ok(name) => {
-            let password = Secret::new(login.password);
-            let new_password = None;
             let proof = LogInProof::Password {
                 name,
-                password,
+                password: Secret::new(login.password),
                 code: non_empty(&login.code).map(|code| Secret::new(code.to_owned())),
-                new_password,
+                new_password: None,
             };
             start_session(&visitor, &headers, proof).await
         }
         Err(error) => Err(Refusal::invalid("This is not a valid name.", error.to_string())),
     };
+
     match result {
         Ok(NewSession(token)) => session::begin(&headers, &token, query.page()),
         Err(refusal) => {
-            let next = query.page();
-            sign_in_page(&visitor, &headers, SignInFields { next, name }, Some(&refusal.0)).await
+            sign_in_page(&visitor, &headers, SignInFields { next: query.page(), name }, Some(&refusal.0)).await
         }
     }
 }
@@ -260,22 +272,25 @@ async fn with_token(visitor: Visitor, headers: HeaderMap, request: Request) -> R
         Ok(login) => login,
         Err(refusal) => return refusal.into_response(),
     };
+
     let query = ReturnQuery::to(login.next);
     let token = Secret::new(login.token.trim().to_owned());
-    let unknown = || {
+    let invalid_token = || {
         Refusal::new(StatusCode::UNAUTHORIZED, "The token is not valid.", "The token does not exist or has expired.")
     };
-    let known = match session::bearer(token.reveal()) {
+
+    let identity = match session::bearer(token.reveal()) {
         Some(bearer) if insecure_page(&headers).is_none() => {
             let visitor = visitor.clone().with_token(bearer);
             visitor.get(&WHOAMI, (), &NoQuery {}).await
         }
-        Some(_) | None => Err(unknown()),
+        Some(_) | None => Err(invalid_token()),
     };
-    match known {
+
+    match identity {
         Ok(_) => session::begin(&headers, &token, query.page()),
         Err(refusal) => {
-            let refusal = if refusal.is_unknown() { unknown() } else { refusal };
+            let refusal = if refusal.needs_sign_in() { invalid_token() } else { refusal };
             sign_in_page(&visitor, &headers, SignInFields { next: query.page(), name: "" }, Some(&refusal.0)).await
         }
     }
@@ -288,10 +303,13 @@ async fn with_ticket(
     Query(Ticket { ticket }): Query<Ticket>,
     address: Option<axum::Extension<ConnectInfo<SocketAddr>>>,
 ) -> Response {
-    // Requests through a router on this machine all have a local address.
-    let address = address.filter(|_| visitor_connection::is_local(&headers) && !guard::is_forwarded(&headers));
-    let address = address.map(|axum::Extension(ConnectInfo(address))| address);
-    let token = address.and_then(|address| console.tickets.take(&ticket, address));
+    // Requests through a router on this machine all have a local address, so forwarded requests are excluded.
+    let is_direct = visitor_connection::is_local(&headers) && !guard::is_forwarded(&headers);
+    let token = match address {
+        Some(axum::Extension(ConnectInfo(address))) if is_direct => console.tickets.take(&ticket, address),
+        Some(_) | None => None,
+    };
+
     let token = token.as_ref().and_then(|token| token.to_str().ok());
     match token.and_then(|token| token.strip_prefix("Bearer ")) {
         Some(token) => session::begin(&headers, &Secret::new(token.to_owned()), "/"),
@@ -317,21 +335,33 @@ fn invitation_page(headers: &HeaderMap, invitation: &str, problem: Option<&Probl
     if let Some(page) = insecure_page(headers) {
         return page.into_response();
     }
+
     // The field is only needed if the link had no invitation, or one that was not accepted.
     let is_refused = problem.is_some_and(|problem| problem.status == StatusCode::UNAUTHORIZED.as_u16());
     let page = Page::new(Section::Outside, "Welcome").fixed(html! {
         div .entrance {
             h1 { "Welcome" }
-            p { "Choose a password of at least " (PASSWORD_MIN_CHARACTERS) " characters. Four unrelated words work well." }
+            p {
+                "Choose a password of at least " (PASSWORD_MIN_CHARACTERS)
+                " characters. Four unrelated words work well."
+            }
             (error_message(problem))
             form method="post" action="/invitation" {
-                label hidden[!invitation.is_empty() && !is_refused] { "Invitation" input name="invitation" value=(invitation) autocomplete="off" data-from-fragment required; }
-                label { "Password" input type="password" name="password" autocomplete="new-password" minlength=(PASSWORD_MIN_CHARACTERS) required; }
+                label hidden[!invitation.is_empty() && !is_refused] {
+                    "Invitation"
+                    input name="invitation" value=(invitation) autocomplete="off" data-from-fragment required;
+                }
+                label {
+                    "Password"
+                    input type="password" name="password" autocomplete="new-password"
+                        minlength=(PASSWORD_MIN_CHARACTERS) required;
+                }
                 label { "Repeat password" input type="password" name="again" autocomplete="new-password" required; }
                 button .main { "Sign in" }
             }
         }
     });
+
     let status = problem.and_then(|problem| StatusCode::from_u16(problem.status).ok());
     (status.unwrap_or_default(), page).into_response()
 }
@@ -341,6 +371,7 @@ async fn accept(visitor: Visitor, headers: HeaderMap, request: Request) -> Respo
         Ok(form) => form,
         Err(refusal) => return refusal.into_response(),
     };
+
     let invitation = form.invitation.trim().to_owned();
     let result = if form.password == form.again {
         let proof = LogInProof::Invitation {
@@ -351,6 +382,7 @@ async fn accept(visitor: Visitor, headers: HeaderMap, request: Request) -> Respo
     } else {
         Err(Refusal::invalid("The passwords do not match.", ""))
     };
+
     match result {
         Ok(NewSession(token)) => session::begin(&headers, &token, "/"),
         Err(refusal) => invitation_page(&headers, &invitation, Some(&refusal.0)),

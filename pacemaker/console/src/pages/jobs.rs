@@ -16,10 +16,10 @@ use maud::{Markup, html};
 use crate::Console;
 use crate::api_calls::{PageResult, Visitor};
 use crate::follow::{self, Resume};
-use crate::labels::{Tone, capitalized, pluralize, state};
+use crate::labels::{Status, Tone, capitalized, pluralize, state};
 use crate::output::Lines;
 use crate::page::{FormResponse, form, redirect};
-use crate::tails::Log;
+use crate::tails::{AtEnd, Log};
 
 pub(super) fn routes() -> Router<Arc<Console>> {
     Router::new().route("/jobs/{job}/abort", form(abort)).route("/jobs/{job}/output", get(output))
@@ -35,21 +35,19 @@ pub(super) async fn first_output(visitor: &Visitor, id: JobId) -> (Vec<Markup>, 
     let mut rendered = Vec::new();
     let mut offset = 0;
     let mut size = 0;
+
     while !visitor.is_watching() && size < OUTPUT_SHOWN {
-        match Log::Job(id).read(visitor, offset, false).await {
-            Ok(piece) => {
-                rendered.extend(lines.push(&piece.bytes));
-                size += piece.bytes.len();
-                offset = piece.next;
-                if piece.is_end || piece.bytes.is_empty() {
-                    break;
-                }
-            }
-            Err(_) => break,
+        let Ok(piece) = Log::Job(id).read(visitor, offset, AtEnd::Return).await else { break };
+        rendered.extend(lines.push(&piece.bytes));
+        size += piece.bytes.len();
+        offset = piece.next;
+        if piece.is_end || piece.bytes.is_empty() {
+            break;
         }
     }
+
     // An incomplete line is sent again once it is complete.
-    (rendered, offset.saturating_sub(lines.waiting()))
+    (rendered, offset.saturating_sub(lines.partial_line_bytes()))
 }
 
 /// The phase that a step belongs to. Users do not need to know the scheduler's steps.
@@ -71,20 +69,21 @@ const fn phase(kind: JobKind, step: StepName) -> &'static str {
     }
 }
 
-/// The phases with their times. The script counts up that of the current one.
+/// The phases with their times. The script counts up the time of the current phase.
 pub(super) fn phases(job: &Job) -> Markup {
-    // Without this step, the instances only start during the switch.
+    // Without a start step, the instances only start during the switch.
     let has_start = job.steps.iter().any(|step| step.name == StepName::Start);
     let name = |step: &Step| match phase(job.kind, step.name) {
         "Start" if !has_start && job.kind != JobKind::Run => "Install",
         name => name,
     };
+
     html! {
         ol .steps { @for steps in job.steps.chunk_by(|a, b| name(a) == name(b)) {
             @let unfinished = steps.iter().find(|step| step.state != JobState::Succeeded);
-            @let (tone, label) = match unfinished.map_or(JobState::Succeeded, |step| step.state) {
+            @let Status { tone, label } = match unfinished.map_or(JobState::Succeeded, |step| step.state) {
                 // Steps after the one that failed are aborted too.
-                JobState::Aborted => (Tone::Off, "Skipped"),
+                JobState::Aborted => Status::new(Tone::Off, "Skipped"),
                 state => tone_of(state),
             };
             @let started = steps.first().and_then(|step| step.started);
@@ -92,8 +91,11 @@ pub(super) fn phases(job: &Job) -> Markup {
             li .(tone.class()) aria-current=[(tone == Tone::Busy).then_some("step")] {
                 span .name { (steps.first().map_or("", name)) }
                 span .unseen { (label) }
-                @if let Some((started, ended)) = started.zip(ended) { small { (ended.since(started).rounded()) } }
-                    @else if let Some(started) = started { small data-since=(started.0) {} }
+                @if let Some((started, ended)) = started.zip(ended) {
+                    small { (ended.since(started).rounded()) }
+                } @else if let Some(started) = started {
+                    small data-since=(started.0) {}
+                }
             }
         } }
     }
@@ -101,26 +103,31 @@ pub(super) fn phases(job: &Job) -> Markup {
 
 /// The job that failed to deploy the newest version, unless another job has followed. `jobs` are newest first.
 pub(super) fn failed_deployment<'a>(view: &ApplicationView, jobs: &'a [Job]) -> Option<(&'a Job, &'a JobFailure)> {
-    let (newest, job) = view.versions.first().zip(jobs.first())?;
+    let newest = view.versions.first()?;
+    let job = jobs.first()?;
     let has_failed = newest.is_untried && job.version == newest.id && job.state == JobState::Failed;
-    Some((job, job.failure.as_ref().filter(|_| has_failed)?))
+    if !has_failed {
+        return None;
+    }
+
+    Some((job, job.failure.as_ref()?))
 }
 
 /// The tone and label of a job's state.
-pub(super) const fn tone_of(job: JobState) -> (Tone, &'static str) {
-    match job {
-        JobState::Waiting => (Tone::Off, "Waiting"),
-        JobState::Running => (Tone::Busy, "In progress"),
-        JobState::Succeeded => (Tone::Good, "Done"),
-        JobState::Failed => (Tone::Bad, "Failed"),
-        JobState::Aborted => (Tone::Off, "Canceled"),
+pub(super) fn tone_of(state: JobState) -> Status {
+    match state {
+        JobState::Waiting => Status::new(Tone::Off, "Waiting"),
+        JobState::Running => Status::new(Tone::Busy, "In progress"),
+        JobState::Succeeded => Status::new(Tone::Good, "Done"),
+        JobState::Failed => Status::new(Tone::Bad, "Failed"),
+        JobState::Aborted => Status::new(Tone::Off, "Canceled"),
     }
 }
 
 /// The state of a job, with its mark.
 pub(super) fn job_state(job: &Job) -> Markup {
-    let (tone, label) = tone_of(job.state);
-    state(tone, label)
+    let Status { tone, label } = tone_of(job.state);
+    state(tone, &label)
 }
 
 /// True if a release runs the code of earlier releases that never went live.
@@ -129,7 +136,7 @@ pub(super) fn is_retry(view: &ApplicationView, release: &VersionView) -> bool {
         .versions
         .iter()
         .filter(|other| other.number < release.number && other.repeats.or(Some(other.number)) == release.repeats);
-    // Once the first attempt is forgotten, a release that was live may be too.
+    // The first attempt must still be known. Otherwise, a release that was live may have been forgotten too.
     attempts.clone().any(|other| other.repeats.is_none()) && attempts.all(|other| other.is_untried)
 }
 
@@ -138,8 +145,11 @@ pub(super) fn title(job: &Job, application: Option<&ApplicationView>) -> String 
     if let Some(point) = job.point {
         return format!("Return to point {point}");
     }
-    let mut versions = application.into_iter().flat_map(|view| &view.versions);
-    let created = versions.find(|one| one.id == job.version && one.created == job.created);
+
+    let created = application
+        .into_iter()
+        .flat_map(|view| &view.versions)
+        .find(|version| version.id == job.version && version.created == job.created);
     if let Some((view, repeated)) = application.zip(created)
         && let Some(original) = repeated.repeats
         && !is_retry(view, repeated)
@@ -157,6 +167,7 @@ pub(super) fn title(job: &Job, application: Option<&ApplicationView>) -> String 
             names => format!("Applying {}", pluralize(names.len(), "variable")),
         };
     }
+
     let version = job.version_number;
     match job.kind {
         JobKind::Deploy => format!("Deployment of release {version}"),

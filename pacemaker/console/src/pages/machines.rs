@@ -42,35 +42,47 @@ async fn list(visitor: Visitor, (): (), _: NoQuery) -> PageResult<Page> {
     );
     let nodes = nodes?;
     let (problems, outdated) = status.map(|status| (status.problems, status.outdated)).unwrap_or_default();
-    let series = statistics.map(|one| one.nodes).unwrap_or_default();
-    let of = |node: NodeId| series.iter().find(|one| one.node == node);
+    let all_series = statistics.map(|statistics| statistics.nodes).unwrap_or_default();
+    let series_of = |node: NodeId| all_series.iter().find(|series| series.node == node);
     let leader = cluster.ok().and_then(|cluster| cluster.leader);
+
+    let node_table = html! {
+        table .rows {
+            thead { tr {
+                th { "Node" } th { "State" } th .wide { "CPU" } th .wide { "Used memory" } th { "Free disk" }
+            } }
+            tbody { @for entry in &nodes { (row(entry, series_of(entry.node.id), leader)) } }
+        }
+    };
+    let outdated_list = html! {
+        @if !outdated.is_empty() { h2 .below { "Out of date" } }
+        @for item in &outdated {
+            p { b { (item.subject) } ": " (sentence(&item.reason)) br; code data-copy { (item.command) } }
+        }
+    };
+    let how_to_add = html! {
+        details .below {
+            summary { "Add a node" }
+            p {
+                "This needs a terminal with SSH access to the new machine: "
+                code data-copy { "pm up --add root@ADDRESS" }
+            }
+        }
+    };
+
     Ok(Page::new(Section::Machines, "Nodes")
         .fixed(html! { div .head { h1 { "Nodes" } } })
-        .live("problems", html! {
-            @for problem in &problems { p .trouble { (sentence(problem)) } }
-        })
-        .live("machines", html! {
-            table .rows {
-                thead { tr {
-                    th { "Node" } th { "State" } th .wide { "CPU" } th .wide { "Used memory" } th { "Free disk" }
-                } }
-                tbody { @for entry in &nodes { (row(entry, of(entry.node.id), leader)) } }
-            }
-        })
-        .live("outdated", html! {
-            @if !outdated.is_empty() { h2 .below { "Out of date" } }
-            @for item in &outdated { p { b { (item.subject) } ": " (sentence(&item.reason)) br; code data-copy { (item.command) } } }
-        })
-        .fixed(html! {
-            details .below { summary { "Add a node" } p { "This needs a terminal with SSH access to the new machine: " code data-copy { "pm up --add root@ADDRESS" } } }
-        }))
+        .live("problems", html! { @for problem in &problems { p .trouble { (sentence(problem)) } } })
+        .live("machines", node_table)
+        .live("outdated", outdated_list)
+        .fixed(how_to_add))
 }
 
 fn row(entry: &NodeEntry, series: Option<&NodeSeries>, leader: Option<NodeId>) -> Markup {
     let node = &entry.node;
-    let newest = series.and_then(|one| one.points.last());
+    let newest = series.and_then(|series| series.points.last());
     let roles: Vec<String> = node.description.roles.iter().map(variant_label).collect();
+
     html! {
         tr {
             th scope="row" {
@@ -80,8 +92,10 @@ fn row(entry: &NodeEntry, series: Option<&NodeSeries>, leader: Option<NodeId>) -
             td { (node_state(node.state)) }
             @match (series, newest) {
                 (Some(series), Some(point)) => {
-                    td .wide { (sparkline(&cpu(series), "CPU in the last hour"))
-                        span .figure { (milli(point.cpu_milli.unwrap_or(0))) " of " (milli(series.cores_milli)) } }
+                    td .wide {
+                        (sparkline(&cpu(series), "CPU in the last hour"))
+                        span .figure { (milli(point.cpu_milli.unwrap_or(0))) " of " (milli(series.cores_milli)) }
+                    }
                     td .wide { (ByteSize(point.memory)) " of " (ByteSize(series.memory_size)) }
                     td { (ByteSize(point.disk_free)) small .figure { "of " (ByteSize(series.disk_size)) } }
                 }
@@ -113,48 +127,63 @@ async fn show(visitor: Visitor, id: NodeId, _: NoQuery) -> PageResult<Page> {
         visitor.get(&APPLICATIONS, (), &filter),
         visitor.rights(),
     );
-    let (view, applications, rights) = (view?, applications?, rights?);
-    let series = statistics.map(|one| one.nodes).unwrap_or_default();
-    let series = series.iter().find(|one| one.node == id);
+    let view = view?;
+    let applications = applications?;
+    let rights = rights?;
+
+    let all_series = statistics.map(|statistics| statistics.nodes).unwrap_or_default();
+    let series = all_series.iter().find(|series| series.node == id);
     let node = &view.node;
-    let path = |rest: &str| format!("/machines/{id}/{rest}");
-    let isolation = view.isolation.as_ref();
+    let limitations = view.isolation.iter().flat_map(|isolation| &isolation.lacks);
+
+    let summary = html! {
+        div .head {
+            h1 { (node.description.name) }
+            (node_state(node.state))
+            span .space {}
+            @if rights.everywhere(UserRole::Operator) { (action_form(id, node.state, &view.data)) }
+        }
+        dl .facts {
+            dt { "Number" } dd { (id) }
+            dt { "Address" } dd { (common::network::list(node.visitor_addresses())) }
+            dt { "Address for peers" } dd { (node.description.address) }
+            @if let Some(protocol) = &view.protocol { dt { "Protocol version" } dd { (protocol) } }
+            @if let Some(expires) = view.certificate_expires { dt { "Certificate expires" } dd { (time(expires)) } }
+        }
+        (only_copies(&view.data))
+        @for limitation in limitations { p .note { (sentence(limitation)) } }
+    };
+
     Ok(Page::new(Section::Machines, node.description.name.clone())
-        .live("machine", html! {
-            div .head {
-                h1 { (node.description.name) }
-                (node_state(node.state))
-                span .space {}
-                @if rights.everywhere(UserRole::Operator) {
-                    @match node.state {
-                        NodeState::Draining => form method="post" action=(path("undrain")) { button { "Return to service" } },
-                        NodeState::Active => form method="post" action=(path("drain")) {
-                            (confirmation("Move all instances to other nodes? Services with data on this node stay."))
-                            button { "Drain" }
-                        },
-                        NodeState::Down | NodeState::Stopped => form method="post" action=(path("remove")) {
-                            @if view.data.is_empty() { (confirmation("Remove this node? To come back, it has to join the cluster again.")) }
-                            @else {
-                                (confirmation("Remove this node and lose the data that only it has? Applications that use this data stay down until you restore a backup."))
-                                input type="hidden" name="lose_data" value="true";
-                            }
-                            button .danger { "Remove" }
-                        },
-                    }
-                }
-            }
-            dl .facts {
-                dt { "Number" } dd { (id) }
-                dt { "Address" } dd { (common::network::list(node.visitor_addresses())) }
-                dt { "Address for peers" } dd { (node.description.address) }
-                @if let Some(release) = &view.protocol { dt { "Protocol version" } dd { (release) } }
-                @if let Some(ends) = view.certificate_expires { dt { "Certificate expires" } dd { (time(ends)) } }
-            }
-            (only_copies(&view.data))
-            @for limitation in isolation.into_iter().flat_map(|one| &one.lacks) { p .note { (sentence(limitation)) } }
-        })
+        .live("machine", summary)
         .live("graphs", graphs(series))
         .live("instances", instances(node, &applications)))
+}
+
+/// The form that drains a node, returns it to service or removes it. `data` is what only this node has.
+fn action_form(id: NodeId, state: NodeState, data: &[StoredData]) -> Markup {
+    let path = |rest: &str| format!("/machines/{id}/{rest}");
+    html! {
+        @match state {
+            NodeState::Draining => form method="post" action=(path("undrain")) { button { "Return to service" } },
+            NodeState::Active => form method="post" action=(path("drain")) {
+                (confirmation("Move all instances to other nodes? Services with data on this node stay."))
+                button { "Drain" }
+            },
+            NodeState::Down | NodeState::Stopped => form method="post" action=(path("remove")) {
+                @if data.is_empty() {
+                    (confirmation("Remove this node? To come back, it has to join the cluster again."))
+                } @else {
+                    (confirmation(
+                        "Remove this node and lose the data that only it has? Applications that use this \
+                         data stay down until you restore a backup.",
+                    ))
+                    input type="hidden" name="lose_data" value="true";
+                }
+                button .danger { "Remove" }
+            },
+        }
+    }
 }
 
 /// The data that would be lost with a node.
@@ -162,9 +191,9 @@ fn only_copies(data: &[StoredData]) -> Markup {
     html! {
         @if !data.is_empty() {
             p { "Only this node has the data of:" }
-            ul { @for one in data { li {
-                (one.service) " of " (one.application) " in " (one.workspace)
-                @match &one.backup {
+            ul { @for stored in data { li {
+                (stored.service) " of " (stored.application) " in " (stored.workspace)
+                @match &stored.backup {
                     Some(backup) => { ", last backup " (time(backup.at)) },
                     None => { ", no backup" },
                 }
@@ -184,6 +213,7 @@ fn graphs(series: Option<&NodeSeries>) -> Markup {
         length: Span::seconds(HOUR.step.unwrap_or_default() * points.len().saturating_sub(1) as u64),
         releases: Vec::new(),
     };
+
     html! {
         div .graphs {
             (graph("CPU", &axis, &line(|point| point.cpu_milli), Unit::decimal(milli)))
@@ -197,20 +227,23 @@ fn instances(node: &Node, applications: &[ApplicationView]) -> Markup {
     let id = node.id;
     let mut on_node = Vec::new();
     for view in applications {
-        for one in view.versions.iter().flat_map(|one| &one.instance_types) {
-            let instances = one.instances.iter();
-            let instances =
-                instances.filter(|instance| instance.node == id && instance.state != InstanceState::Stopped);
-            on_node.extend(instances.map(|instance| (view, one, instance)));
+        for instance_type in view.versions.iter().flat_map(|version| &version.instance_types) {
+            let instances = instance_type
+                .instances
+                .iter()
+                .filter(|instance| instance.node == id && instance.state != InstanceState::Stopped);
+            on_node.extend(instances.map(|instance| (view, instance_type, instance)));
         }
     }
+
     html! {
         h2 { "Instances" }
         @if node.state == NodeState::Draining && !on_node.is_empty() {
             p .note { "This node is being drained: each instance moves as soon as another node can take it." }
         }
-        @if on_node.is_empty() { p .empty { "No instances." } }
-        @else {
+        @if on_node.is_empty() {
+            p .empty { "No instances." }
+        } @else {
             table .rows { tbody { @for (view, instance_type, instance) in on_node {
                 tr {
                     th scope="row" { a href={ "/apps/" (view.id) } { (view.name) } }

@@ -20,15 +20,20 @@ use crate::page::{Page, Section, page};
 /// The list of all pages.
 const CONTENTS: &str = "/manual/docs/README.md";
 
-/// Released addresses below `docs/`, each with today's. A section that is not listed has kept its anchor.
+/// Released addresses below `docs/`, each with its current address. A section that is not listed has kept its anchor.
 const MOVED: &str = include_str!("manual/moved.txt");
 
 pub(super) fn routes() -> Router<Arc<Console>> {
     let image = async |visitor: Visitor, Path(name): Path<String>| {
-        let bytes = visitor.console.manual.file(&format!("docs/images/{name}"));
-        let bytes = bytes.ok_or_else(Refusal::no_such_page);
-        bytes.map(|bytes| ([(CONTENT_TYPE, "image/png")], bytes))
+        let path = format!("docs/images/{name}");
+        visitor
+            .console
+            .manual
+            .file(&path)
+            .ok_or_else(Refusal::no_such_page)
+            .map(|bytes| ([(CONTENT_TYPE, "image/png")], bytes))
     };
+
     Router::new()
         .route("/manual", get(async || Redirect::to(CONTENTS)))
         .route("/llms.txt", get(async |visitor: Visitor| visitor.console.manual.text()))
@@ -40,10 +45,12 @@ async fn show(visitor: Visitor, path: String, _: NoQuery) -> PageResult<Page> {
     if let Some(page) = moved(&path) {
         return Ok(page);
     }
-    let bytes = visitor.console.manual.file(&path);
-    let text = String::from_utf8_lossy(bytes.ok_or_else(Refusal::no_such_page)?);
+
+    let bytes = visitor.console.manual.file(&path).ok_or_else(Refusal::no_such_page)?;
+    let text = String::from_utf8_lossy(bytes);
     let title = text.lines().next().unwrap_or_default();
     let page = Page::new(Section::Manual, title.trim_start_matches("# "));
+
     Ok(page.fixed(html! {
         article .manual {
             p { a href=(CONTENTS) { "All pages of the manual" } }
@@ -53,20 +60,26 @@ async fn show(visitor: Visitor, path: String, _: NoQuery) -> PageResult<Page> {
     }))
 }
 
-/// The links that replace a page. Only the browser knows the anchor, so the console's script picks one.
+/// The links that replace a page. Only the browser knows the anchor, so the console's script picks the link.
 fn moved(path: &str) -> Option<Page> {
     let name = path.strip_prefix("docs/")?;
-    let links = MOVED.lines().filter_map(|line| {
-        let (old, new) = line.split_once(' ')?;
-        let (page, anchor) = old.split_once('#').unwrap_or((old, ""));
-        (page == name).then_some((anchor, new))
-    });
-    let links: Vec<_> = links.collect();
+    let links: Vec<_> = MOVED
+        .lines()
+        .filter_map(|line| {
+            let (old, new) = line.split_once(' ')?;
+            let (page, anchor) = old.split_once('#').unwrap_or((old, ""));
+            (page == name).then_some((anchor, new))
+        })
+        .collect();
+    if links.is_empty() {
+        return None;
+    }
+
     let content = html! {
         h1 { "This page has moved" }
         ul { @for (anchor, new) in &links { li { a data-moved=(anchor) href=(new) { (new) } } } }
     };
-    (!links.is_empty()).then(|| Page::new(Section::Manual, "Moved").fixed(content))
+    Some(Page::new(Section::Manual, "Moved").fixed(content))
 }
 
 /// Converts Markdown to HTML, with the anchors that forges give to headings.
@@ -82,6 +95,7 @@ fn render(text: &str) -> String {
         }
         event
     });
+
     let mut html = String::new();
     pulldown_cmark::html::push_html(&mut html, adapted);
     // Wide tables and code scroll, also with the keyboard.
@@ -98,7 +112,8 @@ fn anchor(events: &[Event<'_>]) -> String {
             _ => {}
         }
     }
-    heading.retain(|found| found.is_alphanumeric() || matches!(found, ' ' | '-' | '_'));
+
+    heading.retain(|character| character.is_alphanumeric() || matches!(character, ' ' | '-' | '_'));
     heading.replace(' ', "-")
 }
 
@@ -120,11 +135,13 @@ mod tests {
                 parts.push(part);
             }
         }
+
         let link = parts.join("/");
         let (path, anchor) = link.split_once('#').unwrap_or((&link, ""));
         let is_served = path == "README.md" || path.starts_with("docs/");
-        let bytes = std::fs::read(format!("{REPOSITORY}/{path}")).ok().filter(|_| is_served);
+        let bytes = if is_served { std::fs::read(format!("{REPOSITORY}/{path}")).ok() } else { None };
         let bytes = bytes.unwrap_or_else(|| panic!("{link} is not served"));
+
         let html = || render(&String::from_utf8_lossy(&bytes));
         let is_found = anchor.is_empty() || html().contains(&format!("id=\"{anchor}\""));
         assert!(is_found, "{link} has no such section");
@@ -134,7 +151,7 @@ mod tests {
     fn links_from_the_console_lead_to_sections_of_the_manual() {
         use Section::{Applications, Changes, Machines, Manual, Outside, Storage, Users};
         let sections = [Applications, Machines, Storage, Users, Changes, Manual, Outside];
-        let tab_links = TABS.into_iter().chain(SETTINGS).map(|(.., link)| link);
+        let tab_links = TABS.into_iter().chain(SETTINGS).map(|tab| tab.manual);
 
         for link in sections.map(Section::manual).into_iter().chain(tab_links) {
             check("docs/", link);
@@ -169,7 +186,7 @@ mod tests {
 
         for path in pages.chain(["README.md", "docs/README.md"].map(str::to_owned)) {
             let text = std::fs::read_to_string(format!("{REPOSITORY}/{path}")).unwrap();
-            let directory = path.trim_end_matches(|found| found != '/');
+            let directory = path.trim_end_matches(|character| character != '/');
             for event in Parser::new_ext(&text, Options::ENABLE_TABLES) {
                 match event {
                     Event::Start(Tag::Link { dest_url, .. }) if dest_url.starts_with('#') => {

@@ -1,8 +1,9 @@
 //! A new application, or new code for one: from the catalog, a repository, an image, a compose file, an archive or a
 //! template.
 //!
-//! This file has the forms. Each runs `pm`, which recognizes the project: first as a dry run for the plan, and then with
-//! the corrections. `deploy` has the commands, `plan` draws the plan, and `repository` what is special about repositories.
+//! This file has the forms. Each runs `pm`, which recognizes the project: first as a dry run for the plan, and then
+//! with the corrections. `deploy` has the commands, `plan` draws the plan, and `repository` has what is special about
+//! repositories.
 
 mod deploy;
 pub(super) mod plan;
@@ -83,46 +84,59 @@ async fn show(visitor: Visitor, source: Source, query: FormValues) -> PageResult
     let (workspaces, rights) = tokio::join!(visitor.get(&workspaces::LIST, (), &NoQuery {}), visitor.rights());
     let workspaces = workspaces?;
     let workspaces = rights?.workspaces_with(UserRole::Developer, &workspaces);
-    let (path, mut own) = source_fields(source, &query);
-    let all = SOURCES.map(|(path, label)| (path.to_owned(), label));
+
+    let (path, mut fields) = source_fields(source, &query);
+    let links = SOURCES.map(|(path, label)| (path.to_owned(), label));
+    let head = html! {
+        @if query.has("update") {
+            div .head { h1 { "Change the source of " (query.get("application")) } }
+        } @else {
+            div .head { h1 { "New application" } }
+            (tabs("Source", links, path))
+        }
+    };
     let page = Page::new(Section::Applications, "New application")
         .with_manual("start/console.md#a-new-application")
-        .fixed(html! {
-            @if query.has("update") { div .head { h1 { "Change the source of " (query.get("application")) } } }
-            @else { div .head { h1 { "New application" } } (tabs("Source", all, path)) }
-        });
+        .fixed(head);
     if workspaces.is_empty() {
         return Ok(page.fixed(html! { p .empty { "Only the developers of a workspace can add an application." } }));
     }
+
     let mut name = query.get("application");
     if source == Source::Catalog {
-        let listed = visitor.run_pm(Step::new(&["install", "--format=json"]));
-        let recipes: Vec<Recipe> = serde_json::from_slice(&collect(listed.await?).await?)
-            .map_err(|error| Refusal::command_failed(&error.into()))?;
+        let output = visitor.run_pm(Step::new(&["install", "--format=json"])).await?;
+        let recipes: Vec<Recipe> =
+            serde_json::from_slice(&collect(output).await?).map_err(|error| Refusal::command_failed(&error.into()))?;
         name = query.get("recipe");
-        let Some(recipe) = recipes.iter().find(|one| one.name == name) else {
+        let Some(recipe) = recipes.iter().find(|recipe| recipe.name == name) else {
             return Ok(page.fixed(catalog(&recipes)));
         };
-        own = questions(recipe);
+        fields = questions(recipe);
     }
-    let workspaces = workspaces.iter().map(|one| (&one.stub, &one.name));
-    Ok(page.fixed(command_form(
-        path,
-        &html! {
-            (own)
-            @if query.has("update") { (target(name, query.get("workspace"), true)) } @else {
-                (field("Application name", "application").value(name).placeholder("shop").required())
-                (field("Workspace", "workspace").value(query.get("workspace")).choice(workspaces))
+
+    let workspace_choices = workspaces.iter().map(|workspace| (&workspace.stub, &workspace.name));
+    let content = html! {
+        (fields)
+        @if query.has("update") {
+            (target(name, query.get("workspace"), true))
+        } @else {
+            (field("Application name", "application").value(name).placeholder("shop").required())
+            (field("Workspace", "workspace").value(query.get("workspace")).choice(workspace_choices))
+        }
+        @if source == Source::Repository { (repository::rare_fields(&query)) }
+        div .actions {
+            @if source == Source::Catalog {
+                button .main { "Install" }
+            } @else if query.has("update") {
+                // No plan is offered, because the user would have to type in the stored credentials for it.
+                button .main { "Deploy" }
+            } @else {
+                button .main name="plan" value="yes" { "Show the plan" }
             }
-            @if source == Source::Repository { (repository::rare_fields(&query)) }
-            div .actions {
-                @if source == Source::Catalog { button .main { "Install" } }
-                // The plan would need the stored credentials typed in.
-                @else if query.has("update") { button .main { "Deploy" } }
-                @else { button .main name="plan" value="yes" { "Show the plan" } }
-            }
-        },
-    )))
+        }
+    };
+
+    Ok(page.fixed(command_form(path, &content)))
 }
 
 /// The path of a source, and the fields that only it has.
@@ -132,7 +146,10 @@ fn source_fields(source: Source, query: &FormValues) -> (&'static str, Markup) {
         Source::Repository => (
             "/new/repository",
             html! {
-                (field("Repository URL", "url").value(query.get("url")).placeholder("https://github.com/you/shop.git").required())
+                (field("Repository URL", "url")
+                    .value(query.get("url"))
+                    .placeholder("https://github.com/you/shop.git")
+                    .required())
                 (field("Branch", "branch").value(query.get("branch")).placeholder("The main branch"))
             },
         ),
@@ -140,26 +157,35 @@ fn source_fields(source: Source, query: &FormValues) -> (&'static str, Markup) {
             "/new/image",
             html! {
                 (field("Image", "image").placeholder("nginx:1.27").required().hint("With its tag."))
-                (field("Volume", "volume").placeholder("/data").hint("A directory whose files persist, besides those that the image names."))
+                (field("Volume", "volume")
+                    .placeholder("/data")
+                    .hint("A directory whose files persist, besides those that the image names."))
             },
         ),
         Source::Compose => (
             "/new/compose",
             html! {
                 div .whole { (field("Compose file", "text").lines(14).required()) }
-                (field("Public service", "public").placeholder("web:8080").hint("Only needed if the file leaves it unclear."))
+                (field("Public service", "public")
+                    .placeholder("web:8080")
+                    .hint("Only needed if the file leaves it unclear."))
             },
         ),
         Source::Archive => (
             "/new/archive",
             html! {
-                div .whole { (field("Archive", "file").input("file").required().hint("The project as a zip or tar file.")) }
+                div .whole {
+                    (field("Archive", "file").input("file").required().hint("The project as a zip or tar file."))
+                }
             },
         ),
         Source::Template => (
             "/new/template",
             html! {
-                (field("Template", "template").value("django").required().hint("django, express, static, or the https:// address of a repository."))
+                (field("Template", "template")
+                    .value("django")
+                    .required()
+                    .hint("django, express, static, or the https:// address of a repository."))
             },
         ),
     }
@@ -170,12 +196,14 @@ fn catalog(recipes: &[Recipe]) -> Markup {
         div .tiles { @for recipe in recipes {
             a .card href={ "?recipe=" (recipe.name) } {
                 span .symbol { (icon(&recipe.name)) }
-                    div {
-                        b { (recipe.title) } " " span .hint { (recipe.version) }
-                        small { (recipe.description) }
-                        // The recipe's own page has the reasons.
-                        @for warning in recipe.warnings.iter().filter_map(|warning| warning.split(": ").next()) { small .odd { (capitalized(warning)) "." } }
+                div {
+                    b { (recipe.title) } " " span .hint { (recipe.version) }
+                    small { (recipe.description) }
+                    // The recipe's own page has the reasons.
+                    @for warning in recipe.warnings.iter().filter_map(|warning| warning.split(": ").next()) {
+                        small .odd { (capitalized(warning)) "." }
                     }
+                }
             }
         } }
     }
@@ -185,12 +213,17 @@ fn questions(recipe: &Recipe) -> Markup {
     html! {
         div .head .whole {
             span .symbol { (icon(&recipe.name)) }
-            div { h2 { (recipe.title) " " span .hint { (recipe.version) } } div .hint { (recipe.description) ". Its password is generated." } }
+            div {
+                h2 { (recipe.title) " " span .hint { (recipe.version) } }
+                div .hint { (recipe.description) ". Its password is generated." }
+            }
         }
         @for warning in &recipe.warnings { p .whole .note { (capitalized(warning)) "." } }
         input type="hidden" name="recipe" value=(recipe.name);
-        @for question in recipe.questions.iter().filter(|one| !one.is_password) {
-            (field(&question.prompt, &format!("{ANSWER}{}", question.name)).value(question.default.as_deref().unwrap_or_default()).required())
+        @for question in recipe.questions.iter().filter(|question| !question.is_password) {
+            (field(&question.prompt, &format!("{ANSWER}{}", question.name))
+                .value(question.default.as_deref().unwrap_or_default())
+                .required())
         }
     }
 }
@@ -206,30 +239,36 @@ pub(super) fn update_form(view: &ApplicationView, release: Option<&VersionView>)
         None if types.iter().any(|spec| spec.interpolates) => Source::Compose,
         None => Source::Image,
     };
+
     let form = |source, title: &str| {
         let (path, fields) = source_fields(source, &FormValues::default());
         let content = html! {
             (target(&view.name, view.workspace.as_str(), view.current.is_some()))
             @if let Some(recipe) = recipe {
                 input type="hidden" name="recipe" value=(recipe.name);
-                p .whole .hint { "This is " (recipe.name) " " (recipe.version) ". If the catalog has a newer version, the cluster backs up the data and installs it." }
+                p .whole .hint {
+                    "This is " (recipe.name) " " (recipe.version)
+                    ". If the catalog has a newer version, the cluster backs up the data and installs it."
+                }
             }
             (fields)
             div .actions { button .main[title == NEW_CODE] name="plan" value="yes" { "Show the plan" } }
         };
         html! { section .card { h2 { (title) } (command_form(path, &content)) } }
     };
+
     html! {
         (form(source, NEW_CODE))
-        // Their manifest or compose file may have come with other files.
+        // For these sources, the manifest or compose file may have come with other files.
         @if matches!(source, Source::Image | Source::Compose) { (form(Source::Archive, "The whole project")) }
     }
 }
 
 /// The fields that name the existing application that a form changes.
 fn target(name: &str, workspace: &str, has_run: bool) -> Markup {
+    let fields = [("update", if has_run { "yes" } else { "" }), ("application", name), ("workspace", workspace)];
     html! {
-        @for (field, value) in [("update", if has_run { "yes" } else { "" }), ("application", name), ("workspace", workspace)] {
+        @for (field, value) in fields {
             input type="hidden" name=(field) value=(value);
         }
     }

@@ -16,7 +16,7 @@ use common::api::users::PROVIDER;
 use common::digest::Digest;
 use common::secret::Secret;
 use http::{HeaderMap, StatusCode};
-use node::openid::{Http, Login, ProviderError};
+use node::openid::{Login, ProviderClient, ProviderError};
 use serde::{Deserialize, Serialize};
 
 use super::approvals;
@@ -44,6 +44,14 @@ struct PendingLogin {
     approves: Option<u64>,
 }
 
+/// What the browser needs to continue a login at the provider.
+struct StartedLogin {
+    /// The provider's URL for this login.
+    url: String,
+    /// The encoded [`PendingLogin`], to keep in the cookie.
+    cookie_value: String,
+}
+
 #[derive(Deserialize)]
 struct ApprovalQuery {
     approves: Option<u64>,
@@ -68,41 +76,45 @@ async fn begin(
     if let Some(page) = insecure_page(&headers) {
         return page.into_response();
     }
+
     let next = approves.map_or_else(|| query.page().to_owned(), approvals::path);
-    // A provider may ask nothing, so only a link on the request's own page may approve it.
+    // A provider may ask the user nothing, so only a link on the request's own page may approve the request.
     if approves.is_some() && referer_path(&headers) != next {
         return Redirect::to(&next).into_response();
     }
+
     match start_login(&visitor, next, approves).await {
-        Ok((url, pending)) => session::begin_sso(&headers, &pending, &url),
+        Ok(started) => session::begin_sso(&headers, &started.cookie_value, &started.url),
         Err(refusal) => refusal.into_response(),
     }
 }
 
-/// The provider's URL for this login, and the state to keep in the cookie.
-async fn start_login(visitor: &Visitor, next: String, approves: Option<u64>) -> PageResult<(String, String)> {
+async fn start_login(visitor: &Visitor, next: String, approves: Option<u64>) -> PageResult<StartedLogin> {
     let token = session::new_secret().map_err(|error| random_error(&error))?;
     let (_, login) = provider(visitor).await?;
-    let started = login.begin(&Digest::of(token.reveal().as_bytes()));
-    let started = started.map_err(|error| refused(&error))?;
+    let started = login.begin(&Digest::of(token.reveal().as_bytes())).map_err(|error| refused(&error))?;
+
     let pending = PendingLogin { state: started.state, verifier: started.verifier, token, next, approves };
-    let pending = serde_urlencoded::to_string(pending).map_err(|error| refused(&error))?;
-    Ok((started.url, pending))
+    let cookie_value = serde_urlencoded::to_string(pending).map_err(|error| refused(&error))?;
+    Ok(StartedLogin { url: started.url, cookie_value })
 }
 
-async fn provider(visitor: &Visitor) -> PageResult<(Http, Login)> {
+async fn provider(visitor: &Visitor) -> PageResult<(ProviderClient, Login)> {
     // This needs no login, so limit how often the provider is called.
-    let permit = visitor.console.logins.try_acquire();
-    let _permit = permit
+    let _permit = visitor
+        .console
+        .logins
+        .try_acquire()
         .map_err(|_| refused(&ProviderError("too many users are signing in: try again in a moment".to_owned())))?;
+
     let provider = visitor.get(&PROVIDER, (), &NoQuery {}).await?;
     let issuer = provider
         .issuer
         .ok_or_else(|| refused(&ProviderError("this cluster has no provider: sign in with a password".to_owned())))?;
-    let http = Http::new(&issuer).map_err(|error| refused(&error))?;
-    let metadata = http.discover(&issuer).await;
+
+    let http = ProviderClient::new(&issuer).map_err(|error| refused(&error))?;
     let login = Login {
-        metadata: metadata.map_err(|error| refused(&error))?,
+        metadata: http.discover(&issuer).await.map_err(|error| refused(&error))?,
         client: provider.client,
         redirect_uri: format!("{}{CALLBACK_PATH}", visitor.origin()),
     };
@@ -110,12 +122,15 @@ async fn provider(visitor: &Visitor) -> PageResult<(Http, Login)> {
 }
 
 async fn finish(visitor: Visitor, headers: HeaderMap, Query(callback): Query<CallbackQuery>) -> Response {
-    let pending = session::login_state(&headers);
-    let pending = pending.and_then(|pending| serde_urlencoded::from_str::<PendingLogin>(&pending).ok());
-    let Some(pending) = pending.filter(|pending| pending.state == callback.state) else {
+    // A cookie that cannot be read counts as missing.
+    let pending = session::login_state(&headers)
+        .and_then(|cookie| serde_urlencoded::from_str::<PendingLogin>(&cookie).ok())
+        .filter(|pending| pending.state == callback.state);
+    let Some(pending) = pending else {
         let reason = "this sign-in was started in another browser, or has expired: sign in again";
         return refused(&ProviderError(reason.to_owned())).into_response();
     };
+
     match log_in(&visitor, callback, &pending).await {
         Ok(()) => {
             let query = ReturnQuery::to(pending.next);
@@ -130,12 +145,11 @@ async fn log_in(visitor: &Visitor, callback: CallbackQuery, pending: &PendingLog
         let reason = callback.error_description.or(callback.error);
         return Err(refused(&ProviderError(reason.unwrap_or_default())));
     };
+
     let (http, login) = provider(visitor).await?;
-    let proof = login.finish(&http, code, &pending.verifier).await;
-    let request = LogInRequest {
-        hash: Digest::of(pending.token.reveal().as_bytes()),
-        proof: proof.map_err(|error| refused(&error))?,
-    };
+    let proof = login.finish(&http, code, &pending.verifier).await.map_err(|error| refused(&error))?;
+    let request = LogInRequest { hash: Digest::of(pending.token.reveal().as_bytes()), proof };
+
     match pending.approves {
         Some(number) => visitor.change(&APPROVE, number, &request).await,
         None => visitor.change(&LOG_IN, (), &request).await.map(drop),

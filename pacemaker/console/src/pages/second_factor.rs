@@ -41,8 +41,14 @@ pub(super) fn section(account: &AccountView) -> Markup {
     html! {
         h2 { "Two-factor authentication" }
         @if account.has_second_factor {
-            p { (state(Tone::Good, "On")) br; "Signing in with your password also needs a code from your authenticator app." }
-            p .hint { (pluralize(account.recovery_codes, "recovery code")) " left. For new ones, turn it off and set it up again." }
+            p {
+                (state(Tone::Good, "On")) br;
+                "Signing in with your password also needs a code from your authenticator app."
+            }
+            p .hint {
+                (pluralize(account.recovery_codes, "recovery code"))
+                " left. For new ones, turn it off and set it up again."
+            }
             details {
                 summary { "Turn off" }
                 form .fields .below method="post" action="/account/second-factor/remove" {
@@ -70,8 +76,8 @@ async fn show(visitor: Visitor, (): (), _: NoQuery) -> PageResult<Page> {
 /// The form for a key. The cluster stores the key only once a code has confirmed it.
 async fn setup(visitor: &Visitor, key: &str, error: Markup) -> PageResult<Page> {
     let url = key_url(&visitor.origin(), visitor.rights().await?.name(), key);
-    let page = Page::new(Section::Outside, "Two-factor authentication");
-    Ok(page.with_manual(MANUAL).fixed(html! {
+
+    Ok(Page::new(Section::Outside, "Two-factor authentication").with_manual(MANUAL).fixed(html! {
         h1 { "Set up two-factor authentication" }
         p { "Scan this with an authenticator app, or " a href=(url) { "open the app on this device" } "." }
         (qr_code(&url))
@@ -82,7 +88,9 @@ async fn setup(visitor: &Visitor, key: &str, error: Markup) -> PageResult<Page> 
             label { "Code from the app" (code_input()) }
             (password_field())
             div .actions { button .main { "Turn on" } a .button href="/account" { "Cancel" } }
-            p .hint { "This ends all your other sessions. The next page has recovery codes, in case you lose the device." }
+            p .hint {
+                "This ends all your other sessions. The next page has recovery codes, in case you lose the device."
+            }
         }
     }))
 }
@@ -90,28 +98,34 @@ async fn setup(visitor: &Visitor, key: &str, error: Markup) -> PageResult<Page> 
 /// The URL that gives a key to an app, which lists it under the console's hostname and the user's name.
 fn key_url(origin: &str, user: &str, key: &str) -> String {
     let mut host = origin.split(':').nth(1).unwrap_or_default().to_owned();
-    host.retain(|found| found.is_ascii_alphanumeric() || matches!(found, '.' | '-'));
+    host.retain(|character| character.is_ascii_alphanumeric() || matches!(character, '.' | '-'));
     let issuer = if host.is_empty() { "Paasmaker" } else { &host };
-    // Some apps would read this as a space.
+    // Some apps would read a plus sign as a space.
     let user = user.replace('+', "%2B");
     format!("otpauth://totp/{issuer}:{user}?secret={key}&issuer={issuer}")
 }
 
-/// Empty if the text is too long for a QR code. The page has the key as text too.
+/// A QR code of the text; empty if the text is too long for that. The page has the key as text too.
 fn qr_code(text: &str) -> Markup {
     let Ok(code) = QrCode::new(text) else {
         return EMPTY;
     };
+
     let width = code.width();
     let mut path = String::new();
     for (index, color) in code.into_colors().into_iter().enumerate() {
         if color == Color::Dark {
-            let (x, y) = (index % width + QR_BORDER, index / width + QR_BORDER);
+            let x = index % width + QR_BORDER;
+            let y = index / width + QR_BORDER;
+            // Writing to a string cannot fail.
             write!(path, "M{x} {y}h1v1h-1z").unwrap_or_default();
         }
     }
+
     let size = width + 2 * QR_BORDER;
-    html! { svg .qr viewBox={ "0 0 " (size) " " (size) } role="img" aria-label="QR code with the key" { path d=(path) {} } }
+    html! {
+        svg .qr viewBox={ "0 0 " (size) " " (size) } role="img" aria-label="QR code with the key" { path d=(path) {} }
+    }
 }
 
 #[derive(Deserialize)]
@@ -123,18 +137,22 @@ struct SetupForm {
 
 /// Four groups of five digits, which the keypad of a phone can type.
 fn recovery_code() -> PageResult<Secret> {
-    let groups = (0..4).map(|_| getrandom::u64().map(|random| format!("{:05}", random % 100_000)));
-    let groups: Result<Vec<String>, _> = groups.collect();
-    Ok(Secret::new(groups.map_err(|error| random_error(&error))?.join("-")))
+    let groups = (0..4)
+        .map(|_| getrandom::u64().map(|random| format!("{:05}", random % 100_000)))
+        .collect::<Result<Vec<String>, _>>()
+        .map_err(|error| random_error(&error))?;
+    Ok(Secret::new(groups.join("-")))
 }
 
 fn show_codes(codes: &[Secret]) -> PageResult<FormResponse> {
     if codes.is_empty() {
         return redirect("/account");
     }
+
     let page = Page::new(Section::Outside, "Recovery codes").with_manual(MANUAL).fixed(html! {
         h1 { "Your recovery codes" }
-        p { "Two-factor authentication is on. Each of these codes replaces the app once. Keep them in a safe place: they are shown only now." }
+        p { "Two-factor authentication is on. Each of these codes replaces the app once. Keep them in a safe place: \
+             they are shown only now." }
         pre .codes data-copy { @for code in codes { (code.reveal()) "\n" } }
         a .button .main href="/account" { "Done" }
     });
@@ -142,8 +160,7 @@ fn show_codes(codes: &[Secret]) -> PageResult<FormResponse> {
 }
 
 async fn turn_on(visitor: Visitor, (): (), form: SetupForm) -> PageResult<FormResponse> {
-    let codes: PageResult<Vec<Secret>> = (0..RECOVERY_CODES).map(|_| recovery_code()).collect();
-    let mut codes = codes?;
+    let mut codes = (0..RECOVERY_CODES).map(|_| recovery_code()).collect::<PageResult<Vec<Secret>>>()?;
     let turn_on = async |codes: &[Secret]| {
         let request = SecondFactorRequest {
             password: form.password.clone(),
@@ -155,14 +172,17 @@ async fn turn_on(visitor: Visitor, (): (), form: SetupForm) -> PageResult<FormRe
         };
         visitor.change(&SET_SECOND_FACTOR, (), &request).await
     };
+
     let mut outcome = turn_on(&codes).await;
     if outcome.as_ref().is_err_and(|refusal| refusal.0.code == UPGRADE_NEEDED) {
+        // Not all pacemakers support this request yet, so try again without recovery codes.
         codes.clear();
         outcome = turn_on(&codes).await;
     }
     let Err(refusal) = outcome else {
         return show_codes(&codes);
     };
+
     let field = match refusal.0.code.as_str() {
         CODE_REFUSED => "code",
         PASSWORD_REFUSED => "password",

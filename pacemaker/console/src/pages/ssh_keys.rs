@@ -18,10 +18,11 @@ pub(super) fn routes() -> Router<Arc<Console>> {
     Router::new().route("/account/ssh-keys", form(add)).route("/account/ssh-keys/{key}/remove", form(remove))
 }
 
-/// The keys of the user with this name, and the form that adds one.
+/// The keys of the user with this name, and the form that adds a key.
 pub(super) async fn section(visitor: &Visitor, user: &str) -> PageResult<Markup> {
     let mut keys = visitor.get(&LIST, (), &NoQuery {}).await?;
     keys.retain(|key| key.user.as_str() == user);
+
     Ok(html! {
         h2 { "SSH keys" }
         @if !keys.is_empty() {
@@ -40,9 +41,15 @@ pub(super) async fn section(visitor: &Visitor, user: &str) -> PageResult<Markup>
             }
         }
         form .fields .across method="post" action="/account/ssh-keys" {
-            label { "Public key" textarea name="key" rows="2" placeholder="ssh-ed25519 AAAA…" spellcheck="false" required {} }
+            label {
+                "Public key"
+                textarea name="key" rows="2" placeholder="ssh-ed25519 AAAA…" spellcheck="false" required {}
+            }
             button { "Add key" }
-            p .hint { "With a key, you can " a href="/manual/docs/start/ssh.md" { "use most commands over SSH" } ", without installing anything." }
+            p .hint {
+                "With a key, you can " a href="/manual/docs/start/ssh.md" { "use most commands over SSH" }
+                ", without installing anything."
+            }
         }
     })
 }

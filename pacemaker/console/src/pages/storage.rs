@@ -14,7 +14,7 @@ use serde::Deserialize;
 
 use crate::Console;
 use crate::api_calls::{PageResult, Visitor};
-use crate::labels::{Tone, state, time};
+use crate::labels::{Status, Tone, state, time};
 use crate::page::{Page, Section, page, sentence};
 
 pub(super) fn routes() -> Router<Arc<Console>> {
@@ -39,42 +39,66 @@ async fn show(visitor: Visitor, (): (), query: StorageQuery) -> PageResult<Page>
     if !rights?.everywhere(UserRole::Viewer) {
         return Ok(page);
     }
-    let mut disks = Vec::new();
-    if query.measure && !visitor.is_watching() {
-        disks = visitor.get(&USAGE, (), &NoQuery {}).await?;
-    }
+
+    let should_measure = query.measure && !visitor.is_watching();
+    let disks = if should_measure { visitor.get(&USAGE, (), &NoQuery {}).await? } else { Vec::new() };
+
     Ok(page.fixed(html! {
         h2 { "Disks" }
         @for node in &disks { (disk(node)) }
-        p { a .button href="?measure=true" { "Measure disks" } " " span .hint { "This can take a while on large disks." } }
+        p {
+            a .button href="?measure=true" { "Measure disks" } " "
+            span .hint { "This can take a while on large disks." }
+        }
     }))
 }
 
 fn backups(views: &[ApplicationView]) -> Markup {
-    let mut rows = Vec::new();
     // The directory of a managed server needs no backups, because its service has them.
-    let services = views.iter().flat_map(|view| view.services.iter().map(move |one| (view, one)));
+    let services = views.iter().flat_map(|view| view.services.iter().map(move |service| (view, service)));
     let servers: BTreeSet<_> =
         services.filter_map(|(view, service)| Some((&view.workspace, service.server.as_ref()?.as_str()))).collect();
     let is_server = |view: &ApplicationView| servers.contains(&(&view.workspace, view.name.as_str()));
+
+    let mut rows = Vec::new();
     for view in views.iter().filter(|view| !is_server(view)) {
         let owned = view.services.iter().filter(|service| service.of.is_none());
         rows.extend(owned.map(|service| (backup_state(view, service), view, service)));
     }
-    rows.sort_by_key(|((tone, _), view, _)| (*tone, &view.name));
+    rows.sort_by_key(|(status, view, _)| (status.tone, &view.name));
+
     html! {
-        @if rows.is_empty() { p .empty { "No application has a database or directory yet." } }
-        @else {
+        @if rows.is_empty() {
+            p .empty { "No application has a database or directory yet." }
+        } @else {
             table .rows {
-                thead { tr { th { "Service" } th { "State" } th { "Last backup" } th .wide { "Schedule" } th .wide { "Last test restore" } } }
-                tbody { @for ((tone, label), view, service) in rows { tr {
+                thead { tr {
+                    th { "Service" }
+                    th { "State" }
+                    th { "Last backup" }
+                    th .wide { "Schedule" }
+                    th .wide { "Last test restore" }
+                } }
+                tbody { @for (status, view, service) in rows { tr {
                     th scope="row" {
                         a href={ "/apps/" (view.id) "/services" } { (service.name) " of " (view.name) }
                         small { (view.workspace) }
                     }
-                    td { (state(tone, label)) }
-                    td { @if let Some(last) = service.backups.first() { (time(last.at)) small { (ByteSize(last.size)) } } @else { "–" } }
-                    td .wide { @if let Some(plan) = service.plan { "Every " (plan.hours) " h, last " (plan.keep) " kept" } @else { "Off" } }
+                    td { (state(status.tone, &status.label)) }
+                    td {
+                        @if let Some(last) = service.backups.first() {
+                            (time(last.at)) small { (ByteSize(last.size)) }
+                        } @else {
+                            "–"
+                        }
+                    }
+                    td .wide {
+                        @if let Some(plan) = service.plan {
+                            "Every " (plan.hours) " h, last " (plan.keep) " kept"
+                        } @else {
+                            "Off"
+                        }
+                    }
                     td .wide { @if let Some(test) = service.tests.first() { (time(test.at)) } @else { "–" } }
                 } } }
             }
@@ -82,28 +106,32 @@ fn backups(views: &[ApplicationView]) -> Markup {
     }
 }
 
-fn backup_state(view: &ApplicationView, service: &ServiceView) -> (Tone, &'static str) {
-    let mut failing = view.failing_backups.iter();
-    match failing.find(|one| one.service == service.name) {
-        _ if service.missing.is_some() => (Tone::Bad, "Data missing"),
-        Some(failing) if failing.failure.is_some() => (Tone::Bad, "Failed"),
-        Some(_) => (Tone::Bad, "Overdue"),
-        None if service.tests.iter().any(|test| test.failure.is_some()) => (Tone::Bad, "Test failed"),
-        None if service.backups.is_empty() => (Tone::Odd, "No backup"),
-        None => (Tone::Good, "Backed up"),
+fn backup_state(view: &ApplicationView, service: &ServiceView) -> Status {
+    match view.failing_backups.iter().find(|failing| failing.service == service.name) {
+        _ if service.missing.is_some() => Status::new(Tone::Bad, "Data missing"),
+        Some(failing) if failing.failure.is_some() => Status::new(Tone::Bad, "Failed"),
+        Some(_) => Status::new(Tone::Bad, "Overdue"),
+        None if service.tests.iter().any(|test| test.failure.is_some()) => Status::new(Tone::Bad, "Test failed"),
+        None if service.backups.is_empty() => Status::new(Tone::Odd, "No backup"),
+        None => Status::new(Tone::Good, "Backed up"),
     }
 }
 
 fn disk(node: &NodeDisk) -> Markup {
     let percent = node.fill.percent();
     let tone = if percent > NEARLY_FULL_PERCENT { Tone::Odd } else { Tone::Good };
+    let size_headings = ["Data", "Backups", "Releases", "Logs", "Build cache", "/tmp", "Unkept files", "Toolchains"];
+
     html! {
         section .card {
             div .head {
                 h3 { a href={ "/machines/" (node.node) } { (node.name) } }
                 @if node.failure.is_none() {
                     (state(tone, &format!("{percent}% full")))
-                    span { (ByteSize(node.fill.free).to_string()) " free; Paasmaker itself uses " (ByteSize(node.platform).to_string()) }
+                    span {
+                        (ByteSize(node.fill.free).to_string()) " free; Paasmaker itself uses "
+                        (ByteSize(node.platform).to_string())
+                    }
                 }
             }
             @if let Some(reason) = &node.failure { p .trouble { "Could not measure the disk: " (sentence(reason)) } }
@@ -111,12 +139,12 @@ fn disk(node: &NodeDisk) -> Markup {
                 table .rows {
                     thead { tr {
                         th { "Application" } th { "Total" }
-                        @for name in ["Data", "Backups", "Releases", "Logs", "Build cache", "/tmp", "Unkept files", "Toolchains"] { th .wide { (name) } }
+                        @for heading in size_headings { th .wide { (heading) } }
                     } }
-                    tbody { @for one in &node.applications { tr {
-                        th scope="row" { (one.name) " " span .hint { (one.workspace) } }
-                        td { (ByteSize(one.total()).to_string()) }
-                        @for size in one.sizes() { td .wide { (ByteSize(size).to_string()) } }
+                    tbody { @for application in &node.applications { tr {
+                        th scope="row" { (application.name) " " span .hint { (application.workspace) } }
+                        td { (ByteSize(application.total()).to_string()) }
+                        @for size in application.sizes() { td .wide { (ByteSize(size).to_string()) } }
                     } } }
                 }
             }

@@ -25,7 +25,7 @@ use crate::rights::Rights;
 use crate::{Console, session};
 
 /// How long an invitation is valid. The page that shows its link says so too.
-const INVITATION_COUNTS: Span = Span::seconds(7 * 24 * 3600);
+const INVITATION_VALID_FOR: Span = Span::seconds(7 * 24 * 3600);
 
 pub(super) fn routes() -> Router<Arc<Console>> {
     Router::new()
@@ -44,6 +44,7 @@ async fn list(visitor: Visitor, (): (), _: NoQuery) -> PageResult<Page> {
         visitor.get(&workspaces::LIST, (), &NoQuery {}),
         visitor.get(&APPLICATIONS, (), &filter),
     );
+
     let page = Page::new(Section::Users, "Users");
     let users = match users {
         Ok(users) => users,
@@ -56,58 +57,88 @@ async fn list(visitor: Visitor, (): (), _: NoQuery) -> PageResult<Page> {
         Err(refusal) => return Err(refusal),
     };
     let places = scopes(&rights?, &workspaces?, &applications?);
-    Ok(page
-        .fixed(html! { div .head { h1 { "Users" } } })
-        .live("people", html! {
-            @if users.is_empty() { p .empty { "No users yet: only the administrator's token has access. Invite yourself first, then your colleagues." } }
-            @else {
-                table .rows {
-                    thead { tr { th { "Name" } th { "Roles" } th .wide { "Last login" } th { span .unseen { "Actions" } } } }
-                    tbody { @for user in &users { (row(user)) } }
-                }
+
+    let user_table = html! {
+        @if users.is_empty() {
+            p .empty {
+                "No users yet: only the administrator's token has access. Invite yourself first, then your colleagues."
             }
-        })
-        .fixed(html! {
-            h2 { "Invite a user or change a role" }
-            form .fields .across method="post" action="/people/invite" {
-                label { "Name" input name="name" placeholder="ada@example.com" autocomplete="off" autocapitalize="none" spellcheck="false" required; }
-                label { "Role" select name="role" required {
-                    option value="" selected disabled { "Choose" }
-                    option value="viewer" { "Viewer: read-only access" }
-                    option value="developer" { "Developer: can also deploy, restart and change settings" }
-                    option value="operator" { "Operator: can also delete applications and manage nodes" }
-                    option value="admin" { "Admin: can do everything" }
-                    option value="none" { "None: remove the role" }
+        } @else {
+            table .rows {
+                thead { tr {
+                    th { "Name" }
+                    th { "Roles" }
+                    th .wide { "Last login" }
+                    th { span .unseen { "Actions" } }
                 } }
-                label { "Scope" select name="place" { @for (value, name) in &places { option value=(value) { (name) } } } }
-                div .actions {
-                    button .main { "Invite" }
-                    button formaction="/people/role" { "Change role only" }
-                }
-                p .hint { "Inviting creates a link for you to send. For a user who lost the password or the authenticator app, choose " b { "New link" } " in the list: all roles are kept." }
+                tbody { @for user in &users { (row(user)) } }
             }
-        }))
+        }
+    };
+
+    Ok(page.fixed(html! { div .head { h1 { "Users" } } }).live("people", user_table).fixed(invitation_form(&places)))
 }
 
-/// The scopes that the visitor can see: the value in the form, and the label.
-pub(super) fn scopes(
-    rights: &Rights,
-    workspaces: &[Workspace],
-    applications: &[ApplicationView],
-) -> Vec<(String, String)> {
+/// The form that invites a user or changes a role. `places` come from [`scopes`].
+fn invitation_form(places: &[ScopeChoice]) -> Markup {
+    html! {
+        h2 { "Invite a user or change a role" }
+        form .fields .across method="post" action="/people/invite" {
+            label {
+                "Name"
+                input name="name" placeholder="ada@example.com" autocomplete="off" autocapitalize="none"
+                    spellcheck="false" required;
+            }
+            label { "Role" select name="role" required {
+                option value="" selected disabled { "Choose" }
+                option value="viewer" { "Viewer: read-only access" }
+                option value="developer" { "Developer: can also deploy, restart and change settings" }
+                option value="operator" { "Operator: can also delete applications and manage nodes" }
+                option value="admin" { "Admin: can do everything" }
+                option value="none" { "None: remove the role" }
+            } }
+            label { "Scope" select name="place" {
+                @for place in places { option value=(place.value) { (place.label) } }
+            } }
+            div .actions {
+                button .main { "Invite" }
+                button formaction="/people/role" { "Change role only" }
+            }
+            p .hint {
+                "Inviting creates a link for you to send. For a user who lost the password or the authenticator \
+                 app, choose "
+                b { "New link" } " in the list: all roles are kept."
+            }
+        }
+    }
+}
+
+/// An option of the field "Scope".
+pub(super) struct ScopeChoice {
+    pub(super) value: String,
+    pub(super) label: String,
+}
+
+/// The scopes that the visitor can see.
+pub(super) fn scopes(rights: &Rights, workspaces: &[Workspace], applications: &[ApplicationView]) -> Vec<ScopeChoice> {
     let mut scopes = Vec::new();
     if rights.everywhere(UserRole::Viewer) {
-        scopes.push((String::new(), "Whole cluster".to_owned()));
+        scopes.push(ScopeChoice { value: String::new(), label: "Whole cluster".to_owned() });
     }
+
     for workspace in workspaces {
         let stub = &workspace.stub;
         if rights.in_workspace(UserRole::Viewer, stub) {
-            scopes.push((format!("w:{stub}"), format!("Workspace {}", workspace.name)));
+            scopes.push(ScopeChoice { value: format!("w:{stub}"), label: format!("Workspace {}", workspace.name) });
         }
-        let in_workspace = applications.iter().filter(|one| one.workspace == *stub);
-        let in_workspace = in_workspace.filter(|one| !one.name.contains('.'));
-        scopes.extend(in_workspace.map(|one| (format!("a:{}", one.id), format!("Only {} in {stub}", one.name))));
+
+        let in_workspace = applications.iter().filter(|view| view.workspace == *stub && !view.name.contains('.'));
+        scopes.extend(in_workspace.map(|view| ScopeChoice {
+            value: format!("a:{}", view.id),
+            label: format!("Only {} in {stub}", view.name),
+        }));
     }
+
     scopes
 }
 
@@ -117,8 +148,10 @@ fn row(user: &UserView) -> Markup {
             th scope="row" {
                 (user.name)
                 @match user.logs_in {
-                    LoginKind::Invited => small { (state(Tone::Busy, "Invited"))
-                        @if let Some(until) = user.invited_until { ", expires " (time(until)) } },
+                    LoginKind::Invited => small {
+                        (state(Tone::Busy, "Invited"))
+                        @if let Some(until) = user.invited_until { ", expires " (time(until)) }
+                    },
                     LoginKind::Provider => small { "Signs in with the provider" },
                     LoginKind::Password => @if user.has_second_factor { small { "Two-factor authentication" } },
                 }
@@ -163,8 +196,10 @@ struct RoleForm {
 
 impl RoleForm {
     fn user(&self) -> PageResult<UserName> {
-        let name = self.name.trim().parse();
-        name.map_err(|error: UserNameError| Refusal::invalid("This is not a valid user name.", error.to_string()))
+        self.name
+            .trim()
+            .parse()
+            .map_err(|error: UserNameError| Refusal::invalid("This is not a valid user name.", error.to_string()))
     }
 
     /// The chosen role; none to remove the role in this scope.
@@ -179,26 +214,35 @@ impl RoleForm {
     }
 }
 
+/// A workspace or an application; neither for the whole cluster.
+pub(super) struct Scope {
+    pub(super) workspace: Option<WorkspaceStub>,
+    pub(super) application: Option<ApplicationId>,
+}
+
 /// Parses a value from [`scopes`].
-pub(super) fn scope(value: &str) -> PageResult<(Option<WorkspaceStub>, Option<ApplicationId>)> {
+pub(super) fn scope(value: &str) -> PageResult<Scope> {
     let invalid = || Refusal::invalid("This scope does not exist.", "Choose one from the list.");
     match value.split_once(':') {
-        None if value.is_empty() => Ok((None, None)),
-        Some(("w", stub)) => Ok((Some(WorkspaceStub::parse(stub).map_err(|_| invalid())?), None)),
-        Some(("a", id)) => Ok((None, Some(id.parse().map_err(|_| invalid())?))),
+        None if value.is_empty() => Ok(Scope { workspace: None, application: None }),
+        Some(("w", stub)) => {
+            Ok(Scope { workspace: Some(WorkspaceStub::parse(stub).map_err(|_| invalid())?), application: None })
+        }
+        Some(("a", id)) => Ok(Scope { workspace: None, application: Some(id.parse().map_err(|_| invalid())?) }),
         Some(_) | None => Err(invalid()),
     }
 }
 
 async fn invite(visitor: Visitor, (): (), form: RoleForm) -> PageResult<FormResponse> {
     let name = form.user()?;
-    let (workspace, application) = scope(&form.place)?;
+    let Scope { workspace, application } = scope(&form.place)?;
     let role = form.role()?.ok_or_else(|| {
         Refusal::invalid(
             "An invitation needs a role.",
             "Choose a role. To remove one, use the button “Change role only”.",
         )
     })?;
+
     let role = GrantedRole { role, workspace, application };
     link(&visitor, name, Some(role)).await
 }
@@ -211,22 +255,28 @@ async fn new_link(visitor: Visitor, (): (), form: UserForm) -> PageResult<FormRe
 /// Creates a link for choosing a password.
 async fn link(visitor: &Visitor, name: UserName, role: Option<GrantedRole>) -> PageResult<FormResponse> {
     let secret = session::new_secret().map_err(|error| random_error(&error))?;
-    let request =
-        InviteUser { name: name.clone(), hash: Digest::of(secret.reveal().as_bytes()), ttl: INVITATION_COUNTS, role };
+    let request = InviteUser {
+        name: name.clone(),
+        hash: Digest::of(secret.reveal().as_bytes()),
+        ttl: INVITATION_VALID_FOR,
+        role,
+    };
     visitor.change(&INVITE, (), &request).await?;
+
     let link = format!("{}/invitation#{}", visitor.origin(), secret.reveal());
     let page = Page::new(Section::Users, "Link").fixed(html! {
         h1 { "Link for " (name) }
         p { "Send them this link:" }
         p { code .long data-copy { (link) } }
-        p .hint { "Works once, expires in 7 days, and turns off the user's two-factor authentication when it is used. Copy it now: you will not see it again." }
+        p .hint { "Works once, expires in 7 days, and turns off the user's two-factor authentication when it is used. \
+             Copy it now: you will not see it again." }
         p { a .button href="/people" { "All users" } }
     });
     Ok(FormResponse::Show(Box::new(page)))
 }
 
 async fn set_role(visitor: Visitor, (): (), form: RoleForm) -> PageResult<FormResponse> {
-    let (workspace, application) = scope(&form.place)?;
+    let Scope { workspace, application } = scope(&form.place)?;
     let request = SetRole { person: Some(form.user()?), group: None, role: form.role()?, workspace, application };
     visitor.change(&SET_ROLE, (), &request).await?;
     redirect("/people")

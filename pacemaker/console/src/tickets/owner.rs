@@ -19,7 +19,8 @@ fn sole_owner(sockets: impl Iterator<Item = TcpSocket>, address: SocketAddr) -> 
         .filter(|socket| canonical(socket.local) == canonical(address) && socket.state != TCP_TIME_WAIT)
         .map(|socket| socket.user)
         .collect();
-    owners.first().copied().filter(|_| owners.len() == 1)
+
+    if owners.len() == 1 { owners.first().copied() } else { None }
 }
 
 #[cfg(test)]
@@ -60,8 +61,8 @@ mod tests {
         let stream = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
         let process = std::fs::metadata("/proc/self").unwrap();
 
-        let found = of(stream.local_addr().unwrap());
+        let owner = of(stream.local_addr().unwrap());
 
-        assert_eq!(found, Some(std::os::unix::fs::MetadataExt::uid(&process)));
+        assert_eq!(owner, Some(std::os::unix::fs::MetadataExt::uid(&process)));
     }
 }

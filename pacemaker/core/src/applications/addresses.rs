@@ -21,7 +21,7 @@ impl State {
         Some(self.router_ports(configured).url(&hostname, has_certificate))
     }
 
-    /// Builds URLs of hostnames with the routers' ports, or with the `configured` ones until they are known.
+    /// Builds URLs of hostnames with the routers' ports. Until those are known, it uses the `configured` ports.
     pub fn addresses(&self, configured: RouterPorts) -> Addresses<'_> {
         Addresses { ports: self.router_ports(configured), certificates: self.certificates.by_name() }
     }
@@ -32,7 +32,7 @@ impl Addresses<'_> {
     pub fn url(&self, hostname: &str) -> String {
         let certificate = self.certificates.of(hostname);
         // Browsers rarely trust the cluster's own authority.
-        let is_trusted = certificate.is_some_and(|best| !best.known.is_cluster_signed());
+        let is_trusted = certificate.is_some_and(|best| !best.certificate.is_cluster_signed());
         self.ports.url(hostname, is_trusted)
     }
 

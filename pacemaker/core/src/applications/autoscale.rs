@@ -20,7 +20,7 @@ use crate::state::State;
 use crate::text::truncate_message;
 use crate::transition::Transition;
 
-pub use self::rule::{Demand, Scaler, WINDOW};
+pub use self::rule::{Demand, Scaler, ScalingDecision, WINDOW};
 
 /// An instance type of a current version that has `scale`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,18 +35,27 @@ pub struct ScaledType {
     pub scale: ScaleSpec,
     /// The instances that it should have now.
     pub quantity: u32,
-    /// Those that are running.
+    /// The instances that are running.
     pub running: u32,
-    /// Those of them that are asleep.
+    /// The running instances that are asleep.
     pub asleep: usize,
     /// The processor time of which `cpu` is a share, in thousandths of a core.
     pub cpu_milli: u32,
-    /// The memory limit of an instance, if it has one.
+    /// The memory limit of an instance, if the type sets a limit.
     pub memory: Option<u64>,
-    /// The nodes that could run more.
+    /// The nodes that could run more instances.
     pub nodes: Vec<NodeId>,
-    /// An instance that answers its `url`, and its hostname.
-    pub site: Option<(Backend, String)>,
+    /// An instance that answers the type's `url`, and the hostname for that request.
+    pub site: Option<BacklogSource>,
+}
+
+/// The place where the leader asks for the backlog of a type.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct BacklogSource {
+    /// The instance that answers.
+    pub backend: Backend,
+    /// The hostname for the request.
+    pub hostname: String,
 }
 
 /// Sets the quantity of a type, as its load demands.
@@ -60,7 +69,7 @@ pub struct Autoscale {
     pub instance_type: InstanceTypeName,
     /// The new quantity.
     pub quantity: u32,
-    /// The measurement that causes it, in words.
+    /// The measurement that causes the change, in words.
     pub reason: String,
     /// A description of the limit that prevents further growth.
     pub limit: Option<String>,
@@ -79,8 +88,10 @@ impl LogCommand for Autoscale {
         if application.current != Some(self.version) {
             return Err(stale(format!("release {} is no longer current", self.version)));
         }
+
         let quantities = [(self.instance_type.clone(), self.quantity)].into();
         Scale { application: self.application, quantities }.apply(change)?;
+
         let scaling = Scaling {
             at: change.now(),
             quantity: self.quantity,
@@ -90,31 +101,44 @@ impl LogCommand for Autoscale {
         if let Some(application) = change.application(self.application) {
             application.scalings.insert(self.instance_type.clone(), scaling);
         }
+
         Ok(Outcome::Done)
     }
 }
 
 impl State {
-    /// The types to measure. Those of applications with a job wait for its end.
+    /// The types to measure. The types of an application with a job are left out until that job ends.
     pub fn scaled_types(&self) -> Vec<ScaledType> {
-        let idle =
-            self.applications.values().filter(|one| one.busy_with().is_none() && !one.is_held && one.stopped.is_none());
-        let current = idle.filter_map(|one| Some((one, one.current_version()?)));
-        let types = current
-            .flat_map(|(one, version)| version.types().filter_map(move |spec| self.scaled_type(one, version, spec)));
-        types.collect()
+        self.applications
+            .values()
+            .filter(|application| {
+                application.busy_with().is_none() && !application.is_held && application.stopped.is_none()
+            })
+            .filter_map(|application| Some((application, application.current_version()?)))
+            .flat_map(|(application, version)| {
+                version.types().filter_map(move |spec| self.scaled_type(application, version, spec))
+            })
+            .collect()
     }
 
     fn scaled_type(&self, application: &Application, version: &Version, spec: &InstanceTypeSpec) -> Option<ScaledType> {
         let scale = spec.scale.clone()?;
-        let running = self.instances_of(version).filter(|one| {
-            one.instance_type == spec.name && one.wants_process() && one.seen.state == InstanceState::Running
+
+        let running: Vec<_> = self
+            .instances_of(version)
+            .filter(|instance| {
+                instance.instance_type == spec.name
+                    && instance.wants_process()
+                    && instance.seen.state == InstanceState::Running
+            })
+            .collect();
+        let site = version.types().find(|spec| spec.is_public()).and_then(|site| {
+            Some(BacklogSource {
+                backend: self.backends(version, site).into_iter().next()?,
+                hostname: self.internal_host(application, version, site)?,
+            })
         });
-        let running: Vec<_> = running.collect();
-        let site = version.types().find(|spec| spec.is_public());
-        let site = site.and_then(|site| {
-            Some((self.backends(version, site).into_iter().next()?, self.internal_host(application, version, site)?))
-        });
+
         Some(ScaledType {
             application: application.id,
             version: version.number,
@@ -122,7 +146,7 @@ impl State {
             scale,
             quantity: version.quantity(&spec.name),
             running: u32::try_from(running.len()).unwrap_or(u32::MAX),
-            asleep: running.iter().filter(|one| self.is_asleep(one)).count(),
+            asleep: running.iter().filter(|instance| self.is_asleep(instance)).count(),
             cpu_milli: spec.limits.cpu_milli.unwrap_or(1000),
             memory: spec.limits.memory,
             nodes: self.feasible_nodes(spec).map(|node| node.node.id).collect(),
@@ -130,11 +154,12 @@ impl State {
         })
     }
 
-    /// The command for a decision, within the range, the workspace's limits, and the `headroom` for more instances on the
-    /// nodes. None if it would change nothing.
+    /// The command for a decision, within the range, the workspace's limits, and the `headroom` for more instances on
+    /// the nodes. None if the command would change nothing.
     pub fn autoscale(&self, scaled: &ScaledType, wanted: u32, reason: String, headroom: u32) -> Option<Autoscale> {
         let application = self.applications.get(&scaled.application)?;
         let mut version = application.current_version()?.clone();
+
         let capacity = scaled.running.saturating_add(headroom).max(scaled.quantity);
         let highest = scaled.scale.clamp_quantity(wanted.min(capacity));
         let mut is_allowed = |quantity: &u32| {
@@ -142,6 +167,7 @@ impl State {
             self.check_quota(application, &version, VersionPlacement::Current).is_ok()
         };
         let quantity = (scaled.quantity.min(highest)..=highest).rfind(|quantity| is_allowed(quantity))?;
+
         let limit = (quantity < wanted).then_some(if quantity < highest {
             "its workspace allows no more"
         } else if quantity < scaled.scale.max {
@@ -149,8 +175,12 @@ impl State {
         } else {
             "its `max` allows no more"
         });
-        let known = application.scalings.get(&scaled.name).and_then(|last| last.limit.as_deref());
-        (quantity != scaled.quantity || limit != known).then(|| Autoscale {
+        let last_limit = application.scalings.get(&scaled.name).and_then(|last| last.limit.as_deref());
+        if quantity == scaled.quantity && limit == last_limit {
+            return None;
+        }
+
+        Some(Autoscale {
             application: scaled.application,
             version: scaled.version,
             instance_type: scaled.name.clone(),
@@ -169,20 +199,27 @@ impl State {
     ) -> Vec<String> {
         let name = &spec.name;
         let scaling = spec.scale.as_ref().map(|ScaleSpec { min, max, .. }| {
-            let last = application.scalings.get(name).filter(|last| last.quantity == version.quantity(name));
-            let last = last.map_or_else(String::new, |Scaling { at, quantity, reason, limit }| {
-                let limit = limit.as_ref().map(|limit| format!(", and {limit}")).unwrap_or_default();
-                format!("; it has had {quantity} since {at}, because {reason}{limit}")
-            });
-            format!("`{name}` scales from {min} to {max} instances{last}")
+            let last_change = application
+                .scalings
+                .get(name)
+                .filter(|last| last.quantity == version.quantity(name))
+                .map_or_else(String::new, |Scaling { at, quantity, reason, limit }| {
+                    let limit = limit.as_ref().map(|limit| format!(", and {limit}")).unwrap_or_default();
+                    format!("; it has had {quantity} since {at}, because {reason}{limit}")
+                });
+            format!("`{name}` scales from {min} to {max} instances{last_change}")
         });
+
         let sleeping = spec.sleep.map(|sleep| {
-            let asleep = self.instances_of(version).filter(|one| one.instance_type == *name && self.is_asleep(one));
+            let asleep = self
+                .instances_of(version)
+                .filter(|instance| instance.instance_type == *name && self.is_asleep(instance));
             format!(
                 "`{name}` sleeps after {sleep} without requests, until the next one; instances asleep now: {}",
                 asleep.count()
             )
         });
+
         scaling.into_iter().chain(sleeping).collect()
     }
 }

@@ -31,9 +31,9 @@ impl State {
 
     /// Refuses a version that would exceed the number of crons per cell.
     pub(crate) fn check_crons(&self, existing: Option<&Application>, wanted: usize) -> Result<(), Rejection> {
-        let others = usize::try_from(self.cron_index.crons).unwrap_or(usize::MAX);
+        let all_crons = usize::try_from(self.cron_index.crons).unwrap_or(usize::MAX);
         let current = existing.map_or(0, |application| application.crons.len());
-        let total = others.saturating_sub(current).saturating_add(wanted.max(current));
+        let total = all_crons.saturating_sub(current).saturating_add(wanted.max(current));
         if wanted > 0 && total > CRONS_MAX {
             return Err(RejectionCode::LimitExceeded
                 .with(format!("the cluster would have more than {CRONS_MAX} crons, which is the limit")));
@@ -49,8 +49,9 @@ pub(crate) fn check_idle(application: &Application) -> Result<(), Rejection> {
 }
 
 pub(crate) fn check_busy(application: &Application) -> Result<(), Rejection> {
-    // A new version could add a directory that the move does not know. Moves of protocol version 3 allowed that.
-    if application.outgoing_move().is_some_and(|order| !application.is_held || order.stage.is_some()) {
+    // A new version could add a directory that the move does not know. Moves of protocol version 3 allowed new
+    // versions.
+    if application.outgoing_move().is_some_and(|outgoing| !application.is_held || outgoing.stage.is_some()) {
         let reason =
             format!("`{}` is being moved: wait, or abort its job, which `pm job list` shows", application.name);
         return Err(RejectionCode::Busy.with(reason));
@@ -65,6 +66,7 @@ pub(crate) fn check_busy(application: &Application) -> Result<(), Rejection> {
         return Err(RejectionCode::VersionState
             .with(format!("`{}` is being published: wait, or abort the job of its copy", application.name)));
     }
+
     match application.busy_with() {
         None => Ok(()),
         Some(job) => Err(RejectionCode::Busy.with(format!(
@@ -107,7 +109,7 @@ impl From<SpecError> for Rejection {
     }
 }
 
-/// Without a key, requests of crons are not signed. With a malformed one, the error would go unnoticed.
+/// Without a key, requests of crons are not signed. With a malformed key, the error would go unnoticed.
 pub(crate) fn check_cron_key(key: Option<&Secret>) -> Result<(), Rejection> {
     let is_valid = |key: &Secret| {
         let digits = key.reveal();
@@ -116,6 +118,7 @@ pub(crate) fn check_cron_key(key: Option<&Secret>) -> Result<(), Rejection> {
     if key.is_none_or(is_valid) {
         return Ok(());
     }
+
     Err(RejectionCode::Invalid
         .with(format!("the key that signs requests of crons must have {CRON_KEY_DIGITS} hexadecimal digits")))
 }
@@ -128,16 +131,17 @@ pub(crate) fn wanted_instances(version: &Version) -> u32 {
     version.quantities.values().copied().fold(0, u32::saturating_add)
 }
 
-/// Refuses another version if the application has the maximum and none of them can be dropped.
+/// Refuses another version if the application has the most versions allowed, and none of them can be dropped.
 pub(crate) fn check_version_limit(application: &Application) -> Result<(), Rejection> {
     let has_space = application.versions.len() < VERSIONS_PER_APPLICATION_MAX
         || application.versions.values().any(|version| is_removable(application, version));
     if has_space {
         return Ok(());
     }
+
     Err(RejectionCode::LimitExceeded.with(format!(
-            "application `{}` has {VERSIONS_PER_APPLICATION_MAX} releases that are current or have instances, which is the limit: stop and deregister some",
-            application.name
-        ),
-    ))
+        "application `{}` has {VERSIONS_PER_APPLICATION_MAX} releases that are current or have instances, which \
+         is the limit: stop and deregister some",
+        application.name
+    )))
 }

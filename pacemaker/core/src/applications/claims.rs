@@ -1,7 +1,7 @@
 //! Ownership of hostnames: each belongs to one application in the whole cluster.
 //!
-//! When a version is deployed, it claims every name that it could ever be routed under: the manifest's and the
-//! generated ones. Claims are exact texts. A claim ends when no kept version of its owner names it, so a rollback
+//! When a version is deployed, it claims every name that it could ever be routed under: the manifest's names and the
+//! generated names. Claims are exact texts. A claim ends when no kept version of its owner names it, so a rollback
 //! never finds its hostname taken.
 //!
 //! Names that the cluster generates, `TYPE.APP.WORKSPACE.HOST` and everything below, are reserved for their
@@ -42,12 +42,14 @@ pub(crate) fn check_claims(
             );
         }
     }
+
     for pattern in version.types().flat_map(|instance_type| &instance_type.hostnames) {
         check_wildcard(state, application, pattern)?;
         if state.supports(Feature::HostnameClaims) {
             check_parents(state, application, pattern)?;
         }
     }
+
     Ok(claimed)
 }
 
@@ -62,10 +64,12 @@ fn check_free(state: &State, application: &Application, name: &str) -> Result<()
     if owner == Some(application.id) {
         return Ok(());
     }
+
     check_unreserved(state, application, name)?;
     let Some(owner) = owner else {
         return Ok(());
     };
+
     let reason = match name.strip_prefix(tcp::ROUTE_PREFIX) {
         Some(port) => {
             format!("the TCP port {port} belongs to another application: choose another port")
@@ -80,19 +84,23 @@ fn check_free(state: &State, application: &Application, name: &str) -> Result<()
 /// Refuses names that the cluster itself uses, or generates for other applications.
 fn check_unreserved(state: &State, application: &Application, name: &str) -> Result<(), Rejection> {
     let refuse = |reason: String| Err(RejectionCode::HostnameTaken.with(reason));
-    let has_rule = state.supports(Feature::ReservedHostnames);
+    let reserves_hostnames = state.supports(Feature::ReservedHostnames);
     for hostname in state.cluster_hostnames() {
         let api = format!("{API_LABEL}.{hostname}");
-        if name == api || has_rule && (name == hostname || is_under(name, &api)) {
+        let is_reserved_for_cluster = reserves_hostnames && (name == hostname || is_under(name, &api));
+        if name == api || is_reserved_for_cluster {
             return refuse(format!("the cluster itself uses `{name}`: choose another hostname"));
         }
-        // The answer is the same whether or not the application exists, so that it does not reveal this.
-        if has_rule && looks_generated(name, hostname) && !has_own_suffix(state, application, name) {
+
+        // The answer is the same whether or not the application exists, so that it reveals no applications.
+        if reserves_hostnames && looks_generated(name, hostname) && !has_own_suffix(state, application, name) {
             return refuse(format!(
-                "`{name}` is reserved: hostnames of the form `TYPE.APP.WORKSPACE.{hostname}` belong to the application that they name"
+                "`{name}` is reserved: hostnames of the form `TYPE.APP.WORKSPACE.{hostname}` belong to the \
+                 application that they name"
             ));
         }
     }
+
     Ok(())
 }
 
@@ -104,8 +112,9 @@ pub(crate) fn conflicts_with_cluster(name: &str, hostname: &str) -> bool {
 }
 
 fn looks_generated(name: &str, hostname: &str) -> bool {
-    let prefix = name.strip_suffix(hostname).and_then(|one| one.strip_suffix('.'));
-    prefix.is_some_and(|prefix| prefix.split('.').count() >= GENERATED_LABELS)
+    name.strip_suffix(hostname)
+        .and_then(|prefix| prefix.strip_suffix('.'))
+        .is_some_and(|prefix| prefix.split('.').count() >= GENERATED_LABELS)
 }
 
 /// True if a name has the suffix of an application's generated hostnames.
@@ -119,13 +128,12 @@ pub(crate) fn has_own_suffix(state: &State, application: &Application, name: &st
     })
 }
 
-fn overlap(one: &str, other: &str) -> bool {
-    is_under(one, other) || is_under(other, one)
+fn overlap(first: &str, second: &str) -> bool {
+    is_under(first, second) || is_under(second, first)
 }
 
 fn is_under(name: &str, parent: &str) -> bool {
-    let prefix = name.strip_suffix(parent);
-    prefix.is_some_and(|prefix| prefix.is_empty() || prefix.ends_with('.'))
+    name.strip_suffix(parent).is_some_and(|prefix| prefix.is_empty() || prefix.ends_with('.'))
 }
 
 /// Refuses a wildcard that covers names generated for other applications.
@@ -135,12 +143,13 @@ fn check_wildcard(state: &State, application: &Application, pattern: &HostPatter
     let Some(base) = pattern.as_str().strip_prefix("*.") else {
         return Ok(());
     };
-    let Some(hostname) = state.cluster_hostnames().find(|one| overlap(base, one)) else {
+    let Some(hostname) = state.cluster_hostnames().find(|hostname| overlap(base, hostname)) else {
         return Ok(());
     };
     if has_own_suffix(state, application, base) {
         return Ok(());
     }
+
     Err(RejectionCode::HostnameTaken.with(format!(
         "the wildcard `{pattern}` covers hostnames that the cluster generates under `{hostname}`: choose one outside it"
     )))
@@ -151,28 +160,34 @@ pub(super) fn check_parents(state: &State, application: &Application, name: &Hos
     if state.claims.get(name.as_str()) == Some(&application.id) {
         return Ok(());
     }
+
     let mut rest = name.as_str();
     while let Some((_, parent)) = rest.split_once('.') {
-        let owner = state.claims.get(&format!("*.{parent}"));
-        let owner = owner.and_then(|owner| state.applications.get(owner));
-        if let Some(owner) = owner.filter(|owner| owner.workspace != application.workspace) {
+        if let Some(owner_id) = state.claims.get(&format!("*.{parent}"))
+            && let Some(owner) = state.applications.get(owner_id)
+            && owner.workspace != application.workspace
+        {
             let reason = format!(
-                "`{name}` is covered by `*.{parent}`, which belongs to an application of another workspace: choose another hostname"
+                "`{name}` is covered by `*.{parent}`, which belongs to an application of another workspace: \
+                 choose another hostname"
             );
             return Err(RejectionCode::HostnameTaken.with(reason).because_of(owner.id));
         }
         rest = parent;
     }
+
     Ok(())
 }
 
 impl State {
     /// Every name that an application and its kept versions claim, computed from scratch.
     pub(crate) fn claims_of(&self, application: &Application) -> BTreeSet<String> {
-        let versions = application.versions.values();
-        let names = versions.flat_map(|version| self.names_of(application, version));
-        let domains = application.domains.keys();
-        names.chain(domains.map(ToString::to_string)).collect()
+        application
+            .versions
+            .values()
+            .flat_map(|version| self.names_of(application, version))
+            .chain(application.domains.keys().map(ToString::to_string))
+            .collect()
     }
 }
 

@@ -1,7 +1,7 @@
 //! Changes the cluster's hostname.
 //!
-//! The names under a former hostname keep their routes and certificates until it is forgotten, because links, webhooks
-//! and git remotes still use them. Only the names of single versions move at once.
+//! The names under a former hostname keep their routes and certificates until that hostname is forgotten, because
+//! links, webhooks and git remotes still use them. Only the names of single versions move at once.
 
 use common::id::{ApplicationId, HostPattern};
 use common::protocol::Feature;
@@ -15,7 +15,7 @@ use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::state::State;
 use crate::transition::Transition;
 
-/// Generates hostnames under another one from now on.
+/// Generates hostnames under another cluster hostname from now on.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SetHostname {
     /// The new hostname.
@@ -31,28 +31,32 @@ impl LogCommand for SetHostname {
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
-        let new = self.hostname.as_str();
-        if self.hostname.is_wildcard() || new.len() > CLUSTER_HOSTNAME_MAX_BYTES {
+        let new_hostname = self.hostname.as_str();
+        if self.hostname.is_wildcard() || new_hostname.len() > CLUSTER_HOSTNAME_MAX_BYTES {
             let reason = format!(
-                "`{new}` cannot be the cluster's hostname: use one such as apps.example.com, with at most {CLUSTER_HOSTNAME_MAX_BYTES} bytes"
+                "`{new_hostname}` cannot be the cluster's hostname: use one such as apps.example.com, with at most \
+                 {CLUSTER_HOSTNAME_MAX_BYTES} bytes"
             );
             return Err(RejectionCode::Invalid.with(reason));
         }
-        let previous = change.state.cluster_hostnames().filter(|one| *one != new);
-        let previous: Vec<String> = previous.map(str::to_owned).collect();
-        if previous.len() > OLD_HOSTNAMES_MAX {
+
+        let former_hostnames: Vec<String> =
+            change.state.cluster_hostnames().filter(|hostname| *hostname != new_hostname).map(str::to_owned).collect();
+        if former_hostnames.len() > OLD_HOSTNAMES_MAX {
             let reason = format!(
-                "the cluster has {OLD_HOSTNAMES_MAX} former hostnames, which is the limit: remove one with `pm cluster hostname --forget`"
+                "the cluster has {OLD_HOSTNAMES_MAX} former hostnames, which is the limit: \
+                 remove one with `pm cluster hostname --forget`"
             );
             return Err(RejectionCode::LimitExceeded.with(reason));
         }
-        check_chosen_names(change.state, new)?;
-        let old = change.state.cluster().map(|(_, old)| old.to_owned());
+        check_chosen_names(change.state, new_hostname)?;
+
+        let old_hostname = change.state.cluster().map(|cluster| cluster.hostname.to_owned());
         if let Some(cluster) = &mut change.state.cluster {
-            new.clone_into(&mut cluster.hostname);
-            cluster.former_hostnames = previous;
+            new_hostname.clone_into(&mut cluster.hostname);
+            cluster.former_hostnames = former_hostnames;
         }
-        change.rename_applications(old.as_ref());
+        change.rename_applications(old_hostname.as_ref());
         Ok(Outcome::Done)
     }
 }
@@ -74,12 +78,13 @@ impl LogCommand for ForgetHostname {
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let name = self.hostname.as_str();
-        if !change.state.old_hostnames().any(|previous| previous == name) {
+        if !change.state.old_hostnames().any(|former| former == name) {
             let reason = format!("`{name}` is not a former hostname of the cluster: `pm cluster hostname` lists them");
             return Err(RejectionCode::Invalid.with(reason));
         }
+
         if let Some(cluster) = &mut change.state.cluster {
-            cluster.former_hostnames.retain(|previous| previous != name);
+            cluster.former_hostnames.retain(|former| former != name);
         }
         change.rename_applications(None);
         Ok(Outcome::Done)
@@ -89,12 +94,15 @@ impl LogCommand for ForgetHostname {
 /// Refuses a hostname under which applications have names that the cluster would reserve.
 fn check_chosen_names(state: &State, hostname: &str) -> Result<(), Rejection> {
     for application in state.applications.values() {
-        let versions = application.versions.values();
-        let types = versions.flat_map(|version| &version.spec.instance_types);
-        let mut chosen = types.flat_map(|one| &one.hostnames).chain(application.domains.keys());
+        let mut chosen_names = application
+            .versions
+            .values()
+            .flat_map(|version| &version.spec.instance_types)
+            .flat_map(|spec| &spec.hostnames)
+            .chain(application.domains.keys());
         let is_reserved =
             |name: &str| conflicts_with_cluster(name, hostname) && !has_own_suffix(state, application, name);
-        if let Some(name) = chosen.find(|name| is_reserved(name.as_str())) {
+        if let Some(name) = chosen_names.find(|name| is_reserved(name.as_str())) {
             let reason = format!(
                 "`{}` uses `{name}`, which would be reserved under `{hostname}`: choose another hostname",
                 application.name
@@ -106,23 +114,24 @@ fn check_chosen_names(state: &State, hostname: &str) -> Result<(), Rejection> {
 }
 
 impl Transition<'_> {
-    /// Updates all claims and routes after a change of the cluster's hostnames. Versions keep the `old` one.
+    /// Updates all claims and routes after a change of the cluster's hostnames. Versions keep the `old` hostname.
     fn rename_applications(&mut self, old: Option<&String>) {
         let state = &*self.state;
-        let claims = state.applications.values().flat_map(|application| {
-            let names = state.claims_of(application).into_iter();
-            names.map(|name| (name, application.id))
-        });
+        let claims = state
+            .applications
+            .values()
+            .flat_map(|application| state.claims_of(application).into_iter().map(|name| (name, application.id)));
         self.state.claims = claims.collect();
-        let all: Vec<ApplicationId> = self.state.applications.keys().copied().collect();
-        let previous: Vec<String> = self.state.old_hostnames().map(str::to_owned).collect();
-        for id in all {
-            let application = self.application(id).into_iter();
-            for version in application.flat_map(|one| one.versions.values_mut()) {
-                let known = version.former_hostname.take().or_else(|| old.cloned());
-                version.former_hostname = known.filter(|known| previous.contains(known));
+
+        let ids: Vec<ApplicationId> = self.state.applications.keys().copied().collect();
+        let former_hostnames: Vec<String> = self.state.old_hostnames().map(str::to_owned).collect();
+        for id in ids {
+            for version in self.application(id).into_iter().flat_map(|application| application.versions.values_mut()) {
+                let hostname = version.former_hostname.take().or_else(|| old.cloned());
+                version.former_hostname = hostname.filter(|hostname| former_hostnames.contains(hostname));
             }
         }
+
         // The table also has the API's hostnames.
         self.state.routes_generation = self.index();
     }
@@ -131,13 +140,12 @@ impl Transition<'_> {
 impl State {
     /// The cluster's earlier hostnames, whose names still work.
     pub fn old_hostnames(&self) -> impl Iterator<Item = &str> {
-        let previous = self.cluster.iter().flat_map(|one| &one.former_hostnames);
-        previous.map(String::as_str)
+        self.cluster.iter().flat_map(|cluster| &cluster.former_hostnames).map(String::as_str)
     }
 
-    /// The cluster's hostname, then the former ones.
+    /// The cluster's hostname, then its former hostnames.
     pub(crate) fn cluster_hostnames(&self) -> impl Iterator<Item = &str> {
-        let current = self.cluster().map(|(_, hostname)| hostname);
+        let current = self.cluster().map(|cluster| cluster.hostname);
         current.into_iter().chain(self.old_hostnames())
     }
 }

@@ -18,8 +18,7 @@ use crate::transition::Transition;
 impl Version {
     /// The persistent directories that its instances write to.
     pub fn directories(&self) -> impl Iterator<Item = &ServiceSpec> {
-        let services = self.spec.services.iter();
-        services.filter(|service| service.is_directory())
+        self.spec.services.iter().filter(|service| service.is_directory())
     }
 
     /// Restricts instances to the node with this key if the version has directories. Without a key, they may run
@@ -40,7 +39,8 @@ impl State {
         self.bind_to_written_files(application, version, None)
     }
 
-    /// The same, but an application's first kept paths go to the node `written_on` if it can run the version.
+    /// Like [`Self::bind_to_files`], but an application's first kept paths go to the node `written_on` if that node can
+    /// run the version.
     pub(super) fn bind_to_written_files(
         &self,
         application: &mut Application,
@@ -50,59 +50,72 @@ impl State {
         if version.directories().next().is_none() {
             return Ok(());
         }
+
         let may_have_written = application.may_have_written();
-        let before = application.data_node;
-        let node = before.filter(|node| may_have_written && self.nodes.contains_key(node));
+        let previous_node = application.data_node;
+        let node_with_files = previous_node.filter(|node| may_have_written && self.nodes.contains_key(node));
+
         // Files can only be carried over to kept paths on the node where they were written.
         let is_first_keep = !version.spec.keep.is_empty() && !application.has_files;
-        let writers = is_first_keep.then(|| self.nodes_of_writers(application));
-        let earlier = || self.last_node_of(application, &version.spec);
-        let node = writers.and_then(|nodes| nodes.first().copied().or_else(earlier)).or(node);
+        let node_of_writer = if is_first_keep {
+            self.nodes_of_writers(application)
+                .first()
+                .copied()
+                .or_else(|| self.last_node_of(application, &version.spec))
+        } else {
+            None
+        };
         let written_on = written_on
             .filter(|id| is_first_keep && self.nodes.get(id).is_some_and(|node| can_run(node, &version.spec)));
-        let node = written_on.or(node).or_else(|| self.node_for_files(&version.spec));
+
+        let node = written_on.or(node_of_writer).or(node_with_files).or_else(|| self.node_for_files(&version.spec));
         let Some(record) = node.and_then(|node| self.nodes.get(&node)) else {
             return Err(RejectionCode::NotOffered.with(format!(
-                    "no node can run every instance type of `{}`, which its files (`paasmaker.service.filesystem`) require: change `placement` or `runtime`, or what the nodes have (`pm node show N`)",
-                    application.name
-                ),
-            ));
+                "no node can run every instance type of `{}`, which its files (`paasmaker.service.filesystem`) \
+                 require: change `placement` or `runtime`, or what the nodes have (`pm node show N`)",
+                application.name
+            )));
         };
         if written_on.is_none() {
             self.check_writers(application, version, record.node.id)?;
         }
+
         application.data_node = node;
         let key = Some(record.node.description.key.as_str());
         version.pin_to_data_node(key);
-        if before != node {
+        if previous_node != node {
             for version in application.versions.values_mut() {
                 version.pin_to_data_node(key);
             }
         }
-        let types = version.types();
-        let mut stranded = types.filter(|spec| !self.has_feasible_node(spec, &[]));
-        stranded.next().map_or(Ok(()), |spec| {
-            Err(RejectionCode::NotOffered.with(self.describe_stranded(record, spec.name.as_str())))
-        })
+
+        if let Some(stranded) = version.types().find(|spec| !self.has_feasible_node(spec, &[])) {
+            return Err(RejectionCode::NotOffered.with(self.describe_stranded(record, stranded.name.as_str())));
+        }
+        Ok(())
     }
 
-    /// The node of the application's latest instance, even a removed one, among those that can run a version.
+    /// The node of the application's latest instance, even a removed instance, among the nodes that can run a version.
     fn last_node_of(&self, application: &Application, spec: &VersionSpec) -> Option<NodeId> {
         if !self.supports(Feature::KeptPathNode) {
             return None;
         }
-        let placed = self.instances_of_application(application);
-        let removed = application.gone.iter().map(|one| (one.id, one.node));
-        let all = placed.map(|one| (one.id, one.node)).chain(removed);
-        let suitable = all.filter(|(_, node)| self.nodes.get(node).is_some_and(|node| can_run(node, spec)));
-        suitable.max().map(|(_, node)| node)
+
+        let placed = self.instances_of_application(application).map(|instance| (instance.id, instance.node));
+        let removed = application.gone.iter().map(|instance| (instance.id, instance.node));
+        placed
+            .chain(removed)
+            .filter(|(_, node)| self.nodes.get(node).is_some_and(|node| can_run(node, spec)))
+            .max()
+            .map(|(_, node)| node)
     }
 
     /// Explains that a type cannot run on the node that has its files.
     pub(crate) fn describe_stranded(&self, node: &NodeRecord, instance_type: &str) -> String {
         let id = node.node.id;
         format!(
-            "the application's files are on {}, which cannot run instance type `{instance_type}` now: `pm node show {id}` shows its state and what it offers",
+            "the application's files are on {}, which cannot run instance type `{instance_type}` now: \
+             `pm node show {id}` shows its state and what it offers",
             self.describe_node(id)
         )
     }
@@ -114,56 +127,66 @@ impl State {
 
     /// The best node for an application's files, wherever they are now.
     pub(crate) fn new_node_for(&self, application: &Application) -> Option<NodeId> {
-        let mut versions = application.versions.values();
-        let mut version = versions.rfind(|version| version.directories().next().is_some())?.clone();
+        let mut version =
+            application.versions.values().rfind(|version| version.directories().next().is_some())?.clone();
         version.pin_to_data_node(None);
         self.node_for_files(&version.spec)
     }
 
     /// Returns the node that can run every type of a version and has the fewest instances.
     fn node_for_files(&self, spec: &VersionSpec) -> Option<NodeId> {
-        let nodes = self.nodes.values().filter(|node| can_run(node, spec));
-        let best = nodes.min_by_key(|node| (node.instances.len(), node.node.id));
-        best.map(|node| node.node.id)
+        self.nodes
+            .values()
+            .filter(|node| can_run(node, spec))
+            .min_by_key(|node| (node.instances.len(), node.node.id))
+            .map(|node| node.node.id)
     }
 }
 
 /// True if a node can run every type of a version.
 fn can_run(node: &NodeRecord, spec: &VersionSpec) -> bool {
-    let mut types = spec.instance_types.iter();
-    node.takes_instances() && types.all(|one| suits(&node.node.description, one))
+    node.takes_instances()
+        && spec.instance_types.iter().all(|instance_type| suits(&node.node.description, instance_type))
 }
 
 impl Transition<'_> {
-    /// Looks for a node for applications that no other node could run when their own was removed, because a node has a
-    /// new offer. Applications that have lost data wait.
+    /// Runs when a node has a new offer. Looks again for a node for the applications that no other node could run when
+    /// their own node was removed. Applications that have lost data wait.
     pub(crate) fn place_lost_files(&mut self) {
-        let applications = self.state.applications.values();
-        let waiting = applications.filter(|application| application.lost.is_empty());
-        let lost = waiting.filter_map(|application| {
-            let node = application.data_node?;
-            (!self.state.nodes.contains_key(&node)).then_some((application.id, node))
-        });
-        let lost: Vec<(ApplicationId, NodeId)> = lost.collect();
-        for (application, node) in lost {
+        let waiting: Vec<(ApplicationId, NodeId)> = self
+            .state
+            .applications
+            .values()
+            .filter(|application| application.lost.is_empty())
+            .filter_map(|application| {
+                let node = application.data_node?;
+                (!self.state.nodes.contains_key(&node)).then_some((application.id, node))
+            })
+            .collect();
+
+        for (application, node) in waiting {
             self.leave_node(application, node);
         }
     }
 
     /// Handles the removal of a node that has files.
     pub(crate) fn mark_files_lost(&mut self, id: NodeId) {
-        let applications = self.state.applications.values();
-        let bound = applications.filter(|application| application.data_node == Some(id));
-        let bound: Vec<ApplicationId> = bound.map(|application| application.id).collect();
+        let bound: Vec<ApplicationId> = self
+            .state
+            .applications
+            .values()
+            .filter(|application| application.data_node == Some(id))
+            .map(|application| application.id)
+            .collect();
+
         for application in bound {
             self.leave_node(application, id);
         }
     }
 
-    /// Moves an application to another node, unless it has data on the removed one.
+    /// Moves an application to another node, unless it has data on the removed node.
     fn leave_node(&mut self, id: ApplicationId, node: NodeId) {
-        let application = self.state.applications.get(&id);
-        let has_data = application.is_some_and(Application::may_have_written);
+        let has_data = self.state.applications.get(&id).is_some_and(Application::may_have_written);
         if has_data && self.state.supports(Feature::LostData) {
             self.mark_directories_lost(id, node);
         } else {
@@ -171,16 +194,21 @@ impl Transition<'_> {
         }
     }
 
-    /// Chooses another node for the files of an application, if one can run it.
+    /// Chooses another node for the files of an application, if any node can run the application.
     pub(super) fn reassign_files(&mut self, id: ApplicationId, lost: NodeId) {
-        let application = self.state.applications.get(&id);
-        let node = application.and_then(|one| self.state.new_node_for(one)).filter(|node| *node != lost);
+        let node = self
+            .state
+            .applications
+            .get(&id)
+            .and_then(|application| self.state.new_node_for(application))
+            .filter(|node| *node != lost);
         let Some(key) =
             node.and_then(|node| self.state.nodes.get(&node)).map(|record| record.node.description.key.clone())
         else {
             // The application waits for a suitable node.
             return;
         };
+
         if let Some(application) = self.application(id) {
             application.data_node = node;
             for version in application.versions.values_mut() {

@@ -3,9 +3,9 @@
 //! ```text
 //! DeleteApplication ─► a final backup of each service (`services::final_backups`); if one fails, so does the job
 //!                   ─► Drain: no version is current, none is wanted; the planner withdraws, drains
-//!                      and stops every instance as it does with any that is not wanted
-//!                   ─► Deregister: hearts have removed them
-//!                   ─► Services: providers have removed what was made for it
+//!                      and stops every instance as it does with any instance that is not wanted
+//!                   ─► Deregister: hearts have removed the instances
+//!                   ─► Services: providers have removed what was made for the application
 //!                   ─► the record goes, with claims, crons and versions; the job stays in the history
 //! ```
 //! The application is busy, and its name and hostnames are taken, until the last entry.
@@ -37,12 +37,12 @@ impl LogCommand for DeleteApplication {
     const NEEDS: Option<Feature> = None;
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {
-        let before = state.describe_current(self.application);
-        let text = format!("deleted{before}");
+        let current_release = state.describe_current(self.application);
+        let text = format!("deleted{current_release}");
         Some(AuditMessage::application(self.application, text))
     }
 
-    /// Only deletions by users begin with backups. The leader deletes previews, whose data is not worth one.
+    /// Only deletions by users begin with backups. The leader deletes previews, whose data is not worth a backup.
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let application = self.check(change.state)?;
         let has_backups = change.by.is_some() && change.state.check_final_backups(application)?;
@@ -77,20 +77,26 @@ impl DeleteApplication {
         Ok(application)
     }
 
-    /// Begins the deletion without the checks for requests of users, with `first` before its other steps.
-    pub(crate) fn begin(&self, change: &mut Transition<'_>, first: Option<StepName>) -> Result<Outcome, Rejection> {
+    /// Begins the deletion without the checks for requests of users, with `first_step` before its other steps.
+    pub(crate) fn begin(
+        &self,
+        change: &mut Transition<'_>,
+        first_step: Option<StepName>,
+    ) -> Result<Outcome, Rejection> {
         let application = change.state.find_application(self.application)?;
         if application.versions.is_empty() {
             return Err(no_versions(application));
         }
-        // A job belongs to a version, so this one shows the version that users know.
+
+        // A job belongs to a version, so this job shows the version that users know.
         let newest = VersionNumber(application.last_version);
         let target = VersionTarget::new(self.application, application.current.unwrap_or(newest));
-        let mut steps = Vec::from_iter(first);
+        let mut steps = Vec::from_iter(first_step);
         steps.extend([StepName::Drain, StepName::Deregister]);
-        if !application.services.is_empty() || !application.going.is_empty() {
+        if !application.services.is_empty() || !application.services_being_removed.is_empty() {
             steps.push(StepName::Services);
         }
+
         Ok(change.begin_job(JobKind::Delete, target, &steps))
     }
 }
@@ -98,10 +104,10 @@ impl DeleteApplication {
 /// An application that only has settings, services or a repository disappears with the last of them.
 fn no_versions(application: &Application) -> Rejection {
     RejectionCode::VersionState.with(format!(
-            "`{0}` was never deployed, and disappears with its settings, services and repository: `pm env unset {0} NAME`, `pm service delete {0} NAME`, `pm repository disconnect {0}`",
-            application.name
-        ),
-    )
+        "`{0}` was never deployed, and disappears with its settings, services and repository: \
+         `pm env unset {0} NAME`, `pm service delete {0} NAME`, `pm repository disconnect {0}`",
+        application.name
+    ))
 }
 
 impl Transition<'_> {
@@ -111,8 +117,9 @@ impl Transition<'_> {
         let Some(application) = self.application(id) else {
             return;
         };
-        // They are deleted with the others.
-        let removing = std::mem::take(&mut application.going);
+
+        // Services that are being removed are deleted with the other services.
+        let removing = std::mem::take(&mut application.services_being_removed);
         application.services.extend(removing);
         application.current = None;
         application.previous = None;
@@ -120,9 +127,10 @@ impl Transition<'_> {
         application.handover = false;
         application.warm = None;
         application.rules.trial = None;
+
         let versions: Vec<VersionNumber> = application.versions.keys().copied().collect();
         for number in versions {
-            self.leave_nodes(id, number);
+            self.mark_version_absent(id, number);
         }
         self.retire_crons(id, "the application is being deleted");
         self.end_runs(id);
@@ -133,16 +141,20 @@ impl Transition<'_> {
         let Some(application) = self.state.applications.get(&id) else {
             return;
         };
+
         let serves = application.serves.clone();
         let left_behind: Vec<InstanceId> =
             application.versions.values().flat_map(|version| version.instances.iter().copied()).collect();
         for instance in left_behind {
             self.remove_instance(instance);
         }
-        let owner = serves.as_ref().and_then(|serves| self.application(serves.application));
-        if let Some((owner, serves)) = owner.zip(serves.as_ref()) {
+
+        if let Some(serves) = &serves
+            && let Some(owner) = self.application(serves.application)
+        {
             owner.servers.remove(&serves.service);
         }
+
         self.state.borrowers.remove(&id);
         self.drop_logs(id);
         self.remove_crons(id);
@@ -156,22 +168,23 @@ impl Transition<'_> {
         let Some(application) = self.state.applications.get(&id) else {
             return;
         };
-        let logs = application.gone.iter().map(|one| one.node);
+
+        let log_nodes = application.gone.iter().map(|instance| instance.node);
         let standby = &application.file_standby;
-        let copies = standby.copies().map(|copy| copy.node).chain(standby.former.keys().copied());
-        let nodes: BTreeSet<NodeId> = logs.chain(application.data_node).chain(copies).collect();
+        let copy_nodes = standby.copies().map(|copy| copy.node).chain(standby.former.keys().copied());
+        let nodes: BTreeSet<NodeId> = log_nodes.chain(application.data_node).chain(copy_nodes).collect();
+
         for node in nodes {
             if let Some(node) = self.node(node) {
                 node.deleted_applications.push(id);
-                let count = node.deleted_applications.len();
-                let surplus = count.saturating_sub(DELETED_APPLICATIONS_MAX);
+                let surplus = node.deleted_applications.len().saturating_sub(DELETED_APPLICATIONS_MAX);
                 node.deleted_applications.drain(..surplus);
                 node.assignment_generation = index;
             }
         }
     }
 
-    fn leave_nodes(&mut self, id: ApplicationId, number: VersionNumber) {
+    fn mark_version_absent(&mut self, id: ApplicationId, number: VersionNumber) {
         use common::api::VersionState::{New, Prepared, Ready, Running};
         if let Some(version) = self.version(id, number) {
             version.goal = VersionGoal::Absent;

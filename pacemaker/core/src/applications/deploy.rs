@@ -67,14 +67,14 @@ pub struct Deploy {
     /// Generated secrets, which the version gets as far as it lacks them.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub secrets: BTreeMap<VariableName, Sealed>,
-    /// True for a safe update, even if the manifest does not ask for one.
+    /// True for a safe update, even if the manifest does not ask for it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub backs_up: bool,
 }
 
 /// What is needed to deploy a version again somewhere else.
 #[derive(Clone, Debug)]
-pub struct Deployed {
+pub struct DeployedSource {
     /// The text of the manifest.
     pub manifest: String,
     /// The uploaded package.
@@ -85,7 +85,7 @@ pub struct Deployed {
     pub revision: Option<Revision>,
     /// Where the source comes from.
     pub origin: Option<Origin>,
-    /// Paths to keep in addition to those of the manifest, unless the application has a database.
+    /// Paths to keep in addition to the paths of the manifest, unless the application has a database.
     pub suggested_keep: Vec<KeptPath>,
     /// True if `package` contains versions of languages that its build fetched.
     pub has_fetched_languages: bool,
@@ -97,14 +97,14 @@ pub struct Deployed {
 
 impl State {
     /// The current version of an application.
-    pub fn deployed(&self, application: ApplicationId) -> Option<Deployed> {
+    pub fn deployed(&self, application: ApplicationId) -> Option<DeployedSource> {
         let application = self.applications.get(&application)?;
         let version = application.current_version()?;
-        let package = version.package.as_ref();
-        Some(Deployed {
+
+        Some(DeployedSource {
             manifest: version.manifest.clone(),
             source: version.source.digest.clone(),
-            package: package.map(|package| package.digest.clone()),
+            package: version.package.as_ref().map(|package| package.digest.clone()),
             revision: version.revision.clone(),
             origin: application.origins.last().cloned(),
             suggested_keep: version.spec.keep.clone(),
@@ -131,11 +131,12 @@ impl LogCommand for Deploy {
             secrets,
             backs_up,
         } = self;
-        let is_new = revision.is_some() || package.is_some();
+
+        let needs_revisions = revision.is_some() || package.is_some();
         Feature::newest([
-            is_new.then_some(Feature::Revisions),
+            needs_revisions.then_some(Feature::Revisions),
             origin.is_some().then_some(Feature::Origins),
-            settings_of.map(|_| Feature::PublishedSettings),
+            settings_of.is_some().then_some(Feature::PublishedSettings),
             (!secrets.is_empty()).then_some(Feature::GeneratedSecrets),
             backs_up.then_some(Feature::SafeUpdates),
             version_feature(spec),
@@ -144,12 +145,12 @@ impl LogCommand for Deploy {
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         let scope = state.deployment_scope(&self.workspace, &self.spec.application)?;
-        let before = match scope {
+        let current_release = match scope {
             Scope::Application(application) => state.describe_current(application),
             Scope::Cluster | Scope::Workspace(_) => String::new(),
         };
         // The entry gets its beginning, "deployed release 7", once the number is known.
-        Some(AuditMessage::new(scope, before))
+        Some(AuditMessage::new(scope, current_release))
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
@@ -167,26 +168,14 @@ impl Deploy {
         let state = &*change.state;
         let workspace = state.find_workspace(&self.workspace)?.id;
         let source = find_package(state, &self.source)?;
-        let built = self.package.as_ref();
-        let built = built.map(|digest| find_package(state, digest)).transpose()?;
-        if self.revision.as_ref().is_some_and(|revision| !revision.is_short()) {
-            return Err(RejectionCode::LimitExceeded
-                .with("each text that describes a commit can have at most 200 characters".to_owned()));
-        }
-        if self.origin.as_ref().is_some_and(|origin| !origin.is_short()) {
-            return Err(
-                RejectionCode::LimitExceeded.with("the origin of a source can have at most 500 bytes".to_owned())
-            );
-        }
-        if self.manifest.len() > MANIFEST_MAX_BYTES {
-            return Err(
-                RejectionCode::LimitExceeded.with(format!("a manifest can have at most {MANIFEST_MAX_BYTES} bytes"))
-            );
-        }
+        let built = self.package.as_ref().map(|digest| find_package(state, digest)).transpose()?;
+
+        self.check_lengths()?;
         check_spec(&self.spec)?;
         check_cron_key(self.cron_key.as_ref())?;
         check_offered(state, &self.spec)?;
         state.check_services(&self.workspace, &self.spec)?;
+
         let existing = state.application_by_name(workspace, &self.spec.application);
         if let Some(application) = existing {
             check_idle(application)?;
@@ -199,29 +188,52 @@ impl Deploy {
         }
         state.check_instances(instances_of(&self.spec))?;
         state.check_crons(existing, crons_of(&self.spec))?;
-        let application = existing.cloned();
-        let application =
-            application.unwrap_or_else(|| Application::new(&state.counters, workspace, self.spec.application.clone()));
+
+        let application = existing
+            .cloned()
+            .unwrap_or_else(|| Application::new(&state.counters, workspace, self.spec.application.clone()));
         let (mut application, mut version) = self.draft(application, source, built, change);
         complete(&mut application, &mut version)?;
         application.add_secrets(&mut version, &self.secrets);
         if version.spec != self.spec {
             check_offered(change.state, &version.spec)?;
         }
+
         change.state.check_data(&application, &version)?;
         application.check_keep(&version)?;
         change.state.bind_to_files(&mut application, &mut version)?;
         let placement = if self.promote { VersionPlacement::Current } else { VersionPlacement::Beside };
         change.state.check_quota(&application, &version, placement)?;
         let claimed = check_claims(change.state, &application, &version)?;
-        Ok(self.begin(change, (application, version), claimed))
+
+        Ok(self.begin(change, application, version, claimed))
+    }
+
+    /// Refuses a description of a commit, an origin or a manifest that is too long.
+    fn check_lengths(&self) -> Result<(), Rejection> {
+        if self.revision.as_ref().is_some_and(|revision| !revision.fits_limits()) {
+            return Err(RejectionCode::LimitExceeded
+                .with("each text that describes a commit can have at most 200 characters".to_owned()));
+        }
+        if self.origin.as_ref().is_some_and(|origin| !origin.fits_limits()) {
+            return Err(
+                RejectionCode::LimitExceeded.with("the origin of a source can have at most 500 bytes".to_owned())
+            );
+        }
+        if self.manifest.len() > MANIFEST_MAX_BYTES {
+            return Err(
+                RejectionCode::LimitExceeded.with(format!("a manifest can have at most {MANIFEST_MAX_BYTES} bytes"))
+            );
+        }
+        Ok(())
     }
 
     /// Adds the version, and begins its job.
     fn begin(
         &self,
         change: &mut Transition<'_>,
-        (application, version): (Application, Version),
+        application: Application,
+        version: Version,
         claimed: BTreeSet<String>,
     ) -> Outcome {
         let mut steps = steps_of_deployment(&self.spec, self.promote, change.state.protocol);
@@ -230,6 +242,7 @@ impl Deploy {
         if is_update {
             add_backup_step(&mut steps);
         }
+
         let target = change.add_version(application, version, claimed);
         let outcome = change.begin_job(JobKind::Deploy, target, &steps);
         if is_update && let Some(application) = change.application(target.application) {
@@ -240,6 +253,7 @@ impl Deploy {
                 set: None,
             });
         }
+
         outcome
     }
 
@@ -259,12 +273,14 @@ impl Deploy {
             application.record_origin(origin);
         }
         application.last_version = application.last_version.saturating_add(1);
-        let unbuilt = self.spec.prepare.is_none().then(|| source.clone());
-        let package = built.or(unbuilt);
+
+        let source_as_package = self.spec.prepare.is_none().then(|| source.clone());
+        let package = built.or(source_as_package);
         let mut settings = application.settings().clone();
         if let Some(copy) = self.settings_of.and_then(|source| change.state.settings_to_copy(source, &self.workspace)) {
             copy.apply_to(&mut settings);
         }
+
         let latest = application.current_or_newest();
         let version = Version {
             id: VersionId(change.state.counters.version.saturating_add(1)),
@@ -288,7 +304,7 @@ impl Deploy {
             change: None,
             changed_variables: BTreeMap::new(),
             revision: self.revision.clone(),
-            retreat: None,
+            auto_rollback_reason: None,
             overrides: application.overrides().clone(),
             workspace_secrets: change.state.secrets_from_workspace(&application, &self.spec),
             untouched: BTreeSet::new(),
@@ -297,6 +313,7 @@ impl Deploy {
             seeds: latest.map(|version| version.seeds.clone()).unwrap_or_default(),
             is_untried: change.state.supports(Feature::AutomaticRollbacks),
         };
+
         (application, version)
     }
 }
@@ -318,15 +335,18 @@ impl Transition<'_> {
         let counters = &mut self.state.counters;
         counters.application = counters.application.max(id.0);
         counters.version = version.id.0;
-        self.application(id);
+
+        self.touch_application(id);
         self.state.applications.insert(id, application);
         if let Some(application) = self.application(id) {
             application.versions.insert(version.number, version);
             application.expires = None;
         }
+
         for name in claimed {
             self.state.claims.insert(name, id);
         }
+
         self.prune_versions(id);
         target
     }
@@ -337,6 +357,7 @@ impl Transition<'_> {
         let Some(application) = self.application(id) else {
             return;
         };
+
         let newest = VersionNumber(application.last_version);
         while application.versions.len() > VERSIONS_PER_APPLICATION_MAX {
             // Restarts go first: unlike other changes of settings, they contain nothing that a user made.
@@ -355,19 +376,20 @@ impl Transition<'_> {
             };
             application.versions.remove(&number);
         }
+
         self.release_claims(id);
     }
 }
 
-/// True if no later version has the credentials of one of its services, which backups and exports need.
+/// True if no later version has the credentials of one of this version's services, which backups and exports need.
 pub(super) fn is_last_user(application: &Application, version: &Version) -> bool {
     let is_last = |service: &ServiceSpec| {
         let last = application.versions.values().rfind(|release| {
-            let credentials = release.credentials.as_ref();
-            credentials.is_some_and(|all| all.contains_key(service.name.as_str()))
+            release.credentials.as_ref().is_some_and(|credentials| credentials.contains_key(service.name.as_str()))
         });
         service.has_data() && last.is_some_and(|last| last.number == version.number)
     };
+
     application.services.iter().any(is_last)
 }
 

@@ -13,7 +13,7 @@ use crate::state::State;
 /// A column of [`ApplicationDisk`].
 type Column = fn(&mut ApplicationDisk) -> &mut u64;
 
-/// The applications of packages and versions. A package that several share counts for one of them.
+/// The applications of packages and versions. A package that several applications share counts for one of them.
 #[derive(Default)]
 struct Owners<'a> {
     packages: BTreeMap<&'a Digest, (ApplicationId, Column)>,
@@ -21,24 +21,28 @@ struct Owners<'a> {
 }
 
 impl State {
-    /// The use of each node's disk by application, from its measurement or the reason why there is none.
+    /// The use of each node's disk by application, from its measurement or the reason why it has no measurement.
     pub fn disks(&self, measured: Vec<(Node, Result<DiskMeasurement, String>)>) -> Vec<NodeDisk> {
         let owners = self.owners();
-        let disks = measured.into_iter().map(|(node, measured)| {
-            let failure = measured.as_ref().err().cloned();
-            let measured = measured.unwrap_or_default();
-            let applications = self.by_application(&owners, &measured);
-            let totals = applications.iter().map(ApplicationDisk::total);
-            NodeDisk {
-                node: node.id,
-                name: node.description.name,
-                failure,
-                fill: measured.fill,
-                platform: totals.fold(measured.total, u64::saturating_sub),
-                applications,
-            }
-        });
-        disks.collect()
+
+        measured
+            .into_iter()
+            .map(|(node, measurement)| {
+                let failure = measurement.as_ref().err().cloned();
+                // After a failure, the row is empty, and `failure` says why.
+                let measurement = measurement.unwrap_or_default();
+                let applications = self.by_application(&owners, &measurement);
+                let totals = applications.iter().map(ApplicationDisk::total);
+                NodeDisk {
+                    node: node.id,
+                    name: node.description.name,
+                    failure,
+                    fill: measurement.fill,
+                    platform: totals.fold(measurement.total, u64::saturating_sub),
+                    applications,
+                }
+            })
+            .collect()
     }
 
     fn owners(&self) -> Owners<'_> {
@@ -63,20 +67,19 @@ impl State {
     fn by_application(&self, owners: &Owners<'_>, measured: &DiskMeasurement) -> Vec<ApplicationDisk> {
         let mut rows: BTreeMap<ApplicationId, ApplicationDisk> = BTreeMap::new();
         for (part, bytes) in measured.parts.iter().chain(&measured.newer_parts) {
-            let owner = self.owner_of(owners, part);
-            let Some(((id, empty), column)) = owner.and_then(|(id, column)| Some((self.empty_row(id)?, column))) else {
-                continue;
-            };
-            let sum = column(rows.entry(id).or_insert(empty));
+            let Some((owner, column)) = self.owner_of(owners, part) else { continue };
+            let Some((id, empty_row)) = self.empty_row(owner) else { continue };
+            let sum = column(rows.entry(id).or_insert(empty_row));
             *sum = sum.saturating_add(*bytes);
         }
+
         let mut rows: Vec<ApplicationDisk> = rows.into_values().collect();
         rows.sort_by_key(|row| Reverse(row.total()));
         rows
     }
 
     fn owner_of(&self, owners: &Owners<'_>, part: &DiskPart) -> Option<(ApplicationId, Column)> {
-        let instance_owner = |id| self.instances.get(id).map(|one| one.application);
+        let instance_owner = |id| self.instances.get(id).map(|instance| instance.application);
         Some(match part {
             DiskPart::Data(id) => (*id, |row| &mut row.data),
             DiskPart::Cache(id) => (*id, |row| &mut row.cache),
@@ -91,7 +94,7 @@ impl State {
         })
     }
 
-    /// The row of an application. A managed server has that of the application that uses it.
+    /// The row of an application. A managed server has the row of the application that uses it.
     fn empty_row(&self, id: ApplicationId) -> Option<(ApplicationId, ApplicationDisk)> {
         let id = self.owner_or_self(id);
         let (name, workspace) = self.application_name(id)?;

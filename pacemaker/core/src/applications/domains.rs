@@ -1,6 +1,6 @@
-//! Domains: hostnames that a command adds to those in an application's manifest.
+//! Domains: hostnames that a command adds to the hostnames in an application's manifest.
 //!
-//! They belong to the application, not to a release, so a rollback keeps them.
+//! Domains belong to the application, not to a release, so a rollback keeps them.
 
 use common::id::{ApplicationId, HostPattern, InstanceTypeName};
 use common::protocol::Feature;
@@ -21,9 +21,9 @@ pub struct AddDomain {
     pub application: ApplicationId,
     /// The hostname or wildcard.
     pub name: HostPattern,
-    /// The instance type that answers. By default, the only one that can, or `web`.
+    /// The instance type that answers. By default, the only type that can answer, or `web`.
     pub instance_type: Option<InstanceTypeName>,
-    /// The hostname to which routers redirect its requests.
+    /// The hostname to which routers redirect the domain's requests.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub redirect_to: Option<HostPattern>,
 }
@@ -39,7 +39,7 @@ pub struct RemoveDomain {
 
 impl LogCommand for AddDomain {
     fn needs(&self) -> Option<Feature> {
-        Some(self.redirect_to.as_ref().map_or(Feature::Domains, |_| Feature::Rules))
+        Some(if self.redirect_to.is_some() { Feature::Rules } else { Feature::Domains })
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
@@ -48,14 +48,16 @@ impl LogCommand for AddDomain {
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
-        let (id, name) = (self.application, &self.name);
-        let application = find(change, id)?;
+        let id = self.application;
+        let name = &self.name;
+        let application = find_application(change, id)?;
         check_domain(change.state, application, name, self.redirect_to.as_ref())?;
         let instance_type = serving_type(application, name, self.instance_type.as_ref())?;
         if application.domains.len() >= HOSTNAMES_PER_VERSION_MAX {
             let reason = format!("an application can have at most {HOSTNAMES_PER_VERSION_MAX} domains");
             return Err(RejectionCode::LimitExceeded.with(reason));
         }
+
         if let Some(application) = change.application(id) {
             application.domains.insert(name.clone(), instance_type);
             match &self.redirect_to {
@@ -64,7 +66,8 @@ impl LogCommand for AddDomain {
             };
         }
         change.state.claims.insert(name.to_string(), id);
-        // The obstacle to its certificate may be gone.
+
+        // The obstacle to the domain's certificate may be gone.
         change.state.certificates.failures.remove(name.as_str());
         Ok(Outcome::Done)
     }
@@ -79,20 +82,20 @@ impl LogCommand for RemoveDomain {
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
-        let (id, name) = (self.application, &self.name);
-        let application = find(change, id)?;
+        let id = self.application;
+        let name = &self.name;
+        let application = find_application(change, id)?;
         if !application.domains.contains_key(name) {
-            let mut versions = application.versions.values();
-            let is_in_manifest = versions.any(|version| in_manifest(version, name));
+            let is_in_manifest = application.versions.values().any(|version| in_manifest(version, name));
             let owner = &application.name;
-            let reason = match is_in_manifest {
-                true => format!("`{name}` comes from the manifest of `{owner}`: remove it there, and deploy"),
-                false => {
-                    format!("`{owner}` has no domain `{name}`: `pm domain list {owner}` shows them")
-                }
+            let reason = if is_in_manifest {
+                format!("`{name}` comes from the manifest of `{owner}`: remove it there, and deploy")
+            } else {
+                format!("`{owner}` has no domain `{name}`: `pm domain list {owner}` shows them")
             };
             return Err(RejectionCode::Invalid.with(reason));
         }
+
         if let Some(application) = change.application(id) {
             application.domains.remove(name);
             application.rules.redirects.remove(name);
@@ -105,8 +108,7 @@ impl LogCommand for RemoveDomain {
 impl Application {
     /// The hostname to which a domain redirects.
     pub(crate) fn redirect_of(&self, domain: &str) -> Option<HostPattern> {
-        let mut all = self.rules.redirects.iter();
-        all.find(|(name, _)| name.as_str() == domain).map(|(_, target)| target.clone())
+        self.rules.redirects.iter().find(|(name, _)| name.as_str() == domain).map(|(_, target)| target.clone())
     }
 
     /// The domains that no instance type of a version answers, and the type that was chosen for each.
@@ -114,12 +116,16 @@ impl Application {
         &self,
         version: &Version,
     ) -> impl Iterator<Item = (&HostPattern, &InstanceTypeName)> {
-        let domains = self.domains.iter();
-        domains.filter(move |(name, wanted)| answers(version, wanted).is_none() && !in_manifest(version, name))
+        self.domains
+            .iter()
+            .filter(move |(name, wanted)| type_that_answers(version, wanted).is_none() && !in_manifest(version, name))
     }
 }
 
-fn find<'change>(change: &'change Transition<'_>, id: ApplicationId) -> Result<&'change Application, Rejection> {
+fn find_application<'change>(
+    change: &'change Transition<'_>,
+    id: ApplicationId,
+) -> Result<&'change Application, Rejection> {
     change.state.applications.get(&id).ok_or_else(|| {
         let reason = format!("there is no application {id}");
         RejectionCode::ApplicationNotFound.with(reason)
@@ -132,10 +138,10 @@ pub(crate) fn check_redirect(
     name: &HostPattern,
     target: &HostPattern,
 ) -> Result<(), Rejection> {
-    let mut chain = std::iter::successors(Some(target), |one| application.rules.redirects.get(*one));
+    let mut chain = std::iter::successors(Some(target), |hostname| application.rules.redirects.get(*hostname));
     let reason = if target.as_str().starts_with('*') {
         format!("`{target}` is a wildcard: redirect to a single hostname")
-    } else if chain.any(|one| one == name) {
+    } else if chain.any(|hostname| hostname == name) {
         format!("a redirect to `{target}` would lead back to `{name}`")
     } else {
         return Ok(());
@@ -145,13 +151,12 @@ pub(crate) fn check_redirect(
 
 /// Refuses names that the cluster generates for the application itself.
 fn check_chosen(state: &State, application: &Application, name: &HostPattern) -> Result<(), Rejection> {
-    let mut versions = application.versions.values();
-    let is_generated = versions.any(|version| {
-        let mut types = version.types();
-        types.any(|one| {
-            let version_names = state.version_hostname(application, version, one);
-            let mut generated = state.type_hostnames(application, &one.name).chain(version_names);
-            generated.any(|generated| generated == name.as_str())
+    let is_generated = application.versions.values().any(|version| {
+        version.types().any(|spec| {
+            state
+                .type_hostnames(application, &spec.name)
+                .chain(state.version_hostname(application, version, spec))
+                .any(|generated| generated == name.as_str())
         })
     });
     if is_generated {
@@ -161,22 +166,20 @@ fn check_chosen(state: &State, application: &Application, name: &HostPattern) ->
     Ok(())
 }
 
-/// Returns the instance type of a version that answers at a domain: the chosen one, if it exists.
-pub(super) fn answers<'version>(
+/// Returns the instance type of a version that answers at a domain: the chosen type, if it exists.
+pub(super) fn type_that_answers<'version>(
     version: &'version Version,
     wanted: &InstanceTypeName,
 ) -> Option<&'version InstanceTypeName> {
     let routed = routed(version);
-    let matching = routed.iter().find(|name| **name == wanted);
-    matching.copied().or_else(|| default_type(&routed))
+    routed.iter().find(|name| **name == wanted).copied().or_else(|| default_type(&routed))
 }
 
 fn routed(version: &Version) -> Vec<&InstanceTypeName> {
-    let types = version.types();
-    types.filter(|instance_type| instance_type.is_public()).map(|instance_type| &instance_type.name).collect()
+    version.types().filter(|instance_type| instance_type.is_public()).map(|instance_type| &instance_type.name).collect()
 }
 
-/// The default instance type for a domain: the only one that can answer, or `web`.
+/// The default instance type for a domain: the only type that can answer, or `web`.
 fn default_type<'version>(routed: &[&'version InstanceTypeName]) -> Option<&'version InstanceTypeName> {
     match routed {
         [only] => Some(only),
@@ -186,11 +189,10 @@ fn default_type<'version>(routed: &[&'version InstanceTypeName]) -> Option<&'ver
 
 /// True if the version's manifest names this hostname.
 pub(super) fn in_manifest(version: &Version, name: &HostPattern) -> bool {
-    let mut types = version.types();
-    types.any(|instance_type| instance_type.hostnames.contains(name))
+    version.types().any(|instance_type| instance_type.hostnames.contains(name))
 }
 
-/// Returns the instance type that will answer. If the manifest has the name, its type wins.
+/// Returns the instance type that will answer. If the manifest has the name, the manifest's type wins.
 fn serving_type(
     application: &Application,
     name: &HostPattern,
@@ -198,10 +200,8 @@ fn serving_type(
 ) -> Result<InstanceTypeName, Rejection> {
     let version = application.current_or_newest();
     let routed = version.map(routed).unwrap_or_default();
-    let types = version.map(|version| &version.spec.instance_types);
-    let mut types = types.into_iter().flatten();
-    let declared = types.find(|one| one.hostnames.contains(name));
-    let declared = declared.map(|one| &one.name);
+    let declared =
+        version.and_then(|version| version.types().find(|spec| spec.hostnames.contains(name))).map(|spec| &spec.name);
     if let (Some(wanted), Some(declared)) = (wanted, declared)
         && wanted != declared
     {
@@ -211,15 +211,17 @@ fn serving_type(
         );
         return Err(RejectionCode::Invalid.with(reason));
     }
+
     let chosen = match wanted.or(declared) {
         Some(wanted) => routed.iter().find(|name| **name == wanted).copied(),
         None => default_type(&routed),
     };
     chosen.cloned().ok_or_else(|| {
         let names: Vec<&str> = routed.iter().map(|name| name.as_str()).collect();
-        let reason = match names.is_empty() {
-            true => format!("no instance type of `{}` takes requests", application.name),
-            false => format!("choose the instance type that answers: `{}` has {}", application.name, names.join(", ")),
+        let reason = if names.is_empty() {
+            format!("no instance type of `{}` takes requests", application.name)
+        } else {
+            format!("choose the instance type that answers: `{}` has {}", application.name, names.join(", "))
         };
         RejectionCode::InstanceTypeNotFound.with(reason)
     })
@@ -236,5 +238,8 @@ pub(crate) fn check_domain(
     check_name(state, application, name)?;
     check_chosen(state, application, name)?;
     check_parents(state, application, name)?;
-    redirect_to.map_or(Ok(()), |target| check_redirect(application, name, target))
+    if let Some(target) = redirect_to {
+        check_redirect(application, name, target)?;
+    }
+    Ok(())
 }

@@ -1,7 +1,8 @@
 //! Deletes applications that have had no release for longer than their workspace allows.
 //!
 //! The time of a deletion is recorded and announced first, so the whole notice passes even if the cluster was off, or
-//! the policy is new. The deletion makes final backups; an application with data that cannot have one never expires.
+//! the policy is new. The deletion makes final backups; an application with data that cannot be backed up never
+//! expires.
 
 use common::application::ServiceSpec;
 use common::id::{ApplicationId, WorkspaceId};
@@ -16,7 +17,8 @@ use crate::records::outcome::{Outcome, Rejection};
 use crate::state::State;
 use crate::transition::Transition;
 
-/// The notice, unless a quarter of the application's life is shorter. A week includes a working day for everyone.
+/// The period of notice, unless a quarter of the application's life is shorter. A week includes a working day for
+/// everyone.
 const NOTICE_MAX: Span = Span::seconds(7 * 24 * 3600);
 
 /// Announces the deletion of an application, or begins it, if that is due.
@@ -36,14 +38,17 @@ impl LogCommand for Expire {
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
-        let (id, now) = (self.application, change.now());
+        let id = self.application;
+        let now = change.now();
         let application = change.state.find_application(id)?;
         let Some(notice) = change.state.due_notice(application, now) else {
             return Ok(Outcome::Done);
         };
+
         if application.expires.is_some() {
             return DeleteApplication { application: id }.apply(change);
         }
+
         if let Some(application) = change.application(id) {
             application.expires = Some(now.after(notice));
         }
@@ -54,33 +59,40 @@ impl LogCommand for Expire {
 impl State {
     /// The applications whose deletion must be announced or begun.
     pub fn due_expiries(&self, now: Timestamp) -> Vec<Expire> {
-        let due = self.applications.values().filter(|one| self.due_notice(one, now).is_some());
-        due.map(|one| Expire { application: one.id }).collect()
+        self.applications
+            .values()
+            .filter(|application| self.due_notice(application, now).is_some())
+            .map(|application| Expire { application: application.id })
+            .collect()
     }
 
-    /// The length of an application's notice, if it must begin now or is over.
+    /// The length of an application's notice, if that notice must begin now or is over.
     fn due_notice(&self, application: &Application, now: Timestamp) -> Option<Span> {
         if application.protection.is_some() {
             return None;
         }
+
         let lifetime = self.workspaces.get(&application.workspace)?.policy.expiry?;
         let notice = Span(lifetime.0 / 4).min(NOTICE_MAX);
-        let released = application.versions.values().next_back()?.created;
-        let due = application.expires.unwrap_or_else(|| released.after(lifetime).before(notice));
+        let released_at = application.versions.values().next_back()?.created;
+        let due_at = application.expires.unwrap_or_else(|| released_at.after(lifetime).before(notice));
+
         let is_saved = |service: &ServiceSpec| !service.has_data() || self.can_back_up(application.id, &service.name);
         let may_delete = || {
             application.serves.is_none()
                 && application.busy_with().is_none()
                 && application.services.iter().all(is_saved)
         };
-        (now >= due && may_delete()).then_some(notice)
+        (now >= due_at && may_delete()).then_some(notice)
     }
 
     /// The notice for an application that is about to be deleted.
     pub(crate) fn describe_expiry(&self, application: &Application) -> Option<String> {
-        let (time, typed) = (application.expires?, self.typed(application.id));
+        let time = application.expires?;
+        let argument = self.application_argument(application.id);
         Some(format!(
-            "it will be deleted at {time}, because its workspace lets applications expire: `pm restart {typed}` renews it, and `pm app publish {typed} --to WORKSPACE` takes it to another one"
+            "it will be deleted at {time}, because its workspace lets applications expire: \
+             `pm restart {argument}` renews it, and `pm app publish {argument} --to WORKSPACE` takes it to another one"
         ))
     }
 }
@@ -88,9 +100,15 @@ impl State {
 impl Transition<'_> {
     /// Withdraws the announcements in a workspace, whose policy has changed.
     pub(crate) fn withdraw_expiries(&mut self, workspace: WorkspaceId) {
-        let announced =
-            self.state.applications.values().filter(|one| one.workspace == workspace && one.expires.is_some());
-        for id in announced.map(|one| one.id).collect::<Vec<_>>() {
+        let announced: Vec<ApplicationId> = self
+            .state
+            .applications
+            .values()
+            .filter(|application| application.workspace == workspace && application.expires.is_some())
+            .map(|application| application.id)
+            .collect();
+
+        for id in announced {
             if let Some(application) = self.application(id) {
                 application.expires = None;
             }

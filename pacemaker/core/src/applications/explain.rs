@@ -19,27 +19,29 @@ impl State {
     pub fn explain_application(&self, application: ApplicationId, reports: &NodeReports) -> Option<Explanation> {
         let application = self.applications.get(&application)?;
         let workspace = self.workspaces.get(&application.workspace)?;
-        let services = application.services.iter();
-        let lost = services.filter_map(|service| {
+
+        let missing_data = application.services.iter().filter_map(|service| {
             let cause = self.absence_of(application, &service.name)?;
             Some(format!("the data of `{}` is missing: {cause}", service.name))
         });
         let mut lines = vec![format!("state: {}", self.condition(application))];
-        lines.extend(lost);
+        lines.extend(missing_data);
         lines.extend(self.describe_dead_databases(application));
         lines.extend(self.describe_expiry(application));
         lines.extend(self.describe_routing(application));
         lines.extend(self.describe_closed_ports(application, reports));
         lines.extend(self.describe_standbys(application));
+
         if let Some(job) = self.running_job(application) {
             lines.push(self.job_sentence(job));
             lines.extend(self.waits_of_job(job, reports));
         } else {
             lines.extend(self.last_failure(application));
         }
+
         for version in application.versions.values().rev() {
-            // Shown until a newer version is current.
-            if let Some(reason) = self.describe_retreat(application, version)
+            // A rollback is shown until a newer version is current.
+            if let Some(reason) = self.describe_auto_rollback(application, version)
                 && application.current.is_none_or(|current| version.number > current)
             {
                 let number = version.number;
@@ -49,8 +51,10 @@ impl State {
                 lines.extend(self.version_lines(application, version, reports));
             }
         }
+
         lines.extend(self.describe_crons(application));
         lines.extend(self.advice(application));
+
         Some(Explanation {
             subject: format!(
                 "application `{}` (number {}) in workspace `{}`",
@@ -89,6 +93,7 @@ impl State {
             VersionGoal::Registered => "its instances should be stopped and kept",
             VersionGoal::Running => "its instances should run",
         };
+
         let mut lines = vec![format!("release {number} {role}; {goal}")];
         for spec in &version.spec.instance_types {
             lines.extend(self.type_lines(application, version, spec, reports));
@@ -101,6 +106,7 @@ impl State {
         if version.goal != VersionGoal::Running {
             return None;
         }
+
         let name = &spec.name;
         if spec.exclusive && application.exclusive_owner != Some(version.number) {
             return Some(format!("`{name}` is exclusive: it runs only while its release is current"));
@@ -119,6 +125,7 @@ impl State {
     ) -> Vec<String> {
         let desired = self.desired_type(application, version, spec);
         let mut lines = Vec::from_iter(self.describe_idle(application, version, spec));
+
         if desired.missing > 0 {
             lines.push(format!(
                 "{} of {} instances of `{}` have no node:",
@@ -129,6 +136,7 @@ impl State {
             lines.extend(self.describe_nodes(application, version, spec));
         }
         lines.extend(self.describe_drains(application, version, spec, desired.missing));
+
         let mut unstable: Vec<&Instance> = self
             .instances_of(version)
             .filter(|instance| instance.instance_type == spec.name)
@@ -141,15 +149,17 @@ impl State {
             lines.push(self.instance_sentence(instance));
             lines.extend(self.instance_lines(instance, reports));
         }
-        let others = unstable.get(EXPLAINED_MAX..).unwrap_or_default();
-        if let [next, ..] = others {
+
+        let unexplained = unstable.get(EXPLAINED_MAX..).unwrap_or_default();
+        if let [next, ..] = unexplained {
             lines.push(format!(
                 "and {} more instances of `{}`: `pm why instance:{}` explains the next one",
-                others.len(),
+                unexplained.len(),
                 spec.name,
                 next.id
             ));
         }
+
         if lines.is_empty() && self.goal_of_type(application, version, spec).is_some() {
             lines.push(match version.quantity(&spec.name) {
                 0 => format!("`{}` should have no instances", spec.name),
@@ -160,24 +170,23 @@ impl State {
         if application.current == Some(version.number) {
             lines.extend(self.describe_demand(application, version, spec));
         }
+
         lines
     }
 
     fn advice(&self, application: &Application) -> Option<String> {
         let newest = application.versions.values().next_back()?;
-        if application.job.is_some() {
+        if application.job.is_some() || application.current.is_some() {
             return None;
         }
-        if application.current.is_none() {
-            let verb = match newest.state {
-                VersionState::New => "deploy again",
-                VersionState::Prepared | VersionState::Ready | VersionState::Running => {
-                    "promote a release, or deploy again"
-                }
-            };
-            return Some(format!("to do: {verb}"));
-        }
-        None
+
+        let verb = match newest.state {
+            VersionState::New => "deploy again",
+            VersionState::Prepared | VersionState::Ready | VersionState::Running => {
+                "promote a release, or deploy again"
+            }
+        };
+        Some(format!("to do: {verb}"))
     }
 }
 

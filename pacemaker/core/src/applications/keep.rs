@@ -1,10 +1,10 @@
-//! Kept paths (`application.keep`, `pm keep`), and how an application begins to keep one.
+//! Kept paths (`application.keep`, `pm keep`), and how an application begins to keep a path.
 //!
 //! ```text
 //! a new version is about to use a new path ─► all versions keep it ─► their instances stop ─► they may start again
 //! ```
-//! The heart carries the files over before the next process starts, whichever version that belongs to. So release
-//! commands, a failed deployment and a rollback all find the same data.
+//! The heart carries the files over before the next process starts, whichever version that process belongs to. So
+//! release commands, a failed deployment and a rollback all find the same data.
 
 pub(crate) mod found;
 
@@ -31,7 +31,7 @@ use crate::state::State;
 use crate::text::truncate_message;
 use crate::transition::Transition;
 
-/// Keeps paths in addition to those of the manifest, or stops that.
+/// Keeps paths in addition to the paths of the manifest, or stops keeping them.
 #[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeepPaths {
@@ -52,13 +52,13 @@ pub struct KeepPaths {
 
 impl LogCommand for KeepPaths {
     fn needs(&self) -> Option<Feature> {
-        let own = [
+        let field_needs = [
             Some(Feature::KeptPaths),
-            self.from.map(|_| Feature::FoundData),
-            self.node.map(|_| Feature::KeptPathNode),
+            self.from.is_some().then_some(Feature::FoundData),
+            self.node.is_some().then_some(Feature::KeptPathNode),
             (!self.instead_of.is_empty()).then_some(Feature::ReplacedPaths),
         ];
-        Feature::newest(own.into_iter().chain(self.paths.iter().map(|path| Some(path.feature()))))
+        Feature::newest(field_needs.into_iter().chain(self.paths.iter().map(|path| Some(path.feature()))))
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
@@ -72,14 +72,18 @@ impl LogCommand for KeepPaths {
         let application = change.state.find_application(self.application)?;
         check_idle(application)?;
         let paths = self.paths_after(application)?;
-        let current = application.current_version();
-        let outcome = match current.filter(|one| !self.remove && !one.keeps_all(&self.paths)) {
-            Some(version) => {
-                let (application, version) = (application.clone(), version.clone());
-                self.release(change, application, version)?
-            }
-            None => Outcome::Done,
+
+        let outcome = if !self.remove
+            && let Some(version) = application.current_version()
+            && !version.keeps_all(&self.paths)
+        {
+            let application = application.clone();
+            let version = version.clone();
+            self.release(change, application, version)?
+        } else {
+            Outcome::Done
         };
+
         if let Some(application) = change.application(self.application) {
             application.keep = paths;
             if let (Outcome::Job { version, .. }, Some(from)) = (&outcome, self.from) {
@@ -103,17 +107,20 @@ impl KeepPaths {
             if !self.remove && path.is_in_image() && paths.contains(path) {
                 continue;
             }
+
             let count = paths.len();
-            paths.retain(|known| known.path() != path.path());
+            paths.retain(|kept_path| kept_path.path() != path.path());
             if !self.remove {
                 paths.push(path.clone());
             } else if paths.len() == count {
                 let reason = format!(
-                    "`{path}` was not added with `pm keep`: if it is in the manifest, remove it there (`pm init` writes one), and deploy"
+                    "`{path}` was not added with `pm keep`: if it is in the manifest, remove it there (`pm init` \
+                     writes one), and deploy"
                 );
                 return Err(RejectionCode::Invalid.with(reason));
             }
         }
+
         if paths.len() > keep::PATHS_MAX {
             return Err(refusal(&KeepError::TooMany));
         }
@@ -127,20 +134,21 @@ impl KeepPaths {
         mut application: Application,
         mut version: Version,
     ) -> Result<Outcome, Rejection> {
-        let is_hidden = |kept: &&KeptPath| self.paths.iter().any(|path| path.hides(kept));
+        let is_hidden = |kept_path: &&KeptPath| self.paths.iter().any(|path| path.hides(kept_path));
         if let Some(file) = version.spec.keep.iter().find(is_hidden) {
             let reason =
                 format!("a volume there would hide the kept file `{file}`: keep the directories next to it instead");
             return Err(RejectionCode::Invalid.with(reason));
         }
+
         for path in &self.instead_of {
             version.spec.remove_kept_path(path);
         }
-        let result = version.spec.add_kept_paths(&self.paths);
-        result.map_err(|error| refusal(&error))?;
+        version.spec.add_kept_paths(&self.paths).map_err(|error| refusal(&error))?;
         application.check_names(&version.spec.services)?;
         change.state.check_data(&application, &version)?;
         change.state.bind_to_written_files(&mut application, &mut version, self.node)?;
+
         let summary = format!("keeps {}", self.describe());
         let outcome = change.begin_renewal(self.application, version, summary)?;
         change.bind(self.application, application.data_node);
@@ -157,24 +165,29 @@ impl Version {
         paths.iter().all(|path| path.is_in(&self.spec.keep))
     }
 
-    /// Makes a deployed version keep more paths. Returns false, and changes nothing, if they conflict with it.
+    /// Makes a deployed version keep more paths. Returns false, and changes nothing, if the paths conflict with the
+    /// version.
     fn add_kept_paths(&mut self, paths: &[KeptPath]) -> bool {
         let mut spec = self.spec.clone();
         if spec.add_kept_paths(paths).is_err() {
             return false;
         }
-        // Its instances stop for the carry-over, and routers hold requests only for exclusive types.
-        for one in &mut spec.instance_types {
-            one.exclusive |= one.overlap.is_some();
+
+        // The version's instances stop for the carry-over, and routers hold requests only for exclusive types.
+        for instance_type in &mut spec.instance_types {
+            instance_type.exclusive |= instance_type.overlap.is_some();
         }
-        // Otherwise, its services are created before it starts.
+
+        // If the version has no services yet, they are all created before it starts.
         let has_services = self.credentials.is_some() || !self.instances.is_empty();
-        let added = spec.services.iter().skip(self.spec.services.len());
-        for service in added.filter(|_| has_services) {
-            let mut credentials = self.service_credentials();
-            credentials.extend([with_provider(service, directory_credentials(&service.name))]);
-            self.credentials = Some(credentials);
+        if has_services {
+            for service in spec.services.iter().skip(self.spec.services.len()) {
+                let mut credentials = self.service_credentials();
+                credentials.extend([with_provider(service, directory_credentials(&service.name))]);
+                self.credentials = Some(credentials);
+            }
         }
+
         self.spec = spec;
         true
     }
@@ -183,33 +196,41 @@ impl Version {
 impl Application {
     /// The kept paths of a version's processes.
     pub(crate) fn assigned_keep(&self, version: &Version) -> Option<AssignedKeep> {
-        let all = &version.spec.keep;
+        let all_paths = &version.spec.keep;
         // Hearts get the paths of images as volumes.
-        let paths: Vec<KeptPath> = all.iter().filter(|one| !one.is_in_image()).cloned().collect();
+        let paths: Vec<KeptPath> = all_paths.iter().filter(|path| !path.is_in_image()).cloned().collect();
         let store = if paths.is_empty() { VOLUMES } else { keep::SERVICE };
-        let service = version.directories().find(|one| one.name.as_str() == store)?;
-        let carried = self.carry_over.paths.iter().filter(|one| one.is_in(all));
-        let (volumes, carried): (Vec<_>, Vec<_>) = carried.cloned().partition(KeptPath::is_in_image);
+        let service = version.directories().find(|service| service.name.as_str() == store)?;
+
         let inheritance = self.inheritance(version);
-        (!all.is_empty() || inheritance.is_some()).then(|| AssignedKeep {
+        if all_paths.is_empty() && inheritance.is_none() {
+            return None;
+        }
+
+        let (volumes, carried): (Vec<_>, Vec<_>) =
+            self.carry_over.paths.iter().filter(|path| path.is_in(all_paths)).cloned().partition(KeptPath::is_in_image);
+        Some(AssignedKeep {
             directory: self.directory(&service.name),
             paths,
             carried,
-            carried_volumes: volumes.iter().map(|one| one.path().display().to_string()).collect(),
+            carried_volumes: volumes.iter().map(|volume| volume.path().display().to_string()).collect(),
             writers: self.carry_over.writers.clone(),
             preferred: self.carry_over.preferred.map(|(_, instance)| instance),
             inheritance,
         })
     }
 
-    /// The kept directories that the volumes of a version start with, while an update leads to it.
+    /// The kept directories that the volumes of a version start with, while an update leads to that version.
     fn inheritance(&self, version: &Version) -> Option<Inheritance> {
         let update = self.update.filter(|update| update.version == version.number)?;
         let has_stopped = update.stage >= UpdateStage::Migrating;
-        let current = has_stopped.then(|| self.current_version())??;
+        if !has_stopped {
+            return None;
+        }
+
+        let current = self.current_version()?;
         let paths = version.spec.inherited_paths(&current.spec.keep);
-        let mut directories = current.directories();
-        let service = directories.find(|service| service.name.as_str() == keep::SERVICE)?;
+        let service = current.directories().find(|service| service.name.as_str() == keep::SERVICE)?;
         (!paths.is_empty()).then(|| Inheritance { directory: self.directory(&service.name), paths })
     }
 
@@ -218,14 +239,14 @@ impl Application {
         !self.carry_over.stopping.is_disjoint(&version.instances)
     }
 
-    /// Refuses a new version whose paths the current one could not keep too.
+    /// Refuses a new version whose paths the current version could not keep too.
     pub(super) fn check_keep(&self, version: &Version) -> Result<(), Rejection> {
-        let current = self.current_version();
-        let Some(current) = current.filter(|one| !one.keeps_all(&version.spec.keep)) else {
+        let Some(current) = self.current_version() else { return Ok(()) };
+        if current.keeps_all(&version.spec.keep) {
             return Ok(());
-        };
-        let result = current.spec.clone().add_kept_paths(&version.spec.keep);
-        result.map_err(|error| {
+        }
+
+        current.spec.clone().add_kept_paths(&version.spec.keep).map_err(|error| {
             let reason = format!("could not carry over the files of the current release: {error}");
             RejectionCode::Invalid.with(reason)
         })
@@ -238,8 +259,8 @@ impl State {
         self.application_by_name(self.workspace_by_stub(workspace)?.id, name)
     }
 
-    /// The command that keeps the databases that the current instances have created, and the paths that they use instead
-    /// of `guessed` ones. None if there are none.
+    /// The command that keeps the databases that the current instances have created, and the paths that they use
+    /// instead of the `guessed` paths. None if there is nothing to keep.
     pub fn created_paths(
         &self,
         id: ApplicationId,
@@ -247,42 +268,50 @@ impl State {
         reports: &NodeReports,
     ) -> Option<KeepPaths> {
         let version = self.current_version_of(id)?;
-        let (mut found, mut instead_of, mut node) = (BTreeSet::new(), Vec::new(), None);
+
+        let mut found_paths = BTreeSet::new();
+        let mut instead_of = Vec::new();
+        let mut node = None;
         for instance in self.instances_of(version) {
             if let Some(usage) = reports.usage_of(instance.id, instance.node) {
-                found.extend(usage.new_databases.iter().cloned());
-                let misplaced = usage.misplaced.iter().filter(|(kept, _)| guessed.contains(kept.trim_end_matches('/')));
-                for (kept, actual) in misplaced {
-                    found.insert(actual.clone());
+                found_paths.extend(usage.new_databases.iter().cloned());
+                let misplaced =
+                    usage.misplaced.iter().filter(|(kept_path, _)| guessed.contains(kept_path.trim_end_matches('/')));
+                for (kept_path, actual) in misplaced {
+                    found_paths.insert(actual.clone());
                     // A directory may be empty only because nothing has been uploaded yet.
-                    let unused = version.spec.parse_kept_path(kept).ok().filter(KeptPath::is_database);
+                    let unused = version.spec.parse_kept_path(kept_path).ok().filter(KeptPath::is_database);
                     instead_of.extend(unused.filter(|path| !instead_of.contains(path)));
                 }
             }
-            node = node.or_else(|| (!found.is_empty()).then_some(instance.node));
+            if node.is_none() && !found_paths.is_empty() {
+                node = Some(instance.node);
+            }
         }
-        let paths = version.spec.unkept_among(&found);
+
+        let paths = version.spec.unkept_among(&found_paths);
         (!paths.is_empty()).then_some(KeepPaths { application: id, paths, remove: false, node, from: None, instead_of })
     }
 
     /// True if every node of an application's current instances has reported to this leader, or is silent.
     pub fn has_reports_of(&self, id: ApplicationId, reports: &NodeReports) -> bool {
-        let version = self.current_version_of(id);
-        let mut instances = version.into_iter().flat_map(|version| self.instances_of(version));
-        instances.all(|instance| reports.hearts.contains_key(&instance.node) || is_silent(self, instance))
+        let Some(version) = self.current_version_of(id) else { return true };
+        self.instances_of(version)
+            .all(|instance| reports.hearts.contains_key(&instance.node) || is_silent(self, instance))
     }
 
     /// The cost of the newest release's kept paths, with the command that changes it.
     pub fn cost_of_keeping(&self, id: ApplicationId) -> Option<String> {
         let spec = &self.versions_of(id).next_back()?.spec;
-        let typed = self.typed(id);
+        let argument = self.application_argument(id);
         let offer = if !self.supports(Feature::Overlap) || spec.overlaps_on_uploads() {
             String::new()
         } else if spec.starts_at_handover() {
-            format!("; if the files contain no database, `pm set {typed} exclusive=false` avoids the wait")
+            format!("; if the files contain no database, `pm set {argument} exclusive=false` avoids the wait")
         } else {
-            format!("; `pm set {typed} exclusive=off` stops the old release first")
+            format!("; `pm set {argument} exclusive=off` stops the old release first")
         };
+
         Some(format!("from now on, {}{offer}", spec.cost_notice()))
     }
 
@@ -293,27 +322,34 @@ impl State {
         version: &Version,
         node: NodeId,
     ) -> Result<(), Rejection> {
-        let current = application.current_version();
-        let current = current.filter(|one| !one.keeps_all(&version.spec.keep));
-        let writers = current.into_iter().flat_map(|one| self.instances_of(one));
-        let nodes: Vec<NodeId> = writers.filter(|one| one.assigned).map(|one| one.node).collect();
-        let Some(other) = nodes.first().filter(|_| !nodes.contains(&node)) else {
+        let Some(current) = application.current_version() else { return Ok(()) };
+        if current.keeps_all(&version.spec.keep) {
             return Ok(());
-        };
+        }
+
+        let writer_nodes: Vec<NodeId> =
+            self.instances_of(current).filter(|instance| instance.assigned).map(|instance| instance.node).collect();
+        let Some(writer_node) = writer_nodes.first() else { return Ok(()) };
+        if writer_nodes.contains(&node) {
+            return Ok(());
+        }
+
         let reason = format!(
-            "the kept paths would be on {}, so the files that `{}` has written on {} would be lost: copy them with `pm app exec`, scale the application to 0, and try again",
+            "the kept paths would be on {}, so the files that `{}` has written on {} would be lost: \
+             copy them with `pm app exec`, scale the application to 0, and try again",
             self.describe_node(node),
             application.name,
-            self.describe_node(*other),
+            self.describe_node(*writer_node),
         );
         Err(RejectionCode::Invalid.with(reason))
     }
 
-    /// The nodes on which the current version runs, that of the oldest instance of the first type first.
+    /// The nodes on which the current version runs. The node of the first type's oldest instance comes first.
     pub fn nodes_of_writers(&self, application: &Application) -> Vec<NodeId> {
         let Some(version) = application.current_version() else {
             return Vec::new();
         };
+
         let mut nodes = Vec::new();
         for spec in &version.spec.instance_types {
             for instance in self.instances_of(version) {
@@ -327,6 +363,7 @@ impl State {
                 }
             }
         }
+
         nodes
     }
 }
@@ -334,9 +371,10 @@ impl State {
 impl Transition<'_> {
     /// Binds all versions with directories to a node.
     fn bind(&mut self, id: ApplicationId, node: Option<NodeId>) {
-        let record = node.and_then(|node| self.state.nodes.get(&node));
-        let key = record.map(|record| record.node.description.key.clone());
-        if let Some(application) = self.application(id).filter(|_| key.is_some()) {
+        let key = node.and_then(|node| self.state.nodes.get(&node)).map(|record| record.node.description.key.clone());
+        if let Some(application) = self.application(id)
+            && key.is_some()
+        {
             application.data_node = node;
             for version in application.versions.values_mut() {
                 version.pin_to_data_node(key.as_deref());
@@ -349,14 +387,14 @@ impl Transition<'_> {
         let Some(application) = self.application(target.application) else {
             return;
         };
-        let incoming = application.versions.get(&target.version);
-        let incoming = incoming.filter(|version| version.is_untried);
-        let Some((incoming, current)) = incoming.zip(application.current_version()) else {
+        let Some(incoming) = application.versions.get(&target.version) else { return };
+        let Some(current) = application.current_version() else { return };
+        if !incoming.is_untried {
             return;
-        };
-        let paths = incoming.spec.keep.iter();
-        let paths = paths.filter(|path| !path.is_in(&current.spec.keep));
-        let paths: Vec<KeptPath> = paths.cloned().collect();
+        }
+
+        let paths: Vec<KeptPath> =
+            incoming.spec.keep.iter().filter(|path| !path.is_in(&current.spec.keep)).cloned().collect();
         if !paths.is_empty() {
             self.carry_over(target, paths);
         }
@@ -366,11 +404,10 @@ impl Transition<'_> {
         let Some(application) = self.application(target.application) else {
             return;
         };
-        let current = application.current_version().into_iter();
-        let preferred = application.carry_over.preferred;
+
         let mut carry_over = CarryOver {
-            writers: current.flat_map(|own| own.instances.clone()).collect(),
-            preferred: preferred.filter(|(version, _)| *version == target.version),
+            writers: application.current_version().into_iter().flat_map(|current| current.instances.clone()).collect(),
+            preferred: application.carry_over.preferred.filter(|(version, _)| *version == target.version),
             stopping: std::mem::take(&mut application.carry_over.stopping),
             paths,
         };
@@ -379,11 +416,13 @@ impl Transition<'_> {
                 carry_over.stopping.extend(&version.instances);
             }
         }
+
         // An earlier carry-over may not have happened yet. Hearts know which paths they have copied.
         let earlier = std::mem::take(&mut application.carry_over);
         if earlier.writers.iter().any(|id| carry_over.writers.contains(id)) {
             carry_over.paths.extend(earlier.paths);
         }
+
         application.carry_over = carry_over;
         application.handover = true;
         application.has_files = true;
@@ -391,16 +430,17 @@ impl Transition<'_> {
         self.bind(target.application, node);
     }
 
-    /// Lets versions run again whose instances have stopped. Those that are not on the node with the files are
+    /// Lets versions run again whose instances have stopped. Instances that are not on the node with the files are
     /// replaced.
     pub(crate) fn record_stopped_writers(&mut self, id: ApplicationId) {
         let Some(application) = self.state.applications.get(&id) else {
             return;
         };
+
         let data_node = application.data_node;
         let stopping: Vec<InstanceId> = application.carry_over.stopping.iter().copied().collect();
-        for stopped in stopping {
-            if let Some(instance) = self.state.instances.get(&stopped) {
+        for instance_id in stopping {
+            if let Some(instance) = self.state.instances.get(&instance_id) {
                 let is_elsewhere = Some(instance.node) != data_node;
                 let has_stopped = !instance.wants_process() && has_no_process(instance.seen.state);
                 let is_given_up = is_elsewhere && is_silent(self.state, instance);
@@ -408,12 +448,13 @@ impl Transition<'_> {
                     continue;
                 }
                 if is_elsewhere && instance.assigned {
-                    self.expose(stopped, Exposure::Out);
-                    self.set_goal(stopped, InstanceGoal::Registered, false);
+                    self.expose(instance_id, Exposure::Out);
+                    self.set_goal(instance_id, InstanceGoal::Registered, false);
                 }
             }
+
             if let Some(application) = self.application(id) {
-                application.carry_over.stopping.remove(&stopped);
+                application.carry_over.stopping.remove(&instance_id);
             }
         }
     }

@@ -1,4 +1,4 @@
-//! Data that was lost with its node. What uses it waits until a user decides how to continue.
+//! Data that was lost with its node. Whatever uses the data waits until a user decides how to continue.
 //!
 //! ```text
 //! RemoveNode ─► lost ─┬─ pm service restore ─────────► another node, with a backup
@@ -21,7 +21,7 @@ use crate::records::services::Rotation;
 use crate::state::State;
 use crate::transition::Transition;
 
-/// Gives up lost data: what uses it starts without it.
+/// Gives up lost data: whatever uses the data starts without it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StartEmpty {
     /// The application that owns the service.
@@ -40,12 +40,13 @@ impl LogCommand for StartEmpty {
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let Self { application, service } = self;
-        let known = change.state.find_application(*application)?;
-        if change.state.is_restoring(known, service) {
+        let record = change.state.find_application(*application)?;
+        if change.state.is_restoring(record, service) {
             let reason = format!("a backup of `{service}` is being restored: wait until it has finished");
             return Err(RejectionCode::Busy.with(reason));
         }
-        if change.state.loss_of(known, service).is_none() {
+
+        if change.state.loss_of(record, service).is_none() {
             if change.state.is_dropped(*application, service) {
                 change.recreate_dropped(*application);
                 return Ok(Outcome::Done);
@@ -53,6 +54,7 @@ impl LogCommand for StartEmpty {
             let reason = format!("`{service}` was not lost: it still has its data");
             return Err(RejectionCode::Invalid.with(reason));
         }
+
         change.place_lost_data(*application, service)?;
         change.clear_loss(*application, service);
         Ok(Outcome::Done)
@@ -63,8 +65,7 @@ impl Application {
     /// True if a version must not run because one of its directories is lost. Managed servers run anyway, so that a
     /// backup can be restored.
     pub(crate) fn is_missing_data(&self, version: &Version) -> bool {
-        let mut directories = version.directories();
-        self.serves.is_none() && directories.any(|one| self.lost.contains_key(&one.name))
+        self.serves.is_none() && version.directories().any(|directory| self.lost.contains_key(&directory.name))
     }
 
     /// Directories have no password, so their rotation counts names instead.
@@ -74,18 +75,30 @@ impl Application {
     }
 }
 
+/// A directory whose data is lost.
+pub(crate) struct LostData<'a> {
+    /// The application that has the directory: the service's server, if it has one.
+    pub(crate) owner: &'a Application,
+    /// The name of the directory in its owner.
+    pub(crate) name: &'a ServiceName,
+    /// The node that had the data.
+    pub(crate) node: NodeId,
+}
+
 impl State {
     /// The services whose data was lost with a removed node and is still missing.
     pub fn lost_with(&self, node: NodeId) -> Vec<StoredData> {
-        let lost = self.lost_directories().filter(|(_, _, lost_with)| *lost_with == node);
-        lost.filter_map(|(owner, name, _)| self.stored_data(owner, name)).collect()
+        self.lost_directories()
+            .filter(|lost| lost.node == node)
+            .filter_map(|lost| self.stored_data(lost.owner, lost.name))
+            .collect()
     }
 
     /// One sentence for each service with missing data: why, and what to do.
     pub fn problems_of_data(&self) -> Vec<String> {
-        let describe = |(owner, name, node): (&Application, &ServiceName, NodeId)| {
-            let data = self.stored_data(owner, name)?;
-            let reason = self.describe_loss(&data, node);
+        let describe = |lost: LostData<'_>| {
+            let data = self.stored_data(lost.owner, lost.name)?;
+            let reason = self.describe_loss(&data, lost.node);
             Some(format!("The data of {} is missing: {reason}.", describe_data(&data)))
         };
         self.lost_directories().filter_map(describe).chain(self.problems_of_drops()).collect()
@@ -93,15 +106,14 @@ impl State {
 
     /// Why the data of a service is missing, and what to do. None if it is available.
     pub(crate) fn loss_of(&self, application: &Application, service: &ServiceName) -> Option<String> {
-        let (owner, directory, node) = self.lost_directory(application, service)?;
-        let data = self.stored_data(owner, directory)?;
+        let LostData { owner, name, node } = self.lost_directory(application, service)?;
+        let data = self.stored_data(owner, name)?;
         Some(self.describe_loss(&data, node))
     }
 
     /// True if the current version uses lost data.
     pub(crate) fn is_missing_data(&self, application: &Application) -> bool {
-        let current = application.current_version();
-        current.is_some_and(|version| self.check_data(application, version).is_err())
+        application.current_version().is_some_and(|version| self.check_data(application, version).is_err())
     }
 
     /// Why the server of a service must not be used: its data is missing, and no backup is being restored.
@@ -111,69 +123,73 @@ impl State {
         (!self.is_restoring(application, service)).then_some(reason)
     }
 
-    /// Refuses a request that needs the data of a service if it is lost.
+    /// Refuses a request that needs the data of a service if that data is lost.
     pub(crate) fn check_not_lost(&self, application: &Application, service: &ServiceName) -> Result<(), Rejection> {
-        self.loss_of(application, service).map_or(Ok(()), |reason| {
-            let reason = format!("the data of `{service}` is missing: {reason}");
-            Err(RejectionCode::DataLost.with(reason))
-        })
+        let Some(reason) = self.loss_of(application, service) else { return Ok(()) };
+        Err(RejectionCode::DataLost.with(format!("the data of `{service}` is missing: {reason}")))
     }
 
-    /// Does the same for all services of a version.
+    /// Refuses a request that needs the services of a version if the data of any of them is lost.
     pub(crate) fn check_data(&self, application: &Application, version: &Version) -> Result<(), Rejection> {
-        let mut services = version.spec.services.iter();
-        services.try_for_each(|one| self.check_not_lost(application, &one.name))
+        version.spec.services.iter().try_for_each(|service| self.check_not_lost(application, &service.name))
     }
 
     /// True if the data of a service is lost, even if it is being restored.
     pub fn is_lost(&self, application: ApplicationId, service: &ServiceName) -> bool {
-        self.applications.get(&application).is_some_and(|one| self.lost_directory(one, service).is_some())
+        self.applications
+            .get(&application)
+            .is_some_and(|application| self.lost_directory(application, service).is_some())
     }
 
-    /// Refuses to replace lost data if no node could take it, or if a standby has it, which would follow the older data.
+    /// Refuses to replace lost data if no node could take it. Also refuses if a standby has the data, because that
+    /// standby would follow the older data.
     pub(crate) fn check_new_node(&self, application: &Application, service: &ServiceName) -> Result<(), Rejection> {
-        let lost = self.lost_directory(application, service).map(|(owner, ..)| owner);
-        if let Some(advice) = lost.and_then(|owner| self.describe_last_copy(owner)) {
-            let typed = self.typed(application.id);
+        let Some(LostData { owner, .. }) = self.lost_directory(application, service) else { return Ok(()) };
+
+        if let Some(advice) = self.describe_last_copy(owner) {
+            let argument = self.application_argument(application.id);
             return Err(RejectionCode::Invalid.with(format!(
-                "{advice}; to give that copy up instead, run `pm service standby {typed} {service} --off` first"
+                "{advice}; to give that copy up instead, run `pm service standby {argument} {service} --off` first"
             )));
         }
-        let unplaced = lost.filter(|owner| {
-            owner.data_node.is_some_and(|node| !self.is_node(node)) && self.new_node_for(owner).is_none()
-        });
-        unplaced.map_or(Ok(()), |Application { name, .. }| {
+
+        let is_node_removed = owner.data_node.is_some_and(|node| !self.is_node(node));
+        if is_node_removed && self.new_node_for(owner).is_none() {
+            let name = &owner.name;
             let reason = format!("no node can run `{name}`: `pm why {name}` says what each one lacks");
-            Err(RejectionCode::NotOffered.with(reason))
-        })
+            return Err(RejectionCode::NotOffered.with(reason));
+        }
+        Ok(())
     }
 
     /// Refuses to readmit a removed node while a backup replaces its data.
     pub(crate) fn check_not_restoring(&self, node: NodeId) -> Result<(), Rejection> {
-        let lost = self.lost_directories().filter(|(_, _, lost_with)| *lost_with == node);
-        let mut services = lost.filter_map(|(owner, name, _)| self.owning_service(owner, name));
-        let restoring = services.find(|(application, name)| self.is_restoring(application, name));
-        restoring.map_or(Ok(()), |(application, service)| {
-            let application = &application.name;
-            let reason =
-                format!("a backup of `{service}` of `{application}` is being restored: wait until it has finished");
-            Err(RejectionCode::Busy.with(reason))
-        })
+        let restoring = self
+            .lost_directories()
+            .filter(|lost| lost.node == node)
+            .filter_map(|lost| self.owning_service(lost.owner, lost.name))
+            .find(|(application, name)| self.is_restoring(application, name));
+        let Some((application, service)) = restoring else { return Ok(()) };
+
+        let application = &application.name;
+        let reason =
+            format!("a backup of `{service}` of `{application}` is being restored: wait until it has finished");
+        Err(RejectionCode::Busy.with(reason))
     }
 
     fn is_restoring(&self, application: &Application, service: &ServiceName) -> bool {
-        let backups = application.backups.get(service);
-        let wanted = backups.and_then(|backups| backups.wanted.as_ref());
-        wanted.is_some_and(|wanted| wanted.source().is_some())
+        application
+            .backups
+            .get(service)
+            .and_then(|backups| backups.wanted.as_ref())
+            .is_some_and(|wanted| wanted.source().is_some())
     }
 
     /// Every lost directory, with its application and the node that had it.
-    fn lost_directories(&self) -> impl Iterator<Item = (&Application, &ServiceName, NodeId)> {
-        let owners = self.applications.values();
-        owners.flat_map(|owner| {
-            let lost = owner.lost.iter();
-            lost.map(move |(name, lost)| (owner, name, lost.node))
-        })
+    fn lost_directories(&self) -> impl Iterator<Item = LostData<'_>> {
+        self.applications
+            .values()
+            .flat_map(|owner| owner.lost.iter().map(move |(name, lost)| LostData { owner, name, node: lost.node }))
     }
 
     /// The lost directory of one service.
@@ -181,12 +197,12 @@ impl State {
         &'a self,
         application: &'a Application,
         service: &ServiceName,
-    ) -> Option<(&'a Application, &'a ServiceName, NodeId)> {
+    ) -> Option<LostData<'a>> {
         let (owner, (name, lost)) = match self.server_of(application.id, service) {
             Some(server) => (server, server.lost.first_key_value()?),
             None => (application, application.lost.get_key_value(service)?),
         };
-        Some((owner, name, lost.node))
+        Some(LostData { owner, name, node: lost.node })
     }
 
     fn describe_loss(&self, data: &StoredData, node: NodeId) -> String {
@@ -194,10 +210,12 @@ impl State {
         if let Some(job) = owner.and_then(|owner| self.job_of_service(owner.id, &data.service)) {
             return format!("it is being restored; `pm job follow {job}` shows the progress");
         }
-        let files = self.owner_of_data(data).and_then(|one| self.owner_of_files(one, &data.service).ok());
+
+        let files = self.owner_of_data(data).and_then(|owner| self.owner_of_files(owner, &data.service).ok());
         if let Some(advice) = files.and_then(|(owner, _)| self.describe_last_copy(owner)) {
             return format!("it was on node {node}, which was removed; {advice}");
         }
+
         let StoredData { workspace, application, service, fallback, .. } = data;
         let restore = format!("pm service restore {application} {service}");
         let workspace = workspace_flag(workspace);
@@ -205,13 +223,18 @@ impl State {
             || "there is no backup".to_owned(),
             |copy| format!("`{restore}{workspace}` restores {}", copy.dated_name()),
         );
+
         let removed = self.removed_nodes.get(&node);
         let name = removed.map_or_else(String::new, |record| format!(" ({})", record.node.description.name));
-        let readmit = removed.map_or_else(String::new, |_| {
+        let readmit = if removed.is_some() {
             format!("; if the machine runs again, `pm node readmit {node}` brings the data back")
-        });
+        } else {
+            String::new()
+        };
+
         format!(
-            "it was on node {node}{name}, which was removed; {backup}, and `{restore} --empty{workspace}` starts without the data{readmit}"
+            "it was on node {node}{name}, which was removed; {backup}, and `{restore} --empty{workspace}` starts \
+             without the data{readmit}"
         )
     }
 }
@@ -222,13 +245,13 @@ impl Transition<'_> {
         let Some(application) = self.application(id) else {
             return;
         };
+
         let names: Vec<ServiceName> = application.directory_names().cloned().collect();
         for name in names {
-            let rotation = application.rotations.get(&name);
-            let number = rotation.map_or(0, |rotation| rotation.number);
-            let lost = LostDirectory { node, number };
-            application.lost.entry(name).or_insert(lost);
+            let number = application.rotations.get(&name).map_or(0, |rotation| rotation.number);
+            application.lost.entry(name).or_insert(LostDirectory { node, number });
         }
+
         self.touch_owner(id);
     }
 
@@ -238,18 +261,20 @@ impl Transition<'_> {
         application: ApplicationId,
         service: &ServiceName,
     ) -> Result<(), Rejection> {
-        let known = self.state.find_application(application)?;
-        let current = known.current;
-        let Some((owner, _, _)) = self.state.lost_directory(known, service) else {
+        let record = self.state.find_application(application)?;
+        let current = record.current;
+        let Some(LostData { owner, .. }) = self.state.lost_directory(record, service) else {
             return Ok(());
         };
         let id = owner.id;
-        self.state.check_new_node(known, service)?;
+        self.state.check_new_node(record, service)?;
         let Some(removed_node) = owner.data_node.filter(|node| !self.state.is_node(*node)) else {
             return Ok(());
         };
+
         self.update_file_standby(id, |record| record.target = None);
         self.reassign_files(id, removed_node);
+
         // The number is a time in seconds, so that no node has an older directory of this name.
         let number = u32::try_from(self.now().0 / 1000).unwrap_or(u32::MAX);
         if let Some(owner) = self.application(id) {
@@ -258,58 +283,65 @@ impl Transition<'_> {
                 owner.rename_directory(&name, number);
             }
         }
+
         if self.state.supports(Feature::SetAsideCopies) {
-            self.update_set_aside(id, |kept| kept.retain(Backup::outlives_live_data));
+            self.update_set_aside(id, |backups| backups.retain(Backup::outlives_live_data));
         }
-        if let Some(known) = self.application(application)
-            && let Some(backups) = known.backups.get_mut(service)
+        if let Some(record) = self.application(application)
+            && let Some(backups) = record.backups.get_mut(service)
         {
             // The data that earlier restores replaced is on the lost machine.
             backups.kept.retain(Backup::outlives_live_data);
             backups.discarded.clear();
         }
-        // Release commands run again: an empty database needs its tables, and an old backup may lack some.
-        let version = current.and_then(|current| self.version(application, current));
-        if let Some(version) = version {
+
+        // Release commands run again: an empty database needs its tables, and an old backup may lack some tables.
+        if let Some(current) = current
+            && let Some(version) = self.version(application, current)
+        {
             version.is_released = false;
         }
+
         Ok(())
     }
 
-    /// Ends the loss of data that was restored or given up, so that what uses it may run.
+    /// Ends the loss of data that was restored or given up, so that whatever uses the data may run.
     pub(crate) fn clear_loss(&mut self, application: ApplicationId, service: &ServiceName) {
-        let known = self.state.applications.get(&application);
-        let lost = known.and_then(|known| self.state.lost_directory(known, service));
-        let Some((id, name)) = lost.map(|(owner, name, _)| (owner.id, name.clone())) else {
-            return;
-        };
+        let Some(record) = self.state.applications.get(&application) else { return };
+        let Some(LostData { owner, name, .. }) = self.state.lost_directory(record, service) else { return };
+        let id = owner.id;
+        let name = name.clone();
+
+        let is_on_managed_server = id != application;
+        let has_release_command = record.current_version().is_some_and(|version| version.spec.release.is_some());
         let needs_release = self.state.supports(Feature::DataJobs)
-            && id != application
-            && known.is_some_and(|known| {
-                !self.state.is_restoring(known, service)
-                    || known.current_version().is_some_and(|version| version.spec.release.is_some())
-            });
+            && is_on_managed_server
+            && (!self.state.is_restoring(record, service) || has_release_command);
+
         if let Some(owner) = self.application(id) {
             owner.lost.remove(&name);
         }
-        if needs_release && let Some(known) = self.application(application) {
-            known.needs_release = true;
+        if needs_release && let Some(record) = self.application(application) {
+            record.needs_release = true;
         }
+
         self.touch_owner(id);
     }
 
     /// Makes the data of a readmitted node available again. Applications whose data was partly restored elsewhere stay
     /// there.
     pub(crate) fn reinstate_data(&mut self, node: NodeId) {
-        let applications = self.state.applications.values();
-        let complete = applications.filter(|one| {
-            let mut lost = one.directory_names().map(|name| one.lost.get(name));
-            !one.lost.is_empty() && lost.all(|lost| lost.is_some_and(|lost| lost.node == node))
-        });
-        let complete: Vec<ApplicationId> = complete.map(|one| one.id).collect();
-        let key = self.state.nodes.get(&node);
-        let key = key.map(|record| record.node.description.key.clone());
-        for id in complete {
+        let is_wholly_on_node = |application: &&Application| {
+            !application.lost.is_empty()
+                && application
+                    .directory_names()
+                    .all(|name| application.lost.get(name).is_some_and(|lost| lost.node == node))
+        };
+        let reinstated: Vec<ApplicationId> =
+            self.state.applications.values().filter(is_wholly_on_node).map(|application| application.id).collect();
+        let key = self.state.nodes.get(&node).map(|record| record.node.description.key.clone());
+
+        for id in reinstated {
             if let Some(application) = self.application(id) {
                 for (name, lost) in std::mem::take(&mut application.lost) {
                     application.rename_directory(&name, lost.number);
@@ -325,10 +357,14 @@ impl Transition<'_> {
 
     /// Marks the application that uses a managed server as changed, so that its routes and jobs are updated.
     pub(crate) fn touch_owner(&mut self, server: ApplicationId) {
-        let server = self.state.applications.get(&server);
-        let serves = server.and_then(|server| server.serves.as_ref());
-        if let Some(owner) = serves.map(|serves| serves.application) {
-            self.application(owner);
+        let owner = self
+            .state
+            .applications
+            .get(&server)
+            .and_then(|server| server.serves.as_ref())
+            .map(|serves| serves.application);
+        if let Some(owner) = owner {
+            self.touch_application(owner);
         }
     }
 }

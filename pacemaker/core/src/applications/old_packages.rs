@@ -39,8 +39,12 @@ impl LogCommand for DropVersions {
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         let application = state.applications.get(&self.application)?;
-        let mut versions = self.versions.iter().filter_map(|number| application.versions.get(number));
-        let verb = if versions.all(|one| is_removable(application, one)) { "dropped" } else { "deregistered" };
+        let is_dropped = self
+            .versions
+            .iter()
+            .filter_map(|number| application.versions.get(number))
+            .all(|version| is_removable(application, version));
+        let verb = if is_dropped { "dropped" } else { "deregistered" };
         let numbers: Vec<String> = self.versions.iter().map(ToString::to_string).collect();
         let text = format!("{verb} release {} to free disk space", numbers.join(", "));
         Some(AuditMessage::application(self.application, text))
@@ -48,13 +52,16 @@ impl LogCommand for DropVersions {
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let application = change.state.find_application(self.application)?;
-        let versions = self.versions.iter().filter_map(|number| application.versions.get(number));
-        let dropped: Vec<(VersionNumber, bool)> = versions
+        let dispensable: Vec<(VersionNumber, bool)> = self
+            .versions
+            .iter()
+            .filter_map(|number| application.versions.get(number))
             .filter(|version| is_dispensable(application, version))
             .map(|version| (version.number, is_removable(application, version)))
             .collect();
+
         if let Some(application) = change.application(self.application) {
-            for (number, is_removable) in dropped {
+            for (number, is_removable) in dispensable {
                 if is_removable {
                     application.versions.remove(&number);
                 } else if let Some(version) = application.versions.get_mut(&number)
@@ -65,6 +72,7 @@ impl LogCommand for DropVersions {
                 }
             }
         }
+
         change.release_claims(self.application);
         Ok(Outcome::Done)
     }
@@ -91,8 +99,7 @@ impl LogCommand for ForgetDeleted {
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let key = (self.workspace, &self.name, self.expires);
-        let all = &mut change.state.deleted;
-        all.retain(|one| (one.workspace, &one.name, one.expires) != key);
+        change.state.deleted.retain(|deleted| (deleted.workspace, &deleted.name, deleted.expires) != key);
         Ok(Outcome::Done)
     }
 }
@@ -117,61 +124,93 @@ impl State {
         if bytes == 0 || !self.supports(Feature::PackageCleanup) {
             return (Vec::new(), Vec::new());
         }
-        let unused = self.unused_packages(now);
-        let sizes = unused.iter().filter_map(|digest| self.packages.get(digest));
-        let mut freed = sizes.fold(0, |sum: u64, record| sum.saturating_add(record.size));
+
+        let mut freed = self
+            .unused_packages(now)
+            .iter()
+            .filter_map(|digest| self.packages.get(digest))
+            .fold(0, |sum: u64, record| sum.saturating_add(record.size));
+        // True while too little has been freed. Each call counts `size` as freed.
         let mut is_needed = |size: u64| {
             let is_needed = freed < bytes;
             freed = freed.saturating_add(size);
             is_needed
         };
-        let mut old: Vec<_> = self.applications.values().flat_map(old_packages).collect();
-        old.sort_by_key(|(used, _, _)| *used);
-        let old = old.into_iter().take_while(|(_, size, _)| is_needed(*size));
-        let old = old.map(|(_, _, versions)| versions).collect();
 
-        let versions = self.all_versions();
-        let shared: BTreeSet<_> = versions.flat_map(Version::packages).map(|one| &one.digest).collect();
-        let deleted = self.deleted.iter().filter(|deleted| {
-            let size = total_size(deleted.packages().filter(|one| !shared.contains(&one.digest)));
-            size >= WORTHWHILE_BYTES && is_needed(size)
-        });
-        let deleted =
-            deleted.map(|one| ForgetDeleted { workspace: one.workspace, name: one.name.clone(), expires: one.expires });
-        (old, deleted.collect())
+        let mut candidates: Vec<OldPackage> = self.applications.values().flat_map(old_packages).collect();
+        candidates.sort_by_key(|package| package.last_deployed);
+        let drop_commands = candidates
+            .into_iter()
+            .take_while(|package| is_needed(package.size))
+            .map(|package| package.command)
+            .collect();
+
+        let in_use: BTreeSet<_> =
+            self.all_versions().flat_map(Version::packages).map(|package| &package.digest).collect();
+        let forget_commands = self
+            .deleted
+            .iter()
+            .filter(|deleted| {
+                let size = total_size(deleted.packages().filter(|package| !in_use.contains(&package.digest)));
+                size >= WORTHWHILE_BYTES && is_needed(size)
+            })
+            .map(|deleted| ForgetDeleted {
+                workspace: deleted.workspace,
+                name: deleted.name.clone(),
+                expires: deleted.expires,
+            })
+            .collect();
+
+        (drop_commands, forget_commands)
     }
 }
 
 /// The bytes that packages take, each counted once.
 fn total_size<'a>(packages: impl Iterator<Item = &'a PackageReference>) -> u64 {
-    let sizes: BTreeMap<_, _> = packages.map(|one| (&one.digest, one.size)).collect();
+    let sizes: BTreeMap<_, _> = packages.map(|package| (&package.digest, package.size)).collect();
     sizes.into_values().fold(0, u64::saturating_add)
 }
 
-/// The packages that an application can do without: when each was last deployed, its size, and its versions.
-fn old_packages(application: &Application) -> Vec<(Timestamp, u64, DropVersions)> {
+/// A package that an application can do without.
+struct OldPackage {
+    last_deployed: Timestamp,
+    size: u64,
+    /// The command that drops the versions that use the package.
+    command: DropVersions,
+}
+
+/// The packages that an application can do without, if they are large enough to be worth dropping.
+fn old_packages(application: &Application) -> Vec<OldPackage> {
     let mut by_source: BTreeMap<&Digest, Vec<&Version>> = BTreeMap::new();
     for version in application.versions.values() {
         by_source.entry(&version.source.digest).or_default().push(version);
     }
     let mut groups: Vec<Vec<&Version>> = by_source.into_values().collect();
     groups.sort_by_key(|versions| versions.last().map(|version| version.number));
-    // The newest packages are kept, and the newest of those that have worked, because only they are a way back.
-    let has_worked = |one: &&Version| !one.is_untried && one.retreat.is_none();
-    let mut working = 0_usize;
-    let old = groups.into_iter().rev().enumerate().filter_map(|(age, versions)| {
-        let is_fallback = working < PACKAGES_KEPT && versions.iter().any(has_worked);
-        working = working.saturating_add(usize::from(is_fallback));
+
+    // The newest packages are kept. So are the newest packages that have worked, because only they are a way back.
+    let has_worked = |version: &&Version| !version.is_untried && version.auto_rollback_reason.is_none();
+    let mut fallbacks = 0_usize;
+    let mut packages = Vec::new();
+    for (age, versions) in groups.into_iter().rev().enumerate() {
+        let is_fallback = fallbacks < PACKAGES_KEPT && versions.iter().any(has_worked);
+        fallbacks = fallbacks.saturating_add(usize::from(is_fallback));
         let is_old = age >= PACKAGES_KEPT && !is_fallback;
-        (is_old && versions.iter().all(|one| is_dispensable(application, one))).then_some(versions)
-    });
-    old.filter_map(|versions| {
+        if !is_old || !versions.iter().all(|version| is_dispensable(application, version)) {
+            continue;
+        }
+
         let size = total_size(versions.iter().flat_map(|version| version.own_packages()));
-        let dropped = DropVersions {
-            application: application.id,
-            versions: versions.iter().map(|version| version.number).collect(),
-        };
-        (size >= WORTHWHILE_BYTES).then_some((versions.last()?.created, size, dropped))
-    })
-    .collect()
+        if size >= WORTHWHILE_BYTES
+            && let Some(newest) = versions.last()
+        {
+            let command = DropVersions {
+                application: application.id,
+                versions: versions.iter().map(|version| version.number).collect(),
+            };
+            packages.push(OldPackage { last_deployed: newest.created, size, command });
+        }
+    }
+
+    packages
 }

@@ -1,6 +1,6 @@
 //! Data that exists on one node only, and why such a node is not removed without confirmation.
 //!
-//! This is the data in directories. A managed server has one too (`services::servers`), which contains another
+//! This is the data in directories. A managed server (`services::servers`) also has a directory, which contains another
 //! application's database.
 
 use common::api::data_copies::CopyKind;
@@ -13,37 +13,38 @@ use crate::records::applications::Application;
 use crate::records::outcome::{Rejection, RejectionCode};
 use crate::state::State;
 
-/// Services that a refusal lists. Nobody reads more.
+/// The most services that a refusal lists. Nobody reads a longer list.
 const NAMED_MAX: usize = 20;
 
 impl Application {
     /// True if one of its processes may have written to its directories.
     pub(crate) fn may_have_written(&self) -> bool {
-        let mut versions = self.versions.values();
-        self.has_files || versions.any(|version| !version.instances.is_empty())
+        self.has_files || self.versions.values().any(|version| !version.instances.is_empty())
     }
 
     /// The names of the application's directories.
     pub(crate) fn directory_names(&self) -> impl Iterator<Item = &ServiceName> {
-        let directories = self.services.iter().filter(|one| one.is_directory());
-        directories.map(|one| &one.name)
+        self.services.iter().filter(|service| service.is_directory()).map(|service| &service.name)
     }
 }
 
 impl State {
     /// The services whose data is only on this node, apart from backups.
     pub fn only_copies(&self, node: NodeId) -> Vec<StoredData> {
-        let owners = self.applications.values();
-        let owners = owners.filter(|one| one.data_node == Some(node) && one.may_have_written());
-        let owners = owners.filter(|one| {
-            one.wanted_standby().is_none_or(|record| record.successor().is_none_or(|node| self.is_silent(node)))
-        });
-        let directories = owners.flat_map(|owner| {
-            let names = owner.directory_names();
-            let intact = names.filter(|name| !owner.lost.contains_key(*name));
-            intact.filter_map(|name| self.stored_data(owner, name))
-        });
-        directories.collect()
+        self.applications
+            .values()
+            .filter(|owner| owner.data_node == Some(node) && owner.may_have_written())
+            .filter(|owner| {
+                let successor = owner.wanted_standby().and_then(|standby| standby.successor());
+                successor.is_none_or(|successor| self.is_silent(successor))
+            })
+            .flat_map(|owner| {
+                owner
+                    .directory_names()
+                    .filter(|name| !owner.lost.contains_key(*name))
+                    .filter_map(|name| self.stored_data(owner, name))
+            })
+            .collect()
     }
 
     /// Refuses to remove a node that has the only copy of some data.
@@ -55,18 +56,20 @@ impl State {
         if data.is_empty() {
             return Ok(());
         }
-        let listed = data.iter().take(NAMED_MAX).map(|one| {
-            let backup = one
-                .backup
-                .as_ref()
-                .map_or_else(|| "no backup".to_owned(), |backup| format!("last backup {}", backup.at));
-            format!("{} ({backup})", describe_data(one))
-        });
-        let mut listed: Vec<String> = listed.collect();
+
+        let describe = |stored: &StoredData| {
+            let backup = match &stored.backup {
+                Some(backup) => format!("last backup {}", backup.at),
+                None => "no backup".to_owned(),
+            };
+            format!("{} ({backup})", describe_data(stored))
+        };
+        let mut listed: Vec<String> = data.iter().take(NAMED_MAX).map(describe).collect();
         let omitted = data.len().saturating_sub(NAMED_MAX);
         if omitted > 0 {
             listed.push(format!("{omitted} more services"));
         }
+
         let advice = if self.is_silent(node) {
             "start the machine again if you can"
         } else {
@@ -86,7 +89,7 @@ impl State {
         self.command_to_move(&data)
     }
 
-    /// The same for one service. It names a suitable node, if another one is better than its own.
+    /// The command that moves the data of one service. It names a target if a node is better than the present one.
     pub(crate) fn command_to_move(&self, data: &StoredData) -> Option<String> {
         let (owner, _) = self.owner_of_files(self.owner_of_data(data)?, &data.service).ok()?;
         let target = self.new_node_for(owner).filter(|node| Some(*node) != owner.data_node);
@@ -109,12 +112,14 @@ impl State {
         let (application, service) = self.owning_service(owner, directory)?;
         let backups = application.backups.get(service);
         let node = owner.lost.get(directory).map(|lost| lost.node).or(owner.data_node);
-        let mut copies = self
+        let fallback = self
             .copies_of(application, service)
             .into_iter()
-            .filter(|copy| copy.kind != CopyKind::Archive || self.supports(Feature::ArchiveIndex));
+            .filter(|copy| copy.kind != CopyKind::Archive || self.supports(Feature::ArchiveIndex))
+            .find(|copy| node.is_none_or(|node| copy.survives(node)));
+
         Some(StoredData {
-            fallback: copies.find(|copy| node.is_none_or(|node| copy.survives(node))),
+            fallback,
             workspace: self.workspaces.get(&application.workspace)?.stub.clone(),
             application: application.name.clone(),
             service: service.clone(),

@@ -18,8 +18,8 @@ use crate::state::State;
 use crate::transition::Transition;
 use crate::users::Holder;
 
-/// Users that are remembered for each package, which is more than upload the same one by chance. A forgotten user has
-/// to upload it again.
+/// The most uploaders that are remembered for each package. Fewer users than this upload the same package by chance. A
+/// forgotten user has to upload the package again.
 const UPLOADERS_MAX: usize = 50;
 
 /// Commits a package that a majority of the pacemakers has stored and verified.
@@ -39,16 +39,23 @@ impl LogCommand for CommitPackage {
     /// Adds the package to the store, or renews its age. Its author may deploy it.
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let PackageReference { digest, size } = &self.package;
-        let (now, has_uploaders) = (change.now(), change.state.supports(Feature::PackageUploaders));
+        let now = change.now();
+        let records_uploaders = change.state.supports(Feature::PackageUploaders);
         let packages = &mut change.state.packages;
-        if let Some(known) = packages.get(digest).filter(|known| known.size != *size) {
-            return Err(RejectionCode::Invalid.with(format!("package {digest} has {} bytes, not {size}", known.size)));
+
+        if let Some(existing) = packages.get(digest)
+            && existing.size != *size
+        {
+            return Err(
+                RejectionCode::Invalid.with(format!("package {digest} has {} bytes, not {size}", existing.size))
+            );
         }
         if packages.len() >= PACKAGES_MAX && !packages.contains_key(digest) {
             return Err(
                 RejectionCode::LimitExceeded.with(format!("the store has {PACKAGES_MAX} packages, which is the limit"))
             );
         }
+
         let record = packages.entry(digest.clone()).or_insert_with(|| PackageRecord {
             size: *size,
             committed: now,
@@ -57,12 +64,14 @@ impl LogCommand for CommitPackage {
         });
         record.committed = now;
         record.was_used = false;
-        if let Some(uploader) = change.by.clone().filter(|_| has_uploaders) {
-            record.uploaders.retain(|one| *one != uploader);
+
+        if records_uploaders && let Some(uploader) = change.by.clone() {
+            record.uploaders.retain(|earlier| *earlier != uploader);
             record.uploaders.push(uploader);
             let surplus = record.uploaders.len().saturating_sub(UPLOADERS_MAX);
             record.uploaders.drain(..surplus);
         }
+
         Ok(Outcome::Done)
     }
 }
@@ -103,20 +112,24 @@ impl State {
     /// True if a user may deploy a package: they have uploaded it, or may read an application that has it.
     pub fn may_use_package(&self, holder: &Holder, digest: &Digest) -> bool {
         let may_read = |scope| self.allows(&holder.rights, UserRole::Developer, scope);
-        // Before that protocol version, uploaders were not recorded.
+        // Older protocol versions do not record uploaders.
         if !self.supports(Feature::PackageUploaders) || may_read(Scope::Cluster) {
             return true;
         }
-        let record = self.packages.get(digest);
-        let has = |application: &Application| {
-            let mut versions = application.versions.values();
-            versions.any(|version| {
-                let built = version.package.as_ref();
-                version.source.digest == *digest || built.is_some_and(|one| one.digest == *digest)
+
+        let uses_package = |application: &Application| {
+            application.versions.values().any(|version| {
+                version.source.digest == *digest
+                    || version.package.as_ref().is_some_and(|built| built.digest == *digest)
             })
         };
-        record.is_some_and(|record| record.uploaders.contains(&holder.name))
-            || self.applications.values().any(|one| may_read(Scope::Application(one.id)) && has(one))
+        let has_uploaded = self.packages.get(digest).is_some_and(|record| record.uploaders.contains(&holder.name));
+
+        has_uploaded
+            || self
+                .applications
+                .values()
+                .any(|application| may_read(Scope::Application(application.id)) && uses_package(application))
     }
 
     /// True if the package was committed.
@@ -156,7 +169,8 @@ impl State {
         self.packages
             .iter()
             .filter(|(digest, record)| {
-                (record.was_used || now.since(record.committed) > PACKAGE_GRACE) && !referenced.contains(*digest)
+                let is_expendable = record.was_used || now.since(record.committed) > PACKAGE_GRACE;
+                is_expendable && !referenced.contains(*digest)
             })
             .map(|(digest, _)| digest.clone())
             .collect()

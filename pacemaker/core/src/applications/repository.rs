@@ -1,11 +1,11 @@
 //! The repository that an application is deployed from after each push.
 //!
 //! ```text
-//! a person, or a pull request's webhook ──► WantFetch ──the leader's task fetches and deploys──► NoteFetch
+//! a person, or a pull request's webhook ──► WantFetch ──the leader's task fetches and deploys──► RecordFetch
 //! the branch's webhook ──► WantFetch ──► a look (`watch`), which decides
 //! ```
 //! A request names a branch, and never a commit. So a webhook that arrives twice, late or out of order still leads to
-//! the newest commit. The request stays until a leader has completed it, even if others die in between.
+//! the newest commit. The request stays until a leader has completed it, even if leaders die in between.
 
 mod held;
 pub(crate) mod watch;
@@ -72,13 +72,13 @@ pub struct RecordFetch {
     pub application: ApplicationId,
     /// [`BRANCH`], or the number of a pull request.
     pub pull_request: u64,
-    /// The request that it was begun for.
+    /// The request that the fetch was begun for.
     pub asked: Generation,
     /// The deployed commit.
     pub fetched: Fetched,
-    /// Why it was not deployed.
+    /// Why the commit was not deployed.
     pub failure: Option<String>,
-    /// The same with its code and fields.
+    /// The failure with its code and fields.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<FetchError>,
 }
@@ -96,13 +96,15 @@ pub struct DueFetch {
 
 impl LogCommand for ConnectRepository {
     fn needs(&self) -> Option<Feature> {
-        let has_folder = self.repository.as_ref().is_some_and(|one| !one.folder.is_default());
-        let is_watched = self.repository.as_ref().is_some_and(|repository| repository.watch != Watch::default());
-        Some(if is_watched {
+        let Some(repository) = &self.repository else {
+            return Some(Feature::Repositories);
+        };
+
+        Some(if repository.watch != Watch::default() {
             Feature::RepositoryWatches
-        } else if has_folder {
+        } else if !repository.folder.is_default() {
             Feature::RepositoryFolders
-        } else if self.repository.as_ref().is_some_and(|one| one.has_private_previews) {
+        } else if repository.has_private_previews {
             Feature::Rules
         } else {
             Feature::Repositories
@@ -123,57 +125,66 @@ impl LogCommand for ConnectRepository {
             return Err(RejectionCode::WorkspaceNotFound.with(format!("there is no workspace `{}`", self.workspace)));
         };
         if let Some(repository) = &self.repository {
-            let texts = [
-                Some(&repository.url),
-                repository.branch.as_ref(),
-                repository.folder.directory.as_ref(),
-                repository.folder.manifest.as_ref(),
-            ];
-            let mut texts = texts.into_iter().flatten();
-            if texts.any(|text| text.chars().count() > REPOSITORY_TEXT_MAX_CHARACTERS) {
-                let reason = format!(
-                    "the URL, the branch and the paths can each have at most {REPOSITORY_TEXT_MAX_CHARACTERS} characters"
-                );
-                return Err(RejectionCode::LimitExceeded.with(reason));
-            }
+            check_text_lengths(repository)?;
         }
-        let (workspace, remembers) = (workspace.id, state.supports(Feature::HeldCommits));
-        let known = state.application_by_name(workspace, &self.application);
+
+        let workspace = workspace.id;
+        let supports_held_commits = state.supports(Feature::HeldCommits);
         let mut repository = self.repository.clone().map(Box::new);
         if let Some(repository) = &mut repository
-            && (remembers || repository.watch.is_active())
+            && (supports_held_commits || repository.watch.is_active())
         {
             // A look that is under way has the old settings.
             repository.watch.changed = change.index();
         }
-        match (known.map(|known| (known.id, known.has_only_repository())), repository) {
-            (None, None) => {}
-            (None, repository) => {
-                if state.applications.len() >= APPLICATIONS_MAX {
-                    let reason = format!("the cluster has {APPLICATIONS_MAX} applications, which is the limit");
-                    return Err(RejectionCode::LimitExceeded.with(reason));
-                }
-                let mut application = Application::new(&state.counters, workspace, self.application.clone());
-                application.repository = repository;
-                change.add_application(application);
+
+        let Some(existing) = state.application_by_name(workspace, &self.application) else {
+            if repository.is_none() {
+                return Ok(Outcome::Done);
             }
-            (Some((id, true)), None) => change.remove_application_record(id),
-            (Some((id, _)), mut repository) => {
-                if let Some(application) = change.application(id) {
-                    if remembers && let Some(repository) = &mut repository {
-                        repository.remember(application);
-                    }
-                    let before = application.repository.take();
-                    application.repository = repository.map(|mut repository| {
-                        // Previews that must be removed are still pending.
-                        repository.wanted = before.map(|one| one.wanted).unwrap_or_default();
-                        repository
-                    });
-                }
+            if state.applications.len() >= APPLICATIONS_MAX {
+                let reason = format!("the cluster has {APPLICATIONS_MAX} applications, which is the limit");
+                return Err(RejectionCode::LimitExceeded.with(reason));
             }
+
+            let mut application = Application::new(&state.counters, workspace, self.application.clone());
+            application.repository = repository;
+            change.add_application(application);
+            return Ok(Outcome::Done);
+        };
+
+        let id = existing.id;
+        if repository.is_none() && existing.has_only_repository() {
+            change.remove_application_record(id);
+        } else if let Some(application) = change.application(id) {
+            if let Some(repository) = &mut repository {
+                if supports_held_commits {
+                    repository.inherit_from(application);
+                }
+                // Previews that must be removed are still pending.
+                repository.wanted = application.repository.take().map(|before| before.wanted).unwrap_or_default();
+            }
+            application.repository = repository;
         }
+
         Ok(Outcome::Done)
     }
+}
+
+fn check_text_lengths(repository: &Repository) -> Result<(), Rejection> {
+    let texts = [
+        Some(&repository.url),
+        repository.branch.as_ref(),
+        repository.folder.directory.as_ref(),
+        repository.folder.manifest.as_ref(),
+    ];
+    if texts.into_iter().flatten().any(|text| text.chars().count() > REPOSITORY_TEXT_MAX_CHARACTERS) {
+        let reason = format!(
+            "the URL, the branch and the paths can each have at most {REPOSITORY_TEXT_MAX_CHARACTERS} characters"
+        );
+        return Err(RejectionCode::LimitExceeded.with(reason));
+    }
+    Ok(())
 }
 
 impl LogCommand for RenewRepositoryKeys {
@@ -186,11 +197,13 @@ impl LogCommand for RenewRepositoryKeys {
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         change.state.repository(self.application)?;
+
         let index = change.index();
         let application = change.application(self.application);
-        if let Some(repository) = application.and_then(|known| known.repository.as_mut()) {
+        if let Some(repository) = application.and_then(|application| application.repository.as_mut()) {
             repository.secrets = self.secrets.clone();
-            (repository.watch.failing, repository.watch.changed) = (None, index);
+            repository.watch.failing = None;
+            repository.watch.changed = index;
         }
         Ok(Outcome::Done)
     }
@@ -209,9 +222,10 @@ impl LogCommand for WantFetch {
         let always_looks = change.state.supports(Feature::HeldCommits);
         let name = change.state.find_application(self.application)?.name.clone();
         let application = change.application(self.application);
-        let Some(repository) = application.and_then(|one| one.repository.as_mut()) else {
+        let Some(repository) = application.and_then(|application| application.repository.as_mut()) else {
             return Err(no_repository(&name));
         };
+
         if self.pull_request == BRANCH && (always_looks || repository.watch.is_active()) {
             repository.watch.changed = requested;
             // Only a user can skip the checks, or undo a rollback.
@@ -221,11 +235,13 @@ impl LogCommand for WantFetch {
                 return Ok(Outcome::Done);
             }
         }
+
         let is_new = !repository.wanted.contains_key(&self.pull_request);
         if is_new && repository.wanted.len() >= PREVIEWS_MAX {
             return Err(RejectionCode::LimitExceeded
                 .with(format!("{PREVIEWS_MAX} pull requests of `{name}` are already waiting: try again later")));
         }
+
         let wanted = PendingFetch {
             asked: requested,
             branch: self.branch.clone(),
@@ -234,14 +250,14 @@ impl LogCommand for WantFetch {
             commit: None,
         };
         repository.wanted.insert(self.pull_request, wanted);
+
         Ok(Outcome::Done)
     }
 }
 
 impl LogCommand for RecordFetch {
     fn needs(&self) -> Option<Feature> {
-        let fields = self.error.as_ref().map(|_| Feature::FailureFields);
-        fields.or(Some(Feature::Repositories))
+        Some(if self.error.is_some() { Feature::FailureFields } else { Feature::Repositories })
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
@@ -249,38 +265,42 @@ impl LogCommand for RecordFetch {
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
-        let (ended, index) = (change.now(), change.index());
-        let remembers = change.state.supports(Feature::HeldCommits);
-        let known = change.state.applications.get(&self.application);
-        let deployed = known.and_then(|known| known.deployed_by(&self.fetched));
+        let ended = change.now();
+        let index = change.index();
+        let supports_held_commits = change.state.supports(Feature::HeldCommits);
+        let deployed = change
+            .state
+            .applications
+            .get(&self.application)
+            .and_then(|application| application.deployed_by(&self.fetched));
         let application = change.application(self.application);
-        let Some(repository) = application.and_then(|one| one.repository.as_mut()) else {
+        let Some(repository) = application.and_then(|application| application.repository.as_mut()) else {
             return Err(stale("the application has been disconnected from its repository"));
         };
-        let wanted = repository.wanted.get(&self.pull_request);
-        let completed = wanted.filter(|wanted| wanted.asked == self.asked);
+
+        let completed = repository.wanted.get(&self.pull_request).filter(|wanted| wanted.asked == self.asked);
         let is_closed = completed.is_some_and(|wanted| wanted.is_closed);
         if completed.is_some() {
             repository.wanted.remove(&self.pull_request);
         }
         if is_closed && self.failure.is_none() {
             // The results of a removed preview are of no use.
-            let number = self.pull_request;
-            repository.fetches.retain(|one| one.pull_request != number);
+            repository.fetches.retain(|fetch| fetch.pull_request != self.pull_request);
             return Ok(Outcome::Done);
         }
-        if self.pull_request == BRANCH && (remembers || repository.watch.is_active()) {
+
+        if self.pull_request == BRANCH && (supports_held_commits || repository.watch.is_active()) {
             repository.note_fetch(&self.fetched, ended, index);
         }
-        if self.pull_request == BRANCH && remembers && deployed.is_some() {
+        if self.pull_request == BRANCH && supports_held_commits && deployed.is_some() {
             repository.watch.deployed = deployed;
         }
-        let failure = self.failure.as_ref();
+
         repository.fetches.push(FetchRecord {
             pull_request: self.pull_request,
             ended,
             fetched: self.fetched.clone(),
-            failure: failure.map(|failure| truncate_message(failure)),
+            failure: self.failure.as_deref().map(truncate_message),
             error: self.error.as_ref().map(|error| FetchError {
                 code: truncate(&error.code, NAME_MAX_CHARACTERS),
                 why: truncate_message(&error.why),
@@ -291,6 +311,7 @@ impl LogCommand for RecordFetch {
         });
         let surplus = repository.fetches.len().saturating_sub(FETCHES_KEPT);
         repository.fetches.drain(..surplus);
+
         Ok(Outcome::Done)
     }
 }
@@ -313,8 +334,7 @@ impl State {
     /// If there is none.
     pub fn repository(&self, application: ApplicationId) -> Result<&Repository, Rejection> {
         let application = self.find_application(application)?;
-        let repository = application.repository.as_deref();
-        repository.ok_or_else(|| no_repository(&application.name))
+        application.repository.as_deref().ok_or_else(|| no_repository(&application.name))
     }
 
     /// The fetches that the leader must carry out.
@@ -324,8 +344,7 @@ impl State {
             let Some(repository) = &application.repository else {
                 continue;
             };
-            let wanted = repository.wanted.iter();
-            due.extend(wanted.map(|(pull_request, wanted)| DueFetch {
+            due.extend(repository.wanted.iter().map(|(pull_request, wanted)| DueFetch {
                 application: application.id,
                 pull_request: *pull_request,
                 wanted: wanted.clone(),
@@ -350,6 +369,7 @@ impl Repository {
             failure: record.failure.clone(),
             error: record.error.clone(),
         });
+
         RepositoryView {
             url: self.url.clone(),
             branch: self.branch.clone(),
@@ -357,7 +377,7 @@ impl Repository {
             folder: self.folder.clone(),
             application,
             hook,
-            waiting: self.wanted.keys().map(|one| source(*one)).collect(),
+            waiting: self.wanted.keys().map(|pull_request| source(*pull_request)).collect(),
             fetches: fetches.collect(),
             polls: self.watch.polls,
             waits_for_checks: self.watch.waits_for_checks,

@@ -48,7 +48,8 @@ impl LogCommand for Restart {
                 application.name
             )));
         };
-        let version = Version { change: None, retreat: None, ..version.clone() };
+
+        let version = Version { change: None, auto_rollback_reason: None, ..version.clone() };
         change.redeploy(self.application, &version, JobKind::Promote, &switching_steps())
     }
 }
@@ -68,8 +69,8 @@ impl Transition<'_> {
         check_version_limit(application)?;
         check_offered(self.state, &self.state.with_workspace(application, &version.spec))?;
         self.state.check_instances(wanted_instances(version))?;
-        let crons = crons_of(&version.spec);
-        self.state.check_crons(Some(application), crons)?;
+        self.state.check_crons(Some(application), crons_of(&version.spec))?;
+
         let (application, version) = self.copy_version(application, version);
         let claimed = check_claims(self.state, &application, &version)?;
         let target = self.add_version(application, version, claimed);
@@ -79,6 +80,7 @@ impl Transition<'_> {
     fn copy_version(&self, application: &Application, version: &Version) -> (Application, Version) {
         let mut application = application.clone();
         application.last_version = application.last_version.saturating_add(1);
+
         let version = Version {
             id: VersionId(self.state.counters.version.saturating_add(1)),
             number: VersionNumber(application.last_version),
@@ -97,6 +99,7 @@ impl Transition<'_> {
             is_untried: self.state.supports(Feature::AutomaticRollbacks),
             ..version.clone()
         };
+
         (application, version)
     }
 }

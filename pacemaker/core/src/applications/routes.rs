@@ -24,7 +24,7 @@ use common::instance::InstanceState;
 use common::routing_table::{API_LABEL, Backend, Route, RoutingTable, Sleep, WeightedRoute};
 use common::rules::{BackendProtocol, tcp};
 
-use super::domains::{answers, in_manifest};
+use super::domains::{in_manifest, type_that_answers};
 use crate::records::applications::{Application, SwitchPhase, Version};
 use crate::records::instances::{Exposure, Instance};
 use crate::records::rules::Canary;
@@ -34,7 +34,8 @@ impl State {
     /// The routing table of this state.
     pub fn routes(&self) -> RoutingTable {
         let routes = self.table.values().flatten();
-        let pages = self.applications.values().flat_map(|one| one.rules.pages.clone());
+        let pages = self.applications.values().flat_map(|application| application.rules.pages.clone());
+
         RoutingTable {
             cluster: self.cluster_id(),
             generation: self.routes_generation,
@@ -51,10 +52,9 @@ impl State {
         self.api_hostnames().next()
     }
 
-    /// The same, followed by those under the cluster's former hostnames.
+    /// The API's hostname, followed by its names under the cluster's former hostnames.
     pub(crate) fn api_hostnames(&self) -> impl Iterator<Item = String> {
-        let hostnames = self.cluster_hostnames();
-        hostnames.map(|hostname| format!("{API_LABEL}.{hostname}"))
+        self.cluster_hostnames().map(|hostname| format!("{API_LABEL}.{hostname}"))
     }
 
     /// The changes of the table since a generation, for a client that has the table of that generation. They contain
@@ -70,21 +70,27 @@ impl State {
 
     /// The routes of one application, computed from scratch.
     pub(crate) fn routes_of(&self, application: &Application) -> BTreeMap<String, Route> {
-        let mut routes = BTreeMap::new();
-        let mut shared: BTreeMap<VersionNumber, Vec<(String, Route)>> = BTreeMap::new();
-        // While a release is being promoted, it serves anyway.
+        // A canary that is being promoted serves anyway.
         let canary = application
             .running_canary()
             .map(|(canary, _)| canary)
-            .filter(|canary| serving_versions(application).all(|one| one.number != canary.version));
+            .filter(|canary| serving_versions(application).all(|serving| serving.number != canary.version));
+
+        // Each version has its own names. Some versions also answer the names that all versions share.
+        let mut routes = BTreeMap::new();
+        let mut shared: BTreeMap<VersionNumber, Vec<(String, Route)>> = BTreeMap::new();
         for version in application.versions.values() {
-            let is_shared = serving_versions(application).any(|one| one.number == version.number)
+            let is_shared = serving_versions(application).any(|serving| serving.number == version.number)
                 || canary.is_some_and(|canary| canary.version == version.number);
-            for instance_type in routed_types(version).filter(|_| is_shared || !version.instances.is_empty()) {
+            if !is_shared && version.instances.is_empty() {
+                continue;
+            }
+
+            for instance_type in routed_types(version) {
                 let route = self.route_with_paths(application, version, instance_type);
                 if is_shared {
-                    let named = self.shared_routes(application, version, instance_type, &route);
-                    shared.entry(version.number).or_default().extend(named);
+                    let named_routes = self.shared_routes(application, version, instance_type, &route);
+                    shared.entry(version.number).or_default().extend(named_routes);
                 }
                 if !route.backends.is_empty()
                     && let Some(name) = self.version_hostname(application, version, instance_type)
@@ -93,20 +99,24 @@ impl State {
                 }
             }
         }
+
         let mut merged = BTreeMap::new();
-        for (name, route) in serving_versions(application).filter_map(|one| shared.remove(&one.number)).flatten() {
+        for (name, route) in
+            serving_versions(application).filter_map(|version| shared.remove(&version.number)).flatten()
+        {
             merged.entry(name).and_modify(|earlier| merge(earlier, &route)).or_insert(route);
         }
         routes.extend(merged);
+
         if let Some(Canary { version, percent, .. }) = canary {
             for (name, route) in shared.remove(&version).unwrap_or_default() {
-                if let Some(current) =
-                    routes.get_mut(&name).filter(|_| !route.backends.is_empty() && route.rules.tcp.is_none())
-                {
+                let can_share_requests = !route.backends.is_empty() && route.rules.tcp.is_none();
+                if can_share_requests && let Some(current) = routes.get_mut(&name) {
                     current.weighted = Some(Box::new(WeightedRoute { version, percent, route }));
                 }
             }
         }
+
         routes
     }
 
@@ -128,19 +138,26 @@ impl State {
             route.rules.tcp = Some(*service);
             (tcp::route_name(service.port), route)
         });
+
         hostnames.chain(ports).collect()
     }
 
     /// The route to one type of one version, without paths.
     fn route(&self, application: &Application, version: &Version, instance_type: &InstanceTypeSpec) -> Route {
         let mut backends = self.backends(version, instance_type);
-        if application.is_updating()
-            || instance_type.exclusive
-                && application.awaits_pages()
-                && application.exclusive_owner == Some(version.number)
-        {
+        let awaits_page_check = instance_type.exclusive
+            && application.awaits_pages()
+            && application.exclusive_owner == Some(version.number);
+        if application.is_updating() || awaits_page_check {
             backends.clear();
         }
+
+        let is_exclusive_paused = instance_type.exclusive && (application.handover || application.is_held);
+        let is_paused = application.is_resuming
+            || application.is_updating()
+            || application.stopped == Some(Stopped::Publishing)
+            || is_exclusive_paused;
+
         Route {
             paths: BTreeMap::new(),
             rules: Box::new(self.route_rules(application, instance_type)),
@@ -153,11 +170,7 @@ impl State {
                 .map(|workspace| workspace.stub.to_string())
                 .unwrap_or_default(),
             instance_type: instance_type.name.clone(),
-            hold: (application.is_resuming
-                || application.is_updating()
-                || application.stopped == Some(Stopped::Publishing)
-                || (application.handover || application.is_held) && instance_type.exclusive)
-                && backends.is_empty(),
+            hold: is_paused && backends.is_empty(),
             lacks_data: backends.is_empty() && self.is_missing_data(application),
             timeouts: instance_type.timeouts,
             https: instance_type.https,
@@ -167,8 +180,10 @@ impl State {
 
     /// The backends of one type of one version, sorted by instance.
     pub(crate) fn backends(&self, version: &Version, instance_type: &InstanceTypeSpec) -> Vec<Backend> {
-        let instances = self.serving_instances(version, instance_type).into_iter();
-        instances.filter_map(|instance| self.backend(instance, instance_type)).collect()
+        self.serving_instances(version, instance_type)
+            .into_iter()
+            .filter_map(|instance| self.backend(instance, instance_type))
+            .collect()
     }
 
     /// The instances of a type that should get new connections.
@@ -181,17 +196,18 @@ impl State {
                     && (instance.seen.port.is_some() || instance_type.standalone)
             })
             .collect();
-        let runs = |instance: &&&Instance| instance.seen.state == InstanceState::Running;
+
+        let is_running = |instance: &&&Instance| instance.seen.state == InstanceState::Running;
         let is_lost = |instance: &&&Instance| instance.seen.state == InstanceState::Lost;
-        let is_ready = |instance: &&&Instance| runs(instance) && instance.seen.unready.is_none();
-        // The first choice that is not empty.
+        let is_ready = |instance: &&&Instance| is_running(instance) && instance.seen.unready.is_none();
+
+        // Ready instances are the first choice, running instances the second, and lost instances the last.
         let choices = [
             exposed.iter().filter(is_ready).collect::<Vec<_>>(),
-            exposed.iter().filter(runs).collect(),
+            exposed.iter().filter(is_running).collect(),
             exposed.iter().filter(is_lost).collect(),
         ];
-        let chosen = choices.into_iter().find(|some| !some.is_empty());
-        chosen.unwrap_or_default().into_iter().copied().collect()
+        choices.into_iter().find(|choice| !choice.is_empty()).unwrap_or_default().into_iter().copied().collect()
     }
 
     /// The heart to ask before an instance gets a request; none if it never sleeps.
@@ -242,7 +258,7 @@ impl State {
         self.type_hostnames(application, instance_type).next()
     }
 
-    /// The same, followed by those under the cluster's former hostnames.
+    /// The type's hostname, followed by its names under the cluster's former hostnames.
     pub(crate) fn type_hostnames(
         &self,
         application: &Application,
@@ -263,11 +279,15 @@ impl State {
         version: &Version,
         instance_type: &InstanceTypeSpec,
     ) -> Vec<String> {
-        let domains = application.domains.iter();
         // The manifest takes precedence for the same name.
-        let domains = domains
-            .filter(|(name, of)| answers(version, of) == Some(&instance_type.name) && !in_manifest(version, name));
-        let domain_names = domains.map(|(name, _)| name.to_string());
+        let domain_names = application
+            .domains
+            .iter()
+            .filter(|(name, type_name)| {
+                type_that_answers(version, type_name) == Some(&instance_type.name) && !in_manifest(version, name)
+            })
+            .map(|(name, _)| name.to_string());
+
         self.type_hostnames(application, &instance_type.name)
             .chain(instance_type.hostnames.iter().map(ToString::to_string))
             .chain(domain_names)
@@ -281,7 +301,7 @@ impl State {
                 self.version_hostname(application, version, instance_type)
                     .into_iter()
                     .chain(self.current_hostnames(application, version, instance_type))
-                    .chain(instance_type.rules.tcp.iter().map(|one| tcp::route_name(one.port)))
+                    .chain(instance_type.rules.tcp.iter().map(|service| tcp::route_name(service.port)))
             })
             .collect()
     }
@@ -290,7 +310,7 @@ impl State {
     pub(crate) fn reachable_hostnames(&self, application: &Application, version: &Version) -> Vec<String> {
         let mut seen = BTreeSet::new();
         routed_types(version)
-            .filter(|one| one.rules.forwarding.protocol != BackendProtocol::Tcp)
+            .filter(|instance_type| instance_type.rules.forwarding.protocol != BackendProtocol::Tcp)
             .flat_map(|instance_type| {
                 if application.current == Some(version.number) {
                     let mut names = self.current_hostnames(application, version, instance_type);
@@ -342,8 +362,9 @@ fn merge(earlier: &mut Route, later: &Route) {
         }
         return;
     }
-    let before = std::mem::replace(&mut earlier.rules, later.rules.clone());
-    earlier.rules.restrictions.add(&before.restrictions);
+
+    let earlier_rules = std::mem::replace(&mut earlier.rules, later.rules.clone());
+    earlier.rules.restrictions.add(&earlier_rules.restrictions);
     earlier.instance_type = later.instance_type.clone();
     earlier.timeouts = later.timeouts;
     earlier.https = later.https;
@@ -351,11 +372,12 @@ fn merge(earlier: &mut Route, later: &Route) {
     earlier.backends.sort_by_key(|backend| (backend.instance, backend.version));
     earlier.hold = (earlier.hold || later.hold) && earlier.backends.is_empty();
     earlier.lacks_data = earlier.lacks_data && earlier.backends.is_empty();
+
     for (prefix, route) in &later.paths {
         earlier
             .paths
             .entry(prefix.clone())
-            .and_modify(|known| merge(known, route))
+            .and_modify(|earlier_route| merge(earlier_route, route))
             // The earlier version answered this path, so requests wait if the later one cannot run yet.
             .or_insert_with(|| Route { hold: route.backends.is_empty(), ..route.clone() });
     }
@@ -384,9 +406,9 @@ mod tests {
     #[test]
     fn merged_route_has_both_versions_backends_and_the_later_type() {
         let mut earlier = route("old", &[2]);
-
         let later =
             Route { timeouts: TimeoutsSpec { answer: Some(Span::seconds(90)), idle: None }, ..route("new", &[1, 3]) };
+
         merge(&mut earlier, &later);
 
         let instances: Vec<u64> = earlier.backends.iter().map(|backend| backend.instance.0).collect();

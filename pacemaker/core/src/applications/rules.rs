@@ -21,7 +21,7 @@ use crate::transition::Transition;
 /// The default of `Retry-After`: about as long as a migration takes.
 const RETRY_AFTER: Span = Span::seconds(300);
 
-/// The most open paths, and the longest. Routers compare each with the path of every request.
+/// The most open paths, and the length of the longest. Routers compare each open path with the path of every request.
 const OPEN_PATHS_MAX: usize = 32;
 const OPEN_PATH_MAX_BYTES: usize = 256;
 
@@ -64,9 +64,11 @@ impl LogCommand for ChangeRule {
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let application = change.state.find_application(self.application)?;
         application.check_not_managed()?;
+
         let mut rules = application.rules.clone();
         rules.change(self.change.clone())?;
         rules.check()?;
+
         if let Some(application) = change.application(self.application) {
             application.rules = rules;
         }
@@ -79,13 +81,14 @@ fn edit_list<T: PartialEq + std::fmt::Display>(
     items: Vec<T>,
     remove: bool,
 ) -> Result<(), Rejection> {
-    if let Some(item) = items.iter().find(|item| remove && !list.contains(item)) {
+    if remove && let Some(item) = items.iter().find(|item| !list.contains(item)) {
         let reason = format!("`{item}` is not in the list: see `pm route access show`");
         return Err(RejectionCode::Invalid.with(reason));
     }
+
     for item in items {
         if remove {
-            list.retain(|one| *one != item);
+            list.retain(|listed| *listed != item);
         } else if list.len() <= NETWORKS_MAX && !list.contains(&item) {
             // One item too many is enough for `check` to refuse the list.
             list.push(item);
@@ -110,8 +113,10 @@ impl ApplicationRules {
                 self.access.passwords.insert(user, password);
             }
             RuleChange::Password { user, .. } => {
-                let reason = "this user has no password: `pm route access show` lists the users";
-                self.access.passwords.remove(&user).ok_or_else(|| RejectionCode::Invalid.with(reason))?;
+                if self.access.passwords.remove(&user).is_none() {
+                    let reason = "this user has no password: `pm route access show` lists the users";
+                    return Err(RejectionCode::Invalid.with(reason));
+                }
             }
             RuleChange::Login { is_on } => self.access.login = is_on,
             RuleChange::Block { networks, remove } => {
@@ -136,8 +141,10 @@ impl ApplicationRules {
             }
             RuleChange::ErrorPage { statuses, .. } => self.error_pages.retain(|status, _| !statuses.contains(status)),
         }
-        let used = self.maintenance.iter().flat_map(|one| &one.page).chain(self.error_pages.values());
-        self.pages.retain(|digest, _| used.clone().any(|one| one == digest));
+
+        let used_pages =
+            self.maintenance.iter().flat_map(|maintenance| &maintenance.page).chain(self.error_pages.values());
+        self.pages.retain(|digest, _| used_pages.clone().any(|used| used == digest));
         Ok(())
     }
 
@@ -151,32 +158,29 @@ impl ApplicationRules {
         let maintenance = self.maintenance.as_ref();
         let is_name = |user: &String| {
             (1..=NAME_MAX_CHARACTERS).contains(&user.len())
-                && user.bytes().all(|one| one.is_ascii_graphic() && one != b':')
+                && user.bytes().all(|byte| byte.is_ascii_graphic() && byte != b':')
         };
-        let reason = if self
-            .access
-            .networks
-            .len()
-            .max(self.access.blocked.len())
-            .max(maintenance.map_or(0, |one| one.allow.len()))
-            > NETWORKS_MAX
-        {
+        let maintenance_networks = maintenance.map_or(0, |maintenance| maintenance.allow.len());
+        let longest_list = self.access.networks.len().max(self.access.blocked.len()).max(maintenance_networks);
+
+        let reason = if longest_list > NETWORKS_MAX {
             format!("a list can have at most {NETWORKS_MAX} address ranges")
         } else if self.access.open_paths.len() > OPEN_PATHS_MAX {
             format!("at most {OPEN_PATHS_MAX} paths can be open")
-        } else if !self.access.open_paths.iter().all(|one| can_be_opened(one)) {
+        } else if !self.access.open_paths.iter().all(|path| can_be_opened(path)) {
             format!(
-                "an open path looks like `/hooks`: up to {OPEN_PATH_MAX_BYTES} ASCII characters, without wildcards, `..` or a final slash"
+                "an open path looks like `/hooks`: up to {OPEN_PATH_MAX_BYTES} ASCII characters, without wildcards, \
+                 `..` or a final slash"
             )
         } else if self.access.passwords.len() > PASSWORDS_MAX {
             format!("at most {PASSWORDS_MAX} visitors can have a password: use the login for more")
         } else if !self.access.passwords.keys().all(is_name) {
             format!("the name of a visitor has 1 to {NAME_MAX_CHARACTERS} ASCII characters, without spaces and colons")
-        } else if maintenance.and_then(|one| one.hold) > Some(MAINTENANCE_HOLD_MAX) {
+        } else if maintenance.and_then(|maintenance| maintenance.hold) > Some(MAINTENANCE_HOLD_MAX) {
             format!("requests can be held for at most {MAINTENANCE_HOLD_MAX}")
         } else if self.pages.values().any(|page| page.len() > PAGE_MAX_BYTES) {
             format!("a page can have at most {PAGE_MAX_BYTES} bytes: load large images from another site")
-        } else if let Some(status) = self.error_pages.keys().find(|one| !PAGE_STATUSES.contains(one)) {
+        } else if let Some(status) = self.error_pages.keys().find(|status| !PAGE_STATUSES.contains(status)) {
             format!("the router has no page for status {status}, only for {PAGE_STATUSES:?}")
         } else {
             return Ok(());
@@ -193,7 +197,8 @@ impl State {
     pub fn rules_view(&self, id: ApplicationId) -> Result<RulesView, Rejection> {
         let application = self.find_application(id)?;
         let rules = &application.rules;
-        let restricted = application.current_types().filter(|one| one.rules.login || !one.rules.networks.is_empty());
+        let restricted = application.current_types().filter(|spec| spec.rules.login || !spec.rules.networks.is_empty());
+
         Ok(RulesView {
             networks: rules.access.networks.clone(),
             users: rules.access.passwords.keys().cloned().collect(),
@@ -201,7 +206,7 @@ impl State {
             blocked: rules.access.blocked.clone(),
             open_paths: rules.access.open_paths.clone(),
             preflights: rules.access.preflights,
-            restricted_types: restricted.map(|one| one.name.to_string()).collect(),
+            restricted_types: restricted.map(|spec| spec.name.to_string()).collect(),
             is_open_to_neighbors: self.has_open_neighbors(application),
             maintenance: rules.maintenance.clone(),
             error_pages: rules.error_pages.keys().copied().collect(),
@@ -211,22 +216,24 @@ impl State {
 
     /// True if every live router uses the present routes of an application.
     pub fn are_routes_applied(&self, id: ApplicationId, reports: &NodeReports) -> bool {
-        let changed = self.route_changes.get(&id);
-        changed.is_none_or(|changed| self.waits_for_routers(*changed, reports).is_empty())
+        self.route_changes.get(&id).is_none_or(|changed| self.waits_for_routers(*changed, reports).is_empty())
     }
 
     /// The TCP ports, and the reasons why visitors may not get the current release.
     pub(super) fn describe_routing(&self, application: &Application) -> Vec<String> {
-        let maintenance =
-            application.rules.maintenance.iter().map(|_| {
-                format!("maintenance is on: `pm route maintenance off {}` ends it", self.typed(application.id))
-            });
-        let ports = application.current_types().flat_map(|one| {
-            one.rules.tcp.iter().filter_map(|service| {
-                let hostname = self.type_hostname(application, &one.name)?;
-                Some(format!("`{}` accepts TCP at {hostname}:{}", one.name, service.port))
+        let maintenance = application.rules.maintenance.is_some().then(|| {
+            format!(
+                "maintenance is on: `pm route maintenance off {}` ends it",
+                self.application_argument(application.id)
+            )
+        });
+        let ports = application.current_types().flat_map(|spec| {
+            spec.rules.tcp.iter().filter_map(|service| {
+                let hostname = self.type_hostname(application, &spec.name)?;
+                Some(format!("`{}` accepts TCP at {hostname}:{}", spec.name, service.port))
             })
         });
+
         ports
             .chain(maintenance)
             .chain(self.describe_stopped(application))
@@ -238,8 +245,9 @@ impl State {
     /// The TCP ports of an application on which a router cannot listen.
     pub(super) fn describe_closed_ports(&self, application: &Application, reports: &NodeReports) -> Vec<String> {
         let mut lines = Vec::new();
-        for service in application.current_types().flat_map(|one| &one.rules.tcp) {
-            let routers = reports.routers.iter().filter(|(_, one)| one.report.closed_ports.contains(&service.port));
+        for service in application.current_types().flat_map(|spec| &spec.rules.tcp) {
+            let routers =
+                reports.routers.iter().filter(|(_, router)| router.report.closed_ports.contains(&service.port));
             lines.extend(routers.map(|(node, _)| {
                 format!(
                     "the router of {} cannot listen on port {}: another program has it, or it needs root",

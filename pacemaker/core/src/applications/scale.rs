@@ -34,8 +34,7 @@ impl State {
     ) -> Option<u32> {
         let workspace = self.workspace_by_stub(workspace)?.id;
         let application = self.application_by_name(workspace, name)?;
-        let quantities = &application.current_version()?.quantities;
-        quantities.get(instance_type).copied()
+        application.current_version()?.quantities.get(instance_type).copied()
     }
 }
 
@@ -43,13 +42,16 @@ impl LogCommand for Scale {
     const NEEDS: Option<Feature> = None;
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {
-        let application = state.applications.get(&self.application);
-        let version = application.and_then(|application| application.current_version());
-        let changes = self.quantities.iter().map(|(name, wanted)| {
-            let before = version.map_or(0, |version| version.quantity(name));
-            format!("`{name}` from {before} to {wanted}")
-        });
-        let changes: Vec<String> = changes.collect();
+        let version = state.applications.get(&self.application).and_then(|application| application.current_version());
+        let changes: Vec<String> = self
+            .quantities
+            .iter()
+            .map(|(name, quantity)| {
+                let before = version.map_or(0, |version| version.quantity(name));
+                format!("`{name}` from {before} to {quantity}")
+            })
+            .collect();
+
         let text = format!("scaled {}", changes.join(", "));
         Some(AuditMessage::application(self.application, text))
     }
@@ -61,27 +63,31 @@ impl LogCommand for Scale {
             return Err(RejectionCode::VersionState
                 .with(format!("application `{}` has no current release to scale: promote one", application.name)));
         };
+
         let number = version.number;
         for (name, quantity) in &self.quantities {
             if version.instance_type(name).is_none() {
-                let known: Vec<&str> = version.quantities.keys().map(InstanceTypeName::as_str).collect();
+                let type_names: Vec<&str> = version.quantities.keys().map(InstanceTypeName::as_str).collect();
                 return Err(RejectionCode::InstanceTypeNotFound.with(format!(
                     "release {number} of `{}` has no instance type `{name}`; it has {}",
                     application.name,
-                    known.join(", ")
+                    type_names.join(", ")
                 )));
             }
             check_quantity(name, *quantity)?;
         }
+
         let added = self
             .quantities
             .iter()
             .map(|(name, quantity)| quantity.saturating_sub(version.quantity(name)))
             .fold(0_u32, u32::saturating_add);
         change.state.check_instances(added)?;
+
         let mut scaled = version.clone();
         scaled.quantities.extend(self.quantities.clone());
         change.state.check_quota(application, &scaled, VersionPlacement::Current)?;
+
         if let Some(version) = change.version(self.application, number) {
             version.quantities.extend(self.quantities.clone());
         }

@@ -13,21 +13,22 @@ impl State {
     pub fn subjects(&self, series: SeriesGrouping, application: Option<ApplicationId>) -> BTreeSet<Subject> {
         let is_selected = |id| application.is_none_or(|only| only == id);
         if series == SeriesGrouping::Application {
-            let all = self.applications.keys().copied();
-            return all.filter(|id| is_selected(*id)).map(Subject::of).collect();
+            return self.applications.keys().copied().filter(|id| is_selected(*id)).map(Subject::of).collect();
         }
-        let instances = self.instances.values();
-        let instances = instances.filter(|instance| is_selected(instance.application));
-        let subjects = instances.map(|instance| {
-            let subject = Subject {
-                application: instance.application,
-                instance_type: Some(instance.instance_type.clone()),
-                version: Some(instance.version),
-                instance: Some(instance.id),
-            };
-            subject.within(series)
-        });
-        subjects.collect()
+
+        self.instances
+            .values()
+            .filter(|instance| is_selected(instance.application))
+            .map(|instance| {
+                let subject = Subject {
+                    application: instance.application,
+                    instance_type: Some(instance.instance_type.clone()),
+                    version: Some(instance.version),
+                    instance: Some(instance.id),
+                };
+                subject.grouped_by(series)
+            })
+            .collect()
     }
 
     /// The name of an application, and its workspace.

@@ -10,7 +10,8 @@ use crate::transition::Transition;
 impl Transition<'_> {
     /// Makes the hostnames lead to both versions.
     pub(crate) fn begin_switch(&mut self, id: ApplicationId, to: VersionNumber) {
-        let (generation, since) = (self.index(), self.now());
+        let generation = self.index();
+        let since = self.now();
         if let Some(application) = self.application(id) {
             application.switch =
                 Some(Switch { from: application.current, to, phase: SwitchPhase::Both, generation, since });
@@ -18,7 +19,8 @@ impl Transition<'_> {
     }
 
     pub(crate) fn enter_phase(&mut self, id: ApplicationId, phase: SwitchPhase) {
-        let (generation, since) = (self.index(), self.now());
+        let generation = self.index();
+        let since = self.now();
         if let Some(application) = self.application(id)
             && let Some(switch) = &mut application.switch
         {
@@ -53,6 +55,7 @@ impl Transition<'_> {
         {
             return;
         }
+
         let is_restart = application.is_restart(switch);
         let since = self.now();
         self.enter_phase(id, SwitchPhase::OnlyNew);
@@ -62,9 +65,17 @@ impl Transition<'_> {
                 application.previous = switch.from.or(application.previous);
             }
             application.current = Some(switch.to);
-            let earlier = application.watch.filter(|_| is_restart).map(|watch| watch.baseline);
-            let baseline = application.page_check.take().and(switch.from).or(earlier);
+
+            let had_page_check = application.page_check.take().is_some();
+            let baseline = if had_page_check && switch.from.is_some() {
+                switch.from
+            } else if is_restart {
+                application.watch.map(|watch| watch.baseline)
+            } else {
+                None
+            };
             application.watch = baseline.map(|baseline| ReleaseWatch { version: switch.to, baseline, since });
+
             if let Some(version) = application.versions.get_mut(&switch.to) {
                 version.is_untried = false;
             }
@@ -72,6 +83,7 @@ impl Transition<'_> {
                 application.warm = None;
             }
         }
+
         if let Some(from) = switch.from {
             self.adopt_untouched(id, from, switch.to);
         }
@@ -88,6 +100,7 @@ impl Transition<'_> {
         if !application.handover || application.awaits_pages() || !application.carry_over.stopping.is_empty() {
             return;
         }
+
         let owner = application.exclusive_owner.and_then(|number| application.versions.get(&number));
         let is_settled = owner.is_none_or(|version| {
             version
@@ -95,6 +108,7 @@ impl Transition<'_> {
                 .filter(|spec| spec.exclusive)
                 .all(|spec| is_type_settled(self.state, application, version, spec))
         });
+
         if is_settled && let Some(application) = self.application(id) {
             application.handover = false;
         }

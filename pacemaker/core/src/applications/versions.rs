@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::checks::{check_idle, check_not_current, check_prepared, version_state, wanted_instances};
 use crate::cluster::VersionPlacement;
-use crate::jobs::{STARTING_STEPS, switching_steps, with_release, with_services};
+use crate::jobs::{STARTING_STEPS, switching_steps, with_release_commands, with_services};
 use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::{Application, Version, VersionGoal, VersionTarget};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
@@ -23,7 +23,7 @@ pub struct Rollback {
 }
 
 impl Rollback {
-    /// The command that it stands for while a release has a weight, because that is the latest change.
+    /// The command that a rollback stands for while a release has a weight, because the weight is the latest change.
     fn as_canary_stop(self, state: &State) -> Option<StopVersion> {
         let canary = state.applications.get(&self.application)?.rules.trial?;
         Some(StopVersion(VersionTarget::new(self.application, canary.version)))
@@ -48,18 +48,20 @@ impl LogCommand for Rollback {
         if let Some(stop) = self.as_canary_stop(change.state) {
             return stop.apply(change);
         }
-        // Skips a version that kept crashing, so that the platform rolled it back.
-        let crashed = |number: &VersionNumber| {
-            let version = application.versions.get(number);
-            version.is_some_and(|version| version.retreat.is_some())
-        };
-        let mut older = application.versions.values().rev().filter(|version| {
+
+        // Skip the previous version if it kept crashing and the platform rolled it back.
+        let has_previous_crashed = application
+            .previous
+            .and_then(|number| application.versions.get(&number))
+            .is_some_and(|previous| previous.auto_rollback_reason.is_some());
+        let is_fallback = |version: &&Version| {
             let is_current = application.current == Some(version.number);
-            !is_current && !version.is_untried && version.retreat.is_none()
-        });
-        let version = match application.previous {
-            Some(previous) if crashed(&previous) => older.next().map(|version| version.number),
-            previous => previous,
+            !is_current && !version.is_untried && version.auto_rollback_reason.is_none()
+        };
+        let version = if has_previous_crashed {
+            application.versions.values().rfind(is_fallback).map(|version| version.number)
+        } else {
+            application.previous
         };
         let Some(version) = version else {
             return Err(RejectionCode::NothingToRollBack.with(format!(
@@ -67,6 +69,7 @@ impl LogCommand for Rollback {
                 application.name
             )));
         };
+
         let target = VersionTarget::new(self.application, version);
         change.make_current(JobKind::Rollback, target)
     }
@@ -88,9 +91,8 @@ impl LogCommand for StartVersion {
         let (application, version) = change.idle_target(self.0)?;
         check_prepared(application, version)?;
         if version.state == VersionState::Running {
-            let mut types = version.types();
             let problem = if application.is_standing_by(version.number)
-                && types.any(|spec| change.state.is_idle_worker(application, version, spec))
+                && version.types().any(|spec| change.state.is_idle_worker(application, version, spec))
             {
                 "is kept warm, without its standalone types: stop it first, then start it"
             } else {
@@ -100,6 +102,7 @@ impl LogCommand for StartVersion {
         }
         change.state.check_instances(wanted_instances(version))?;
         change.state.check_quota(application, version, VersionPlacement::Beside)?;
+
         let steps = with_services(version, change.state.protocol, &STARTING_STEPS);
         Ok(change.begin_job(JobKind::Start, self.0, &steps))
     }
@@ -123,6 +126,7 @@ impl LogCommand for StopVersion {
         if version.state != VersionState::Running {
             return Err(version_state(application, version, "is not running"));
         }
+
         let steps = [StepName::Drain, StepName::Stop];
         Ok(change.begin_job(JobKind::Stop, self.0, &steps))
     }
@@ -171,6 +175,7 @@ impl LogCommand for DeregisterVersion {
                 return Err(version_state(application, version, "has no instances on any node"));
             }
         }
+
         Ok(change.begin_job(JobKind::Deregister, self.0, &[StepName::Deregister]))
     }
 }
@@ -186,12 +191,17 @@ impl Transition<'_> {
             self.state.check_instances(wanted_instances(version))?;
         }
         self.state.check_quota(application, version, VersionPlacement::Current)?;
+
         // A rollback restores what ran before, unchanged, so it runs no release commands.
-        let steps =
-            if kind == JobKind::Rollback { switching_steps() } else { with_release(version, &switching_steps()) };
+        let steps = if kind == JobKind::Rollback {
+            switching_steps()
+        } else {
+            with_release_commands(version, &switching_steps())
+        };
         let steps = with_services(version, self.state.protocol, &steps);
+
         if let Some(version) = self.version(target.application, target.version) {
-            version.retreat = None;
+            version.auto_rollback_reason = None;
         }
         Ok(self.begin_job(kind, target, &steps))
     }
@@ -229,8 +239,7 @@ impl Transition<'_> {
 impl State {
     /// The current version as the end of a sentence in the audit log.
     pub(super) fn describe_current(&self, application: ApplicationId) -> String {
-        let application = self.applications.get(&application);
-        let current = application.and_then(|application| application.current);
+        let current = self.applications.get(&application).and_then(|application| application.current);
         current.map_or_else(String::new, |current| format!("; release {current} was current"))
     }
 }

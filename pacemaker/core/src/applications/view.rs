@@ -27,6 +27,7 @@ impl State {
                 Some(self.urls(application, version, &self.addresses(routers)))
             })
             .unwrap_or_default();
+
         Some(JobView {
             generation: record.generation,
             job: record.job.clone(),
@@ -68,9 +69,9 @@ impl State {
             job: application.busy_with(),
             urls: current.map(|version| self.urls(application, version, addresses)).unwrap_or_default(),
             failing_crons: self.failing_crons_of(application),
-            // Depends on the time, so the caller adds them.
+            // Failing backups depend on the time, so the caller adds them.
             failing_backups: Vec::new(),
-            // Depends on the role, so the caller adds it.
+            // The held commit depends on the role, so the caller adds it.
             held_commit: None,
             services: self.services_of(application),
             gone: application.gone.clone(),
@@ -79,7 +80,7 @@ impl State {
             stopped: application.stopped,
             uses_installed_tools: self.uses_installed_tools(application),
             condition: Some(self.condition(application)),
-            keep: current.map_or(&application.keep, |one| &one.spec.keep).clone(),
+            keep: current.map_or(&application.keep, |version| &version.spec.keep).clone(),
         })
     }
 
@@ -95,7 +96,7 @@ impl State {
             change: version.change.clone(),
             changed_variables: version.changed_variables.clone(),
             revision: version.revision.clone(),
-            retreat: self.describe_retreat(application, version),
+            auto_rollback_reason: self.describe_auto_rollback(application, version),
             recipe: version.spec.recipe.clone(),
             is_untried: version.is_untried,
             tools: self.tool_views(application, version),
@@ -104,15 +105,17 @@ impl State {
     }
 
     fn type_view(&self, version: &Version, spec: &InstanceTypeSpec) -> InstanceTypeView {
-        let volumes = spec.runtime.image().into_iter().flat_map(|image| &image.volumes);
+        let image = spec.runtime.image();
+        let volumes = image.into_iter().flat_map(|image| &image.volumes);
+
         InstanceTypeView {
             name: spec.name.clone(),
             volumes: volumes.map(|volume| volume.path.clone()).collect(),
-            image: spec.runtime.image().map(|image| image.source.to_string()),
-            interpolates: spec.runtime.image().is_some_and(|image| image.interpolates),
-            has_environment: spec.runtime.image().is_some_and(|image| image.container.environment.is_some()),
+            image: image.map(|image| image.source.to_string()),
+            interpolates: image.is_some_and(|image| image.interpolates),
+            has_environment: image.is_some_and(|image| image.container.environment.is_some()),
             is_public: Some(spec.is_public()),
-            auto_update: spec.runtime.image().is_some_and(|image| image.is_updated),
+            auto_update: image.is_some_and(|image| image.is_updated),
             port: spec.sandbox.port,
             quantity: version.quantity(&spec.name),
             hostnames: spec.hostnames.clone(),
@@ -125,8 +128,7 @@ impl State {
     }
 
     fn urls(&self, application: &Application, version: &Version, addresses: &Addresses<'_>) -> Vec<String> {
-        let names = self.reachable_hostnames(application, version).into_iter();
-        names.map(|name| addresses.url(&name)).collect()
+        self.reachable_hostnames(application, version).into_iter().map(|name| addresses.url(&name)).collect()
     }
 }
 
@@ -157,33 +159,33 @@ fn instance_view(state: &State, instance: &Instance) -> InstanceView {
 impl State {
     /// The application's services, and whether the current version uses each of them.
     fn services_of(&self, application: &Application) -> Vec<ServiceView> {
-        let current = application.current_version();
-        let wanted = current.map_or(&[][..], |version| &version.spec.services);
+        let used_services = application.current_version().map_or(&[][..], |version| &version.spec.services);
         let view = |service: &ServiceSpec| {
             let server = self.server_of(application.id, &service.name);
             let backups = application.backups.get(&service.name);
             let risk = self.risk_of(application, &service.name);
+
+            // The application that uses a managed server shows what is missing, and the standby.
+            let is_managed_server = application.serves.is_some();
+            let missing = if is_managed_server { None } else { self.absence_of(application, &service.name) };
+            let standby = match self.owner_of_files(application, &service.name) {
+                Ok((owner, _)) if !is_managed_server => self.standby_view(owner),
+                Ok(_) | Err(_) => None,
+            };
+
             ServiceView {
                 name: service.name.clone(),
                 plugin: service.plugin.clone(),
                 kind: self.kind_of(application.id, service),
-                is_used: wanted.iter().any(|one| one.name == service.name && one.plugin == service.plugin),
-                // For a managed server, the application that uses it shows this.
-                missing: match application.serves {
-                    Some(_) => None,
-                    None => self.absence_of(application, &service.name),
-                },
+                is_used: used_services.iter().any(|used| used.name == service.name && used.plugin == service.plugin),
+                missing,
                 server: server.map(|server| server.name.clone()),
                 version: server.and_then(|server| Some(server.live_toolchain()?.version.clone())),
                 upgraded: server.and_then(|server| Some(server.last_upgrade()?.1)),
-                standby: self
-                    .owner_of_files(application, &service.name)
-                    .ok()
-                    .filter(|_| application.serves.is_none())
-                    .and_then(|(owner, _)| self.standby_view(owner)),
+                standby,
                 of: application.borrowed.get(&service.name).and_then(|origin| {
-                    let other = self.applications.get(&origin.application)?;
-                    (service.plugin.as_str() == ATTACHED).then(|| other.name.clone())
+                    let owner = self.applications.get(&origin.application)?;
+                    (service.plugin.as_str() == ATTACHED).then(|| owner.name.clone())
                 }),
                 backups: self.backup_views(application, &service.name),
                 earlier_files: server.map(|server| self.earlier_files(server)).unwrap_or_default(),
@@ -197,6 +199,7 @@ impl State {
                 job: self.job_of_service(application.id, &service.name),
             }
         };
+
         application.services.iter().map(view).collect()
     }
 }

@@ -12,8 +12,8 @@ use crate::records::outcome::{Rejection, stale};
 use crate::transition::Transition;
 
 impl Transition<'_> {
-    /// Keeps the previous version warm, and stops the one that was warm before it. After a restart, the old processes
-    /// are stopped instead, and the warm version stays.
+    /// Keeps the previous version warm, and stops the version that was warm before it. After a restart or a safe
+    /// update, the old processes are stopped instead, and the warm version stays.
     pub(crate) fn retire(&mut self, id: ApplicationId) {
         let until = self.now().after(self.state.settings().watch_window);
         let Some(application) = self.state.applications.get(&id) else {
@@ -23,15 +23,17 @@ impl Transition<'_> {
             return;
         };
         let warm = application.warm;
-        let job = self.state.running_job(application);
+        let is_safe_update = self.state.running_job(application).is_some_and(|record| record.job.is_safe_update());
+
         if let Some(from) = switch.from
-            && (application.is_restart(switch) || job.is_some_and(|one| one.job.is_safe_update()))
+            && (application.is_restart(switch) || is_safe_update)
         {
             self.set_version_goal(id, from, VersionGoal::Registered);
             self.set_version_state(id, from, VersionState::Ready);
             self.deregister_old_versions(id);
             return;
         }
+
         if warm.is_some_and(|warm| Some(warm.version) != switch.from) {
             self.stop_warm(id);
         }
@@ -55,6 +57,7 @@ impl Transition<'_> {
         if application.warm != Some(expected) || self.state.is_busy_with(application, version) {
             return Err(stale(format!("release {version} is not warm until then")));
         }
+
         self.stop_warm(id);
         self.deregister_old_versions(id);
         Ok(())
@@ -82,9 +85,11 @@ impl Transition<'_> {
         let Some(application) = self.application(id) else {
             return;
         };
+
         // A version that a job is starting is also ready, but its goal is to run.
-        let (current, previous) = (application.current, application.previous);
-        let old: Vec<VersionNumber> = application
+        let current = application.current;
+        let previous = application.previous;
+        let old_versions: Vec<VersionNumber> = application
             .versions
             .values()
             .rev()
@@ -93,7 +98,8 @@ impl Transition<'_> {
             .filter(|number| Some(*number) != current && Some(*number) != previous)
             .skip(REGISTERED_VERSIONS_KEPT)
             .collect();
-        for number in old {
+
+        for number in old_versions {
             if let Some(version) = application.versions.get_mut(&number) {
                 version.goal = VersionGoal::Absent;
                 version.state = VersionState::Prepared;

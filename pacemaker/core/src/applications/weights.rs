@@ -1,7 +1,7 @@
 //! Weights: a release gets a share of the visitors before it becomes current.
 //!
-//! Such a trial ends when the release is promoted or stopped, when another one becomes current, or when the leader
-//! finds that it is worse than the current one. `verdict` has that rule.
+//! Such a trial ends when the release is promoted or stopped, when another release becomes current, or when the leader
+//! finds that it is worse than the current release. `verdict` has that rule.
 
 mod verdict;
 
@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use super::checks::{check_prepared, version_state, wanted_instances};
 use crate::cluster::VersionPlacement;
-use crate::jobs::{STARTING_STEPS, with_release, with_services};
+use crate::jobs::{STARTING_STEPS, with_release_commands, with_services};
 use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::{Application, Version, VersionGoal, VersionTarget};
 use crate::records::outcome::{Outcome, Rejection, stale};
@@ -45,6 +45,7 @@ impl LogCommand for WeighVersion {
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let (application, version) = change.idle_target(self.target)?;
         check_prepared(application, version)?;
+
         let refuse = |problem: &str| Err(version_state(application, version, problem));
         let Some(baseline) = application.current.filter(|current| *current != version.number) else {
             return refuse("can only have a weight while another release is current: deploy with `--no-promote`");
@@ -52,25 +53,29 @@ impl LogCommand for WeighVersion {
         if !(1..100).contains(&self.percent) {
             return refuse("can have a weight from 1% to 99%");
         }
-        if let Some(other) = application.rules.trial.filter(|canary| canary.version != version.number) {
+        if let Some(other) = application.rules.trial
+            && other.version != version.number
+        {
             return refuse(&format!(
                 "cannot have a weight while r{} has one: promote that, or roll it back",
                 other.version
             ));
         }
-        let types = version.types();
-        if let Some(exclusive) = types.chain(application.current_types()).find(|one| one.exclusive && !one.standalone) {
+        if let Some(exclusive) =
+            version.types().chain(application.current_types()).find(|spec| spec.exclusive && !spec.standalone)
+        {
             return refuse(&format!(
                 "cannot run next to the current release, because `{}` is exclusive or keeps files",
                 exclusive.name
             ));
         }
+
         if version.goal != VersionGoal::Running {
             change.state.check_instances(wanted_instances(version))?;
         }
         change.state.check_quota(application, version, VersionPlacement::Beside)?;
 
-        let steps = with_services(version, change.state.protocol, &with_release(version, &STARTING_STEPS));
+        let steps = with_services(version, change.state.protocol, &with_release_commands(version, &STARTING_STEPS));
         let canary = Canary { version: version.number, baseline, percent: self.percent, since: change.now() };
         change.forget_warm(self.target.application, canary.version);
         if let Some(application) = change.application(self.target.application) {
@@ -107,6 +112,7 @@ impl LogCommand for FailCanary {
         if application.rules.trial != Some(self.trial) || change.state.is_busy_with(application, self.trial.version) {
             return Err(stale("the weight has changed since it was measured"));
         }
+
         let failed = FailedCanary { trial: self.trial, reason: self.reason.clone(), at: change.now() };
         change.end_canary(self.application);
         if let Some(application) = change.application(self.application) {
@@ -116,21 +122,26 @@ impl LogCommand for FailCanary {
     }
 }
 
+/// The release with a weight as it would be with these quantities. None if there is no such release, or if it would
+/// exceed a limit.
+fn scaled_canary(state: &State, id: ApplicationId, quantities: &BTreeMap<InstanceTypeName, u32>) -> Option<Version> {
+    let application = state.applications.get(&id)?;
+    let mut version = application.versions.get(&application.rules.trial?.version)?.clone();
+    let instances_before = wanted_instances(&version);
+    for (name, quantity) in &mut version.quantities {
+        *quantity = quantities.get(name).copied().unwrap_or(*quantity);
+    }
+
+    state.check_instances(wanted_instances(&version).saturating_sub(instances_before)).ok()?;
+    state.check_quota(application, &version, VersionPlacement::Beside).ok()?;
+    Some(version)
+}
+
 impl Transition<'_> {
-    /// Scales the release with a weight like the current one, so that it can take over. Beyond a limit, nothing
-    /// changes.
+    /// Scales the release with a weight like the current release, so that it can take over. If that would exceed a
+    /// limit, nothing changes.
     pub(super) fn scale_canary(&mut self, id: ApplicationId, quantities: &BTreeMap<InstanceTypeName, u32>) {
-        let scaled = self.state.applications.get(&id).and_then(|application| {
-            let mut version = application.versions.get(&application.rules.trial?.version)?.clone();
-            let before = wanted_instances(&version);
-            for (name, quantity) in &mut version.quantities {
-                *quantity = quantities.get(name).copied().unwrap_or(*quantity);
-            }
-            self.state.check_instances(wanted_instances(&version).saturating_sub(before)).ok()?;
-            self.state.check_quota(application, &version, VersionPlacement::Beside).ok()?;
-            Some(version)
-        });
-        if let Some(scaled) = scaled
+        if let Some(scaled) = scaled_canary(self.state, id, quantities)
             && let Some(version) = self.version(id, scaled.number)
         {
             *version = scaled;
@@ -142,6 +153,7 @@ impl Transition<'_> {
         let Some(application) = self.application(id) else {
             return;
         };
+
         application.rules.failed_trial = None;
         if let Some(canary) = application.rules.trial.take()
             && application.current != Some(canary.version)
@@ -164,16 +176,29 @@ impl Application {
     }
 }
 
+/// A release with a weight that gets visitors.
+#[derive(Clone, Debug)]
+pub struct RunningCanary {
+    /// The release and its weight.
+    pub canary: Canary,
+    /// Its failure, if the release keeps crashing.
+    pub crash_reason: Option<String>,
+}
+
 impl State {
     /// The trial of an application that gets visitors, and its failure if the release keeps crashing.
-    pub fn canary(&self, id: ApplicationId) -> Option<(Canary, Option<String>)> {
+    pub fn canary(&self, id: ApplicationId) -> Option<RunningCanary> {
         let application = self.applications.get(&id)?;
         let (canary, version) = application.running_canary()?;
-        let crashes = self.crash_reason(version).filter(|_| self.has_stayed_up(application, canary.baseline));
-        Some((canary, crashes.map(|reason| format!("it kept crashing: {reason}"))))
+        if !self.has_stayed_up(application, canary.baseline) {
+            return Some(RunningCanary { canary, crash_reason: None });
+        }
+
+        let crash_reason = self.crash_reason(version).map(|reason| format!("it kept crashing: {reason}"));
+        Some(RunningCanary { canary, crash_reason })
     }
 
-    /// The weight of a release, or why it lost it.
+    /// Describes the weight of a release, or why the release lost its weight.
     pub(crate) fn describe_canary(&self, application: &Application) -> Option<String> {
         if let Some(FailedCanary { trial: canary, reason, .. }) = &application.rules.failed_trial {
             return Some(format!(
@@ -181,10 +206,12 @@ impl State {
                 canary.version, canary.percent
             ));
         }
+
         let (Canary { version, percent, .. }, _) = application.running_canary()?;
-        let typed = self.typed(application.id);
+        let name = self.application_argument(application.id);
         Some(format!(
-            "release {version} gets {percent}% of the visitors: `pm release promote {typed} r{version}` gives it all, `pm rollback {typed}` none"
+            "release {version} gets {percent}% of the visitors: `pm release promote {name} r{version}` gives it all, \
+             `pm rollback {name}` none"
         ))
     }
 }

@@ -14,7 +14,7 @@ use crate::transition::Transition;
 /// Sets the authority that signs certificates for the hostnames of applications, or none.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SetAuthority {
-    /// Without an account. The cluster always creates one, because an earlier account may be lost.
+    /// The authority, without an account. The cluster always creates an account, because an earlier one may be lost.
     pub authority: Option<Authority>,
     /// The proposer's wall clock, because the log's time may be ahead.
     #[serde(default)]
@@ -53,6 +53,7 @@ impl LogCommand for SetAuthority {
                 check_text("the id of a key", &external.key_id)?;
             }
         }
+
         let index = change.index();
         let certificates = &mut change.state.certificates;
         let before = std::mem::replace(&mut certificates.authority, self.authority.clone());
@@ -63,7 +64,8 @@ impl LogCommand for SetAuthority {
         if let Some(Authority::Own(own_ca)) = before {
             certificates.former_own = Some(own_ca);
         }
-        certificates.known.retain(|_, known| self.at < known.until);
+
+        certificates.known.retain(|_, certificate| self.at < certificate.until);
         certificates.generation = index;
         // The cause of earlier failures may be gone.
         certificates.failures.clear();
@@ -87,6 +89,7 @@ impl LogCommand for RecordAccount {
         if acme.directory != self.directory || acme.account.is_some() {
             return Err(stale());
         }
+
         acme.account = Some(self.account.clone());
         certificates.failures.remove(&self.directory);
         certificates.generation = index;

@@ -22,7 +22,7 @@ const REPLACED_BEFORE: Span = Span::seconds(3600);
 const GENERATED_PER_WEEK: usize = 25;
 const WEEK: Span = Span::seconds(7 * 24 * 3600);
 
-/// The longest pause after a refusal. If one seems longer, the clock that recorded it was ahead.
+/// The longest pause after a refusal. If a pause seems longer, the clock that recorded it was ahead.
 const DELAY_MAX: Span = Span::seconds(24 * 3600);
 
 /// A hostname that needs a certificate now.
@@ -40,6 +40,14 @@ pub struct DueCertificate {
     pub ends: Option<Timestamp>,
 }
 
+/// The certificates that hostnames need, split by when they may be requested.
+struct NeededCertificates {
+    /// The certificates to request now.
+    due: Vec<DueCertificate>,
+    /// The certificates that must wait until the authority may sign more.
+    deferred: Vec<DueCertificate>,
+}
+
 /// A hostname for which the authority is not asked yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct WaitingHostname {
@@ -55,62 +63,65 @@ impl State {
         &self.certificates
     }
 
-    /// The hostnames that people use: the API's, and those of current versions without the ones that name a version.
+    /// The hostnames that people use: those of the API and of current versions, except hostnames that name a version.
     pub(crate) fn certified_hostnames(&self) -> BTreeSet<String> {
-        let applications = self.applications.values();
-        let names = applications.flat_map(|one| self.certified_hostnames_of(one));
-        names.chain(self.api_hostnames()).collect()
+        self.applications
+            .values()
+            .flat_map(|application| self.certified_hostnames_of(application))
+            .chain(self.api_hostnames())
+            .collect()
     }
 
     fn certified_hostnames_of(&self, application: &Application) -> impl Iterator<Item = String> {
-        let current = application.current_version().into_iter();
-        current.flat_map(|version| {
-            let routed = version.types();
-            let routed = routed.filter(|instance_type| instance_type.is_public());
-            routed.flat_map(|one| self.current_hostnames(application, version, one))
+        application.current_version().into_iter().flat_map(|version| {
+            version
+                .types()
+                .filter(|spec| spec.is_public())
+                .flat_map(|spec| self.current_hostnames(application, version, spec))
         })
     }
 
     /// The addresses of routers that the cluster knows. A load balancer in front of them may have others.
     pub fn router_addresses(&self) -> Vec<IpAddr> {
-        let routers = self.live_routers();
-        routers.flat_map(|node| node.node.visitor_addresses()).copied().collect()
+        self.live_routers().flat_map(|router| router.node.visitor_addresses()).copied().collect()
     }
 
     /// The addresses at which other nodes reach the live routers.
     pub fn router_node_addresses(&self) -> Vec<IpAddr> {
-        let routers = self.live_routers();
-        routers.map(|node| node.node.description.address).collect()
+        self.live_routers().map(|router| router.node.description.address).collect()
     }
 
-    /// The certificates to request now, those of chosen hostnames first.
+    /// The certificates to request now, beginning with the hostnames that users chose.
     pub fn due_certificates(&self, now: Timestamp) -> Vec<DueCertificate> {
-        self.due_and_deferred(now).0
+        self.needed_certificates(now).due
     }
 
-    /// The certificates to request now, and those that must wait until the authority may sign more.
-    fn due_and_deferred(&self, now: Timestamp) -> (Vec<DueCertificate>, Vec<DueCertificate>) {
+    fn needed_certificates(&self, now: Timestamp) -> NeededCertificates {
         let certificates = &self.certificates;
-        let known = certificates.by_name();
-        let names = self.certified_hostnames().into_iter();
-        let due = names.filter_map(|name| self.due(name, &known, now));
-        let (mut due, generated): (Vec<_>, Vec<_>) = due.partition(|one| !one.is_generated);
+        let by_name = certificates.by_name();
+        let (mut due, generated): (Vec<_>, Vec<_>) = self
+            .certified_hostnames()
+            .into_iter()
+            .filter_map(|name| self.due(name, &by_name, now))
+            .partition(|certificate| !certificate.is_generated);
+
+        // Only the first certificates of generated hostnames are rationed, not their renewals.
         let mut remaining = match &certificates.authority {
             None | Some(Authority::Own(_)) => usize::MAX,
             Some(Authority::Acme(_)) => {
-                let recent = certificates.first_signed.values();
-                let recent = recent.filter(|at| is_within_week(**at, now)).count();
+                let recent = certificates.first_signed.values().filter(|at| is_within_week(**at, now)).count();
                 GENERATED_PER_WEEK.saturating_sub(recent)
             }
         };
-        let (next, deferred): (Vec<_>, Vec<_>) = generated.into_iter().partition(|one| {
-            let is_first = known.of(&one.name).is_none_or(|best| best.has_old_signer);
+        let (allowed, deferred): (Vec<_>, Vec<_>) = generated.into_iter().partition(|certificate| {
+            let is_first = by_name.of(&certificate.name).is_none_or(|best| best.has_old_signer);
             let is_allowed = !is_first || remaining > 0;
             remaining = remaining.saturating_sub(usize::from(is_first));
             is_allowed
         });
-        due.extend(next);
-        (due, deferred)
+
+        due.extend(allowed);
+        NeededCertificates { due, deferred }
     }
 
     /// Hostnames without a certificate for which the authority is not asked yet, with the reason.
@@ -119,69 +130,80 @@ impl State {
         let Some(authority) = &certificates.authority else {
             return Vec::new();
         };
-        let known = certificates.by_name();
-        let names = self.certified_hostnames().into_iter();
-        let uncovered = names.filter(|name| known.of(name).is_none());
-        let unsigned = uncovered.filter_map(|name| {
-            let reason = authority.refusal_reason(&name)?;
-            let until = None;
-            Some(WaitingHostname { name, reason, until })
-        });
-        let signed = certificates.first_signed.values();
-        let signed = signed.filter(|at| is_within_week(**at, now));
-        let until = signed.min().map(|first| first.after(WEEK));
-        let deferred = self.due_and_deferred(now).1.into_iter().map(|one| WaitingHostname {
-            name: one.name,
-            reason: "the authority signs only a few new certificates per week for generated hostnames, and others came first",
+
+        let by_name = certificates.by_name();
+        let unsignable =
+            self.certified_hostnames().into_iter().filter(|name| by_name.of(name).is_none()).filter_map(|name| {
+                let reason = authority.refusal_reason(&name)?;
+                Some(WaitingHostname { name, reason, until: None })
+            });
+
+        let until = certificates
+            .first_signed
+            .values()
+            .filter(|at| is_within_week(**at, now))
+            .min()
+            .map(|first| first.after(WEEK));
+        let deferred = self.needed_certificates(now).deferred.into_iter().map(|certificate| WaitingHostname {
+            name: certificate.name,
+            reason: "the authority signs only a few new certificates per week for generated hostnames, and \
+                 others came first",
             until,
         });
-        unsigned.chain(deferred).collect()
+
+        unsignable.chain(deferred).collect()
     }
 
     /// The certificate to request now for one hostname, if any.
     pub fn due_certificate(&self, name: &str, now: Timestamp) -> Option<DueCertificate> {
-        let known = self.certificates.by_name();
-        self.is_certified(name).then(|| self.due(name.to_owned(), &known, now)).flatten()
+        if !self.is_certified(name) {
+            return None;
+        }
+        self.due(name.to_owned(), &self.certificates.by_name(), now)
     }
 
     /// True for a hostname that people use, which therefore gets a certificate.
     pub(crate) fn is_certified(&self, name: &str) -> bool {
-        let owner = self.claims.get(name);
-        match owner.and_then(|owner| self.applications.get(owner)) {
-            Some(owner) => self.certified_hostnames_of(owner).any(|one| one == name),
+        match self.claims.get(name).and_then(|owner| self.applications.get(owner)) {
+            Some(owner) => self.certified_hostnames_of(owner).any(|hostname| hostname == name),
             None => self.api_hostnames().any(|api| api == name),
         }
     }
 
     /// Certificates that routers should drop: those that are due for renewal but not needed by any hostname, and those
-    /// that expire soon and have a replacement for all of their names. Each has one of its names, and its expiry.
+    /// that expire soon and have a replacement for all of their names. Returns one name of each, and its expiry.
     pub fn obsolete_certificates(&self, now: Timestamp) -> Vec<(String, Timestamp)> {
         let by_name = self.certificates.by_name();
-        let is_replaced = |one: &KnownCertificate| {
-            let lasts = |name| by_name.of(name).is_some_and(|best| one.until < best.known.until);
-            now.after(REPLACED_BEFORE) >= one.until && one.names.iter().all(|name| lasts(name))
+        let is_replaced = |certificate: &KnownCertificate| {
+            let has_successor = |name| by_name.of(name).is_some_and(|best| certificate.until < best.certificate.until);
+            now.after(REPLACED_BEFORE) >= certificate.until && certificate.names.iter().all(|name| has_successor(name))
         };
-        let is_unwanted = |one: &KnownCertificate| {
-            one.origin == Origin::Authority
-                && now >= renewal_time(one)
-                && !one.names.iter().any(|name| self.is_certified(name))
+        let is_unwanted = |certificate: &KnownCertificate| {
+            certificate.origin == Origin::Authority
+                && now >= renewal_time(certificate)
+                && !certificate.names.iter().any(|name| self.is_certified(name))
         };
-        let known = self.certificates.known.values();
-        known
-            .filter(|one| is_replaced(one) || is_unwanted(one))
-            .filter_map(|one| Some((one.names.first()?.clone(), one.until)))
+
+        self.certificates
+            .known
+            .values()
+            .filter(|certificate| is_replaced(certificate) || is_unwanted(certificate))
+            .filter_map(|certificate| Some((certificate.names.first()?.clone(), certificate.until)))
             .collect()
     }
 
-    fn due(&self, name: String, known: &ByName<'_>, now: Timestamp) -> Option<DueCertificate> {
+    fn due(&self, name: String, by_name: &ByName<'_>, now: Timestamp) -> Option<DueCertificate> {
         let authority = self.certificates.authority.as_ref()?;
         let failure = self.certificates.failures.get(&name);
         let paused = failure.filter(|failure| now < failure.again && failure.again.since(now) <= DELAY_MAX);
         let is_deferred = paused.is_some_and(|failure| !failure.is_unreachable);
-        let best = known.of(&name);
-        let is_served = best.is_some_and(|best| !best.has_old_signer && !authority.needs_renewal(best.known, now));
+
+        let best = by_name.of(&name);
+        let is_served =
+            best.is_some_and(|best| !best.has_old_signer && !authority.needs_renewal(best.certificate, now));
         // First certificates are scarce, and nobody has a link to such a name.
         let is_unused = best.is_none() && matches!(authority, Authority::Acme(_)) && self.is_generated_from(&name, 1);
+
         let owner = self.claims.get(&name).and_then(|owner| self.applications.get(owner));
         let is_trial = owner.is_some_and(|owner| owner.name.as_str() == TRIAL_APPLICATION);
         let is_due = authority.refusal_reason(&name).is_none() && !is_trial && !is_deferred && !is_served && !is_unused;
@@ -189,7 +211,7 @@ impl State {
             failures: failure.map_or(0, |failure| failure.count),
             is_generated: self.is_generated(&name),
             paused_until: paused.map(|failure| failure.again),
-            ends: best.map(|best| best.known.until),
+            ends: best.map(|best| best.certificate.until),
             name,
         })
     }
@@ -199,27 +221,31 @@ impl State {
         self.is_generated_from(name, 0)
     }
 
-    /// The same, without the `first` hostnames of the cluster. All but one are former ones.
+    /// Like `is_generated`, but skips the `first` hostnames of the cluster. Its present hostname comes first, so with
+    /// 1, only former hostnames count.
     fn is_generated_from(&self, name: &str, first: usize) -> bool {
-        let owner = self.claims.get(name);
-        let Some(owner) = owner.and_then(|owner| self.applications.get(owner)) else {
+        let Some(owner) = self.claims.get(name).and_then(|owner| self.applications.get(owner)) else {
             return false;
         };
-        let mut types = owner.versions.values().flat_map(|version| &version.spec.instance_types);
-        types.any(|one| self.type_hostnames(owner, &one.name).skip(first).any(|uploaded| uploaded == name))
+
+        owner
+            .versions
+            .values()
+            .flat_map(|version| &version.spec.instance_types)
+            .any(|spec| self.type_hostnames(owner, &spec.name).skip(first).any(|generated| generated == name))
     }
 
-    /// The generated hostnames that get their first certificate from this authority with this one.
+    /// The generated hostnames for which `new` is the first certificate from this authority.
     pub(super) fn names_signed_first(&self, new: &KnownCertificate) -> Vec<String> {
         let is_limited =
             matches!(self.certificates.authority, Some(Authority::Acme(_))) && new.origin == Origin::Authority;
-        let is_known = |name: &str| {
-            let mut known = self.certificates.known.values();
-            known.any(|old| old.signer == new.signer && old.covers(name))
-        };
-        let names = new.names.iter();
-        let first = names.filter(|name| is_limited && self.is_generated(name) && !is_known(name));
-        first.cloned().collect()
+        if !is_limited {
+            return Vec::new();
+        }
+
+        let was_signed_before =
+            |name: &str| self.certificates.known.values().any(|old| old.signer == new.signer && old.covers(name));
+        new.names.iter().filter(|name| self.is_generated(name) && !was_signed_before(name)).cloned().collect()
     }
 }
 
@@ -244,30 +270,30 @@ impl Authority {
     }
 
     /// True if a certificate is due for renewal.
-    fn needs_renewal(&self, known: &KnownCertificate, now: Timestamp) -> bool {
-        // The cluster's clock was ahead when it signed this. Other authorities have their own clocks.
+    fn needs_renewal(&self, certificate: &KnownCertificate, now: Timestamp) -> bool {
+        // The cluster's clock was ahead when it signed the certificate. Other authorities have their own clocks.
         let is_ahead = match self {
-            Self::Own(_) => known.origin == Origin::Authority && now < known.from,
+            Self::Own(_) => certificate.origin == Origin::Authority && now < certificate.from,
             Self::Acme(_) => false,
         };
-        is_ahead || known.is_due_early || now >= renewal_time(known)
+        is_ahead || certificate.is_due_early || now >= renewal_time(certificate)
     }
 }
 
 /// When a certificate is due for renewal: after two thirds of its life, or up to a twentieth of it earlier, so that
 /// certificates of the same day do not all expire together.
-fn renewal_time(known: &KnownCertificate) -> Timestamp {
-    let lifetime = known.until.since(known.from);
-    let before = match known.origin {
+fn renewal_time(certificate: &KnownCertificate) -> Timestamp {
+    let lifetime = certificate.until.since(certificate.from);
+    let before = match certificate.origin {
         Origin::Administrator => TAKEOVER_BEFORE.min(lifetime),
         Origin::Authority => {
-            let name = known.names.first().map(String::as_str).unwrap_or_default();
-            let number = name.bytes().fold(0_u64, |number, byte| number.wrapping_mul(31).wrapping_add(u64::from(byte)));
-            let early = lifetime.0 / 20;
-            Span((lifetime.0 / 3).saturating_add(number.checked_rem(early).unwrap_or(0)))
+            let name = certificate.names.first().map(String::as_str).unwrap_or_default();
+            let hash = name.bytes().fold(0_u64, |hash, byte| hash.wrapping_mul(31).wrapping_add(u64::from(byte)));
+            let spread = lifetime.0 / 20;
+            Span((lifetime.0 / 3).saturating_add(hash.checked_rem(spread).unwrap_or(0)))
         }
     };
-    Timestamp(known.until.0.saturating_sub(before.0))
+    Timestamp(certificate.until.0.saturating_sub(before.0))
 }
 
 #[cfg(test)]
@@ -279,7 +305,7 @@ mod tests {
 
     #[test]
     fn certificates_are_renewed_early_and_not_all_at_once() {
-        let known = |name: &str| KnownCertificate {
+        let certificate = |name: &str| KnownCertificate {
             names: [name.to_owned()].into(),
             chain: String::new(),
             key: Sealed(String::new()),
@@ -289,11 +315,12 @@ mod tests {
             signer: None,
             is_due_early: false,
         };
+
         let days: BTreeSet<u64> =
-            (0..100).map(|number| renewal_time(&known(&format!("app{number}.example.com"))).0 / DAY).collect();
+            (0..100).map(|number| renewal_time(&certificate(&format!("app{number}.example.com"))).0 / DAY).collect();
 
         assert!(days.iter().all(|day| (55..=60).contains(day)) && days.len() > 3, "{days:?}");
-        let uploaded = KnownCertificate { origin: Origin::Administrator, ..known("one.example.com") };
+        let uploaded = KnownCertificate { origin: Origin::Administrator, ..certificate("one.example.com") };
         assert_eq!(renewal_time(&uploaded).0 / DAY, 87);
     }
 }

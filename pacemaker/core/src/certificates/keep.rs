@@ -16,7 +16,7 @@ use crate::transition::Transition;
 /// Adds a certificate that an administrator provided or an authority signed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeepCertificate {
-    /// It replaces certificates that cover none but its names.
+    /// The certificate. It replaces older certificates if it covers all of their names.
     pub certificate: KnownCertificate,
     /// The proposer's wall clock, because the log's time may be ahead.
     #[serde(default)]
@@ -28,7 +28,7 @@ pub struct KeepCertificate {
 pub struct RemoveCertificate {
     /// One of its hostnames.
     pub name: String,
-    /// Keeps certificates that expire later.
+    /// If set, certificates that expire after this time are kept.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub until: Option<Timestamp>,
 }
@@ -54,7 +54,7 @@ pub struct RecordCertificateFailure {
     /// True if an authority refused it, which makes the next pause longer.
     #[serde(default)]
     pub is_refusal: bool,
-    /// True if nothing answered at the hostname. The pause ends when a router does.
+    /// True if nothing answered at the hostname. The pause ends when a router answers.
     #[serde(default)]
     pub is_unreachable: bool,
     /// The time of the failure, if its cause is a rate limit.
@@ -67,32 +67,34 @@ impl LogCommand for KeepCertificate {
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         // Certificates from the authority are renewed automatically, and have no author.
-        let names = self.certificate.names.iter();
-        let names: Vec<&str> = names.map(String::as_str).collect();
+        let names: Vec<&str> = self.certificate.names.iter().map(String::as_str).collect();
         let text = format!("added a certificate for {}", names.join(", "));
         Some(AuditMessage::cluster(text))
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let new = &self.certificate;
-        let (index, now) = (change.index(), self.at);
+        let index = change.index();
+        let now = self.at;
         if new.names.is_empty() || new.until <= now {
             let reason = "the certificate has no hostname, or has expired";
             return Err(RejectionCode::Invalid.with(reason));
         }
-        let first = change.state.names_signed_first(new);
+
+        let names_signed_first = change.state.names_signed_first(new);
         let certificates = &mut change.state.certificates;
         // An administrator's certificate stays until an administrator replaces it.
         let is_replaceable =
             |old: &KnownCertificate| old.origin == Origin::Authority || new.origin == Origin::Administrator;
         let stays = |old: &KnownCertificate| {
-            let keeps = |name: &String| !is_replaceable(old) || !new.covers(name);
-            now < old.until && old.names.iter().any(keeps)
+            let keeps_name = |name: &String| !is_replaceable(old) || !new.covers(name);
+            now < old.until && old.names.iter().any(keeps_name)
         };
         if certificates.known.values().filter(|old| stays(old)).count() >= CERTIFICATES_MAX {
             let reason = format!("the cluster has {CERTIFICATES_MAX} certificates, which is the limit");
             return Err(RejectionCode::LimitExceeded.with(reason));
         }
+
         certificates.known.retain(|_, old| stays(old));
         for old in certificates.known.values_mut() {
             if is_replaceable(old) {
@@ -101,10 +103,10 @@ impl LogCommand for KeepCertificate {
         }
         certificates.last = certificates.last.saturating_add(1);
         certificates.known.insert(certificates.last, new.clone());
+
         certificates.failures.retain(|name, _| !new.covers(name));
-        let signed = &mut certificates.first_signed;
-        signed.retain(|_, at| is_within_week(*at, now));
-        signed.extend(first.into_iter().map(|name| (name, now)));
+        certificates.first_signed.retain(|_, at| is_within_week(*at, now));
+        certificates.first_signed.extend(names_signed_first.into_iter().map(|name| (name, now)));
         certificates.generation = index;
         Ok(Outcome::Done)
     }
@@ -121,13 +123,15 @@ impl LogCommand for RemoveCertificate {
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let index = change.index();
         let certificates = &mut change.state.certificates;
-        let before = certificates.known.len();
-        let is_later = |one: &KnownCertificate| self.until.is_some_and(|until| until < one.until);
-        certificates.known.retain(|_, one| !one.names.contains(&self.name) || is_later(one));
-        if certificates.known.len() == before {
+
+        let count_before = certificates.known.len();
+        let is_later = |certificate: &KnownCertificate| self.until.is_some_and(|until| until < certificate.until);
+        certificates.known.retain(|_, certificate| !certificate.names.contains(&self.name) || is_later(certificate));
+        if certificates.known.len() == count_before {
             let reason = format!("there is no certificate for `{}`: `pm domain cert list` shows them", self.name);
             return Err(RejectionCode::Invalid.with(reason));
         }
+
         certificates.generation = index;
         Ok(Outcome::Done)
     }
@@ -141,9 +145,11 @@ impl LogCommand for RenewEarly {
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
-        let known = change.state.certificates.known.values_mut();
-        for certificate in known.filter(|one| one.until == self.until && one.names.contains(&self.name)) {
-            certificate.is_due_early |= certificate.origin == Origin::Authority;
+        for certificate in change.state.certificates.known.values_mut() {
+            let is_named = certificate.until == self.until && certificate.names.contains(&self.name);
+            if is_named && certificate.origin == Origin::Authority {
+                certificate.is_due_early = true;
+            }
         }
         Ok(Outcome::Done)
     }
@@ -151,8 +157,7 @@ impl LogCommand for RenewEarly {
 
 impl LogCommand for RecordCertificateFailure {
     fn needs(&self) -> Option<Feature> {
-        let limits = self.limited_at.map(|_| Feature::CertificateLimits);
-        limits.or(Some(Feature::Certificates))
+        Some(if self.limited_at.is_some() { Feature::CertificateLimits } else { Feature::Certificates })
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
@@ -166,6 +171,7 @@ impl LogCommand for RecordCertificateFailure {
             failures.remove(&self.name);
             return Ok(Outcome::Done);
         }
+
         let before = failures.get(&self.name);
         let count = before.map_or(0, |before| before.count);
         let since = before.and_then(|before| before.limited_since);
@@ -184,7 +190,6 @@ impl LogCommand for RecordCertificateFailure {
 impl RecordCertificateFailure {
     /// True if the failure is about the cluster's account at the authority.
     fn is_of_authority(&self, change: &Transition<'_>) -> bool {
-        let authority = change.state.certificates.authority.as_ref();
-        authority.is_some_and(|authority| authority.name() == self.name)
+        change.state.certificates.authority.as_ref().is_some_and(|authority| authority.name() == self.name)
     }
 }

@@ -8,18 +8,29 @@ use common::time::{Span, Timestamp};
 use crate::records::certificates::{Authority, KnownCertificate, Origin};
 use crate::state::State;
 
+/// A certificate that is needed, and overdue for renewal.
+pub(crate) struct ExpiringCertificate {
+    /// Its hostnames, separated by commas.
+    pub(crate) hostnames: String,
+    /// The sentence that says when it expires, and what to do.
+    pub(crate) sentence: String,
+}
+
 impl State {
     /// All certificates, without their keys.
     pub fn certificates_view(&self, now: Timestamp) -> CertificatesView {
         let certificates = &self.certificates;
-        let mut known: Vec<CertificateView> = certificates.known.values().map(KnownCertificate::view).collect();
-        known.sort_by_key(|one| one.until);
+        let mut views: Vec<CertificateView> = certificates.known.values().map(KnownCertificate::view).collect();
+        views.sort_by_key(|view| view.until);
+
         CertificatesView {
             authority: certificates.authority.as_ref().map(|authority| match authority {
                 Authority::Acme(acme) => AuthorityView { directory: Some(acme.directory.clone()), certificate: None },
-                Authority::Own(own) => AuthorityView { directory: None, certificate: Some(own.certificate.clone()) },
+                Authority::Own(own_ca) => {
+                    AuthorityView { directory: None, certificate: Some(own_ca.certificate.clone()) }
+                }
             }),
-            certificates: known,
+            certificates: views,
             missing: self.missing_certificates(now),
         }
     }
@@ -28,51 +39,61 @@ impl State {
     fn missing_certificates(&self, now: Timestamp) -> Vec<MissingCertificate> {
         let certificates = &self.certificates;
         let authority = certificates.authority.as_ref().map(Authority::name);
-        let wanted = self.certified_hostnames();
-        let failures = certificates.failures.iter();
-        let failures = failures.filter(|(name, _)| wanted.contains(*name) || authority.as_ref() == Some(*name));
-        let failed = failures.map(|(name, failure)| MissingCertificate {
-            name: name.clone(),
-            why: failure.why.clone(),
-            again: Some(failure.again),
-            limited_since: failure.limited_since,
-        });
-        let waiting = self.waiting_certificates(now).into_iter();
-        let waiting = waiting.filter(|one| !certificates.failures.contains_key(&one.name));
-        let waiting = waiting.map(|one| MissingCertificate {
-            name: one.name,
-            why: one.reason.to_owned(),
-            again: one.until,
-            limited_since: None,
-        });
+        let hostnames = self.certified_hostnames();
+
+        let failed = certificates
+            .failures
+            .iter()
+            .filter(|(name, _)| hostnames.contains(*name) || authority.as_ref() == Some(*name))
+            .map(|(name, failure)| MissingCertificate {
+                name: name.clone(),
+                why: failure.why.clone(),
+                again: Some(failure.again),
+                limited_since: failure.limited_since,
+            });
+        let waiting = self
+            .waiting_certificates(now)
+            .into_iter()
+            .filter(|hostname| !certificates.failures.contains_key(&hostname.name))
+            .map(|hostname| MissingCertificate {
+                name: hostname.name,
+                why: hostname.reason.to_owned(),
+                again: hostname.until,
+                limited_since: None,
+            });
+
         failed.chain(waiting).collect()
     }
 
     /// What people must do before certificates expire, one sentence each.
     pub fn problems_of_certificates(&self, now: Timestamp) -> Vec<String> {
-        let expiring = self.expiring_certificates(now).into_iter();
-        expiring.map(|(_, sentence)| sentence).collect()
+        self.expiring_certificates(now).into_iter().map(|certificate| certificate.sentence).collect()
     }
 
-    /// The same sentences, each after the hostnames of its certificate.
-    pub(crate) fn expiring_certificates(&self, now: Timestamp) -> Vec<(String, String)> {
-        let wanted = self.certified_hostnames();
-        let is_needed = |known: &KnownCertificate| wanted.iter().any(|name| known.covers(name));
-        let used = self.certificates.in_use();
-        let expiring = used.iter().filter(|(_, known)| known.is_overdue(now) && is_needed(known));
-        let sentences = expiring.map(|(names, known)| {
-            let names: Vec<&str> = names.iter().map(String::as_str).collect();
-            let mut failures = names.iter().filter_map(|name| self.certificates.failures.get(*name));
-            let next = match (failures.next(), known.origin) {
-                (Some(failure), _) => format!("there is no new one: {}", failure.why),
-                (None, Origin::Administrator) => "`pm domain cert add` adds a new one".to_owned(),
-                (None, Origin::Authority) => "`pm domain cert authority` chooses who signs the next one".to_owned(),
-            };
-            let (names, until) = (names.join(", "), known.until);
-            let sentence = format!("The certificate of {names} expires at {until}, and {next}.");
-            (names, sentence)
-        });
-        sentences.collect()
+    /// The sentences of `problems_of_certificates`, each paired with the hostnames of its certificate.
+    pub(crate) fn expiring_certificates(&self, now: Timestamp) -> Vec<ExpiringCertificate> {
+        let hostnames = self.certified_hostnames();
+        let is_needed = |certificate: &KnownCertificate| hostnames.iter().any(|name| certificate.covers(name));
+
+        self.certificates
+            .in_use()
+            .iter()
+            .filter(|(_, certificate)| certificate.is_overdue(now) && is_needed(certificate))
+            .map(|(names, certificate)| {
+                let names: Vec<&str> = names.iter().map(String::as_str).collect();
+                let failure = names.iter().find_map(|name| self.certificates.failures.get(*name));
+                let advice = match (failure, certificate.origin) {
+                    (Some(failure), _) => format!("there is no new one: {}", failure.why),
+                    (None, Origin::Administrator) => "`pm domain cert add` adds a new one".to_owned(),
+                    (None, Origin::Authority) => "`pm domain cert authority` chooses who signs the next one".to_owned(),
+                };
+
+                let names = names.join(", ");
+                let until = certificate.until;
+                let sentence = format!("The certificate of {names} expires at {until}, and {advice}.");
+                ExpiringCertificate { hostnames: names, sentence }
+            })
+            .collect()
     }
 
     /// The domains of an application's current version, or of its newest if none is current.
@@ -81,24 +102,25 @@ impl State {
         let Some(version) = application.current_or_newest() else {
             return Some(Vec::new());
         };
-        let known = self.certificates.by_name();
-        let types = version.types();
-        let routed = types.filter(|instance_type| instance_type.is_public());
-        let views = routed.flat_map(|one| {
-            let names = self.current_hostnames(application, version, one);
-            names.into_iter().enumerate().map(|(location, name)| {
-                let mut written = one.hostnames.iter();
-                let is_written = written.any(|other| other.as_str() == name);
-                let certificate = known.of(&name);
+
+        let by_name = self.certificates.by_name();
+        let served = version.types().filter(|spec| spec.is_public()).flat_map(|spec| {
+            self.current_hostnames(application, version, spec).into_iter().enumerate().map(|(position, name)| {
+                // The generated hostnames come first, one for each hostname of the cluster.
+                let source = if spec.hostnames.iter().any(|hostname| hostname.as_str() == name) {
+                    DomainSource::Manifest
+                } else if position < self.cluster_hostnames().count() {
+                    DomainSource::Cluster
+                } else {
+                    DomainSource::Added
+                };
+                let certificate = by_name.of(&name);
                 let failure = self.certificates.failures.get(&name);
+
                 DomainView {
-                    instance_type: one.name.clone(),
-                    source: match (is_written, location < self.cluster_hostnames().count()) {
-                        (true, _) => DomainSource::Manifest,
-                        (false, true) => DomainSource::Cluster,
-                        (false, false) => DomainSource::Added,
-                    },
-                    certified_until: certificate.map(|best| best.known.until),
+                    instance_type: spec.name.clone(),
+                    source,
+                    certified_until: certificate.map(|best| best.certificate.until),
                     failure: failure.map(|failure| failure.why.clone()),
                     is_unanswered: false,
                     redirect_to: application.redirect_of(&name),
@@ -106,17 +128,18 @@ impl State {
                 }
             })
         });
-        let unserved = application.unserved_domains(version);
-        let unserved = unserved.map(|(name, wanted)| DomainView {
+
+        let unserved = application.unserved_domains(version).map(|(name, type_name)| DomainView {
             name: name.to_string(),
-            instance_type: wanted.clone(),
+            instance_type: type_name.clone(),
             source: DomainSource::Added,
             certified_until: None,
-            failure: Some(format!("no instance type answers: release {} has no type `{wanted}`", version.number)),
+            failure: Some(format!("no instance type answers: release {} has no type `{type_name}`", version.number)),
             is_unanswered: true,
             redirect_to: application.redirect_of(name.as_str()),
         });
-        Some(views.chain(unserved).collect())
+
+        Some(served.chain(unserved).collect())
     }
 }
 

@@ -16,7 +16,7 @@ use crate::transition::Transition;
 pub struct SetDnsZone {
     /// The zone's name.
     pub name: HostPattern,
-    /// The access, which the proposer has tried. None removes it.
+    /// The access to the zone, which the proposer has tried. None removes the provider.
     pub zone: Option<DnsZone>,
 }
 
@@ -32,17 +32,22 @@ impl LogCommand for SetDnsZone {
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
-        let (name, certificates) = (self.name.as_str(), &mut change.state.certificates);
+        let name = self.name.as_str();
+        let certificates = &mut change.state.certificates;
         let Some(zone) = &self.zone else {
-            let reason = format!("`{name}` has no DNS provider: `pm domain cert dns` lists the zones");
-            let removed = certificates.zones.remove(name).map(|_| Outcome::Done);
-            return removed.ok_or_else(|| RejectionCode::Invalid.with(reason));
+            if certificates.zones.remove(name).is_none() {
+                let reason = format!("`{name}` has no DNS provider: `pm domain cert dns` lists the zones");
+                return Err(RejectionCode::Invalid.with(reason));
+            }
+            return Ok(Outcome::Done);
         };
+
         if certificates.zones.len() >= DNS_ZONES_MAX && !certificates.zones.contains_key(name) {
             let reason = format!("the cluster has {DNS_ZONES_MAX} DNS zones, which is the limit");
             return Err(RejectionCode::LimitExceeded.with(reason));
         }
         certificates.zones.insert(name.to_owned(), zone.clone());
+
         // Wildcards in the zone need not wait for the end of their pauses.
         let suffix = format!(".{name}");
         let is_covered = |failed: &str| failed.starts_with("*.") && failed.ends_with(&suffix);
@@ -54,7 +59,7 @@ impl LogCommand for SetDnsZone {
 impl State {
     /// The innermost zone that contains a hostname or wildcard, with its name.
     pub fn dns_zone_of(&self, hostname: &str) -> Option<(&String, &DnsZone)> {
-        let mut parents = std::iter::successors(Some(hostname), |name| Some(name.split_once('.')?.1));
-        parents.find_map(|name| self.certificates.zones.get_key_value(name))
+        std::iter::successors(Some(hostname), |name| Some(name.split_once('.')?.1))
+            .find_map(|name| self.certificates.zones.get_key_value(name))
     }
 }

@@ -45,11 +45,16 @@ impl LogCommand for RecordAddressChange {
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let AddressChange { name, address, is_wanted } = &self.change;
-        if let Some(records) = change.state.network.records.as_mut().filter(|records| records.name == *name) {
+        if let Some(records) = &mut change.state.network.records
+            && records.name == *name
+        {
             records.failure = self.failure.as_deref().map(truncate_message);
             if self.failure.is_none() {
-                records.published.retain(|one| one != address);
-                records.published.extend(is_wanted.then_some(address));
+                if *is_wanted {
+                    records.published.insert(*address);
+                } else {
+                    records.published.remove(address);
+                }
             }
         }
         Ok(Outcome::Done)
@@ -59,30 +64,38 @@ impl LogCommand for RecordAddressChange {
 impl State {
     /// The records of the cluster's present hostname, if it has a DNS provider.
     pub(super) fn records_to_manage(&self) -> Result<AddressRecords, Rejection> {
-        let name = format!("*.{}", self.cluster().unwrap_or_default().1);
+        let hostname = self.cluster().map_or("", |cluster| cluster.hostname);
+        let name = format!("*.{hostname}");
         if self.dns_zone_of(&name).is_none() {
             return Err(RejectionCode::Invalid
                 .with(format!("`{name}` has no DNS provider: choose one with `pm domain cert dns`")));
         }
-        let known = self.network.records.clone().filter(|records| records.name == name);
-        Ok(known.unwrap_or(AddressRecords { name, published: BTreeSet::new(), failure: None }))
+
+        let existing = self.network.records.clone().filter(|records| records.name == name);
+        Ok(existing.unwrap_or(AddressRecords { name, published: BTreeSet::new(), failure: None }))
     }
 
     /// The next change of the records. The last address of a family is never removed while a
     /// router has it: a cluster that is cut off must not make its name vanish.
     pub fn due_address_change(&self) -> Option<AddressChange> {
         let AddressRecords { name, published, .. } = self.network.records.as_ref()?;
-        let routers = self.live_routers().filter(|router| !router.is_draining);
-        let mut wanted: BTreeSet<IpAddr> =
-            routers.flat_map(|router| router.node.visitor_addresses()).copied().collect();
+
+        let mut wanted: BTreeSet<IpAddr> = self
+            .live_routers()
+            .filter(|router| !router.is_draining)
+            .flat_map(|router| router.node.visitor_addresses())
+            .copied()
+            .collect();
         // A node that has just joined a public cluster may not have its public address yet.
-        if wanted.union(published).any(|one| one.is_ipv4() && !is_private(*one)) {
-            wanted.retain(|one| !is_private(*one));
+        if wanted.union(published).any(|address| address.is_ipv4() && !is_private(*address)) {
+            wanted.retain(|address| !is_private(*address));
         }
+
         let is_replaced = |old: &&IpAddr| {
-            let is_gone = self.nodes.values().all(|one| !one.node.visitor_addresses().contains(old));
+            let is_gone = self.nodes.values().all(|record| !record.node.visitor_addresses().contains(old));
             wanted.intersection(published).any(|new| is_gone || new.is_ipv4() == old.is_ipv4())
         };
+
         let address = *published.difference(&wanted).filter(is_replaced).chain(wanted.difference(published)).next()?;
         Some(AddressChange { name: name.clone(), address, is_wanted: wanted.contains(&address) })
     }
@@ -92,7 +105,8 @@ impl State {
         let reason = self.network.records.as_ref()?.failure.as_ref()?;
         let name = self.due_address_change()?.name;
         Some(format!(
-            "Could not update the address records of {name}: {reason}. The cluster keeps trying; `pm domain cert dns` sets the provider and its secret."
+            "Could not update the address records of {name}: {reason}. The cluster keeps trying; \
+             `pm domain cert dns` sets the provider and its secret."
         ))
     }
 }

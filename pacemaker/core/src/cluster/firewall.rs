@@ -29,47 +29,52 @@ impl LogCommand for ChangeNetwork {
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let NetworkChange { is_closed, allow, remove, manages_records, is_encrypted } = &self.change;
-        let networks =
-            |verb, all: &[Network]| (!all.is_empty()).then(|| format!("{verb} {} in the firewall", network::list(all)));
+        let describe_networks = |verb, networks: &[Network]| {
+            (!networks.is_empty()).then(|| format!("{verb} {} in the firewall", network::list(networks)))
+        };
         let parts = [
             is_closed
                 .map(|is_closed| format!("{} the ports of instances", if is_closed { "closed" } else { "opened" })),
             is_encrypted
                 .map(|is_on| format!("turned the encryption between machines {}", if is_on { "on" } else { "off" })),
-            networks("allowed", allow),
-            networks("removed", remove),
+            describe_networks("allowed", allow),
+            describe_networks("removed", remove),
             manages_records.map(|is_on| format!("turned managed address records {}", if is_on { "on" } else { "off" })),
         ];
+
         let parts: Vec<String> = parts.into_iter().flatten().collect();
         (!parts.is_empty()).then(|| AuditMessage::cluster(parts.join(", ")))
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let NetworkChange { is_closed, allow, remove, manages_records, is_encrypted } = &self.change;
-        let mut new = change.state.network.clone();
-        if let Some(unknown) = remove.iter().find(|one| !new.allowed.contains(one)) {
+        let mut settings = change.state.network.clone();
+        if let Some(unknown) = remove.iter().find(|network| !settings.allowed.contains(network)) {
             return Err(RejectionCode::Invalid
                 .with(format!("{unknown} is not among the allowed networks: `pm cluster firewall` lists them")));
         }
-        new.allowed.retain(|one| !remove.contains(one));
-        for one in allow {
-            if !new.allowed.contains(one) {
-                new.allowed.push(*one);
+
+        settings.allowed.retain(|network| !remove.contains(network));
+        for network in allow {
+            if !settings.allowed.contains(network) {
+                settings.allowed.push(*network);
             }
-            if new.allowed.len() > ALLOWED_MAX {
+            if settings.allowed.len() > ALLOWED_MAX {
                 return Err(
                     RejectionCode::LimitExceeded.with(format!("the firewall allows at most {ALLOWED_MAX} networks"))
                 );
             }
         }
-        new.is_closed = is_closed.or(new.is_closed);
-        new.is_encrypted = is_encrypted.or(new.is_encrypted);
+
+        settings.is_closed = is_closed.or(settings.is_closed);
+        settings.is_encrypted = is_encrypted.or(settings.is_encrypted);
         if let Some(is_on) = manages_records {
-            new.records = is_on.then(|| change.state.records_to_manage()).transpose()?;
+            settings.records = is_on.then(|| change.state.records_to_manage()).transpose()?;
         }
-        // Hearts must hear of it if the ports are closed before or after.
+
+        // Hearts must learn of the change if the ports are closed either before or after it.
         change.renew_firewalls();
-        change.state.network = new;
+        change.state.network = settings;
         change.renew_firewalls();
         Ok(Outcome::Done)
     }
@@ -85,8 +90,9 @@ impl Transition<'_> {
         if !self.state.has_closed_ports() {
             return;
         }
-        let (index, nodes) = (self.index(), self.state.nodes.keys().copied());
-        for node in nodes.collect::<Vec<_>>() {
+
+        let index = self.index();
+        for node in self.state.nodes.keys().copied().collect::<Vec<_>>() {
             if let Some(node) = self.node(node) {
                 node.assignment_generation = index;
             }
@@ -101,19 +107,25 @@ impl State {
 
     /// The networks that may reach the instances of a node without its tunnel; empty if all may.
     pub(crate) fn admitted_networks(&self, node: NodeId) -> Vec<Network> {
-        let has_tunnel = self.is_encrypted() && self.network.tunnels.get(&node).is_some_and(|one| one.ports.is_some());
+        let has_tunnel =
+            self.is_encrypted() && self.network.tunnels.get(&node).is_some_and(|tunnel| tunnel.ports.is_some());
         self.networks_with(|other| other == node || !has_tunnel || !self.is_encrypting(other))
     }
 
     /// The allowed networks and the addresses of some nodes; empty if the ports are open. Public addresses are not
-    /// among them: behind NAT, strangers may share those.
+    /// among them: behind NAT, strangers may share a public address.
     pub(super) fn networks_with(&self, is_admitted: impl Fn(NodeId) -> bool) -> Vec<Network> {
         if !self.has_closed_ports() {
             return Vec::new();
         }
-        let nodes = self.nodes.values().filter(|record| is_admitted(record.node.id));
-        let addresses = nodes.flat_map(|record| record.node.description.peer_addresses());
-        addresses.map(Network::from).chain(self.network.allowed.iter().copied()).collect()
+
+        self.nodes
+            .values()
+            .filter(|record| is_admitted(record.node.id))
+            .flat_map(|record| record.node.description.peer_addresses())
+            .map(Network::from)
+            .chain(self.network.allowed.iter().copied())
+            .collect()
     }
 
     /// The firewall and the address records, with their problems.
@@ -121,6 +133,7 @@ impl State {
         let mut problems = self.open_ports(reports);
         problems.extend(self.unencrypted_traffic(reports));
         problems.extend(self.problem_of_address_records());
+
         NetworkView {
             is_encrypted: self.is_encrypted(),
             pending_nodes: self.pending_tunnels(),
@@ -134,13 +147,18 @@ impl State {
 
     /// Describes the ports that are open although no administrator has chosen that.
     fn open_ports(&self, reports: &NodeReports) -> Vec<String> {
-        let nodes = self.nodes.values().map(|record| &record.node);
-        let mut exposed = nodes.filter(|node| !node.description.address.is_loopback());
-        if self.network.is_closed.is_none() && self.supports(Feature::Firewall) && exposed.next().is_some() {
-            return vec!["The ports of instances and databases are open to everyone who reaches the machines, past the passwords at the routers. `pm cluster firewall close` admits only the nodes; if another firewall does that, `pm cluster firewall open` ends this message.".to_owned()];
+        let has_exposed_node = self.nodes.values().any(|record| !record.node.description.address.is_loopback());
+        if self.network.is_closed.is_none() && self.supports(Feature::Firewall) && has_exposed_node {
+            return vec![
+                "The ports of instances and databases are open to everyone who reaches the machines, past the \
+                 passwords at the routers. `pm cluster firewall close` admits only the nodes; \
+                 if another firewall does that, `pm cluster firewall open` ends this message."
+                    .to_owned(),
+            ];
         }
-        let failures = self.firewall_failures(reports).into_iter();
-        failures
+
+        self.firewall_failures(reports)
+            .into_iter()
             .map(|(node, reason)| {
                 let node = self.describe_node(node);
                 format!("The ports of instances on {node} are open: {reason}.")
@@ -150,17 +168,23 @@ impl State {
 
     /// The nodes that should have closed their ports, each with the reason why it has not.
     fn firewall_failures(&self, reports: &NodeReports) -> BTreeMap<NodeId, String> {
-        let nodes = self.nodes.values().map(|record| &record.node);
-        let closed = nodes.filter(|node| self.has_closed_ports() && !node.description.address.is_loopback());
-        let failures = closed.filter_map(|node| {
-            let report = &reports.hearts.get(&node.id)?.report;
-            let reason = if report.protocol.supports(Feature::Firewall) {
-                report.isolation.as_ref()?.firewall_failure.as_ref()?
-            } else {
-                "its pm is too old to close them: run `pm cluster upgrade`"
-            };
-            Some((node.id, reason.to_owned()))
-        });
-        failures.collect()
+        if !self.has_closed_ports() {
+            return BTreeMap::new();
+        }
+
+        self.nodes
+            .values()
+            .map(|record| &record.node)
+            .filter(|node| !node.description.address.is_loopback())
+            .filter_map(|node| {
+                let report = &reports.hearts.get(&node.id)?.report;
+                let reason = if report.protocol.supports(Feature::Firewall) {
+                    report.isolation.as_ref()?.firewall_failure.as_ref()?
+                } else {
+                    "its pm is too old to close them: run `pm cluster upgrade`"
+                };
+                Some((node.id, reason.to_owned()))
+            })
+            .collect()
     }
 }

@@ -29,8 +29,8 @@ pub struct InitializeCluster {
     /// Tokens that were created before the cluster's first node ran, without expired ones.
     #[serde(default)]
     pub join_tokens: Vec<JoinTokenRecord>,
-    /// The first machine of the cluster. It becomes node 1 in the same entry, so that no other node can. None if nodes
-    /// register themselves (`pm dev`).
+    /// The first machine of the cluster. It becomes node 1 in the same entry, so that no other node can become node 1.
+    /// None if nodes register themselves (`pm dev`).
     #[serde(default)]
     pub founder: Option<NodeDescription>,
     /// True if the ports of instances are closed and traffic is encrypted from the start, unlike in older clusters.
@@ -60,12 +60,14 @@ impl LogCommand for InitializeCluster {
                 "`{hostname}` cannot be the cluster's hostname: use DNS labels in lower case, joined by dots"
             )));
         }
+
         let stub =
             WorkspaceStub::parse(DEFAULT_WORKSPACE).map_err(|error| RejectionCode::Invalid.with(error.to_string()))?;
         let join_tokens = change.first_join_tokens(&self.join_tokens)?;
         if let Some(founder) = &self.founder {
             check_description(founder)?;
         }
+
         change.state.cluster = Some(Cluster {
             id: self.id.clone(),
             hostname: hostname.clone(),
@@ -74,11 +76,14 @@ impl LogCommand for InitializeCluster {
             settings: self.settings,
             join_tokens,
         });
+
         change.state.network.is_closed = self.closes_ports.then_some(true);
         change.state.network.is_encrypted = change.state.network.is_closed;
-        // Otherwise, the new cluster could run nothing. It reports that the choice is open, as an upgraded one does.
-        let is_possible = !self.founder.as_ref().is_some_and(cannot_isolate);
-        change.state.network.isolation.is_on = (self.isolates && is_possible).then_some(true);
+        // Isolation needs a first machine that can isolate, or the new cluster could run nothing. Without isolation,
+        // the cluster reports that the choice is open, as an upgraded cluster does.
+        let can_isolate = !self.founder.as_ref().is_some_and(cannot_isolate);
+        change.state.network.isolation.is_on = (self.isolates && can_isolate).then_some(true);
+
         change.insert_workspace(DEFAULT_WORKSPACE, &stub, &BTreeMap::new());
         match &self.founder {
             Some(founder) => change.insert_node(founder, None),

@@ -7,7 +7,7 @@ use common::assignment::SystemUpdates;
 use common::id::ApplicationId;
 use common::node::Node;
 use common::origin::Origin;
-use common::text::typed;
+use common::text::shell_word;
 use common::time::Timestamp;
 use common::toolchain::{Tool, ToolView, range};
 
@@ -15,21 +15,33 @@ use crate::node_reports::NodeReports;
 use crate::records::applications::Application;
 use crate::state::State;
 
-/// The newer patch releases that nodes have found, by the tool's name, its request and its version.
+/// The newer patch releases that nodes have found.
 #[derive(Debug)]
-pub struct NewerTools<'a>(BTreeMap<[&'a str; 3], &'a String>);
+pub struct NewerTools<'a>(BTreeMap<ToolInUse<'a>, &'a String>);
+
+/// A version of a tool, with the request that limits its updates.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct ToolInUse<'a> {
+    name: &'a str,
+    wanted: &'a str,
+    version: &'a str,
+}
 
 impl<'a> NewerTools<'a> {
     /// Collects the findings of all nodes.
     pub fn of(reports: &'a NodeReports) -> Self {
-        let tools = reports.hearts.values().flat_map(|heart| &heart.report.newer_tools);
-        let entries = tools.map(|tool| ([&*tool.name, &*tool.wanted, &*tool.version], &tool.newer));
-        Self(entries.collect())
+        let entries = reports
+            .hearts
+            .values()
+            .flat_map(|heart| &heart.report.newer_tools)
+            .map(|tool| (ToolInUse { name: &tool.name, wanted: &tool.wanted, version: &tool.version }, &tool.newer))
+            .collect();
+        Self(entries)
     }
 
     /// The newer patch release of a tool.
     pub fn find(&self, tool: &ToolView) -> Option<String> {
-        let newer = self.0.get(&[&*tool.name, &*tool.wanted, &*tool.version])?;
+        let newer = self.0.get(&ToolInUse { name: &tool.name, wanted: &tool.wanted, version: &tool.version })?;
         Some((*newer).clone())
     }
 }
@@ -39,49 +51,61 @@ impl State {
     pub fn outdated(&self, reports: &NodeReports, now: Timestamp) -> Vec<Outdated> {
         let mut rows = Vec::new();
         for (id, heart) in &reports.hearts {
-            if let Some((record, system)) = self.nodes.get(id).zip(heart.report.system.as_ref()) {
+            if let Some(record) = self.nodes.get(id)
+                && let Some(system) = heart.report.system.as_ref()
+            {
                 rows.extend(self.outdated_system(&record.node, system));
             }
         }
-        let newer = NewerTools::of(reports);
-        for application in self.applications.values() {
-            let (Some(version), None) = (application.current_version(), &application.stopped) else {
+
+        let newer_tools = NewerTools::of(reports);
+        for application in self.applications.values().filter(|application| application.stopped.is_none()) {
+            let Some(version) = application.current_version() else {
                 continue;
             };
+
             rows.extend(self.outdated_recipe(application, now));
             // The nodes' own programs get their fixes with the system.
             for mut tool in application.toolchain_views(version) {
                 self.assess_tool(application.id, &mut tool, now);
-                tool.newer = newer.find(&tool);
+                tool.newer = newer_tools.find(&tool);
                 rows.extend(self.outdated_tool(application.id, &tool));
             }
         }
+
         rows.sort_by_key(|row| row.kind);
         rows
     }
 
     /// Notes whether a tool has ended, and for a managed server, the command that upgrades it.
-    pub fn assess_tool(&self, id: ApplicationId, used: &mut ToolView, now: Timestamp) {
-        let Some((tool, application)) = Tool::find(&used.name).zip(self.applications.get(&id)) else {
+    pub fn assess_tool(&self, id: ApplicationId, view: &mut ToolView, now: Timestamp) {
+        let Some(tool) = Tool::find(&view.name) else {
             return;
         };
-        used.has_ended = tool.has_ended(&range::numbers(&used.version), now);
-        if let Some(served) = &application.serves {
-            let (owner, service) = (self.typed(served.application), &served.service);
-            let command = format!("pm service upgrade {owner} {service}");
-            // Without `--to`, a patch could become a major upgrade.
-            let present = application.live_toolchain().and(application.server_major);
-            used.upgrade_command = Some(match (tool.default_series, present) {
-                // A standby cannot follow a major upgrade.
-                (Some(major), _) if used.has_ended && application.wanted_standby().is_some() => {
-                    let standby = format!("pm service standby {owner} {service}");
-                    format!("{standby} --off && {command} --to {major} && {standby}")
-                }
-                (Some(major), _) if used.has_ended => format!("{command} --to {major}"),
-                (_, Some(major)) => format!("{command} --to {major}"),
-                _ => command,
-            });
-        }
+        let Some(application) = self.applications.get(&id) else {
+            return;
+        };
+        view.has_ended = tool.has_ended(&range::numbers(&view.version), now);
+
+        let Some(served) = &application.serves else {
+            return;
+        };
+        let owner = self.application_argument(served.application);
+        let service = &served.service;
+        let command = format!("pm service upgrade {owner} {service}");
+
+        // Without `--to`, a patch could become a major upgrade.
+        let present_major = if application.live_toolchain().is_some() { application.server_major } else { None };
+        view.upgrade_command = Some(match (tool.default_series, present_major) {
+            // A standby cannot follow a major upgrade.
+            (Some(major), _) if view.has_ended && application.wanted_standby().is_some() => {
+                let standby = format!("pm service standby {owner} {service}");
+                format!("{standby} --off && {command} --to {major} && {standby}")
+            }
+            (Some(major), _) if view.has_ended => format!("{command} --to {major}"),
+            (_, Some(major)) => format!("{command} --to {major}"),
+            _ => command,
+        });
     }
 
     fn outdated_tool(&self, id: ApplicationId, tool: &ToolView) -> Option<Outdated> {
@@ -90,10 +114,12 @@ impl State {
             node: None,
             reason: format!("{tool}: {}", tool.concern()?),
             subject: self.applications.get(&id)?.name.to_string(),
-            command: format!("pm deploy --update-tools {}", self.typed(id)),
+            command: format!("pm deploy --update-tools {}", self.application_argument(id)),
         };
+
         if let Some(command) = &tool.upgrade_command {
-            (row.kind, row.command) = (OutdatedKind::Database, command.clone());
+            row.kind = OutdatedKind::Database;
+            row.command = command.clone();
         } else if let Some(advice) = tool.pin_advice() {
             row.reason = format!("{}; {advice} first", row.reason);
         }
@@ -102,7 +128,9 @@ impl State {
 
     fn outdated_recipe(&self, application: &Application, now: Timestamp) -> Option<Outdated> {
         let recipe = application.current_version()?.spec.recipe.as_ref()?;
-        let (name, origin) = (&recipe.name, application.origins.last());
+        let name = &recipe.name;
+        let origin = application.origins.last();
+
         let reason = match (recipe.newer_built_in(), origin) {
             (Some(newer), None) => format!("{name} {}: {newer} is available", recipe.version),
             (None, None) => format!("{}; get a newer `pm` first", recipe.warnings(now).first()?),
@@ -112,12 +140,13 @@ impl State {
         };
         let catalog = match origin {
             Some(Origin::Remote { address, .. }) => {
-                format!(" --catalog https://{}", typed(address))
+                format!(" --catalog https://{}", shell_word(address))
             }
-            Some(Origin::Path { path, .. }) => format!(" --catalog {}", typed(path)),
+            Some(Origin::Path { path, .. }) => format!(" --catalog {}", shell_word(path)),
             Some(Origin::FirstCommit { .. }) | None => String::new(),
         };
-        let target = self.typed(application.id);
+
+        let target = self.application_argument(application.id);
         Some(Outdated {
             kind: OutdatedKind::Recipe,
             node: None,
@@ -128,16 +157,16 @@ impl State {
     }
 
     fn outdated_system(&self, node: &Node, system: &SystemUpdates) -> Vec<Outdated> {
-        let address = node.visitor_addresses().first();
-        let address = address.unwrap_or(&node.description.address);
+        let address = node.visitor_addresses().first().unwrap_or(&node.description.address);
         let update =
             if system.uses_dnf { "dnf upgrade --security" } else { "apt-get update; apt-get upgrade --with-new-pkgs" };
-        let packages = match system.packages {
+        let packages_reason = match system.packages {
             Some(0) => None,
             Some(1) => Some("1 package has a security update".to_owned()),
             Some(count) => Some(format!("{count} packages have security updates")),
             None => Some("could not check for security updates".to_owned()),
         };
+
         let row = |kind, reason, command| Outdated {
             kind,
             node: Some(node.id),
@@ -145,10 +174,14 @@ impl State {
             reason,
             command,
         };
-        let command = format!("ssh -t root@{address} '{update}'");
-        let packages = packages.map(|reason| row(OutdatedKind::System, reason, command));
-        let reboot =
-            system.reboot.clone().map(|reason| row(OutdatedKind::Reboot, reason, "pm cluster reboot".to_owned()));
-        packages.into_iter().chain(reboot).collect()
+
+        let mut rows = Vec::new();
+        if let Some(reason) = packages_reason {
+            rows.push(row(OutdatedKind::System, reason, format!("ssh -t root@{address} '{update}'")));
+        }
+        if let Some(reason) = &system.reboot {
+            rows.push(row(OutdatedKind::Reboot, reason.clone(), "pm cluster reboot".to_owned()));
+        }
+        rows
     }
 }

@@ -1,6 +1,7 @@
 //! The tags, variables and policy of a workspace, and their effect on its applications.
 //!
-//! They become part of each new release. So they never change a running process, and a rollback restores the old ones.
+//! They become part of each new release. So they never change a running process, and a rollback restores the old
+//! values.
 
 use std::collections::BTreeMap;
 
@@ -41,8 +42,10 @@ impl LogCommand for ChangeWorkspace {
         let WorkspaceChange { tags, variables, policy, secrets } = &self.change;
         let tags = tags.keys().map(|name| format!("the tag `{name}`"));
         let variables = variables.keys().chain(secrets.keys()).map(|name| format!("`{name}`"));
-        let all: Vec<String> = tags.chain(variables).chain(policy.as_ref().map(|_| "the policy".to_owned())).collect();
-        let text = format!("changed {}", all.join(", "));
+        let policy = policy.is_some().then(|| "the policy".to_owned());
+        let changed: Vec<String> = tags.chain(variables).chain(policy).collect();
+
+        let text = format!("changed {}", changed.join(", "));
         Some(AuditMessage::new(state.workspace_scope(&self.workspace)?, text))
     }
 
@@ -53,12 +56,14 @@ impl LogCommand for ChangeWorkspace {
         edit(&mut workspace.variables, &self.change.variables);
         workspace.policy = self.change.policy.clone().unwrap_or(workspace.policy);
         let secrets = self.secrets_after(change.state, &mut workspace)?;
+
         check(&workspace, change.state.protocol)?;
         if self.change.tags.contains_key(PREVIEW_OF) {
             let reason =
                 format!("the tag `{PREVIEW_OF}` marks workspaces that the cluster deletes, and cannot be changed");
             return Err(RejectionCode::Invalid.with(reason));
         }
+
         if workspace.policy.expiry != before.policy.expiry {
             change.withdraw_expiries(workspace.id);
         }
@@ -70,7 +75,8 @@ impl LogCommand for ChangeWorkspace {
 }
 
 impl ChangeWorkspace {
-    /// The secrets after the change, whose names it gives to the workspace. A secret replaces a variable, and the reverse.
+    /// Returns the secrets after the change, and records their names in `workspace`. A secret replaces the variable of
+    /// the same name, and a variable replaces the secret.
     fn secrets_after(
         &self,
         state: &State,
@@ -80,37 +86,42 @@ impl ChangeWorkspace {
         let revealing = variables
             .iter()
             .find(|(name, value)| value.as_ref().is_some_and(|value| reveals_secret(name.as_str(), value)));
-        if let Some((name, _)) = revealing.filter(|_| state.supports(Feature::WorkspaceSecrets)) {
+        if state.supports(Feature::WorkspaceSecrets)
+            && let Some((name, _)) = revealing
+        {
             return Err(RejectionCode::Invalid.with(visible_secret(name)));
         }
-        let mut all = state.workspace_secrets.get(&workspace.id).cloned().unwrap_or_default();
-        all.retain(|name, _| !variables.contains_key(name) && !secrets.contains_key(name));
-        all.extend(
-            secrets
-                .iter()
-                .filter_map(|(name, value)| Some((name.clone(), Sealed(value.as_ref()?.reveal().to_owned())))),
-        );
+
+        let mut sealed_secrets = state.workspace_secrets.get(&workspace.id).cloned().unwrap_or_default();
+        sealed_secrets.retain(|name, _| !variables.contains_key(name) && !secrets.contains_key(name));
+        for (name, value) in secrets {
+            if let Some(value) = value {
+                sealed_secrets.insert(name.clone(), Sealed(value.reveal().to_owned()));
+            }
+        }
         crate::records::settings::check_settings(&Settings {
-            all: all.iter().map(|(name, sealed)| (name.clone(), Value::Secret(sealed.clone()))).collect(),
+            all: sealed_secrets.iter().map(|(name, sealed)| (name.clone(), Value::Secret(sealed.clone()))).collect(),
             types: BTreeMap::new(),
         })?;
-        workspace.variables.retain(|name, _| !all.contains_key(name));
-        workspace.secrets = all.keys().cloned().collect();
-        Ok(all)
+
+        workspace.variables.retain(|name, _| !sealed_secrets.contains_key(name));
+        workspace.secrets = sealed_secrets.keys().cloned().collect();
+        Ok(sealed_secrets)
     }
 }
 
 fn visible_secret(name: &VariableName) -> String {
     format!(
-        "`{name}` seems to be a secret, but all viewers of a workspace see its variables: set it with `pm workspace set --secret`, or with `pm env set`"
+        "`{name}` seems to be a secret, but all viewers of a workspace see its variables: \
+         set it with `pm workspace set --secret`, or with `pm env set`"
     )
 }
 
-fn edit<K: Clone + Ord, V: Clone>(all: &mut BTreeMap<K, V>, changes: &BTreeMap<K, Option<V>>) {
+fn edit<K: Clone + Ord, V: Clone>(entries: &mut BTreeMap<K, V>, changes: &BTreeMap<K, Option<V>>) {
     for (key, value) in changes {
         match value {
-            Some(value) => all.insert(key.clone(), value.clone()),
-            None => all.remove(key),
+            Some(value) => entries.insert(key.clone(), value.clone()),
+            None => entries.remove(key),
         };
     }
 }
@@ -118,10 +129,14 @@ fn edit<K: Clone + Ord, V: Clone>(all: &mut BTreeMap<K, V>, changes: &BTreeMap<K
 fn check(Workspace { tags, variables, policy, .. }: &Workspace, protocol: ProtocolVersion) -> Result<(), Rejection> {
     check_tags("a workspace", tags)?;
     check_tags("the nodes of a workspace", &policy.node_tags)?;
+
     let bytes = variables.values().map(String::len).fold(0, usize::saturating_add);
-    let reason = if let Some((name, _)) = variables.iter().find(|(name, value)| {
-        is_secret_name(name.as_str()) && (!protocol.supports(Feature::WorkspaceSecrets) || !has_reference(value))
-    }) {
+    let secret_variable = variables.iter().find(|(name, value)| {
+        let is_reference = protocol.supports(Feature::WorkspaceSecrets) && has_reference(value);
+        is_secret_name(name.as_str()) && !is_reference
+    });
+
+    let reason = if let Some((name, _)) = secret_variable {
         visible_secret(name)
     } else if variables.len() > SETTINGS_MAX || bytes > VALUES_MAX_BYTES {
         format!("a workspace can have at most {SETTINGS_MAX} variables, with {VALUES_MAX_BYTES} bytes")
@@ -144,23 +159,29 @@ impl State {
         let Some(Workspace { variables, policy, .. }) = self.home_workspace(application) else {
             return spec;
         };
+
         // A variable of the manifest would keep a service from setting any of its own.
         let kinds: Vec<_> = spec
             .services
             .iter()
-            .map(|one| self.kind_of(application.id, one).unwrap_or_else(|| one.plugin.clone()))
+            .map(|service| self.kind_of(application.id, service).unwrap_or_else(|| service.plugin.clone()))
             .collect();
-        let is_of_service =
-            |name: &str| kinds.iter().any(|kind| default_variables(kind.as_str()).any(|usual| usual == name));
-        let variables = || {
-            let all =
-                variables.iter().filter(|(name, _)| application.serves.is_none() && !is_of_service(name.as_str()));
-            all.map(|(name, value)| (name.to_string(), value.clone()))
+        let service_variables: Vec<&str> = kinds.iter().flat_map(|kind| default_variables(kind.as_str())).collect();
+        let inherited_variables = || {
+            variables
+                .iter()
+                .filter(|(name, _)| application.serves.is_none() && !service_variables.contains(&name.as_str()))
+                .map(|(name, value)| (name.to_string(), value.clone()))
         };
-        spec.prepare.iter_mut().for_each(|prepare| prepare.env.extend(variables()));
-        spec.release.iter_mut().for_each(|release| release.env.extend(variables()));
+
+        if let Some(prepare) = &mut spec.prepare {
+            prepare.env.extend(inherited_variables());
+        }
+        if let Some(release_command) = &mut spec.release {
+            release_command.env.extend(inherited_variables());
+        }
         for instance_type in &mut spec.instance_types {
-            instance_type.env.extend(variables());
+            instance_type.env.extend(inherited_variables());
             // An application must stay with its files.
             if application.data_node.is_none() || !application.may_have_written() {
                 instance_type.placement.tags.extend(policy.node_tags.clone());
@@ -169,37 +190,44 @@ impl State {
                 instance_type.sleep = instance_type.sleep.into_iter().chain(policy.sleep).min();
             }
         }
+
         spec
     }
 
-    /// The secrets that a new version gets from its workspace. Like its variables, they yield to those of services.
+    /// The secrets that a new version gets from its workspace. As with variables, what services set takes precedence.
     pub(crate) fn secrets_from_workspace(
         &self,
         application: &Application,
         spec: &VersionSpec,
     ) -> BTreeMap<VariableName, Sealed> {
-        let all = self.workspace_secrets.get(&self.home_of(application.workspace));
-        let mut all = all.filter(|_| application.serves.is_none()).cloned().unwrap_or_default();
+        if application.serves.is_some() {
+            return BTreeMap::new();
+        }
+
+        let mut secrets = self.workspace_secrets.get(&self.home_of(application.workspace)).cloned().unwrap_or_default();
         for service in &spec.services {
             let kind = self.kind_of(application.id, service).unwrap_or_else(|| service.plugin.clone());
-            all.retain(|name, _| {
+            secrets.retain(|name, _| {
                 !service.env.contains_key(name.as_str())
-                    && default_variables(kind.as_str()).all(|usual| usual != name.as_str())
+                    && default_variables(kind.as_str()).all(|variable| variable != name.as_str())
             });
         }
-        all
+        secrets
     }
 
     /// Refuses a domain in a workspace that allows none.
     pub(crate) fn check_domains_allowed(&self, application: &Application) -> Result<(), Rejection> {
-        let workspace = self.workspaces.get(&application.workspace);
-        workspace.filter(|one| one.policy.forbids_domains).map_or(Ok(()), |workspace| {
+        if let Some(workspace) = self.workspaces.get(&application.workspace)
+            && workspace.policy.forbids_domains
+        {
             let reason = format!(
-                "workspace `{}` allows no custom domains: `pm app publish {} --to WORKSPACE` takes the application to another one",
+                "workspace `{}` allows no custom domains: `pm app publish {} --to WORKSPACE` takes the application \
+                 to another one",
                 workspace.stub,
-                self.typed(application.id)
+                self.application_argument(application.id)
             );
-            Err(RejectionCode::Invalid.with(reason))
-        })
+            return Err(RejectionCode::Invalid.with(reason));
+        }
+        Ok(())
     }
 }

@@ -25,21 +25,25 @@ impl LogCommand for AdoptProtocol {
         None
     }
 
-    /// Adopts the version unless the active one is newer: it never goes back.
+    /// Adopts the protocol version unless the active version is at least as new. The cluster never goes back.
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
-        if self.protocol > change.state.protocol {
-            change.state.protocol = self.protocol;
-            change.state.record_objects_of_backups();
-            if change.state.supports(Feature::Isolation) {
-                // A new mesh makes the nodes report their addresses again, which could not be stored before.
-                change.renew_firewalls();
-            }
-            // The new rules may change the goals of their instances.
-            let applications: Vec<ApplicationId> = change.state.applications.keys().copied().collect();
-            for application in applications {
-                change.application(application);
-            }
+        if self.protocol <= change.state.protocol {
+            return Ok(Outcome::Done);
         }
+
+        change.state.protocol = self.protocol;
+        change.state.record_objects_of_backups();
+        if change.state.supports(Feature::Isolation) {
+            // A new mesh makes the nodes report their addresses again, which could not be stored before.
+            change.renew_firewalls();
+        }
+
+        // Mark every application as touched, because the new rules may change the goals of its instances.
+        let applications: Vec<ApplicationId> = change.state.applications.keys().copied().collect();
+        for application in applications {
+            change.touch_application(application);
+        }
+
         Ok(Outcome::Done)
     }
 }

@@ -1,9 +1,9 @@
 //! Recovery from a copy of the state that may lack the latest changes, because every newer copy is lost.
 //!
 //! Clients of the cluster may have seen more than the copy contains: routers keep the newest table that they have
-//! seen, hearts the newest assignment, and running instances have numbers. So the copy becomes newer than all of that,
-//! and never assigns those numbers again. Version numbers are counted per application, for people. A lost one may be
-//! assigned again, because no running program depends on it.
+//! seen, hearts keep the newest assignment, and running instances have IDs. So the recovery makes the copy newer than
+//! all of that, and skips the IDs that may have been assigned since. Version numbers are counted per application, for
+//! people. A lost version number may be assigned again, because no running program depends on it.
 
 use common::id::Generation;
 use common::node::NodeDescription;
@@ -15,13 +15,13 @@ use crate::records::outcome::{ApplyContext, Outcome, Rejection};
 use crate::state::State;
 use crate::transition::Transition;
 
-/// More nodes, workspaces and applications than anyone creates within a minute. One is added for each minute that has
-/// passed. The numbers stay small because people read them.
+/// How many IDs of nodes, workspaces and applications are skipped: more than anyone creates within a minute. One more
+/// is skipped for each minute that has passed. The IDs stay small because people read them.
 const SMALL_GAP: u64 = 100;
-/// More instances, jobs and runs of crons than a large cluster creates in its last moments. One is added for each
-/// millisecond that has passed.
+/// How many IDs of versions, instances, jobs and runs of crons are skipped: more than a large cluster creates in its
+/// last moments. One more is skipped for each millisecond that has passed.
 const LARGE_GAP: u64 = 1_000_000;
-const MINUTE: u64 = 60_000;
+const MINUTE_MS: u64 = 60_000;
 
 impl State {
     /// Makes this copy the newest of all, as of `index`, which must be after every log entry that any program can have
@@ -33,6 +33,8 @@ impl State {
     pub fn supersede(&mut self, index: Generation, elapsed: Span) {
         self.counters.skip_ahead(elapsed);
         self.applied = index;
+
+        // Assignments, jobs, instances and switches become newer than anything that a client has seen.
         for node in self.nodes.values_mut() {
             node.assignment_generation = index;
         }
@@ -50,18 +52,19 @@ impl State {
                 switch.generation = index;
             }
         }
+
+        // The routing table also becomes newer, as if the routes of every application had just changed.
         self.routes_generation = index;
         for changed in self.route_changes.values_mut() {
             *changed = index;
         }
-        let routes = self.route_changes.keys().map(|id| (index, *id));
-        self.changed_routes = routes.collect();
+        self.changed_routes = self.route_changes.keys().map(|id| (index, *id)).collect();
     }
 
     /// Adds the machine on which a backup is restored, right after [`supersede`](Self::supersede).
     ///
-    /// It becomes a new node, because it has none of the data of the old ones. In the place of one of them, it would
-    /// start that node's databases empty.
+    /// The machine becomes a new node, because it has none of the data of the old nodes. If it took the place of an old
+    /// node, it would start that node's databases empty.
     ///
     /// # Errors
     /// If the description is invalid, or the cluster has no room for a node.
@@ -71,9 +74,12 @@ impl State {
         context: ApplyContext,
     ) -> Result<Outcome, Rejection> {
         check_description(description)?;
+
         let mut change = Transition::new(self, context);
-        let (outcome, now) = (change.insert_node(description, None)?, change.now());
+        let outcome = change.insert_node(description, None)?;
+        let now = change.now();
         change.finish();
+
         self.resume_cluster_backups(now);
         Ok(outcome)
     }
@@ -83,7 +89,7 @@ impl Counters {
     fn skip_ahead(&mut self, elapsed: Span) {
         let Self { workspace, node, application, version, instance, job, cron_run } = self;
         for counter in [workspace, node, application] {
-            *counter = counter.saturating_add(SMALL_GAP).saturating_add(elapsed.0 / MINUTE);
+            *counter = counter.saturating_add(SMALL_GAP).saturating_add(elapsed.0 / MINUTE_MS);
         }
         for busy_counter in [version, instance, job, cron_run] {
             *busy_counter = busy_counter.saturating_add(LARGE_GAP).saturating_add(elapsed.0);

@@ -1,7 +1,7 @@
 //! The tunnels of the nodes, and the progress of turning encryption on.
 //!
-//! Tunnels always listen, so a node can begin to use them at any time. Only after it has reported that do the others
-//! refuse its unencrypted connections.
+//! Tunnels always listen, so a node can begin to use them at any time. The other nodes refuse its unencrypted
+//! connections only after it has reported that it uses the tunnels.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -38,14 +38,17 @@ impl LogCommand for ReportTunnel {
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let Self { node, status } = self;
-        if change.state.is_node(*node) {
-            let before = change.state.network.tunnels.insert(*node, status.clone()).unwrap_or_default();
-            if before.ports != status.ports || before.is_encrypting != status.is_encrypting {
-                change.renew_firewalls();
-            } else if before.addresses != status.addresses {
-                change.renew_isolation();
-            }
+        if !change.state.is_node(*node) {
+            return Ok(Outcome::Done);
         }
+
+        let before = change.state.network.tunnels.insert(*node, status.clone()).unwrap_or_default();
+        if before.ports != status.ports || before.is_encrypting != status.is_encrypting {
+            change.renew_firewalls();
+        } else if before.addresses != status.addresses {
+            change.renew_isolation();
+        }
+
         Ok(Outcome::Done)
     }
 }
@@ -62,9 +65,10 @@ impl State {
             let ports = self.tunnel_of(*id).and_then(|tunnel| tunnel.ports.clone());
             (*id, MeshNode { address: record.node.description.address, ports })
         });
+
         Some(Mesh {
             generation: self.mesh_generation()?,
-            is_encrypted: self.is_encrypted() || self.network.tunnels.values().any(|one| one.is_encrypting),
+            is_encrypted: self.is_encrypted() || self.network.tunnels.values().any(|tunnel| tunnel.is_encrypting),
             wants_encryption: self.is_encrypted(),
             nodes: nodes.collect(),
             admitted: self.networks_with(|_| true),
@@ -97,10 +101,10 @@ impl State {
 
     /// The names of the nodes that have neither followed the setting nor reported a failure.
     pub(super) fn pending_tunnels(&self) -> Vec<String> {
-        let nodes = self.tunnel_nodes().map(|record| record.node.id);
-        nodes
+        self.tunnel_nodes()
+            .map(|record| record.node.id)
             .filter(|node| self.is_encrypting(*node) != self.is_encrypted())
-            .filter(|node| self.tunnel_of(*node).is_none_or(|one| one.failure.is_none()))
+            .filter(|node| self.tunnel_of(*node).is_none_or(|tunnel| tunnel.failure.is_none()))
             .map(|node| self.describe_node(node))
             .collect()
     }
@@ -109,7 +113,9 @@ impl State {
     pub(super) fn unencrypted_traffic(&self, reports: &NodeReports) -> Vec<String> {
         match self.network.is_encrypted {
             None if self.mesh_generation().is_some() && self.tunnel_nodes().next().is_some() => vec![
-                "Requests and queries between the machines are not encrypted. `pm cluster encrypt` turns that on; on a network that you trust, `pm cluster encrypt --off` ends this message.".to_owned(),
+                "Requests and queries between the machines are not encrypted. `pm cluster encrypt` turns that on; \
+                 on a network that you trust, `pm cluster encrypt --off` ends this message."
+                    .to_owned(),
             ],
             None | Some(false) => Vec::new(),
             Some(true) => self.tunnel_nodes().filter_map(|node| self.tunnel_problem(node, reports)).collect(),
@@ -117,19 +123,24 @@ impl State {
     }
 
     fn tunnel_problem(&self, record: &NodeRecord, reports: &NodeReports) -> Option<String> {
-        let (id, name) = (record.node.id, self.describe_node(record.node.id));
+        let id = record.node.id;
+        let name = self.describe_node(id);
         let Some(tunnel) = self.tunnel_of(id) else {
             let protocol = reports.hearts.get(&id)?.report.protocol;
             let is_old = !protocol.supports(Feature::Tunnels);
             return is_old
                 .then(|| format!("The pm of {name} is too old to encrypt traffic: run `pm cluster upgrade`."));
         };
+
         if let Some(reason) = &tunnel.failure {
             return Some(format!("Not all traffic of {name} is encrypted: {reason}."));
         }
-        let instances = self.instances_of_node(record);
-        let connected = instances.filter(|one| one.seen.port.is_some_and(|port| tunnel.plain_ports.contains(&port)));
-        let commands: BTreeSet<String> = connected.filter_map(|one| self.restart_command(one.application)).collect();
+
+        let commands: BTreeSet<String> = self
+            .instances_of_node(record)
+            .filter(|instance| instance.seen.port.is_some_and(|port| tunnel.plain_ports.contains(&port)))
+            .filter_map(|instance| self.restart_command(instance.application))
+            .collect();
         (!commands.is_empty()).then(|| {
             format!(
                 "Some connections to {name} are older than the encryption. To replace them, run {}.",

@@ -1,4 +1,4 @@
-//! The resources that each application has used in each month. The leader adds every hour.
+//! The resources that each application has used in each month. The leader adds the usage once per hour.
 
 use std::collections::BTreeMap;
 
@@ -32,7 +32,7 @@ pub fn month_of(time: Timestamp) -> String {
     time.to_string().chars().take("2026-11".len()).collect()
 }
 
-/// Adds the usage in one hour, unless it has been added.
+/// Adds the usage in one hour, unless that hour has already been added.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecordUsage {
     /// The start of the hour.
@@ -52,6 +52,7 @@ impl LogCommand for RecordUsage {
         if Some(self.from) < change.state.usage.until {
             return Ok(Outcome::Done);
         }
+
         let month = month_of(self.from);
         let records = change.state.month_with(&month, &self.amounts);
         let usage = &mut change.state.usage;
@@ -60,6 +61,7 @@ impl LogCommand for RecordUsage {
         while usage.months.len() > MONTHS_KEPT {
             usage.months.pop_first();
         }
+
         Ok(Outcome::Done)
     }
 }
@@ -67,12 +69,19 @@ impl LogCommand for RecordUsage {
 impl State {
     /// The start of the first hour that is not recorded; none while nothing has been deployed.
     pub fn unrecorded_since(&self, now: Timestamp) -> Option<Timestamp> {
-        let first = || {
-            let versions = self.applications.values().filter_map(|one| one.versions.values().next());
-            let start = versions.map(|version| version.created).min()?.max(now.before(INITIAL_LOOKBACK));
-            Some(start.before(Span(start.0.checked_rem(HOUR.0)?)))
-        };
-        self.usage.until.or_else(first)
+        if self.usage.until.is_some() {
+            return self.usage.until;
+        }
+
+        let first_deployed = self
+            .applications
+            .values()
+            .filter_map(|application| application.versions.values().next())
+            .map(|version| version.created)
+            .min()?;
+        let start = first_deployed.max(now.before(INITIAL_LOOKBACK));
+        let past_the_hour = Span(start.0.checked_rem(HOUR.0)?);
+        Some(start.before(past_the_hour))
     }
 
     /// The usage in a month, including amounts that are not recorded yet. Each row has the scope that may see it.
@@ -82,16 +91,21 @@ impl State {
             None if self.workspaces.contains_key(&workspace) => Scope::Workspace(workspace),
             None => Scope::Cluster,
         };
-        let records = self.month_with(month, unrecorded).into_iter();
-        records.map(|(id, record)| (scope(id, record.workspace), record.usage)).collect()
+
+        self.month_with(month, unrecorded)
+            .into_iter()
+            .map(|(id, record)| (scope(id, record.workspace), record.usage))
+            .collect()
     }
 
-    /// The records of a month with more amounts. A managed server counts for its application.
+    /// The records of a month with `amounts` added. A managed server counts for its application.
     fn month_with(&self, month: &str, amounts: &Amounts) -> BTreeMap<ApplicationId, UsageRecord> {
         let mut records = self.usage.months.get(month).cloned().unwrap_or_default();
         for (id, amount) in amounts {
             let id = self.owner_or_self(*id);
-            if let Some((application, (name, stub))) = self.applications.get(&id).zip(self.application_name(id)) {
+            if let Some(application) = self.applications.get(&id)
+                && let Some((name, stub)) = self.application_name(id)
+            {
                 let usage =
                     ApplicationUsage { workspace: stub.clone(), name: name.clone(), used: Consumption::default() };
                 let record = records.entry(id).or_insert(UsageRecord { workspace: application.workspace, usage });

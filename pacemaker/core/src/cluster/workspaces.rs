@@ -39,6 +39,7 @@ impl LogCommand for CreateWorkspace {
         let Self { name, stub, tags } = self;
         check_text("a workspace's name", name)?;
         check_tags("a workspace", tags)?;
+
         if let Some(existing) = change.state.workspace_by_stub(stub) {
             if existing.name == *name && existing.tags == *tags {
                 return Ok(Outcome::Workspace(existing.id));
@@ -46,10 +47,12 @@ impl LogCommand for CreateWorkspace {
             return Err(RejectionCode::WorkspaceExists
                 .with(format!("the stub `{stub}` belongs to the workspace `{}`: choose another", existing.name)));
         }
+
         if change.state.workspaces.len() >= WORKSPACES_MAX {
             return Err(RejectionCode::LimitExceeded
                 .with(format!("the cluster has {WORKSPACES_MAX} workspaces, which is the limit")));
         }
+
         Ok(Outcome::Workspace(change.insert_workspace(name, stub, tags)))
     }
 }
@@ -74,19 +77,20 @@ impl LogCommand for DeleteWorkspace {
         let Some(workspace) = change.state.workspace_by_stub(stub) else {
             return Err(RejectionCode::WorkspaceNotFound.with(format!("there is no workspace `{stub}`")));
         };
+
         let id = workspace.id;
-        let applications = change.state.applications.values();
-        let count = applications.filter(|one| one.workspace == id).count();
+        let count = change.state.applications.values().filter(|application| application.workspace == id).count();
         if count > 0 {
             return Err(RejectionCode::Busy.with(format!(
                 "workspace `{stub}` has {count} application{}: delete them first",
                 if count == 1 { "" } else { "s" }
             )));
         }
+
         change.state.workspaces.remove(&id);
         change.state.registries.remove(&id);
         change.state.workspace_secrets.remove(&id);
-        change.state.deleted.retain(|one| one.workspace != id);
+        change.state.deleted.retain(|deleted| deleted.workspace != id);
         Ok(Outcome::Done)
     }
 }
@@ -110,6 +114,7 @@ impl Transition<'_> {
         let counter = &mut self.state.counters.workspace;
         *counter = counter.saturating_add(1);
         let id = WorkspaceId(*counter);
+
         self.state.workspaces.insert(
             id,
             Workspace {

@@ -18,10 +18,12 @@ pub(crate) struct DraftChange {
 }
 
 impl State {
-    /// Prepares the entry of a command, if users request it. What the command deletes still has names now.
+    /// Prepares the entry of a command, if the command belongs in the audit log. This happens before the command is
+    /// applied, while the things that it deletes still have names.
     pub(crate) fn draft_change(&self, command: &Command, by: &Author, ctx: &ApplyContext) -> Option<DraftChange> {
         let AuditMessage { scope, text, is_private, creates } = command.rules().audit(self)?;
         let (workspace, application) = self.scope_names(scope);
+
         let change = Change {
             index: ctx.index,
             at: ctx.now,
@@ -39,25 +41,26 @@ impl State {
     /// Adds the entry of a command that has been applied.
     pub(crate) fn record_change(&mut self, draft: DraftChange, command: &Command, outcome: &Outcome) {
         let DraftChange { mut change, creates } = draft;
+
         if let Some(deploy) = command.release()
             && let Outcome::Job { application, version, .. } = outcome
         {
-            // A new application has no ID before this.
+            // A new application has no ID until the command has been applied.
             change.place = Scope::Application(*application);
             change.application = Some(deploy.spec.application.to_string());
             change.text = format!("deployed release {version}{}", change.text);
         }
+
         if self.supports(Feature::ApplicationAudit)
             && change.application.is_none()
             && let Some((stub, name)) = creates
         {
-            // It did not exist before this.
-            let scope = self.deployment_scope(&stub, &name);
-            change.place = scope.unwrap_or(change.place);
+            // The application did not exist when the entry was drafted.
+            change.place = self.deployment_scope(&stub, &name).unwrap_or(change.place);
             change.application = Some(name.to_string());
         }
-        let workspace = change.workspace.as_ref();
-        change.within = workspace.and_then(|stub| Some(self.workspace_by_stub(stub)?.id));
+        change.within = change.workspace.as_ref().and_then(|stub| Some(self.workspace_by_stub(stub)?.id));
+
         while self.changes.len() >= CHANGES_MAX {
             self.changes.pop_front();
         }

@@ -1,4 +1,4 @@
-//! Commands with an idempotency key, and how a repeated one is recognized.
+//! Commands with an idempotency key, and how a repeated command is recognized.
 
 use common::api::stories::JobStory;
 use common::digest::Digest;
@@ -21,9 +21,8 @@ pub struct Once {
     pub key: String,
     /// The command to apply the first time.
     pub command: Box<Command>,
-    /// The proposer's digest of the command's content, from
-    /// [`Feature::Fingerprints`] on. Programs of different versions may
-    /// serialize the same command differently.
+    /// The proposer's digest of the command's content, from [`Feature::Fingerprints`] on. Programs of different
+    /// versions may serialize the same command differently.
     pub fingerprint: Option<Digest>,
     /// The author, from the same protocol version on.
     pub by: Option<Author>,
@@ -41,16 +40,17 @@ impl LogCommand for Once {
             by: _,
             story,
         } = self;
-        let feature = fingerprint.is_some().then_some(Feature::Fingerprints);
-        let story = story.as_ref().map(|_| Feature::JobStories);
-        Feature::newest([feature, story, command.needs()])
+
+        let fingerprints = fingerprint.is_some().then_some(Feature::Fingerprints);
+        let stories = story.is_some().then_some(Feature::JobStories);
+        Feature::newest([fingerprints, stories, command.needs()])
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         None
     }
 
-    /// Refuses a key within a key. `State::apply` applies the command of the outer one.
+    /// Refuses a `Once` within a `Once`. The outer `Once` never gets here, because `State::apply` unwraps it.
     fn apply(&self, _change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         Err(RejectionCode::Invalid.with("a command can have only one idempotency key"))
     }
@@ -69,13 +69,17 @@ impl Command {
         if let Self::Deployment(deployment) = self {
             return Ok(deployment.request.clone());
         }
+
+        // Clear the fields that may differ when the same request is repeated.
         let mut command = self.clone();
         if let Self::Deploy(deploy) = &mut command {
             deploy.cron_key = None;
         }
         // The repetition is derived from the result of the first request.
         if let Self::Define(define) = &mut command {
-            (define.before, define.wanted, define.cron_key) = Default::default();
+            *define.before = Default::default();
+            *define.wanted = Default::default();
+            define.cron_key = None;
         }
         if let Self::SetAuthority(set) = &mut command {
             set.at = Timestamp::default();
@@ -83,6 +87,7 @@ impl Command {
         if let Self::KeepCertificate(keep) = &mut command {
             keep.at = Timestamp::default();
         }
+
         let bytes = serde_json::to_vec(&command)
             .map_err(|error| RejectionCode::Invalid.with(format!("the request cannot be written as JSON ({error})")))?;
         Ok(Digest::of(&bytes))

@@ -18,7 +18,7 @@ use crate::transition::Transition;
 pub struct AddCron {
     /// The application.
     pub application: ApplicationId,
-    /// The instance type. None for `web`, or else the first one that can run the cron.
+    /// The instance type. None for `web`, or else the first type that can run the cron.
     pub instance_type: Option<InstanceTypeName>,
     /// The cron, which the proposer has checked.
     pub spec: Box<CronSpec>,
@@ -29,7 +29,7 @@ impl LogCommand for AddCron {
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let spec = &self.spec;
-        // A query may contain a key.
+        // Leave out the query, because it may contain a key.
         let path = spec.uri.split('?').next();
         let action = spec.command.as_deref().or(path).unwrap_or_default();
         let text = format!("added the cron `{}`, which runs `{action}`", spec.name);
@@ -39,7 +39,8 @@ impl LogCommand for AddCron {
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let application = change.state.find_application(self.application)?;
         application.check_not_managed()?;
-        let version = current(application)?;
+        let version = require_current_version(application)?;
+
         let key = CronKey { instance_type: self.choose_type(version)?, name: self.spec.name.clone() };
         if cron_spec(application, version, &key).is_some() {
             let reason = format!("the cron `{key}` already exists: choose another name");
@@ -51,6 +52,7 @@ impl LogCommand for AddCron {
         }
         let count = application.crons.len().saturating_add(1);
         change.state.check_crons(Some(application), count)?;
+
         if let Some(application) = change.application(self.application) {
             let spec = (*self.spec).clone();
             application.added_crons.insert(key.clone(), spec);
@@ -59,6 +61,7 @@ impl LogCommand for AddCron {
         if let Some(record) = change.cron(self.application, &key) {
             record.suspended = false;
         }
+
         Ok(Outcome::Done)
     }
 }
@@ -66,23 +69,25 @@ impl LogCommand for AddCron {
 impl AddCron {
     fn choose_type(&self, version: &Version) -> Result<InstanceTypeName, Rejection> {
         let can_run = |spec: &&InstanceTypeSpec| self.spec.command.is_some() || !spec.standalone;
-        let types = version.types().filter(can_run);
-        let names: Vec<&InstanceTypeName> = types.map(|spec| &spec.name).collect();
+        let names: Vec<&InstanceTypeName> = version.types().filter(can_run).map(|spec| &spec.name).collect();
+
         let by_name = |wanted: &str| names.iter().find(|name| name.as_str() == wanted);
         let chosen = match &self.instance_type {
             Some(wanted) => by_name(wanted.as_str()),
             None => by_name("web").or_else(|| names.first()),
         };
-        chosen.map(|name| (*name).clone()).ok_or_else(|| {
+        if let Some(name) = chosen {
+            return Ok((*name).clone());
+        }
+
+        let reason = if names.is_empty() {
+            "no instance type receives requests: use a command".to_owned()
+        } else {
             let names: Vec<&str> = names.iter().map(|name| name.as_str()).collect();
-            let reason = if names.is_empty() {
-                "no instance type receives requests: use a command".to_owned()
-            } else {
-                let names = names.join("`, `");
-                format!("only these instance types can run the cron: `{names}`")
-            };
-            RejectionCode::InstanceTypeNotFound.with(reason)
-        })
+            let names = names.join("`, `");
+            format!("only these instance types can run the cron: `{names}`")
+        };
+        Err(RejectionCode::InstanceTypeNotFound.with(reason))
     }
 }
 
@@ -106,7 +111,8 @@ impl LogCommand for RemoveCron {
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let application = change.state.find_application(self.application)?;
         let key = self.find(application)?;
-        current(application)?;
+        require_current_version(application)?;
+
         if let Some(application) = change.application(self.application) {
             application.added_crons.remove(&key);
         }
@@ -119,16 +125,17 @@ impl LogCommand for RemoveCron {
 impl RemoveCron {
     fn find(&self, application: &Application) -> Result<CronKey, Rejection> {
         let added = &application.added_crons;
-        if let Some(key) = self.cron.parse().ok().filter(|key| added.contains_key(key)) {
+        if let Ok(key) = self.cron.parse::<CronKey>()
+            && added.contains_key(&key)
+        {
             return Ok(key);
         }
+
         let mut matching = added.keys().filter(|key| key.name.as_str() == self.cron);
         match (matching.next(), matching.next()) {
             (Some(key), None) => Ok(key.clone()),
-            (Some(one), Some(other)) => {
-                Err(RejectionCode::Invalid
-                    .with(format!("several instance types have this cron: use `{one}` or `{other}`")))
-            }
+            (Some(first), Some(second)) => Err(RejectionCode::Invalid
+                .with(format!("several instance types have this cron: use `{first}` or `{second}`"))),
             (None, _) => Err(RejectionCode::CronNotFound.with(format!(
                 "no cron `{}` was added to `{}`. To remove a cron of the manifest, delete it there and deploy",
                 self.cron, application.name
@@ -137,7 +144,7 @@ impl RemoveCron {
     }
 }
 
-fn current(application: &Application) -> Result<&Version, Rejection> {
+fn require_current_version(application: &Application) -> Result<&Version, Rejection> {
     application.current_version().ok_or_else(|| {
         let name = &application.name;
         let reason = format!("`{name}` has no current release: deploy or promote one first");

@@ -68,13 +68,10 @@ impl State {
     /// The instances of the current version that can take a cron's request, by ID: those that routers may send
     /// requests to.
     pub fn cron_targets(&self, application: ApplicationId, cron: &CronKey) -> Vec<CronTarget> {
-        let current = self.applications.get(&application).and_then(|application| {
-            let number = application.current?;
-            application.versions.get(&number)
-        });
-        let Some(version) = current else {
+        let Some(version) = self.applications.get(&application).and_then(Application::current_version) else {
             return Vec::new();
         };
+
         self.instances_of(version)
             .filter(|instance| {
                 instance.instance_type == cron.instance_type
@@ -102,13 +99,15 @@ impl State {
         let Some(application) = self.applications.get(&instance.application) else {
             return false;
         };
+
         let version = application.versions.get(&instance.version);
         let is_request = |key| {
-            let spec = version.and_then(|version| cron_spec(application, version, key));
-            spec.is_none_or(|spec| spec.command.is_none())
+            version.and_then(|version| cron_spec(application, version, key)).is_none_or(|spec| spec.command.is_none())
         };
-        let crons = application.crons.iter();
-        crons
+
+        application
+            .crons
+            .iter()
             .filter(|(key, _)| key.instance_type == instance.instance_type && is_request(key))
             .flat_map(|(_, record)| &record.live)
             .filter_map(|run| self.cron_runs.get(run))
@@ -133,10 +132,12 @@ impl State {
         if !run.is_running(grant.attempt) || run.runner != Some(runner) {
             return None;
         }
+
         let application = self.applications.get(&run.application)?;
         let version = application.versions.get(&run.version)?;
         let spec = cron_spec(application, version, &run.cron)?;
         let instance_type = version.instance_type(&run.cron.instance_type)?;
+
         Some(CronCall {
             run: run.id,
             attempt: run.attempts,
@@ -155,33 +156,34 @@ impl State {
     }
 
     /// The `Host` of requests that the cluster itself sends: the type's first hostname that is not a wildcard, or else
-    /// the generated one that the version began with.
+    /// the generated hostname that the version began with.
     pub(crate) fn internal_host(
         &self,
         application: &Application,
         version: &Version,
         spec: &InstanceTypeSpec,
     ) -> Option<String> {
-        let mut generated = self.cluster_hostnames().zip(self.type_hostnames(application, &spec.name));
-        let known =
-            generated.find(|(hostname, _)| version.former_hostname.as_ref().is_none_or(|former| former == hostname));
-        spec.hostnames
-            .iter()
-            .find(|hostname| !hostname.is_wildcard())
-            .map(ToString::to_string)
-            .or_else(|| Some(known?.1))
+        if let Some(hostname) = spec.hostnames.iter().find(|hostname| !hostname.is_wildcard()) {
+            return Some(hostname.to_string());
+        }
+
+        self.cluster_hostnames()
+            .zip(self.type_hostnames(application, &spec.name))
+            .find(|(cluster_hostname, _)| {
+                version.former_hostname.as_ref().is_none_or(|former| former == cluster_hostname)
+            })
+            .map(|(_, generated)| generated)
     }
 }
 
-/// The definition of a cron while a version is current: the one that was added, or else that of the manifest.
+/// The definition of a cron while a version is current: the added cron, or else the cron of the manifest.
 pub(crate) fn cron_spec<'a>(
     application: &'a Application,
     version: &'a Version,
     cron: &CronKey,
 ) -> Option<&'a CronSpec> {
-    let mut crons = version.instance_type(&cron.instance_type)?.crons.iter();
-    let added = application.added_crons.get(cron);
-    added.or_else(|| crons.find(|spec| spec.name == cron.name))
+    let declared = &version.instance_type(&cron.instance_type)?.crons;
+    application.added_crons.get(cron).or_else(|| declared.iter().find(|spec| spec.name == cron.name))
 }
 
 /// The crons that run while a version is current.
@@ -195,8 +197,8 @@ pub(crate) fn cron_specs<'a>(
             (key, spec)
         })
     });
-    let added = application.added_crons.iter();
-    let added = added.filter(|(key, _)| version.instance_type(&key.instance_type).is_some());
+    let added = application.added_crons.iter().filter(|(key, _)| version.instance_type(&key.instance_type).is_some());
+
     declared
         .filter(|(key, _)| !application.added_crons.contains_key(key))
         .chain(added.map(|(key, spec)| (key.clone(), spec)))

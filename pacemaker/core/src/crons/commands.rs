@@ -38,7 +38,7 @@ impl LogCommand for StartCronRun {
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let Self { application: id, cron } = self;
         let now = change.now();
-        let (application, record) = find(change.state, *id, cron)?;
+        let (application, record) = find_cron(change.state, *id, cron)?;
         let Some(version) = application.current else {
             return Err(RejectionCode::VersionState.with(format!(
                 "application `{}` has no current release, so `{cron}` cannot run: promote a release",
@@ -46,9 +46,10 @@ impl LogCommand for StartCronRun {
             )));
         };
         let Some(policy) = record.policy else {
-            return Err(unknown(application, cron));
+            return Err(unknown_cron(application, cron));
         };
-        if record.is_taken(now) && policy.overlap != Overlap::Allow {
+
+        if record.blocks_new_run(now) && policy.overlap != Overlap::Allow {
             let reason = if record.live.is_empty() || policy.overlap == Overlap::Replace {
                 "a lost request of it may still be running"
             } else {
@@ -64,6 +65,7 @@ impl LogCommand for StartCronRun {
                 "too many runs of `{cron}`, or of all crons, are active: wait until some have finished"
             )));
         }
+
         if policy.overlap == Overlap::Replace {
             change.replace_runs(*id, cron, now);
         }
@@ -71,9 +73,10 @@ impl LogCommand for StartCronRun {
         run.is_manual = true;
         run.retries = policy.retries;
         run.timeout = policy.timeout;
-        let number = run.id;
+
+        let run_id = run.id;
         change.insert_run(run);
-        Ok(Outcome::CronRun(number))
+        Ok(Outcome::CronRun(run_id))
     }
 }
 
@@ -94,23 +97,25 @@ impl LogCommand for SuspendCron {
         Some(AuditMessage::application(self.application, text))
     }
 
-    /// Failed runs are not retried.
+    /// Suspends the cron, and cancels the retries of its scheduled runs.
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
-        find(change.state, self.application, &self.cron)?;
-        let live: Vec<RunId> = change
-            .cron(self.application, &self.cron)
-            .map(|record| {
-                record.suspended = true;
-                record.live.iter().copied().collect()
-            })
-            .unwrap_or_default();
+        find_cron(change.state, self.application, &self.cron)?;
+
+        let mut live: Vec<RunId> = Vec::new();
+        if let Some(record) = change.cron(self.application, &self.cron) {
+            record.suspended = true;
+            live.extend(record.live.iter().copied());
+        }
+
         for id in live {
-            let run = change.state.cron_runs.get(&id);
-            let stops = run.is_some_and(|run| !run.is_manual && matches!(run.phase, RunPhase::Backoff { .. }));
-            if stops {
+            if let Some(run) = change.state.cron_runs.get(&id)
+                && !run.is_manual
+                && matches!(run.phase, RunPhase::Backoff { .. })
+            {
                 change.end_without_attempt(id, "the cron was suspended");
             }
         }
+
         change.touch_crons(self.application);
         Ok(Outcome::Done)
     }
@@ -135,7 +140,8 @@ impl LogCommand for ResumeCron {
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let now = change.now();
-        find(change.state, self.application, &self.cron)?;
+        find_cron(change.state, self.application, &self.cron)?;
+
         if let Some(record) = change.cron(self.application, &self.cron)
             && record.suspended
         {
@@ -147,25 +153,25 @@ impl LogCommand for ResumeCron {
     }
 }
 
-fn find<'a>(
+fn find_cron<'a>(
     state: &'a State,
     id: ApplicationId,
     cron: &CronKey,
 ) -> Result<(&'a Application, &'a CronRecord), Rejection> {
     let application = state.find_application(id)?;
-    let record = application.crons.get(cron);
-    record.map(|record| (application, record)).ok_or_else(|| unknown(application, cron))
+    let record = application.crons.get(cron).ok_or_else(|| unknown_cron(application, cron))?;
+    Ok((application, record))
 }
 
-fn unknown(application: &Application, cron: &CronKey) -> Rejection {
-    let known: Vec<String> = application
+fn unknown_cron(application: &Application, cron: &CronKey) -> Rejection {
+    let names: Vec<String> = application
         .crons
         .iter()
         .filter(|(_, record)| record.policy.is_some())
         .map(|(key, _)| format!("`{key}`"))
         .take(NAMES_SHOWN)
         .collect();
-    let known = join_or(&known, ", ", "none");
+    let names = join_or(&names, ", ", "none");
     RejectionCode::CronNotFound
-        .with(format!("the current release of `{}` has no cron `{cron}`; it has {known}", application.name))
+        .with(format!("the current release of `{}` has no cron `{cron}`; it has {names}", application.name))
 }

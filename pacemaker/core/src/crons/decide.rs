@@ -21,7 +21,7 @@ use crate::transition::Transition;
 
 const NO_CAPACITY: &str = "not run: the limit of concurrent requests was still reached at its next scheduled time";
 
-/// The leader's decisions about slots and runs of crons. Each is checked again, and stale ones do nothing.
+/// The leader's decisions about slots and runs of crons. Each is checked again, and stale decisions do nothing.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DecideCrons {
     /// The leader, which sends the requests of granted attempts.
@@ -45,17 +45,17 @@ impl LogCommand for DecideCrons {
             return Err(RejectionCode::LimitExceeded
                 .with(format!("a command can have at most {CRON_DECISIONS_MAX} decisions about crons")));
         }
-        let decisions = self.decisions.iter();
-        let mut grants: Vec<Option<CronGrant>> = decisions.map(|decision| change.decide(self, decision)).collect();
+
+        let mut grants: Vec<Option<CronGrant>> =
+            self.decisions.iter().map(|decision| change.decide(self, decision)).collect();
+
+        // A later decision in the same command may have replaced a run that was claimed.
+        let runs = &change.state.cron_runs;
+        let is_running = |grant: &CronGrant| runs.get(&grant.run).is_some_and(|run| run.is_running(grant.attempt));
         for grant in &mut grants {
-            // A slot in the same command may have replaced a claimed run.
-            let runs = &change.state.cron_runs;
-            let is_running = |grant: &CronGrant| {
-                let run = runs.get(&grant.run);
-                run.is_some_and(|run| run.is_running(grant.attempt))
-            };
             *grant = grant.filter(is_running);
         }
+
         Ok(Outcome::CronsDecided { grants })
     }
 }
@@ -78,28 +78,30 @@ struct SlotRange {
 }
 
 impl Transition<'_> {
+    /// Applies one decision. Returns a grant if the decision begins an attempt.
     fn decide(&mut self, command: &DecideCrons, decision: &CronDecision) -> Option<CronGrant> {
         let at = command.at;
         match decision {
             CronDecision::Fire { application, cron, version, after, scheduled } => {
                 let slot = Slot { application: *application, cron, after: *after, scheduled: *scheduled };
-                self.fire(command, slot, *version)
+                return self.fire(command, slot, *version);
             }
             CronDecision::Skip { application, cron, after, scheduled, reason } => {
                 let slot = Slot { application: *application, cron, after: *after, scheduled: *scheduled };
-                self.skip(at, slot, *reason)
+                self.skip(at, slot, *reason);
             }
             CronDecision::Miss { application, cron, after, first, last, count, had_no_room } => {
                 let slot = Slot { application: *application, cron, after: *after, scheduled: *first };
                 let phase = if *had_no_room { RunPhase::Skipped(SkipReason::NoRoom) } else { RunPhase::Missed };
-                let (last, count) = (*last, *count);
-                self.miss(at, slot, SlotRange { last, count }, phase)
+                self.miss(at, slot, SlotRange { last: *last, count: *count }, phase);
             }
-            CronDecision::Claim { run } => self.claim(command, *run),
+            CronDecision::Claim { run } => return self.claim(command, *run),
             CronDecision::Lose { run, attempt } => self.give_up(at, *run, *attempt),
             CronDecision::Rewind { application, cron, from, to } => self.rewind(*application, cron, *from, *to),
             CronDecision::Wait { application, since } => self.wait(at, *application, *since),
         }
+
+        None
     }
 
     /// Begins the run of a slot with its first attempt.
@@ -107,24 +109,23 @@ impl Transition<'_> {
         let application = self.state.applications.get(&slot.application)?;
         let record = application.crons.get(slot.cron)?;
         let policy = record.policy?;
+
         let replaced = match policy.overlap {
             Overlap::Replace => self.state.replaceable(record),
             Overlap::Allow | Overlap::Forbid => Replaceable::default(),
         };
         let live = self.state.cron_index.live.saturating_sub(replaced.live);
+        let has_capacity = self.state.has_cron_capacity(slot.application, replaced.running) && live < CRON_LIVE_MAX;
         let is_open = record.considered == slot.after && record.is_open(slot.scheduled) && slot.scheduled <= command.at;
-        if application.current != Some(version)
-            || record.suspended
-            || !is_open
-            || record.is_taken(command.at)
-            || !self.state.has_cron_capacity(slot.application, replaced.running)
-            || live >= CRON_LIVE_MAX
-        {
+        let is_active = application.current == Some(version) && !record.suspended;
+        if !is_active || !is_open || record.blocks_new_run(command.at) || !has_capacity {
             return None;
         }
+
         if policy.overlap == Overlap::Replace {
             self.replace_runs(slot.application, slot.cron, command.at);
         }
+
         let mut run = self.new_run(slot.application, slot.cron, version, slot.scheduled);
         run.phase = RunPhase::Running;
         run.attempts = 1;
@@ -134,6 +135,7 @@ impl Transition<'_> {
         run.timeout = policy.timeout;
         run.runner = Some(command.runner);
         let grant = CronGrant { run: run.id, attempt: run.attempts };
+
         if let Some(record) = self.cron(slot.application, slot.cron) {
             record.fire(slot.scheduled);
         }
@@ -142,7 +144,7 @@ impl Transition<'_> {
     }
 
     /// Decides a slot without running it.
-    fn skip(&mut self, at: Timestamp, slot: Slot<'_>, reason: SkipReason) -> Option<CronGrant> {
+    fn skip(&mut self, at: Timestamp, slot: Slot<'_>, reason: SkipReason) {
         let too_many =
             format!("not run: {CRON_LIVE_PER_CRON} runs of it were going on, the most that one cron may have");
         let message = match reason {
@@ -151,19 +153,14 @@ impl Transition<'_> {
             SkipReason::Overlap => "not run: the run before it was still going on, or its lost request may have been",
             SkipReason::NoCurrentVersion => "not run: no release was current",
         };
-        self.mark_decided(at, slot, slot.scheduled)?;
-        self.record_slots(slot, slot.scheduled, 1, SlotOutcome { phase: RunPhase::Skipped(reason), message });
-        None
+
+        if self.mark_decided(at, slot, slot.scheduled) {
+            self.record_slots(slot, slot.scheduled, 1, SlotOutcome { phase: RunPhase::Skipped(reason), message });
+        }
     }
 
     /// Records slots that passed undecided.
-    fn miss(
-        &mut self,
-        at: Timestamp,
-        slot: Slot<'_>,
-        SlotRange { last, count }: SlotRange,
-        phase: RunPhase,
-    ) -> Option<CronGrant> {
+    fn miss(&mut self, at: Timestamp, slot: Slot<'_>, SlotRange { last, count }: SlotRange, phase: RunPhase) {
         let message = if phase != RunPhase::Missed {
             NO_CAPACITY
         } else if count >= CRON_MISSED_COUNTED {
@@ -171,26 +168,27 @@ impl Transition<'_> {
         } else {
             "not run: no pacemaker led the cluster in time"
         };
-        if count == 0 {
-            return None;
+
+        if count > 0 && self.mark_decided(at, slot, last) {
+            self.record_slots(slot, last, count, SlotOutcome { phase, message });
         }
-        self.mark_decided(at, slot, last)?;
-        self.record_slots(slot, last, count, SlotOutcome { phase, message });
-        None
     }
 
-    /// Marks slots up to `last` as decided, unless one of them already was.
-    fn mark_decided(&mut self, at: Timestamp, slot: Slot<'_>, last: Timestamp) -> Option<()> {
-        let record = self.cron(slot.application, slot.cron)?;
-        record.policy?;
+    /// Marks the slots up to `last` as decided. Returns false if the decision is stale, as when one of the slots was
+    /// already decided.
+    fn mark_decided(&mut self, at: Timestamp, slot: Slot<'_>, last: Timestamp) -> bool {
+        let Some(record) = self.cron(slot.application, slot.cron) else {
+            return false;
+        };
         let is_open =
             record.considered == slot.after && record.is_open(slot.scheduled) && (slot.scheduled..=at).contains(&last);
-        if record.suspended || !is_open {
-            return None;
+        if record.policy.is_none() || record.suspended || !is_open {
+            return false;
         }
+
         record.considered = last;
         record.is_unseen = false;
-        Some(())
+        true
     }
 
     /// Begins the next attempt of a run, with the definition in the current version.
@@ -199,10 +197,12 @@ impl Transition<'_> {
         if !self.state.may_claim_cron_run(run, command.at) {
             return None;
         }
+
         let application = self.state.applications.get(&run.application)?;
         let version = application.current?;
         let timeout = application.crons.get(&run.cron)?.policy?.timeout;
         let attempt = run.attempts.saturating_add(1);
+
         self.change_run(id, |run| {
             run.phase = RunPhase::Running;
             run.attempts = attempt;
@@ -215,59 +215,59 @@ impl Transition<'_> {
             run.ended = None;
             run.duration = None;
         });
+
         Some(CronGrant { run: id, attempt })
     }
 
     /// Marks an attempt as lost, or ends a run whose next attempt did not begin in time.
-    fn give_up(&mut self, at: Timestamp, id: RunId, attempt: u32) -> Option<CronGrant> {
-        let run = self.state.cron_runs.get(&id)?;
+    fn give_up(&mut self, at: Timestamp, id: RunId, attempt: u32) {
+        let Some(run) = self.state.cron_runs.get(&id) else {
+            return;
+        };
         let is_overdue = run.due().is_some_and(|due| at.since(due) > CRON_GRACE);
         if is_overdue && run.attempts == attempt {
             self.end_without_attempt(id, "no pacemaker led the cluster in time");
-            return None;
+            return;
         }
         if !run.is_running(attempt) {
-            return None;
+            return;
         }
+
         let runner = run.runner.map(|runner| runner.to_string());
         let message = format!(
             "nobody knows what became of it: pacemaker {}, which made the request, is gone or did not tell in time",
             runner.unwrap_or_default()
         );
         self.end_attempt(id, &AttemptEnd::without_answer(CronResult::Lost, at, &message));
-        None
     }
 
-    /// Records that due runs have had to wait for capacity since then.
-    fn wait(&mut self, at: Timestamp, application: Option<ApplicationId>, since: Timestamp) -> Option<CronGrant> {
+    /// Records that due runs have had to wait for capacity since the time `since`.
+    fn wait(&mut self, at: Timestamp, application: Option<ApplicationId>, since: Timestamp) {
         let shortages = &mut self.state.cron_shortages;
         shortages.forget_old(at);
         if application.is_none_or(|id| self.state.applications.contains_key(&id)) {
             shortages.record(application, since.min(at), at);
         }
-        None
     }
 
     /// Corrects the times of a cron that lie ahead of a clock that was set back.
-    fn rewind(
-        &mut self,
-        application: ApplicationId,
-        cron: &CronKey,
-        from: Timestamp,
-        to: Timestamp,
-    ) -> Option<CronGrant> {
-        let record = self.cron(application, cron)?;
+    fn rewind(&mut self, application: ApplicationId, cron: &CronKey, from: Timestamp, to: Timestamp) {
+        let Some(record) = self.cron(application, cron) else {
+            return;
+        };
         if record.considered != from {
-            return None;
+            return;
         }
-        let slack = to.after(CRON_CLOCK_SLACK);
+
         if record.is_ahead_of(to) {
             record.considered = to;
         }
         record.is_unseen = false;
-        let timeout = record.policy.map(|policy| policy.timeout);
-        let farthest = slack.after(timeout.unwrap_or_default());
+
+        let timeout = record.policy.map(|policy| policy.timeout).unwrap_or_default();
+        let farthest = to.after(CRON_CLOCK_SLACK).after(timeout);
         record.lost_until = record.lost_until.filter(|until| *until <= farthest);
+
         let live: Vec<RunId> = record.live.iter().copied().collect();
         for id in live {
             self.change_run(id, |run| {
@@ -279,6 +279,5 @@ impl Transition<'_> {
                 }
             });
         }
-        None
     }
 }

@@ -18,15 +18,18 @@ impl State {
             .iter()
             .filter(|(_, record)| record.policy.is_some())
             .filter_map(|(key, record)| {
-                let unread = || unreadable(application, key);
-                let problem = self.cron_problem(record).or_else(unread)?;
+                let problem = self.cron_problem(record).or_else(|| unreadable(application, key))?;
                 Some(format!("cron `{key}` {problem}"))
             })
             .collect();
+
         let omitted = lines.len().saturating_sub(CRONS_SHOWN);
         lines.truncate(CRONS_SHOWN);
         if omitted > 0 {
-            lines.push(format!("and {omitted} more crons: see `pm cron list {}`", self.typed(application.id)));
+            lines.push(format!(
+                "and {omitted} more crons: see `pm cron list {}`",
+                self.application_argument(application.id)
+            ));
         }
         lines
     }
@@ -35,14 +38,14 @@ impl State {
         if record.suspended {
             return Some("is suspended: `pm cron resume` resumes it".to_owned());
         }
-        let newest = record.runs.last().and_then(|run| self.cron_runs.get(run));
         if record.failures > 0 {
             return Some(match record.failures {
-                1 => format!("failed the last time: {}", self.last_words(record)),
-                times => format!("failed {times} times in a row, the last time: {}", self.last_words(record)),
+                1 => format!("failed the last time: {}", self.last_failure_message(record)),
+                times => format!("failed {times} times in a row, the last time: {}", self.last_failure_message(record)),
             });
         }
-        let run = newest?;
+
+        let run = self.cron_runs.get(record.runs.last()?)?;
         match run.phase {
             RunPhase::Skipped(_) | RunPhase::Missed => Some(format!("was {} at {}", run.words, run.last_scheduled)),
             RunPhase::Backoff { until } => Some(format!("failed, and will be retried at {until}: {}", run.words)),
@@ -61,10 +64,12 @@ impl State {
 fn unreadable(application: &Application, key: &CronKey) -> Option<String> {
     let number = application.crons_version.or(application.current)?;
     let spec = cron_spec(application, application.versions.get(&number)?, key)?;
-    let part = match (spec.runspec.is_known(), spec.timezone.is_known()) {
-        (true, true) => return None,
-        (false, _) => format!("expression `{}`", spec.runspec),
-        (true, false) => format!("time zone `{}`", spec.timezone),
+    let part = if !spec.runspec.is_known() {
+        format!("expression `{}`", spec.runspec)
+    } else if !spec.timezone.is_known() {
+        format!("time zone `{}`", spec.timezone)
+    } else {
+        return None;
     };
     Some(format!("is never due: the cluster does not support its {part}; use another one, and deploy"))
 }

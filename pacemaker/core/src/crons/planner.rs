@@ -14,7 +14,7 @@ use crate::limits::{
 use crate::records::crons::{CronDecision, Shortages};
 use crate::state::State;
 
-/// The number of requests that one plan begins. Further due ones wait for the next plan, however long that takes, so
+/// The most requests that one plan begins. Further due requests wait for the next plan, however long that takes, so
 /// that other work has its turn in between.
 const REQUESTS_MAX: usize = 64;
 /// The number of slots that one plan examines, including missed ones. This takes some milliseconds, in which nothing
@@ -40,18 +40,26 @@ pub struct CronPlanner {
     alarms: BTreeMap<ApplicationId, Alarm>,
     /// The application that is next.
     cursor: ApplicationId,
-    /// Attempts whose report is overdue, and when this leader first noticed.
-    suspects: BTreeMap<RunId, (u32, Timestamp)>,
+    /// The runs whose report is overdue.
+    suspects: BTreeMap<RunId, Suspect>,
     /// Applications that recently lacked capacity for something that was due.
     shortages: Shortages,
     deadline: Option<Timestamp>,
 }
 
+/// An attempt whose report is overdue.
+#[derive(Clone, Copy, Debug)]
+struct Suspect {
+    attempt: u32,
+    /// When this leader first noticed that the report is overdue.
+    since: Timestamp,
+}
+
 /// When to examine an application's crons.
 #[derive(Clone, Copy, Debug)]
 struct Alarm {
-    /// True if something was due when they were last examined. Then each plan examines them, until the state shows the
-    /// decision.
+    /// True if something was due when the crons were last examined. Then each plan examines them, until the state shows
+    /// the decision.
     is_due: bool,
     /// The first slot that was not due yet.
     next: Option<Timestamp>,
@@ -100,28 +108,31 @@ impl CronPlanner {
 
     /// Plans the decisions for one [`DecideCrons`](crate::command::DecideCrons) with the same wall clock.
     ///
-    /// `me` is the leader, and `dead_nodes` are pacemakers that no longer send requests. Plan again after every change of
-    /// the state, and until the plan is empty.
+    /// `dead_nodes` are pacemakers that no longer send requests. Plan again after every change of the state, and until
+    /// the plan is empty.
     #[must_use]
     pub fn plan(
         &mut self,
         state: &State,
         wall: Timestamp,
-        me: NodeId,
+        leader: NodeId,
         dead_nodes: &BTreeSet<NodeId>,
     ) -> Vec<CronDecision> {
         self.sync(state, wall);
         let mut new_plan = CronPlanBuilder::new(state, wall, self.capacity);
         new_plan.shortages = std::mem::take(&mut self.shortages);
         new_plan.shortages.forget_old(wall);
-        self.give_up_lost(&mut new_plan, me, dead_nodes);
+
+        self.give_up_lost(&mut new_plan, leader, dead_nodes);
         Self::rewind_runs(&mut new_plan);
         Self::claim(&mut new_plan);
         self.decide(&mut new_plan);
+
         if new_plan.allowed == 0 {
             new_plan.shortages.record(None, wall, wall);
         }
         let next_report = new_plan.report_shortages();
+
         self.deadline = self.next_after(&new_plan).into_iter().chain(next_report).min();
         self.shortages = new_plan.shortages;
         new_plan.decisions
@@ -138,22 +149,24 @@ impl CronPlanner {
         if last_seen.is_none() {
             self.shortages = state.cron_shortages.clone();
         }
+
         let is_set_back = wall.after(STEP_BACK) < self.wall;
         self.wall = wall;
-        let alarm = Alarm { is_due: true, next: None };
-        let Some(last_seen) = last_seen.filter(|_| !is_set_back) else {
-            let all = state.applications.keys();
-            self.alarms = all.map(|id| (*id, alarm)).collect();
-            return;
-        };
-        let next = Generation(last_seen.0.saturating_add(1));
-        let changed = state.changed_applications.range((next, ApplicationId(0))..);
-        let has_other_crons = |id: &ApplicationId| {
-            let application = state.applications.get(id);
-            application.is_some_and(|application| application.crons_changed > last_seen)
-        };
-        let changed = changed.map(|(_, id)| *id).filter(has_other_crons);
-        self.alarms.extend(changed.map(|id| (id, alarm)));
+        let examine_now = Alarm { is_due: true, next: None };
+        if !is_set_back && let Some(last_seen) = last_seen {
+            let next = Generation(last_seen.0.saturating_add(1));
+            let has_changed_crons = |id: &ApplicationId| {
+                state.applications.get(id).is_some_and(|application| application.crons_changed > last_seen)
+            };
+            let changed = state
+                .changed_applications
+                .range((next, ApplicationId(0))..)
+                .map(|(_, id)| *id)
+                .filter(has_changed_crons);
+            self.alarms.extend(changed.map(|id| (id, examine_now)));
+        } else {
+            self.alarms = state.applications.keys().map(|id| (*id, examine_now)).collect();
+        }
     }
 
     /// Decides about due slots, one application after another.
@@ -162,10 +175,12 @@ impl CronPlanner {
             let is_past = alarm.next.is_some_and(|next| next <= new_plan.wall);
             alarm.is_due || is_past
         };
-        let due = self.alarms.iter().filter(|(_, alarm)| is_due(alarm));
-        let mut queue: Vec<ApplicationId> = due.map(|(id, _)| *id).collect();
+        let mut queue: Vec<ApplicationId> =
+            self.alarms.iter().filter(|(_, alarm)| is_due(alarm)).map(|(id, _)| *id).collect();
+        // Begin with the application at which the last partial plan stopped.
         let first = queue.partition_point(|id| *id < self.cursor);
         queue.rotate_left(first);
+
         for id in queue {
             if new_plan.is_full() || new_plan.is_over_budget() {
                 self.cursor = id;
@@ -187,6 +202,7 @@ impl CronPlanner {
         if new_plan.is_partial {
             return Some(wall);
         }
+
         let slot = self.alarms.values().filter_map(|alarm| alarm.next).min();
         let retry_at = new_plan.waits.then(|| wall.after(CAPACITY_WAIT));
         [slot, retry_at, self.next_of_runs(new_plan.state, wall)].into_iter().flatten().min()
@@ -238,37 +254,44 @@ impl<'a> CronPlanBuilder<'a> {
             if shortage.until != wall {
                 continue;
             }
-            let reported = self.state.cron_shortages.get(application);
-            let reported = reported.map(|reported| reported.until).filter(|reported| *reported <= wall);
-            let due = shortage.since.max(reported.unwrap_or_default());
-            let due = due.after(CRON_SHORTAGE_INTERVAL);
+
+            let last_reported = self
+                .state
+                .cron_shortages
+                .get(application)
+                .map(|reported| reported.until)
+                .filter(|until| *until <= wall);
+            let due = shortage.since.max(last_reported.unwrap_or_default()).after(CRON_SHORTAGE_INTERVAL);
             if due <= wall && self.decisions.len() < CRON_DECISIONS_MAX {
                 self.decisions.push(CronDecision::Wait { application, since: shortage.since });
             } else {
                 next = next.into_iter().chain([due]).min();
             }
         }
+
         next
     }
 
-    /// True if it is too late to run something that was due then.
+    /// True if it is too late to run something that was due at the time `due`.
     fn is_late(&self, application: ApplicationId, due: Timestamp) -> bool {
         self.wall.since(due) > CRON_GRACE && !self.shortages.covers(application, due)
     }
 
-    /// Reserves capacity for one more running request, after `ended` others have ended. No application gets more than
-    /// is left free, so others always get some.
+    /// Reserves capacity for one more running request, after `ended` other requests have ended. No application gets
+    /// more capacity than is left free, so other applications always get some.
     fn take_capacity(&mut self, application: ApplicationId, ended: u64) -> bool {
         if ended > 0 {
             return true;
         }
+
         let index = &self.state.cron_index;
         let running = index.running.get(&application).copied().unwrap_or_default();
-        let all = u64::try_from(index.deadlines.len()).unwrap_or(u64::MAX);
+        let running_total = u64::try_from(index.deadlines.len()).unwrap_or(u64::MAX);
         let started = self.started.entry(application).or_default();
         let running = running.saturating_add(*started);
-        let free = self.capacity.saturating_sub(all.saturating_add(self.started_total));
+        let free = self.capacity.saturating_sub(running_total.saturating_add(self.started_total));
         let has_capacity = running < CRON_RUNNING_PER_APPLICATION.min(free);
+
         if has_capacity {
             *started = started.saturating_add(1);
             self.started_total = self.started_total.saturating_add(1);

@@ -12,7 +12,7 @@ use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::state::State;
 use crate::transition::Transition;
 
-/// Reports the outcome of requests of crons. Any pacemaker that made some sends this, leader or not.
+/// Reports the outcome of requests of crons. Any pacemaker that made requests sends this, leader or not.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReportCronRuns {
     /// The pacemaker that made the requests. It cannot report attempts of others.
@@ -35,6 +35,7 @@ impl LogCommand for ReportCronRuns {
             return Err(RejectionCode::LimitExceeded
                 .with(format!("a command can have at most {CRON_REPORTS_MAX} reports of crons")));
         }
+
         let mut stale = Vec::new();
         for report in &self.reports {
             if accepts(change.state, self.runner, report) {
@@ -53,6 +54,7 @@ impl LogCommand for ReportCronRuns {
                 stale.push(report.run);
             }
         }
+
         Ok(Outcome::CronRunsReported { stale })
     }
 }
@@ -66,10 +68,12 @@ fn accepts(state: &State, runner: NodeId, report: &CronReport) -> bool {
     let was_given_up = run.result == Some(CronResult::Lost)
         && matches!(run.phase, RunPhase::Lost | RunPhase::Backoff { .. })
         && report.result != CronResult::Lost;
-    run.runner == Some(runner) && run.attempts == report.attempt && (run.phase == RunPhase::Running || was_given_up)
+    let is_latest_attempt = run.runner == Some(runner) && run.attempts == report.attempt;
+
+    is_latest_attempt && (run.phase == RunPhase::Running || was_given_up)
 }
 
-/// Every run that has ended has a result in words.
+/// The report's message, or else a default, because every run that has ended must have a message.
 fn message_of(report: &CronReport) -> &str {
     if !report.words.trim().is_empty() {
         return &report.words;
@@ -102,6 +106,7 @@ impl LogCommand for AbandonCronRuns {
             "nobody knows what became of it: pacemaker {}, which made the request, stopped meanwhile",
             self.runner
         );
+
         let runs: Vec<(RunId, ApplicationId)> =
             change.state.cron_runs_of(self.runner).map(|run| (run.id, run.application)).collect();
         for (run, application) in runs {

@@ -11,7 +11,7 @@ use crate::state::State;
 use crate::text::truncate_message;
 use crate::transition::Transition;
 
-/// The fewest runs that a cron keeps: the last one that ended, and an active one.
+/// The fewest runs that a cron keeps: the last run that ended, and an active run.
 const SHARE_MIN: usize = 2;
 
 /// How an attempt ended.
@@ -35,7 +35,7 @@ impl<'a> AttemptEnd<'a> {
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Replaceable {
     pub(crate) live: u64,
-    /// Those with a running attempt.
+    /// The number of runs with a running attempt.
     pub(crate) running: u64,
 }
 
@@ -51,29 +51,33 @@ impl State {
 
     /// The runs that a new run of this cron would end, if it replaces them.
     pub(crate) fn replaceable(&self, record: &CronRecord) -> Replaceable {
-        let live = record.live.iter();
-        let runs = live.filter_map(|run| self.cron_runs.get(run));
-        runs.fold(Replaceable::default(), |ended, run| Replaceable {
-            live: ended.live.saturating_add(1),
-            running: ended.running.saturating_add(u64::from(run.phase == RunPhase::Running)),
+        record.live.iter().filter_map(|run| self.cron_runs.get(run)).fold(Replaceable::default(), |ended, run| {
+            Replaceable {
+                live: ended.live.saturating_add(1),
+                running: ended.running.saturating_add(u64::from(run.phase == RunPhase::Running)),
+            }
         })
     }
 
     /// True if a run's next attempt is due and may begin.
     pub(crate) fn may_claim_cron_run(&self, run: &CronRun, at: Timestamp) -> bool {
-        // The time of a manual run is the log's, which may be ahead of the wall clock.
-        let is_due = run.phase == RunPhase::Waiting || run.due().is_some_and(|due| due <= at);
-        let application = self.applications.get(&run.application);
-        let Some(record) = application
-            .filter(|application| application.current.is_some())
-            .and_then(|application| application.crons.get(&run.cron))
-        else {
+        let Some(application) = self.applications.get(&run.application) else {
             return false;
         };
+        let Some(record) = application.crons.get(&run.cron) else {
+            return false;
+        };
+        if application.current.is_none() {
+            return false;
+        }
+
+        // The time of a manual run is the log's, which may be ahead of the wall clock.
+        let is_due = run.phase == RunPhase::Waiting || run.due().is_some_and(|due| due <= at);
         let is_free = record.policy.is_some_and(|policy| match policy.overlap {
             Overlap::Allow => true,
             Overlap::Forbid | Overlap::Replace => !self.has_running(record) && !record.waits_for_lost(at),
         });
+
         is_due && is_free && self.has_cron_capacity(run.application, 0)
     }
 
@@ -106,6 +110,7 @@ impl Transition<'_> {
     ) -> CronRun {
         let counter = &mut self.state.counters.cron_run;
         *counter = counter.saturating_add(1);
+
         CronRun {
             id: RunId(*counter),
             application,
@@ -133,14 +138,17 @@ impl Transition<'_> {
 
     pub(crate) fn insert_run(&mut self, run: CronRun) {
         let id = run.id;
-        let (application, cron) = (run.application, run.cron.clone());
+        let application = run.application;
+        let cron = run.cron.clone();
         let is_live = !run.phase.is_final();
+
         if let Some(record) = self.cron(application, &cron) {
             record.runs.insert(id);
             if is_live {
                 record.live.insert(id);
             }
         }
+
         self.state.cron_index.insert(&run);
         self.state.cron_runs.insert(id, run);
         self.prune_runs(application, &cron);
@@ -165,21 +173,27 @@ impl Transition<'_> {
         count: u64,
         SlotOutcome { phase, message }: SlotOutcome<'_>,
     ) {
-        let application = self.state.applications.get(&slot.application);
-        let found = application.and_then(|application| {
-            let record = application.crons.get(slot.cron)?;
-            Some((application.crons_version?, record.runs.last().copied()))
-        });
-        let Some((version, newest)) = found else {
+        let Some(application) = self.state.applications.get(&slot.application) else {
             return;
         };
-        let newest = newest.and_then(|run| self.state.cron_runs.get_mut(&run));
-        if let Some(run) = newest.filter(|run| run.phase == phase && run.version == version) {
+        let Some(record) = application.crons.get(slot.cron) else {
+            return;
+        };
+        let Some(version) = application.crons_version else {
+            return;
+        };
+
+        if let Some(newest) = record.runs.last().copied()
+            && let Some(run) = self.state.cron_runs.get_mut(&newest)
+            && run.phase == phase
+            && run.version == version
+        {
             run.count = run.count.saturating_add(count);
             run.last_scheduled = run.last_scheduled.max(last);
             message.clone_into(&mut run.words);
             return;
         }
+
         let mut run = self.new_run(slot.application, slot.cron, version, slot.scheduled);
         run.phase = phase;
         run.count = count;
@@ -188,18 +202,24 @@ impl Transition<'_> {
         self.insert_run(run);
     }
 
-    /// Ends an attempt. Another one follows if the manifest allows it.
+    /// Ends an attempt. Another attempt follows if the manifest allows it.
     pub(crate) fn end_attempt(&mut self, id: RunId, ending: &AttemptEnd<'_>) {
         let Some(run) = self.state.cron_runs.get(&id) else {
             return;
         };
+
         let was_final = run.phase.is_final();
         let was_lost = run.result == Some(CronResult::Lost);
         // The request may have been sent some time after the attempt began.
         let lost_until = run.deadline();
-        let (application, cron) = (run.application, run.cron.clone());
-        let next = self.next_attempt(run, ending).filter(|_| !was_final);
-        let phase = next.map_or_else(|| ending.result.into(), |until| RunPhase::Backoff { until });
+        let application = run.application;
+        let cron = run.cron.clone();
+
+        let retry_at = if was_final { None } else { self.next_attempt(run, ending) };
+        let phase = match retry_at {
+            Some(until) => RunPhase::Backoff { until },
+            None => RunPhase::from(ending.result),
+        };
         self.change_run(id, |run| {
             run.phase = phase;
             run.result = Some(ending.result);
@@ -209,6 +229,7 @@ impl Transition<'_> {
             run.status = ending.status;
             run.words = truncate_message(ending.message);
         });
+
         let Some(record) = self.cron(application, &cron) else {
             return;
         };
@@ -217,6 +238,7 @@ impl Transition<'_> {
         } else if was_lost {
             record.lost_until = None;
         }
+
         if phase.is_final() {
             record.live.remove(&id);
             if ending.result == CronResult::Succeeded {
@@ -227,9 +249,10 @@ impl Transition<'_> {
         }
     }
 
-    /// When the next attempt is due after this one, if any.
+    /// When the next attempt is due after the attempt that has ended, if any.
     fn next_attempt(&self, run: &CronRun, ending: &AttemptEnd<'_>) -> Option<Timestamp> {
         let application = self.state.applications.get(&run.application)?;
+        // Nothing is retried while no version is current.
         application.current?;
         let record = application.crons.get(&run.cron)?;
         let policy = record.policy?;
@@ -238,6 +261,7 @@ impl Transition<'_> {
         if ending.result == CronResult::Succeeded || is_last || is_stopped {
             return None;
         }
+
         let until = ending.at.after(run.backoff());
         let may_still_run = ending.result == CronResult::Lost && policy.overlap != Overlap::Allow;
         // The lost request may still get a response, so the next attempt waits until it cannot.
@@ -250,7 +274,9 @@ impl Transition<'_> {
         let Some(run) = self.state.cron_runs.get(&id) else {
             return;
         };
-        let (application, cron) = (run.application, run.cron.clone());
+        let application = run.application;
+        let cron = run.cron.clone();
+
         self.change_run(id, |run| {
             run.phase = run.result.unwrap_or(CronResult::Failed).into();
             run.ended.get_or_insert(now);
@@ -261,6 +287,7 @@ impl Transition<'_> {
             };
             run.words = truncate_message(&message);
         });
+
         if let Some(record) = self.cron(application, &cron) {
             record.live.remove(&id);
             record.failures = record.failures.saturating_add(1);
@@ -289,6 +316,7 @@ impl Transition<'_> {
             record.runs.remove(&id);
             self.state.cron_runs.remove(&id);
         }
+
         while self.state.cron_runs.len() > CRON_RUNS_MAX {
             let oldest = self.state.cron_runs.values().find(|run| run.phase.is_final()).map(|run| run.id);
             let Some(run) = oldest.and_then(|id| self.state.cron_runs.remove(&id)) else {

@@ -5,8 +5,8 @@ use common::time::Timestamp;
 use crate::limits::CRON_MISSED_COUNTED;
 use crate::records::crons::CronRecord;
 
-/// The first distance for the search for the newest of very many slots. It is doubled until one is found. Slots are
-/// never closer together than this.
+/// The first distance for the search for the newest of very many slots. The distance is doubled until slots are found.
+/// Slots are never closer together than this.
 const NEAREST_MS: u64 = 60_000;
 
 /// Slots that are due at the same time.
@@ -29,11 +29,12 @@ pub(crate) struct MissedSlots {
 impl MissedSlots {
     /// Adds one more slot.
     pub(crate) fn extend(older: Option<Self>, newest: Timestamp) -> Self {
-        older.map_or(Self { first: newest, last: newest, count: 1 }, |older| Self {
-            first: older.first,
-            last: newest,
-            count: older.count.saturating_add(1).min(CRON_MISSED_COUNTED),
-        })
+        match older {
+            Some(older) => {
+                Self { first: older.first, last: newest, count: older.count.saturating_add(1).min(CRON_MISSED_COUNTED) }
+            }
+            None => Self { first: newest, last: newest, count: 1 },
+        }
     }
 }
 
@@ -71,6 +72,7 @@ pub(crate) fn due(
     let mut older: Option<MissedSlots> = None;
     let mut newest = first;
     let mut due_after = |after| next_unfired(record, after, &mut next).filter(|slot| *slot <= wall);
+
     while let Some(slot) = due_after(newest) {
         let missed = MissedSlots::extend(older, newest);
         older = Some(missed);
@@ -82,15 +84,18 @@ pub(crate) fn due(
             break;
         }
     }
+
     Due { older, newest }
 }
 
-/// The newest slot, and the one before it.
+/// The newest slot, and the slot before it.
 struct LatestSlots {
     before: Timestamp,
     slot: Timestamp,
 }
 
+/// Finds the newest due slot, given a due slot that is `known`. Searches back from the wall clock, twice as far each
+/// time, so that it need not visit every slot.
 fn newest_of_many(
     known: Timestamp,
     wall: Timestamp,
@@ -99,14 +104,14 @@ fn newest_of_many(
     let mut distance = NEAREST_MS;
     let mut last = LatestSlots { before: known, slot: known };
     while let Some(start) = wall.0.checked_sub(distance).filter(|start| *start > known.0) {
-        let mut found = 0_u32;
+        let mut slots_found = 0_u32;
         let mut after = Timestamp(start);
         while let Some(slot) = due_after(after) {
-            last = LatestSlots { before: if found == 0 { known } else { last.slot }, slot };
-            found = found.saturating_add(1);
+            last = LatestSlots { before: if slots_found == 0 { known } else { last.slot }, slot };
+            slots_found = slots_found.saturating_add(1);
             after = slot;
         }
-        if found > 1 {
+        if slots_found > 1 {
             break;
         }
         distance = distance.saturating_mul(2);
@@ -114,7 +119,8 @@ fn newest_of_many(
     if last.slot > known {
         return last;
     }
-    // All remaining slots are close to the known one.
+
+    // All remaining slots are close to the known slot.
     let mut last = LatestSlots { before: known, slot: known };
     while let Some(slot) = due_after(last.slot) {
         last = LatestSlots { before: last.slot, slot };

@@ -14,8 +14,8 @@ impl Transition<'_> {
     /// Replaces the crons of the previous version with those of the version that has just become current.
     ///
     /// A cron that both versions have, at the same times, continues where it was, so that no slot is lost. Any other
-    /// begins with its first slot from now on. Crons that the new version lacks are not retried, but running requests
-    /// may finish.
+    /// cron begins with its first slot from now on. Crons that the new version lacks are not retried, but running
+    /// requests may finish.
     pub(crate) fn adopt_crons(&mut self, id: ApplicationId) {
         let now = self.now();
         let Some(application) = self.state.applications.get(&id) else {
@@ -25,17 +25,16 @@ impl Transition<'_> {
             return;
         };
         let is_stopped = application.has_paused_crons();
+
         let specs_of = |number| {
-            let version = application.versions.get(&number);
-            let specs = version.map(|version| cron_specs(application, version));
-            specs.into_iter().flatten()
+            application.versions.get(&number).map(|version| cron_specs(application, version)).into_iter().flatten()
         };
         let wanted: BTreeMap<CronKey, &CronSpec> = specs_of(number).collect();
         if wanted.is_empty() && application.crons.is_empty() {
             return;
         }
-        let before = application.crons_version.into_iter().flat_map(specs_of);
-        let before: BTreeMap<CronKey, &CronSpec> = before.collect();
+
+        let before: BTreeMap<CronKey, &CronSpec> = application.crons_version.into_iter().flat_map(specs_of).collect();
         let adopted: Vec<(CronKey, CronPolicy, bool)> = wanted
             .iter()
             .map(|(key, spec)| {
@@ -47,15 +46,16 @@ impl Transition<'_> {
             .collect();
         let removed: Vec<CronKey> =
             application.crons.keys().filter(|key| !wanted.contains_key(*key)).cloned().collect();
+
         let reason = format!("release {number}, which became current, has no such cron");
         for key in &removed {
             self.retire_cron(id, key, &reason);
         }
+
         if let Some(application) = self.state.applications.get_mut(&id) {
             application.crons_version = Some(number);
             for (key, policy, continues) in adopted {
-                let record = application.crons.entry(key);
-                let record = record.or_insert_with(|| {
+                let record = application.crons.entry(key).or_insert_with(|| {
                     let crons = &mut self.state.cron_index.crons;
                     *crons = crons.saturating_add(1);
                     CronRecord::from_now(now)
@@ -66,6 +66,7 @@ impl Transition<'_> {
                 record.policy = Some(policy);
             }
         }
+
         self.stop_retries(id, number);
         self.forget_crons(id, &removed);
         if is_stopped {
@@ -79,16 +80,19 @@ impl Transition<'_> {
         let Some(application) = self.state.applications.get(&id) else {
             return;
         };
-        let allowed = application.crons.values().flat_map(|record| {
-            let retries = record.policy.map(|policy| policy.retries);
-            record.live.iter().map(move |run| (*run, retries))
-        });
-        let if_exhausted = |(run, retries): (RunId, Option<u32>)| {
-            let run = self.state.cron_runs.get(&run)?;
-            let backs_off = matches!(run.phase, RunPhase::Backoff { .. });
-            (backs_off && run.attempts > retries?).then_some(run.id)
-        };
-        let exhausted: Vec<RunId> = allowed.filter_map(if_exhausted).collect();
+
+        let mut exhausted: Vec<RunId> = Vec::new();
+        for record in application.crons.values() {
+            let Some(policy) = record.policy else {
+                continue;
+            };
+            for run in record.live.iter().filter_map(|run| self.state.cron_runs.get(run)) {
+                if matches!(run.phase, RunPhase::Backoff { .. }) && run.attempts > policy.retries {
+                    exhausted.push(run.id);
+                }
+            }
+        }
+
         for run in exhausted {
             let reason = format!("release {version}, which became current, allows fewer retries");
             self.end_without_attempt(run, &reason);
@@ -97,12 +101,18 @@ impl Transition<'_> {
 
     /// Stops firing an application's crons. Running requests may finish.
     pub(crate) fn retire_crons(&mut self, id: ApplicationId, reason: &str) {
-        let application = self.state.applications.get(&id);
-        let crons = application.into_iter().flat_map(|one| one.crons.keys());
-        let crons: Vec<CronKey> = crons.cloned().collect();
+        let crons: Vec<CronKey> = self
+            .state
+            .applications
+            .get(&id)
+            .into_iter()
+            .flat_map(|application| application.crons.keys())
+            .cloned()
+            .collect();
         for key in &crons {
             self.retire_cron(id, key, reason);
         }
+
         if let Some(application) = self.state.applications.get_mut(&id) {
             application.crons_version = None;
         }
@@ -114,6 +124,7 @@ impl Transition<'_> {
             return;
         };
         record.policy = None;
+
         let live: Vec<RunId> = record.live.iter().copied().collect();
         for run in live {
             let is_running = self.state.cron_runs.get(&run).is_some_and(|run| run.phase == RunPhase::Running);
@@ -134,12 +145,15 @@ impl Transition<'_> {
             .flat_map(|version| cron_specs(application, version))
             .map(|(key, _)| key)
             .collect();
+
         for key in removed {
             let is_idle = application.crons.get(key).is_some_and(|record| record.live.is_empty());
             let is_surplus = application.crons.len() > CRONS_PER_APPLICATION_MAX;
-            if !is_idle || defined.contains(key) && !is_surplus {
+            let is_still_needed = defined.contains(key) && !is_surplus;
+            if !is_idle || is_still_needed {
                 continue;
             }
+
             for run in application.crons.remove(key).into_iter().flat_map(|cron| cron.runs) {
                 self.state.cron_runs.remove(&run);
             }
@@ -155,6 +169,7 @@ impl Transition<'_> {
         };
         let records = std::mem::take(&mut application.crons);
         self.mark_crons_changed();
+
         let index = &mut self.state.cron_index;
         let count = u64::try_from(records.len()).unwrap_or(u64::MAX);
         index.crons = index.crons.saturating_sub(count);
@@ -163,6 +178,7 @@ impl Transition<'_> {
                 index.remove(&run);
             }
         }
+
         self.state.cron_shortages.forget(id);
     }
 }

@@ -26,8 +26,8 @@ impl State {
         self.cron_runs.get(&run)
     }
 
-    /// The runs whose latest attempt was granted to a pacemaker. After it was deposed, it reports those that it does
-    /// not know as lost.
+    /// The runs whose latest attempt was granted to a pacemaker. Once that pacemaker is deposed, it reports the runs
+    /// that it does not know as lost.
     pub fn cron_runs_of(&self, runner: common::id::NodeId) -> impl Iterator<Item = &CronRun> {
         self.cron_index.runners.get(&runner).into_iter().flatten().filter_map(|run| self.cron_runs.get(run))
     }
@@ -52,15 +52,20 @@ impl State {
         {
             return vec![key];
         }
+
         let has_name = |key: &&CronKey| key.name.as_str() == text;
-        let is_wanted = |record: &CronRecord| record.policy.is_some();
-        let current = application.crons.iter();
-        let mut found: Vec<CronKey> =
-            current.filter(|(key, record)| has_name(key) && is_wanted(record)).map(|(key, _)| key.clone()).collect();
-        if found.is_empty() {
-            found = application.crons.keys().filter(has_name).cloned().collect();
+        let is_current = |record: &CronRecord| record.policy.is_some();
+        let mut keys: Vec<CronKey> = application
+            .crons
+            .iter()
+            .filter(|(key, record)| has_name(key) && is_current(record))
+            .map(|(key, _)| key.clone())
+            .collect();
+        if keys.is_empty() {
+            keys = application.crons.keys().filter(has_name).cloned().collect();
         }
-        found
+
+        keys
     }
 
     /// The crons of the current version, sorted by name. None for an unknown application. The next slot of each is
@@ -69,8 +74,10 @@ impl State {
         let application = self.applications.get(&application)?;
         let number = application.crons_version.or(application.current);
         let version = number.and_then(|number| application.versions.get(&number));
+
         let crons = application.crons.iter().filter_map(|(key, record)| {
             let spec = cron_spec(application, version?, key)?;
+            // A cron without a policy is not in the current version.
             record.policy?;
             Some(self.cron_view(application, key, ActiveCron { record, spec }, wall))
         });
@@ -84,22 +91,24 @@ impl State {
         ActiveCron { record, spec }: ActiveCron<'_>,
         wall: Timestamp,
     ) -> CronView {
-        let is_fired = application.current.is_some() && application.stopped.is_none() && !record.suspended;
-        let next = || next_open(record, wall, |after| spec.runspec.next_after(after, &spec.timezone));
+        let is_active = application.current.is_some() && application.stopped.is_none() && !record.suspended;
+        let next = if is_active {
+            next_open(record, wall, |after| spec.runspec.next_after(after, &spec.timezone))
+        } else {
+            None
+        };
+
         CronView {
             instance_type: key.instance_type.clone(),
             name: key.name.to_string(),
             runspec: spec.runspec.to_string(),
             timezone: spec.timezone.to_string(),
-            method: match spec.command {
-                Some(_) => String::new(),
-                None => spec.method.to_string(),
-            },
+            method: if spec.command.is_some() { String::new() } else { spec.method.to_string() },
             uri: spec.uri.clone(),
             command: spec.command.clone(),
             is_added: application.added_crons.contains_key(key),
             suspended: record.suspended,
-            next: is_fired.then(next).flatten(),
+            next,
             running: record.live.iter().copied().collect(),
             last: record.runs.last().and_then(|run| self.cron_run_view(*run)),
             failures: record.failures,
@@ -130,17 +139,16 @@ impl State {
         let Some(application) = self.applications.get(&application) else {
             return Vec::new();
         };
+
         let end = before.map_or(Bound::Unbounded, Bound::Excluded);
         let mut newest: Vec<RunId> = application
             .crons
             .iter()
             .filter(|(key, _)| cron.is_none_or(|cron| cron == *key))
-            .flat_map(|(_, record)| {
-                let runs = record.runs.range((Bound::Unbounded, end));
-                runs.rev().take(limit).copied()
-            })
+            .flat_map(|(_, record)| record.runs.range((Bound::Unbounded, end)).rev().take(limit).copied())
             .collect();
-        newest.sort_unstable_by(|one, other| other.cmp(one));
+
+        newest.sort_unstable_by(|left, right| right.cmp(left));
         newest.truncate(limit);
         newest.into_iter().filter_map(|run| self.cron_run_view(run)).collect()
     }
@@ -149,28 +157,30 @@ impl State {
     pub fn failing_crons(&self) -> Vec<(ApplicationId, FailingCron)> {
         self.applications
             .values()
-            .flat_map(|application| {
-                let failing = self.failing_crons_of(application).into_iter();
-                failing.map(|cron| (application.id, cron))
-            })
+            .flat_map(|application| self.failing_crons_of(application).into_iter().map(|cron| (application.id, cron)))
             .collect()
     }
 
     pub(crate) fn failing_crons_of(&self, application: &Application) -> Vec<FailingCron> {
-        let crons = application.crons.iter();
-        crons
+        application
+            .crons
+            .iter()
             .filter(|(_, record)| record.policy.is_some() && record.failures >= CRON_FAILURES_SHOWN)
             .map(|(key, record)| FailingCron {
                 cron: key.to_string(),
                 failures: record.failures,
-                outcome: self.last_words(record),
+                outcome: self.last_failure_message(record),
             })
             .collect()
     }
 
-    pub(crate) fn last_words(&self, record: &CronRecord) -> String {
-        let mut runs = record.runs.iter().rev();
-        runs.find_map(|run| self.cron_runs.get(run).filter(|run| has_failed(run.phase)))
+    /// The message of a cron's last failed run. Empty if no such run is kept.
+    pub(crate) fn last_failure_message(&self, record: &CronRecord) -> String {
+        record
+            .runs
+            .iter()
+            .rev()
+            .find_map(|run| self.cron_runs.get(run).filter(|run| has_failed(run.phase)))
             .map(|run| run.words.clone())
             .unwrap_or_default()
     }

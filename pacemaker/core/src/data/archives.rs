@@ -3,7 +3,7 @@
 //! ```text
 //! Base ─► a new chain ─► Log, each minute with changes ─► the files of an hour are merged ─► after a week: dropped
 //! ```
-//! `archive_plans` says what the leader must archive next, and `recovery` turns a time into a backup. The files are
+//! `plans` says what the leader must archive next, and `recovery` turns a time into a backup. The files are
 //! stored like backups, and are deleted like them once they belong to no chain.
 
 pub(crate) mod plans;
@@ -70,8 +70,8 @@ pub enum ArchiveEvent {
 
 impl LogCommand for RecordArchive {
     fn needs(&self) -> Option<Feature> {
-        let is_new = matches!(*self.event, ArchiveEvent::Indexed(_) | ArchiveEvent::Found(_));
-        Some(if is_new { Feature::ArchiveIndex } else { Feature::Archives })
+        let uses_index = matches!(*self.event, ArchiveEvent::Indexed(_) | ArchiveEvent::Found(_));
+        Some(if uses_index { Feature::ArchiveIndex } else { Feature::Archives })
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
@@ -88,16 +88,23 @@ impl LogCommand for RecordArchive {
                 None
             }
             ArchiveEvent::Found(chains) => {
-                let mut files = chains.iter().flat_map(|chain| &chain.files);
-                files.clone().try_for_each(|file| change.state.check_stored(&file.content, &file.place))?;
-                files.try_for_each(|file| change.record_file(Some(file)))?;
+                // Check all files before recording any, because a refused command must leave no trace.
+                let files = chains.iter().flat_map(|chain| &chain.files);
+                for file in files.clone() {
+                    change.state.check_stored(&file.content, &file.place)?;
+                }
+                for file in files {
+                    change.record_file(Some(file))?;
+                }
                 None
             }
         };
         change.record_file(file)?;
-        if !change.state.has_archive(self.application, &self.service) {
+
+        if !change.state.is_managed_postgres(self.application, &self.service) {
             return Ok(Outcome::Done);
         }
+
         let now = change.now();
         if let Some(backups) = change.backups(self.application, &self.service) {
             backups.archive.record(&self.event, now);
@@ -107,6 +114,7 @@ impl LogCommand for RecordArchive {
                 backups.archive.tested = None;
             }
         }
+
         Ok(Outcome::Done)
     }
 }
@@ -124,12 +132,12 @@ impl Transition<'_> {
 }
 
 impl Archive {
-    /// True if these chains reach a later time than its own.
+    /// True if these chains reach a later time than the archive's own chains.
     pub fn is_behind(&self, chains: &[Chain]) -> bool {
         self.chains.last().map(Chain::until) < chains.last().map(Chain::until)
     }
 
-    /// Ignores files that do not fit, because another task was faster.
+    /// Applies an event. Ignores files that do not continue the head, because another task was faster.
     fn record(&mut self, event: &ArchiveEvent, now: Timestamp) {
         match event {
             ArchiveEvent::Base { chain, head } => {
@@ -137,8 +145,8 @@ impl Archive {
                 self.head = Some(head.clone());
             }
             ArchiveEvent::Log { after, file, merges, head } => {
-                let fits = self.head.as_ref() == Some(after);
-                if let Some(chain) = self.chains.last_mut().filter(|_| fits) {
+                let continues_head = self.head.as_ref() == Some(after);
+                if continues_head && let Some(chain) = self.chains.last_mut() {
                     chain.unmerged = chain.unmerged.saturating_add(1);
                     if *merges {
                         let merged = std::mem::take(&mut chain.unmerged).saturating_sub(1);
@@ -148,11 +156,15 @@ impl Archive {
                     self.head = Some(head.clone());
                 }
             }
-            ArchiveEvent::Gap => (self.head, self.gap) = (None, Some(now)),
+            ArchiveEvent::Gap => {
+                self.head = None;
+                self.gap = Some(now);
+            }
             ArchiveEvent::Ended => self.head = None,
             ArchiveEvent::Indexed(location) => self.index = Some(location.clone()),
             ArchiveEvent::Found(chains) if self.is_behind(chains) => {
-                (self.chains, self.head) = (chains.clone(), None);
+                self.chains = chains.clone();
+                self.head = None;
             }
             ArchiveEvent::Found(_) => {}
             ArchiveEvent::Status(failure) => {
@@ -163,20 +175,25 @@ impl Archive {
 }
 
 impl Backups {
-    /// Counts the oldest chains that are too old, or exceed the limits. The newest one only expires if backups are
-    /// turned off, and none does during a recovery.
+    /// Counts the oldest chains that are too old, or exceed the limits. The newest chain only expires if backups are
+    /// turned off, and no chain expires during a recovery.
     pub fn expired_chains(&self, now: Timestamp) -> usize {
         let chains = &self.archive.chains;
         if self.archive.pending_recovery().is_some() {
             return 0;
         }
+
         let is_old = |time: Timestamp| now.since(time) > RECOVERY_WINDOW;
         let is_expired = |first: &usize| match chains.get(*first..) {
-            // A chain without changes ends early, but its data was current until the next one began.
-            Some(rest @ [_, next, ..]) => is_old(next.since()) || !self.is_protected && exceeds_limits(rest),
+            Some(rest @ [_, next, ..]) => {
+                let is_surplus = !self.is_protected && exceeds_limits(rest);
+                // A chain without changes ends early, but its data was current until the next chain began.
+                is_old(next.since()) || is_surplus
+            }
             Some([last]) => self.schedule().is_none() && is_old(last.until()),
             Some([]) | None => false,
         };
+
         (0..chains.len()).take_while(is_expired).count()
     }
 }
@@ -188,6 +205,5 @@ pub(super) fn exceeds_limits(chains: &[Chain]) -> bool {
 }
 
 pub(super) fn bytes_on_pacemakers<'a>(files: impl Iterator<Item = &'a Backup>) -> u64 {
-    let stored = files.filter(|file| file.place == BackupLocation::Pacemakers);
-    stored.map(|file| file.content.size).sum()
+    files.filter(|file| file.place == BackupLocation::Pacemakers).map(|file| file.content.size).sum()
 }

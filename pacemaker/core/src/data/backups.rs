@@ -1,13 +1,14 @@
 //! Making and restoring backups of services.
 //!
 //! ```text
-//! OrderBackup ──► wanted ──wanted_backups──► the leader has a client of the service do it ──► NoteBackup
+//! OrderBackup ──► wanted ──wanted_backups──► the leader runs a client of the service ──► RecordBackup
 //! ```
-//! An order stays until its outcome is recorded. If the leader dies before that, the next one carries it out again.
-//! The bytes are packages, which pacemakers keep while they are referenced here. `backup_results` records the outcome.
-//! Data that a restore replaced is kept
-//! next to the live data (`replaced`). A backup becomes due by a schedule (`backup_plans`), at night (`nightly`), or
-//! before a deletion (`final_backups`), and is then tested (`test_restores`).
+//! An order stays until its outcome is recorded. If the leader dies before that, the next leader carries it out again.
+//! The bytes are packages, which pacemakers keep while they are referenced here. `results` records the outcome. Data
+//! that a restore replaced is kept next to the live data (`replaced`).
+//!
+//! A backup becomes due by a schedule (`plans`), at night (`nightly`), or before a deletion (`final_backups`), and is
+//! then tested (`test_restores`).
 
 pub(crate) mod adoption;
 pub(crate) mod buckets;
@@ -41,7 +42,7 @@ use crate::transition::Transition;
 
 /// An order, with its application and service.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct DueBackup {
+pub struct DueOrder {
     /// The application that owns the service.
     pub application: ApplicationId,
     /// The service.
@@ -50,7 +51,7 @@ pub struct DueBackup {
     pub order: BackupOrder,
 }
 
-/// Orders a backup, or the restore of one.
+/// Orders a backup, or the restore of a backup.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OrderBackup {
     /// The application that owns the service.
@@ -59,7 +60,7 @@ pub struct OrderBackup {
     pub service: ServiceName,
     /// The action.
     pub task: BackupTask,
-    /// The service that the backup belongs to, if it is another one.
+    /// The service that the backup belongs to, if the backup is that of another service.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub of: Option<ServiceReference>,
 }
@@ -68,6 +69,17 @@ impl OrderBackup {
     /// An order that involves no other service.
     pub const fn new(application: ApplicationId, service: ServiceName, task: BackupTask) -> Self {
         Self { application, service, task, of: None }
+    }
+
+    /// The backup that a restore reads: a backup of the other service if the order names one, else the service's own
+    /// backup with this number, or else its default source.
+    fn backup_to_restore(&self, state: &State, owner: &Application, number: Option<u64>) -> Result<Backup, Rejection> {
+        let service = &self.service;
+        match (&self.of, number) {
+            (Some(other), _) => state.backup_of_other(owner, service, other, number),
+            (None, Some(_)) => state.backup(self.application, service, number),
+            (None, None) => state.default_source(owner, service),
+        }
     }
 }
 
@@ -86,11 +98,9 @@ pub enum BackupTask {
 
 impl LogCommand for OrderBackup {
     fn needs(&self) -> Option<Feature> {
-        let is_import = matches!(self.task, BackupTask::Import(_));
-        let is_new = is_import || self.of.is_some();
         Some(if matches!(self.task, BackupTask::MakeFor(_)) {
             Feature::TemporaryBackups
-        } else if is_new {
+        } else if matches!(self.task, BackupTask::Import(_)) || self.of.is_some() {
             Feature::ReplacedData
         } else {
             Feature::Backups
@@ -101,7 +111,7 @@ impl LogCommand for OrderBackup {
         let text = match self.task {
             BackupTask::Make | BackupTask::MakeFor(_) => format!("backed up `{}`", self.service),
             BackupTask::Restore(_) => format!("restored a backup of `{}`", self.service),
-            // The import was already added when it began.
+            // The import was already added to the audit log when it began.
             BackupTask::Import(_) => return None,
         };
         Some(AuditMessage::application(self.application, text))
@@ -111,31 +121,35 @@ impl LogCommand for OrderBackup {
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let Self { application, service, task, of } = self;
         let state = &*change.state;
-        let known = state.find_application(*application)?;
-        // The only backups of a managed server itself are the files from before a takeover.
-        if known.serves.is_none() || of.is_some() || !matches!(task, BackupTask::Restore(Some(_))) {
-            state.check_backed_up(known, service)?;
+        let owner = state.find_application(*application)?;
+
+        // A managed server itself is not backed up. But it keeps the files from before a takeover, which can be
+        // restored by their number.
+        let restores_server_files =
+            owner.serves.is_some() && of.is_none() && matches!(task, BackupTask::Restore(Some(_)));
+        if !restores_server_files {
+            state.check_backed_up(owner, service)?;
         }
-        state.check_not_moving(known, service)?;
+        state.check_not_moving(owner, service)?;
+
         let order = match *task {
             BackupTask::Make => BackupOrder::backup(0),
             BackupTask::MakeFor(occasion) => BackupOrder::new(OrderKind::BackUp(Some(occasion))),
-            BackupTask::Restore(number) => BackupOrder::restore(match of {
-                Some(of) => state.backup_of_other(known, service, of, number)?,
-                None if number.is_none() => state.default_source(known, service)?,
-                None => state.backup(*application, service, number)?,
-            }),
+            BackupTask::Restore(number) => BackupOrder::restore(self.backup_to_restore(state, owner, number)?),
             BackupTask::Import(number) => BackupOrder::new(OrderKind::Import(number)),
         };
-        // Only a stored backup can replace lost data. A new backup would be empty, and could displace a good one.
-        if !order.source().is_some_and(Backup::is_stored) {
-            state.check_not_lost(known, service)?;
+
+        // Only a stored backup can replace lost data. A new backup would be empty, and could displace a good backup.
+        let restores_stored_backup = order.source().is_some_and(Backup::is_stored);
+        if !restores_stored_backup {
+            state.check_not_lost(owner, service)?;
         }
-        if !known.is_new_order(service, &order)? {
+        if !owner.is_new_order(service, &order)? {
             return Ok(Outcome::Done);
         }
+
         if order.loads_backup() {
-            state.check_restorable(known, service)?;
+            state.check_restorable(owner, service)?;
             change.place_lost_data(*application, service)?;
         }
         change.submit_order(*application, service, order);
@@ -144,20 +158,22 @@ impl LogCommand for OrderBackup {
 }
 
 impl Application {
-    /// False if the same action is already running for the service. Refuses the order if another one is.
+    /// False if the same action is already running for the service. Refuses the order if another action is running.
     pub(super) fn is_new_order(&self, service: &ServiceName, order: &BackupOrder) -> Result<bool, Rejection> {
-        let backups = self.backups.get(service);
-        let Some(wanted) = backups.and_then(|backups| backups.wanted.as_ref()) else {
+        let Some(running) = self.backups.get(service).and_then(|backups| backups.wanted.as_ref()) else {
             return Ok(true);
         };
-        let mut kind = wanted.kind.clone();
-        if let OrderKind::Restore { server_order, .. } = &mut kind {
+
+        // `server_order` is the progress of a restore and not part of the request, so the comparison ignores it.
+        let mut running_kind = running.kind.clone();
+        if let OrderKind::Restore { server_order, .. } = &mut running_kind {
             *server_order = None;
         }
-        if (&kind, wanted.set) == (&order.kind, order.set) {
+        if running_kind == order.kind && running.set == order.set {
             return Ok(false);
         }
-        let action = wanted.describe();
+
+        let action = running.describe();
         let reason = format!(
             "`{service}` is busy: {action}. Try again when it has finished, or abort its job, which `pm job list` shows"
         );
@@ -166,10 +182,11 @@ impl Application {
 }
 
 impl Transition<'_> {
-    /// Gives an order its number and its author, and makes it the present one.
+    /// Gives an order its number and its author, makes it the service's present order, and begins its job.
     pub(crate) fn submit_order(&mut self, id: ApplicationId, service: &ServiceName, order: BackupOrder) {
         let by = self.by.clone();
-        // Replaced data is kept under this number. A cluster that was recovered from an older copy must not reuse one.
+        // Replaced data is kept under the order's number, so a cluster that was recovered from an older copy must not
+        // reuse a number. That is why the number is at least the present time.
         let keeps_replaced = self.state.supports(Feature::ReplacedData);
         let minimum = if keeps_replaced { self.now().0 } else { 0 };
         let kind = match order.task() {
@@ -177,6 +194,7 @@ impl Transition<'_> {
             OrderView::Restore => JobKind::Restore,
             OrderView::Move => JobKind::Move,
         };
+
         if let Some(backups) = self.backups(id, service) {
             backups.orders = backups.orders.saturating_add(1).max(minimum);
             backups.wanted = Some(BackupOrder { order: backups.orders, by, ..order });
@@ -199,17 +217,19 @@ impl BackupOrder {
 
 impl State {
     /// The orders that are pending.
-    pub fn wanted_backups(&self) -> Vec<DueBackup> {
-        let all = self.applications.values().flat_map(|application| {
-            application.backups.iter().filter_map(|(service, backups)| {
-                Some(DueBackup {
-                    application: application.id,
-                    service: service.clone(),
-                    order: backups.wanted.clone()?,
+    pub fn pending_orders(&self) -> Vec<DueOrder> {
+        self.applications
+            .values()
+            .flat_map(|application| {
+                application.backups.iter().filter_map(|(service, backups)| {
+                    Some(DueOrder {
+                        application: application.id,
+                        service: service.clone(),
+                        order: backups.wanted.clone()?,
+                    })
                 })
             })
-        });
-        all.collect()
+            .collect()
     }
 
     /// Refuses bytes that are no longer where they were written.
@@ -234,8 +254,9 @@ impl State {
 
     /// Refuses a restore that has no machine to run on.
     pub(crate) fn check_restorable(&self, application: &Application, service: &ServiceName) -> Result<(), Rejection> {
-        let silent = self.silent_machine(application, service).filter(|_| self.supports(Feature::DataJobs));
-        if let Some(reason) = silent {
+        if self.supports(Feature::DataJobs)
+            && let Some(reason) = self.silent_machine(application, service)
+        {
             return Err(RejectionCode::NotOffered.with(reason));
         }
         self.check_new_node(application, service)
@@ -252,8 +273,7 @@ impl State {
 
     /// The kind of an application's service with this name.
     pub(crate) fn kind_by_name(&self, application: &Application, name: &ServiceName) -> Option<PluginName> {
-        let mut services = application.services.iter();
-        let service = services.find(|one| one.name == *name)?;
+        let service = application.services.iter().find(|service| service.name == *name)?;
         self.kind_of(application.id, service)
     }
 
@@ -277,8 +297,10 @@ impl State {
         of: &ServiceReference,
     ) -> Result<(), Rejection> {
         let other = self.find_application(of.application)?;
-        let kinds = [self.kind_by_name(application, service), self.kind_by_name(other, &of.service)];
-        if kinds[0].is_none() || kinds[0] != kinds[1] {
+        let kind = self.kind_by_name(application, service);
+        let other_kind = self.kind_by_name(other, &of.service);
+
+        if kind.is_none() || kind != other_kind {
             let reason = format!(
                 "`{service}` of `{}` and `{}` of `{}` are not services of the same kind",
                 application.name, of.service, other.name
@@ -288,7 +310,7 @@ impl State {
         Ok(())
     }
 
-    /// A backup that can be restored in another place than where it is.
+    /// A backup that can be restored anywhere. Refuses data that is only next to the live data.
     pub(super) fn stored_backup(
         &self,
         application: ApplicationId,

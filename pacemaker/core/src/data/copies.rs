@@ -19,22 +19,24 @@ use crate::records::replication::Replication;
 use crate::state::State;
 
 impl State {
-    /// The current copies, and then those that can be restored: the newest first, and one that failed its test last.
+    /// The current copies, and then the copies that can be restored, newest first. A copy that failed its test is last.
     pub fn copies_of(&self, application: &Application, service: &ServiceName) -> Vec<DataCopy> {
         if self.check_backed_up(application, service).is_err() {
             return Vec::new();
         }
+
         let mut copies = self.current_copies(application, service);
         let Some(backups) = application.backups.get(service) else {
             return copies;
         };
+
         // Uploads, recoveries of an earlier time and replaced data are not what the service had last.
-        let stored = backups.kept.iter().rev().filter(|backup| match backup.occasion {
+        let restorable = backups.kept.iter().rev().filter(|backup| match backup.occasion {
             None => backup.expires.is_none(),
             Some(BackupReason::Import | BackupReason::Clone | BackupReason::Deletion) => true,
             Some(BackupReason::Upload | BackupReason::Recovery) => false,
         });
-        copies.extend(stored.map(|backup| {
+        copies.extend(restorable.map(|backup| {
             let has_failed = backups.failed_test().is_some_and(|test| test.backup == backup.number);
             let is_tested = has_failed || backups.last_good() == Some(backup.number);
             DataCopy {
@@ -47,15 +49,19 @@ impl State {
             is_proven: backups.archive.tested.as_ref().map(|test| test.failure.is_none()),
             ..self.stored_copy(CopyKind::Archive, &chain.files)
         }));
+
         copies.sort_by_key(|copy| (copy.is_proven == Some(false), copy.at.map(Reverse)));
         copies
     }
 
-    /// What a restore without a number takes: the last backup of a live service, or the best copy of lost data.
+    /// The source of a restore without a number: the last backup of a live service, or the best copy of lost data.
     pub(super) fn default_source(&self, application: &Application, service: &ServiceName) -> Result<Backup, Rejection> {
-        let is_lost = self.supports(Feature::DataJobs) && self.lost_directory(application, service).is_some()
-            || self.is_dropped(application.id, service);
-        let best = self.copies_of(application, service).into_iter().find(DataCopy::is_stored).filter(|_| is_lost);
+        let has_lost_directory =
+            self.supports(Feature::DataJobs) && self.lost_directory(application, service).is_some();
+        let is_lost = has_lost_directory || self.is_dropped(application.id, service);
+        let best =
+            if is_lost { self.copies_of(application, service).into_iter().find(DataCopy::is_stored) } else { None };
+
         match best {
             Some(DataCopy { kind: CopyKind::Archive, at: Some(at), .. }) => {
                 Ok(Backup::new(at, PackageReference::empty(), BackupLocation::Archive))
@@ -68,22 +74,28 @@ impl State {
         let Ok((owner, _)) = self.owner_of_files(application, service) else {
             return vec![copy(CopyKind::Live, "outside the cluster".to_owned(), Vec::new())];
         };
-        let live = owner.data_node.map(|node| (CopyKind::Live, node));
-        let standby = owner.wanted_standby().and_then(Replication::successor).filter(|node| !self.is_silent(*node));
-        let all = live.into_iter().chain(standby.map(|node| (CopyKind::Standby, node)));
-        // The empty place that waits for a restore is no copy.
-        let all = all.filter(|_| self.lost_directory(application, service).is_none());
-        let on_node = |kind, node| copy(kind, format!("on node {node}"), vec![node]);
-        let files = owner.file_standby.complete;
-        let files = files.filter(|(files, _)| !self.is_silent(files.node));
-        let files = files.map(|(files, at)| DataCopy { at: Some(at), ..on_node(CopyKind::Standby, files.node) });
-        all.map(|(kind, node)| on_node(kind, node)).chain(files).collect()
+
+        let on_node = |kind, node: NodeId| copy(kind, format!("on node {node}"), vec![node]);
+        let mut copies = Vec::new();
+
+        // The empty directory that waits for a restore is not a copy.
+        if self.lost_directory(application, service).is_none() {
+            let standby = owner.wanted_standby().and_then(Replication::successor).filter(|node| !self.is_silent(*node));
+            copies.extend(owner.data_node.map(|node| on_node(CopyKind::Live, node)));
+            copies.extend(standby.map(|node| on_node(CopyKind::Standby, node)));
+        }
+        if let Some((files, at)) = owner.file_standby.complete
+            && !self.is_silent(files.node)
+        {
+            copies.push(DataCopy { at: Some(at), ..on_node(CopyKind::Standby, files.node) });
+        }
+
+        copies
     }
 
-    /// The copies of the cluster's state: the live one, and the newest backup that has passed its check.
+    /// The copies of the cluster's state: the live state, and the newest backup that has passed its check.
     pub(crate) fn copies_of_cluster(&self) -> Vec<DataCopy> {
-        let mut backups = self.cluster_backups.all();
-        let intact = backups.rfind(|backup| backup.missing == 0 && backup.fault.is_none());
+        let intact = self.cluster_backups.all().rfind(|backup| backup.missing == 0 && backup.fault.is_none());
         let backup = intact.map(|backup| DataCopy {
             at: Some(backup.at),
             ..copy(CopyKind::Backup, "in the bucket".to_owned(), Vec::new())
@@ -91,38 +103,46 @@ impl State {
         [self.on_pacemakers(CopyKind::Live)].into_iter().chain(backup).collect()
     }
 
-    /// The backups of a service with their places, in the order of preference. Those of a lost machine are left out.
+    /// The backups of a service with their locations, in order of preference. Backups on a lost machine are left out.
     pub(crate) fn backup_views(&self, application: &Application, service: &ServiceName) -> Vec<BackupView> {
         let backups = application.backups.get(service).into_iter().flat_map(Backups::by_preference);
-        let views = backups.filter_map(|backup| {
-            let location = match (backup.left_on, self.node_of_data(application.id, service)) {
-                _ if backup.is_stored() => self.stored_copy(CopyKind::Backup, std::slice::from_ref(backup)).location,
-                (Some(node), _) => format!("on node {node}, which is away"),
-                _ if self.lost_directory(application, service).is_some() => return None,
-                (None, Some((node, _))) => format!("on node {node}"),
-                (None, None) => "on its server".to_owned(),
-            };
-            Some(BackupView { location: Some(location), ..backup.view() })
-        });
-        views.collect()
+        backups
+            .filter_map(|backup| {
+                let location = if backup.is_stored() {
+                    self.stored_copy(CopyKind::Backup, std::slice::from_ref(backup)).location
+                } else if let Some(node) = backup.left_on {
+                    format!("on node {node}, which is away")
+                } else if self.lost_directory(application, service).is_some() {
+                    return None;
+                } else if let Some((node, _)) = self.node_of_data(application.id, service) {
+                    format!("on node {node}")
+                } else {
+                    "on its server".to_owned()
+                };
+                Some(BackupView { location: Some(location), ..backup.view() })
+            })
+            .collect()
     }
 
     /// The files that a managed server had before takeovers.
     pub(crate) fn earlier_files(&self, server: &Application) -> Vec<EarlierFiles> {
-        let all = server.backups.iter().flat_map(|(directory, backups)| {
-            self.backup_views(server, directory).into_iter().map(move |backup| {
-                let (typed, number) = (self.typed(server.id), backup.number);
-                let is_here = backups.kept.iter().any(|kept| kept.number == number && kept.left_on.is_none());
-                let command = is_here.then(|| format!("pm service restore {typed} {directory} --backup {number}"));
-                EarlierFiles { backup, command }
+        server
+            .backups
+            .iter()
+            .flat_map(|(directory, backups)| {
+                self.backup_views(server, directory).into_iter().map(move |backup| {
+                    let name = self.application_argument(server.id);
+                    let number = backup.number;
+                    let is_here = backups.kept.iter().any(|kept| kept.number == number && kept.left_on.is_none());
+                    let command = is_here.then(|| format!("pm service restore {name} {directory} --backup {number}"));
+                    EarlierFiles { backup, command }
+                })
             })
-        });
-        all.collect()
+            .collect()
     }
 
     fn on_pacemakers(&self, kind: CopyKind) -> DataCopy {
-        let pacemakers = self.nodes_with_role(Role::Pacemaker);
-        let nodes: Vec<NodeId> = pacemakers.map(|node| node.node.id).collect();
+        let nodes: Vec<NodeId> = self.nodes_with_role(Role::Pacemaker).map(|node| node.node.id).collect();
         let location = match nodes[..] {
             [node] => format!("on node {node}"),
             _ => "on the pacemakers".to_owned(),
@@ -130,18 +150,22 @@ impl State {
         copy(kind, location, nodes)
     }
 
-    /// A copy that needs all these files. The cluster's backup has those that pacemakers kept at its time.
+    /// A copy that needs all these files. The cluster's backup includes the files that pacemakers kept when it was
+    /// made.
     fn stored_copy(&self, kind: CopyKind, files: &[Backup]) -> DataCopy {
-        let cluster = self.cluster_backups.kept.last().filter(|backup| backup.missing == 0 && backup.fault.is_none());
-        let is_outside = |file: &Backup| {
-            file.place != BackupLocation::Pacemakers || cluster.is_some_and(|cluster| file.at <= cluster.at)
+        let cluster_backup =
+            self.cluster_backups.kept.last().filter(|backup| backup.missing == 0 && backup.fault.is_none());
+        let is_in_bucket = |file: &Backup| {
+            file.place != BackupLocation::Pacemakers
+                || cluster_backup.is_some_and(|cluster_backup| file.at <= cluster_backup.at)
         };
-        let place = if files.iter().all(is_outside) {
+
+        let located = if files.iter().all(is_in_bucket) {
             copy(kind, "in the bucket".to_owned(), Vec::new())
         } else {
             self.on_pacemakers(kind)
         };
-        DataCopy { at: files.last().map(Backup::data_time), ..place }
+        DataCopy { at: files.last().map(Backup::data_time), ..located }
     }
 }
 

@@ -1,7 +1,7 @@
 //! Moving files to another node: those of an application, or of its managed server.
 //!
 //! ```text
-//! MoveFiles ─► copied while it runs ─► it stops ─► the last changes are copied ─► it belongs to the new node ─► it runs
+//! MoveFiles ─► copied while it runs ─► it stops ─► last changes are copied ─► it belongs to the new node ─► it runs
 //! ```
 //! A move uses an order for backups (`backups`). The files also stay on the old node: if a step fails, or the
 //! application does not start on the new node, it runs on the old one again.
@@ -71,43 +71,42 @@ impl LogCommand for MoveFiles {
         check_busy(owner)?;
         owner.check_standby_gone()?;
         state.check_not_lost(application, &self.service)?;
-        let refuse = |reason: String| Err(RejectionCode::Invalid.with(reason));
+
         // The orders of a service also copy the files of a server that runs from an image.
-        let service_orders =
-            state.image_server(self.application, &self.service).and_then(|_| application.backups.get(&self.service));
-        let mut orders = owner.backups.values().chain(service_orders);
-        if owner.upgrade.is_some() || orders.any(|backups| backups.wanted.is_some()) {
+        let has_image_server = state.image_server(self.application, &self.service).is_some();
+        let service_backups = if has_image_server { application.backups.get(&self.service) } else { None };
+        let has_order = owner.backups.values().chain(service_backups).any(|backups| backups.wanted.is_some());
+        if owner.upgrade.is_some() || has_order {
             let name = &owner.name;
             let reason = format!("`{name}` is being backed up, restored, moved or upgraded");
             return Err(RejectionCode::Busy.with(reason));
         }
-        let Some(from) = owner.data_node.filter(|_| owner.current.is_some()) else {
-            return refuse(format!("`{}` does not have files on any node yet", owner.name));
+
+        let refuse = |reason: String| Err(RejectionCode::Invalid.with(reason));
+        let from = match owner.data_node {
+            Some(node) if owner.current.is_some() => node,
+            _ => return refuse(format!("`{}` does not have files on any node yet", owner.name)),
         };
-        let name = state.describe_node(self.node);
+        let target = state.describe_node(self.node);
         if from == self.node {
-            return refuse(format!("`{}` is already on {name}", self.service));
+            return refuse(format!("`{}` is already on {target}", self.service));
         }
         check_responds(state, owner, from)?;
         check_target(state, owner, self.node)?;
         state.check_can_follow(application, owner)?;
+
         let copy = owner.file_standby.copies().find(|copy| copy.node == self.node);
-        let (has_standby, owner, service) = (owner.wanted_standby().is_some(), owner.id, service.clone());
+        let has_standby = owner.wanted_standby().is_some();
+        let owner = owner.id;
+        let service = service.clone();
         if has_standby {
             change.begin_switchover(owner, self.node)?;
         } else {
-            change.order_move(
-                owner,
-                &service,
-                Move {
-                    from,
-                    to: self.node,
-                    has_arrived: false,
-                    standby: copy.map(|copy| copy.number),
-                    is_takeover: false,
-                },
-            );
+            let standby = copy.map(|copy| copy.number);
+            let moves = Move { from, to: self.node, has_arrived: false, standby, is_takeover: false };
+            change.order_move(owner, &service, moves);
         }
+
         let order = change.state.backups_of(owner, &service).map(|backups| backups.orders);
         change.begin_data_job(JobKind::Move, owner, &service, order);
         Ok(Outcome::Done)
@@ -129,7 +128,8 @@ fn check_responds(state: &State, owner: &Application, from: NodeId) -> Result<()
 
 /// Refuses a node that cannot get the files of an application.
 fn check_target(state: &State, owner: &Application, node: NodeId) -> Result<(), Rejection> {
-    let (name, application) = (state.describe_node(node), &owner.name);
+    let name = state.describe_node(node);
+    let application = &owner.name;
     if !state.is_node(node) {
         Err(RejectionCode::NodeNotFound.with(format!("there is no node {node}")))
     } else if !state.can_take_files(owner, node) {
@@ -148,24 +148,27 @@ impl State {
     /// The application that has the files of a service, and the service's name there.
     ///
     /// # Errors
-    /// If it has none on a node.
+    /// If there is no such service, or its files are not on a node.
     pub fn owner_of_files<'a>(
         &'a self,
         application: &'a Application,
         name: &ServiceName,
     ) -> Result<(&'a Application, &'a ServiceName), Rejection> {
         check_service(application, name)?;
+
         let server = self.server_of(application.id, name);
         let owner = server.unwrap_or(application);
-        let mut directories = owner.services.iter().filter(|one| one.is_directory());
-        let found = directories.find(|one| server.is_some() || one.name == *name);
-        found.map(|one| (owner, &one.name)).ok_or_else(|| {
+        let directory =
+            owner.services.iter().find(|service| service.is_directory() && (server.is_some() || service.name == *name));
+        let Some(directory) = directory else {
             let reason = format!("`{name}` is not on a machine of the cluster, but on a separate server");
-            RejectionCode::Invalid.with(reason)
-        })
+            return Err(RejectionCode::Invalid.with(reason));
+        };
+
+        Ok((owner, &directory.name))
     }
 
-    /// The node that has the data of a service, and the name of that data. None for a server from an offer.
+    /// The node that has the data of a service, and a description of that node. None for a server from an offer.
     pub fn node_of_data(&self, application: ApplicationId, service: &ServiceName) -> Option<(NodeId, String)> {
         let application = self.applications.get(&application)?;
         let (owner, _) = self.owner_of_files(application, service).ok()?;
@@ -176,7 +179,10 @@ impl State {
     /// True while the files of a service, or of its server, are moving to another node or being upgraded.
     pub(crate) fn is_moving(&self, application: &Application, service: &ServiceName) -> bool {
         let server = self.server_of(application.id, service);
-        let is_moving = |one: &Application| one.outgoing_move().is_some() || one.is_held && !one.has_holding_order();
+        let is_moving = |owner: &Application| {
+            let is_held_without_order = owner.is_held && !owner.has_holding_order();
+            owner.outgoing_move().is_some() || is_held_without_order
+        };
         is_moving(application) || server.is_some_and(is_moving)
     }
 
@@ -188,38 +194,45 @@ impl State {
             && application.current_version().is_some_and(|version| {
                 version.directories().next().is_some() && self.updated_credentials(application, version).is_none()
             });
-        self.move_command(application).filter(|_| is_stuck).map_or(Ok(()), |command| {
-let reason = format!("`{}` cannot get the new address while its files are on a node that is being drained: run {command} first", application.name);
-Err(RejectionCode::Busy.with(reason))
-})
+
+        if is_stuck && let Some(command) = self.move_command(application) {
+            let reason = format!(
+                "`{}` cannot get the new address while its files are on a node that is being drained: \
+                 run {command} first",
+                application.name
+            );
+            return Err(RejectionCode::Busy.with(reason));
+        }
+        Ok(())
     }
 
     /// True for a node whose heart does not respond, or that was removed.
     pub fn is_silent(&self, node: NodeId) -> bool {
-        let node = self.nodes.get(&node);
-        node.is_none_or(|node| node.silent.contains(&Role::Heart))
+        self.nodes.get(&node).is_none_or(|node| node.silent.contains(&Role::Heart))
     }
 
-    /// The state of an application on the node that its files moved to. Once a part of it runs, it has arrived,
-    /// because that part may already have changed the files.
+    /// The state of an application on the node that its files moved to. The application counts as running as soon as
+    /// one instance runs, because that instance may already have changed the files.
     pub fn arrival_progress(&self, application: ApplicationId) -> MoveProgress {
-        let application = self.applications.get(&application);
-        let Some((application, version)) = application.and_then(|one| Some((one, one.current_version()?))) else {
+        let Some(application) = self.applications.get(&application) else {
+            return MoveProgress::Running;
+        };
+        let Some(version) = application.current_version() else {
             return MoveProgress::Running;
         };
         if has_reached(self, application, version.number, Level::Healthy) {
             return MoveProgress::Running;
         }
-        let instances = self.instances_of(version).filter(|one| one.assigned);
-        let instances: Vec<&Instance> = instances.collect();
-        let Some(failing) = instances.iter().find(|one| keeps_failing(one)) else {
+
+        let Some(failing) = self.instances_of(version).find(|instance| instance.assigned && keeps_failing(instance))
+        else {
             return MoveProgress::Starting;
         };
         if self.has_running_instance(application.id) {
             return MoveProgress::Running;
         }
-        let failure = failing.seen.failure.as_ref();
-        let reason = failure.map_or("it keeps exiting", |failure| &failure.message);
+
+        let reason = failing.seen.failure.as_ref().map_or("it keeps exiting", |failure| &failure.message);
         let node = self.describe_node(failing.node);
         MoveProgress::Failed(format!("`{}` does not start on {node}: {reason}", application.name))
     }
@@ -236,21 +249,28 @@ Err(RejectionCode::Busy.with(reason))
         version: &str,
     ) -> Result<(), Rejection> {
         let server = self.server_of(application, service);
-        let version_of_server = server.and_then(Application::current_version);
-        let spec = version_of_server.and_then(|one| one.spec.instance_types.first());
+        let spec =
+            server.and_then(Application::current_version).and_then(|current| current.spec.instance_types.first());
         let (Some(spec), Some(node)) = (spec, self.nodes.get(&node)) else {
             return Ok(());
         };
-        let plugin = &spec.runtime.plugin;
+
         // An image or a toolchain moves with its data.
         let is_installed = spec.runtime.image().is_none() && server.and_then(Application::live_toolchain).is_none();
-        let kind = servers().find(|kind| kind.runtime == plugin.as_str() && is_installed);
-        let offered = node.node.description.runtimes.get(plugin);
-        let offered = offered.map_or(&[][..], Vec::as_slice);
-        if kind.is_none_or(|kind| offered.iter().any(|programs| kind.reads(programs, version))) {
+        if !is_installed {
             return Ok(());
         }
-        let title = kind.map_or("", |kind| kind.title);
+
+        let plugin = &spec.runtime.plugin;
+        let Some(kind) = servers().find(|kind| kind.runtime == plugin.as_str()) else {
+            return Ok(());
+        };
+        let offered = node.node.description.runtimes.get(plugin).map_or(&[][..], Vec::as_slice);
+        if offered.iter().any(|programs| kind.reads(programs, version)) {
+            return Ok(());
+        }
+
+        let title = kind.title;
         let reason = format!(
             "the data needs {title} {version}, but {} has {title} {}: install the same version there",
             self.describe_node(node.node.id),
@@ -264,20 +284,22 @@ Err(RejectionCode::Busy.with(reason))
         let versions = self.versions_of(application);
         let application = self.applications.get(&application);
         let mut instances = versions.flat_map(|version| self.instances_of(version));
+
         // An instance on a dead machine must not keep a restore on shared storage waiting. A standby has its own files.
         let has_standby = application.is_some_and(|server| server.replication.is_some());
         let is_elsewhere = |instance: &Instance| {
             (instance.seen.state == InstanceState::Lost || has_standby)
-                && application.is_some_and(|one| one.data_node != Some(instance.node))
+                && application.is_some_and(|application| application.data_node != Some(instance.node))
         };
+
         instances.all(|instance| has_no_process(instance.seen.state) || is_elsewhere(instance))
     }
 
     /// True if a part of an application runs, and may have changed its files.
     pub(super) fn has_running_instance(&self, application: ApplicationId) -> bool {
-        let current = self.current_version_of(application);
-        current.is_some_and(|version| {
-            self.instances_of(version).any(|one| one.assigned && one.seen.state == InstanceState::Running)
+        self.current_version_of(application).is_some_and(|version| {
+            self.instances_of(version)
+                .any(|instance| instance.assigned && instance.seen.state == InstanceState::Running)
         })
     }
 }
@@ -287,8 +309,9 @@ impl RecordBackup {
     pub(super) fn record_move(&self, change: &mut Transition<'_>, moves: Move) {
         let now = change.now();
         let id = self.application;
-        let must_run = change.state.supports(Feature::ReplacedData) && !moves.has_arrived;
-        if must_run && matches!(self.outcome, Ok(None)) {
+
+        let must_start_first = change.state.supports(Feature::ReplacedData) && !moves.has_arrived;
+        if must_start_first && matches!(self.outcome, Ok(None)) {
             if change.state.supports(Feature::LiveMoves) {
                 change.record_arrival(id, moves);
                 change.rebind_files(id, moves.to, |wanted| wanted.stage = None);
@@ -303,12 +326,13 @@ impl RecordBackup {
             }
             return;
         }
-        // A running application may have changed the files.
-        let stays = moves.has_arrived
+
+        // A running application may have changed the files, so a failed move must not take it back.
+        let stays_on_target = moves.has_arrived
             && (moves.is_takeover
                 || change.state.arrival_progress(id) == MoveProgress::Running
                 || !change.state.nodes.contains_key(&moves.from));
-        let revert_message = (moves.has_arrived && !stays)
+        let revert_message = (moves.has_arrived && !stays_on_target)
             .then(|| format!(". It runs on {} again", change.state.describe_node(moves.from)));
         match &self.outcome {
             Ok(Some((content, location))) => change.rebind_files(id, moves.to, |wanted| {
@@ -316,7 +340,7 @@ impl RecordBackup {
                 wanted.kind = OrderKind::Move { moves, packed };
             }),
             Ok(None) => {}
-            Err(_) if stays || moves.is_takeover => {}
+            Err(_) if stays_on_target || moves.is_takeover => {}
             Err(_) => {
                 change.rebind_files(id, moves.from, |_| {});
                 if moves.has_arrived && change.state.supports(Feature::LiveMoves) {
@@ -324,11 +348,15 @@ impl RecordBackup {
                 }
             }
         }
+
         let is_packed = matches!(self.outcome, Ok(Some(_)));
         let keeps_replaced = change.state.supports(Feature::ReplacedData);
-        if let Some(application) = change.application(id).filter(|_| !is_packed) {
+        if let Some(application) = change.application(id)
+            && !is_packed
+        {
             application.backups.entry(self.service.clone()).or_default().wanted = None;
             application.is_held = application.has_holding_order();
+
             let backups = application.backups.entry(self.service.clone()).or_default();
             let failure = self.outcome.as_ref().err();
             backups.ended = Some(EndedOrder {
@@ -347,7 +375,8 @@ impl RecordBackup {
 
 impl Transition<'_> {
     pub(super) fn order_move(&mut self, id: ApplicationId, service: &ServiceName, moves: Move) {
-        let (by, has_one_pass) = (self.by.clone(), !self.state.supports(Feature::LiveMoves));
+        let by = self.by.clone();
+        let has_one_pass = !self.state.supports(Feature::LiveMoves);
         if let Some(owner) = self.application(id) {
             owner.is_held = has_one_pass;
             let backups = owner.backups.entry(service.clone()).or_default();
@@ -362,17 +391,19 @@ impl Transition<'_> {
 
     /// Binds an application to a node, and records that in its order.
     fn rebind_files(&mut self, id: ApplicationId, to: NodeId, update: impl Fn(&mut BackupOrder)) {
-        let key = self.state.nodes.get(&to);
-        let key = key.map(|node| node.node.description.key.clone());
+        let key = self.state.nodes.get(&to).map(|node| node.node.description.key.clone());
         let Some(application) = self.application(id) else {
             return;
         };
+
         application.data_node = Some(to);
         for version in application.versions.values_mut() {
             version.pin_to_data_node(key.as_deref());
         }
-        let wanted = application.backups.values_mut();
-        wanted
+
+        application
+            .backups
+            .values_mut()
             .filter_map(|backups| backups.wanted.as_mut())
             // A pending backup must not be replaced by this order.
             .filter(|wanted| wanted.moves().is_some())
@@ -382,12 +413,15 @@ impl Transition<'_> {
 
     /// Gives an application its instances on a drained node back, where the planner would place none.
     fn return_to_drained(&mut self, id: ApplicationId, node: NodeId) {
-        let application = self.state.applications.get(&id);
-        let current = application.and_then(Application::current_version);
-        let Some(version) = current.filter(|_| self.state.is_draining(node)) else {
+        if !self.state.is_draining(node) {
+            return;
+        }
+        let Some(version) = self.state.applications.get(&id).and_then(Application::current_version) else {
             return;
         };
-        let (target, quantities) = (VersionTarget::new(id, version.number), version.quantities.clone());
+
+        let target = VersionTarget::new(id, version.number);
+        let quantities = version.quantities.clone();
         for (instance_type, quantity) in &quantities {
             for _ in 0..*quantity {
                 self.add_instance(target, instance_type, node, InstanceGoal::Registered);
@@ -397,11 +431,12 @@ impl Transition<'_> {
 
     /// Removes the instances of an application from all nodes but one.
     pub(super) fn unassign_except(&mut self, id: ApplicationId, to: NodeId) {
-        let versions = self.state.versions_of(id);
-        let all: Vec<_> = versions.flat_map(|version| version.instances.iter().copied()).collect();
-        for instance in all {
-            let elsewhere = self.state.instances.get(&instance);
-            if elsewhere.is_some_and(|instance| instance.assigned && instance.node != to) {
+        let instances: Vec<_> =
+            self.state.versions_of(id).flat_map(|version| version.instances.iter().copied()).collect();
+        for instance in instances {
+            let is_elsewhere =
+                self.state.instances.get(&instance).is_some_and(|instance| instance.assigned && instance.node != to);
+            if is_elsewhere {
                 // There is nothing to drain: the application is stopped, or never ran on this node.
                 self.expose(instance, Exposure::Out);
                 self.set_goal(instance, InstanceGoal::Registered, false);

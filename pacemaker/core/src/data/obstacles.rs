@@ -1,10 +1,10 @@
-//! What a backup, a restore or a move is waiting for. The leader waits for the same that `pm why` reports.
+//! What a backup, a restore or a move is waiting for. The leader waits for exactly what `pm why` reports.
 
 use common::api::conditions::Condition;
 use common::api::data_copies::DataCopy;
 use common::id::{JobId, ServiceName};
 
-use super::backups::DueBackup;
+use super::backups::DueOrder;
 use crate::records::applications::Application;
 use crate::records::backups::orders::{OrderKind, OrderStage};
 use crate::records::jobs::DataJob;
@@ -13,50 +13,63 @@ use crate::state::State;
 
 impl State {
     /// The machine or server without which an order cannot proceed, and what to do about it.
-    pub fn blocker_of(&self, due: &DueBackup) -> Option<String> {
+    pub fn blocker_of(&self, due: &DueOrder) -> Option<String> {
         if matches!(due.order.kind, OrderKind::Adopt(_)) {
             return None;
         }
         let application = self.applications.get(&due.application)?;
+
         if let Some(moves) = due.order.moves() {
-            let silent = [moves.from, moves.to]
-                .into_iter()
-                .skip(moves.is_takeover.into())
-                .find(|node| !moves.has_arrived && self.is_silent(*node))?;
+            if moves.has_arrived {
+                return None;
+            }
+            // A takeover does not need the old node.
+            let silent =
+                [moves.from, moves.to].into_iter().skip(moves.is_takeover.into()).find(|node| self.is_silent(*node))?;
             return Some(format!("{} does not respond", self.describe_node(silent)));
         }
+
         if self.is_swapping_server(due.application, &due.service) {
             return Some("the files of its server are being swapped".to_owned());
         }
+        if let Some(advice) = self.silent_machine(application, &due.service) {
+            return Some(advice);
+        }
+
         // Files can be copied while their server is down, and a restore may be what repairs it.
-        let server = self.image_server(due.application, &due.service);
-        let copies_files = server.is_some_and(|server| server.current.is_some());
-        self.silent_machine(application, &due.service).or_else(|| {
-            match self.server_state(due.application, &due.service) {
-                _ if copies_files => None,
-                ServerState::Waiting(reason) | ServerState::Failed(reason) => Some(reason),
-                ServerState::Absent | ServerState::Running { .. } => None,
-            }
-        })
+        let copies_files =
+            self.image_server(due.application, &due.service).is_some_and(|server| server.current.is_some());
+        if copies_files {
+            return None;
+        }
+
+        match self.server_state(due.application, &due.service) {
+            ServerState::Waiting(reason) | ServerState::Failed(reason) => Some(reason),
+            ServerState::Absent | ServerState::Running { .. } => None,
+        }
     }
 
     /// The advice for a service whose only machine does not respond.
     pub(crate) fn silent_machine(&self, application: &Application, service: &ServiceName) -> Option<String> {
         let (owner, _) = self.owner_of_files(application, service).ok()?;
-        let node = owner
-            .data_node
-            .filter(|node| self.is_node(*node) && self.is_silent(*node) && owner.replication.is_none())?;
+        let node = owner.data_node?;
+        if !self.is_node(node) || !self.is_silent(node) || owner.replication.is_some() {
+            return None;
+        }
+
         let (application, service) = self.owning_service(application, service)?;
         let advice = self.takeover_advice(owner).unwrap_or_else(|| {
-            let typed = self.typed(application.id);
+            let name = self.application_argument(application.id);
             let has_copy =
                 self.copies_of(application, service).iter().any(|copy| copy.is_stored() && copy.survives(node));
-            let empty = if has_copy { "`" } else { " --empty`, because it has no backup" };
-            let add = self.new_node_for(owner).map_or("add a machine that can run it, ", |_| "");
-            format!("{add}run `pm node remove {node}` and then `pm service restore {typed} {service}{empty}")
+            let ending = if has_copy { "`" } else { " --empty`, because it has no backup" };
+            let first_step = if self.new_node_for(owner).is_some() { "" } else { "add a machine that can run it, " };
+            format!("{first_step}run `pm node remove {node}` and then `pm service restore {name} {service}{ending}")
         });
+
         Some(format!(
-            "the data of `{service}` is on {}, which does not respond: start that machine, or if it is lost for good, {advice}",
+            "the data of `{service}` is on {}, which does not respond: \
+             start that machine, or if it is lost for good, {advice}",
             self.describe_node(node),
         ))
     }
@@ -66,8 +79,7 @@ impl State {
         &'a self,
         application: &'a Application,
     ) -> impl Iterator<Item = (&'a ServiceName, &'a Application)> {
-        let services = application.current_services();
-        services.filter_map(|service| {
+        application.current_services().filter_map(|service| {
             let server = match application.borrowed.get(&service.name) {
                 Some(origin) => self.server_of(origin.application, &origin.service),
                 None => self.server_of(application.id, &service.name),
@@ -76,54 +88,67 @@ impl State {
         })
     }
 
-    /// One line for each of them: the cause, and the commands that help.
+    /// One line for each database whose managed server is down: the cause, and the commands that help.
     pub(crate) fn describe_dead_databases(&self, application: &Application) -> Vec<String> {
-        let lines = self
-            .dead_databases(application)
+        self.dead_databases(application)
             .filter(|(_, server)| server.lost.is_empty())
-            .map(|(service, server)| {
-                let machine = server
-                    .directory_names()
-                    .find_map(|directory| self.silent_machine(server, directory));
-                machine.unwrap_or_else(|| {
-                    let best = self.copies_of(application, service).into_iter().find(DataCopy::is_stored);
-                    let advice = best.map(|copy| {
-                        let (typed, source) = (self.typed(application.id), copy.dated_name());
-                        let flag = copy.backup.map_or_else(|| "--to latest".to_owned(), |number| format!("--backup {number}"));
-                        format!("; if its files are damaged, `pm service restore {typed} {service} {flag}` restores {source}")
-                    });
-                    format!(
-                        "the server of `{service}` is not running: `pm why {}` has the reason{}",
-self.typed(server.id), advice.unwrap_or_default()
-                    )
-                })
-            });
-        lines.collect()
+            .map(|(service, server)| self.describe_dead_database(application, service, server))
+            .collect()
+    }
+
+    fn describe_dead_database(&self, application: &Application, service: &ServiceName, server: &Application) -> String {
+        if let Some(advice) = server.directory_names().find_map(|directory| self.silent_machine(server, directory)) {
+            return advice;
+        }
+
+        let best = self.copies_of(application, service).into_iter().find(DataCopy::is_stored);
+        let advice = best.map(|copy| {
+            let name = self.application_argument(application.id);
+            let source = copy.dated_name();
+            let flag = copy.backup.map_or_else(|| "--to latest".to_owned(), |number| format!("--backup {number}"));
+            format!("; if its files are damaged, `pm service restore {name} {service} {flag}` restores {source}")
+        });
+
+        format!(
+            "the server of `{service}` is not running: `pm why {}` has the reason{}",
+            self.application_argument(server.id),
+            advice.unwrap_or_default()
+        )
     }
 
     fn describe_data_job(&self, job: &DataJob) -> String {
         let service = &job.service;
-        let starting = || {
-            format!("waiting for the application to start: `pm why {}` says more", self.typed(job.orders.application))
+        let waiting_for_start = || {
+            format!(
+                "waiting for the application to start: `pm why {}` says more",
+                self.application_argument(job.orders.application)
+            )
         };
+
         let Some(due) = self.order_of_job(job) else {
             let server = self.applications.get(&job.orders.application);
-            return match (job.order, server.and_then(|one| one.wanted_standby()?.destination)) {
+            let destination = server.and_then(|server| server.wanted_standby()?.destination);
+            return match (job.order, destination) {
                 (None, _) => format!("replaying the archive of `{service}`"),
                 (_, Some(node)) => {
                     format!("waiting for the standby of `{service}` on node {node} to catch up and take over")
                 }
-                (_, None) => starting(),
+                (_, None) => waiting_for_start(),
             };
         };
         if let Some(blocker) = self.blocker_of(&due) {
             return format!("waiting: {blocker}");
         }
+
+        if self.waits_for_set(&due) {
+            return "waiting for other services of the set".to_owned();
+        }
+
         match (due.order.moves(), due.order.stage, due.order.source()) {
-            _ if self.waits_for_set(&due) => "waiting for other services of the set".to_owned(),
-            (Some(moves), ..) if moves.has_arrived => starting(),
+            (Some(moves), ..) if moves.has_arrived => waiting_for_start(),
             (Some(moves), ..) if moves.is_takeover => format!(
-                "waiting for all routers and peers to drop the old instances, and then putting the copy on node {} in place",
+                "waiting for all routers and peers to drop the old instances, and then putting the copy on \
+                 node {} in place",
                 moves.to
             ),
             (_, Some(OrderStage::Holding), _) if !self.is_stopped(due.application) => {
@@ -142,7 +167,7 @@ self.typed(server.id), advice.unwrap_or_default()
         self.data_jobs.keys().copied()
     }
 
-    /// What one of them is doing or waiting for.
+    /// What a job on data is doing or waiting for.
     pub fn progress_of(&self, job: JobId) -> Option<String> {
         Some(self.describe_data_job(self.data_jobs.get(&job)?))
     }

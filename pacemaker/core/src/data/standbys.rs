@@ -1,4 +1,6 @@
-//! Standbys: the synchronous one of a PostgreSQL, and the asynchronous one of files.
+//! Standbys: a PostgreSQL server has a synchronous standby, and files have an asynchronous standby.
 
 pub(crate) mod files;
 pub mod postgres;
+
+pub use self::files::takeover::DueRescue;

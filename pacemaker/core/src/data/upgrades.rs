@@ -5,8 +5,8 @@
 //! with a toolchain:          BackUp ─► Fetch ─► Check ─┘   (or it ends here, if the major version stays)
 //! with a standby:            BackUp ─► Fetch ─► Roll        (only minor updates: read `rolling`)
 //! ```
-//! The leader carries out each step, and records it with `RecordUpgrade`. During `Switch`, the server is held as during a
-//! move. Its node replaces the data in one atomic step, so the server may be released whatever the outcome is. The
+//! The leader carries out each step, and records it with `RecordUpgrade`. During `Switch`, the server is held as during
+//! a move. Its node replaces the data in one atomic step, so the server may be released whatever the outcome is. The
 //! version in which it then responds says whether the upgrade succeeded.
 
 mod fetch;
@@ -76,7 +76,7 @@ pub enum UpgradeOutcome {
 
 impl LogCommand for UpgradeServer {
     fn needs(&self) -> Option<Feature> {
-        Some(self.to.map_or(Feature::ServerUpgrades, |_| Feature::Toolchains))
+        Some(if self.to.is_some() { Feature::Toolchains } else { Feature::ServerUpgrades })
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
@@ -86,26 +86,30 @@ impl LogCommand for UpgradeServer {
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
-        let (now, by, service) = (change.now(), change.by.clone(), &self.service);
+        let now = change.now();
+        let by = change.by.clone();
+        let service = &self.service;
         let server = change.state.upgradable(self.application, service, Some(self))?;
-        let is_rolling = server.wanted_standby().is_some();
-        let last = server.last_upgrade().filter(|(_, view)| now < view.expires);
-        let undoes = last.filter(|_| self.undo).map(|(number, _)| number);
+
+        let undoes = match server.last_upgrade() {
+            Some((number, last)) if self.undo && now < last.expires => Some(number),
+            _ => None,
+        };
         if self.undo && undoes.is_none() {
             let reason = format!("`{service}` has no data to go back to: it is only kept for a week after an upgrade");
             return Err(RejectionCode::Invalid.with(reason));
         }
-        let node = server.data_node;
-        let Some(node) = node.filter(|node| !change.state.is_silent(*node)) else {
+        let Some(node) = server.data_node.filter(|node| !change.state.is_silent(*node)) else {
             let reason = format!("the machine of `{}` does not respond", server.name);
             return Err(RejectionCode::NotOffered.with(reason));
         };
+
+        let is_rolling = server.wanted_standby().is_some();
         let fetches = if self.undo { None } else { server.upgrade_target(self.to) };
-        let serves = ServiceReference { application: self.application, service: service.clone() };
-        let orders = server.backups.values().map(|orders| orders.orders).max();
+        let last_order = server.backups.values().map(|backups| backups.orders).max();
         let mut upgrade = Upgrade {
             // A cluster that was recovered from an older copy must not reuse the number of old data.
-            order: orders.unwrap_or_default().saturating_add(1).max(now.0),
+            order: last_order.unwrap_or_default().saturating_add(1).max(now.0),
             node,
             step: UpgradeStep::Check,
             undoes,
@@ -116,17 +120,19 @@ impl LogCommand for UpgradeServer {
             failure: None,
             by,
         };
+
         let id = server.id;
+        let serves = ServiceReference { application: self.application, service: service.clone() };
         if is_rolling {
-            let ordered = change.back_up_first(&serves, &mut upgrade);
-            ordered.map_err(|reason| RejectionCode::Busy.with(reason))?;
+            change.back_up_first(&serves, &mut upgrade).map_err(|reason| RejectionCode::Busy.with(reason))?;
         } else if let Some(major) = fetches {
             change.prepare_fetch(&serves, major, &mut upgrade)?;
         }
+
         if let Some(server) = change.application(id)
-            && let Some(orders) = server.directory_backups()
+            && let Some(backups) = server.directory_backups()
         {
-            orders.orders = upgrade.order;
+            backups.orders = upgrade.order;
             server.upgrade = Some(Box::new(upgrade));
         }
         Ok(Outcome::Done)
@@ -141,13 +147,16 @@ impl LogCommand for RecordUpgrade {
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
-        let upgrade = change.state.upgrade_of(self.server);
-        let Some((serves, mut upgrade)) = upgrade
-            .filter(|(_, one)| (one.order, one.step) == (self.order, self.step))
-            .map(|(serves, upgrade)| (serves.clone(), upgrade.clone()))
-        else {
+        let current = change
+            .state
+            .upgrade_of(self.server)
+            .filter(|(_, upgrade)| upgrade.order == self.order && upgrade.step == self.step);
+        let Some((serves, upgrade)) = current else {
             return Err(stale("this step of the upgrade has ended"));
         };
+        let serves = serves.clone();
+        let mut upgrade = upgrade.clone();
+
         let failure = match (self.step, &self.outcome) {
             (UpgradeStep::Switch, UpgradeOutcome::Failed(reason)) => {
                 upgrade.failure = Some(truncate_message(reason));
@@ -189,6 +198,7 @@ impl LogCommand for RecordUpgrade {
                 change.state.failure_of_backup(&serves, upgrade.last_backup)
             }
         };
+
         if failure.is_some() {
             change.end_upgrade(self.server, self.order, failure);
         } else if let Some(server) = change.application(self.server) {
@@ -207,6 +217,7 @@ impl Transition<'_> {
             upgrade.step = UpgradeStep::Switch;
             return Ok(());
         }
+
         let order = OrderBackup::new(serves.application, serves.service.clone(), BackupTask::Make);
         order.apply(self).map_err(|refusal| refusal.message)?;
         if let Some(backups) = self.backups(serves.application, &serves.service) {
@@ -215,39 +226,46 @@ impl Transition<'_> {
                 wanted.by.clone_from(&upgrade.by);
             }
         }
+
         upgrade.step = UpgradeStep::BackUp;
         Ok(())
     }
 
-    /// Records the data next to the live data. If the server does not respond, that may be the old data.
+    /// Ends an upgrade, and records the data that it left next to the live data. If the server does not respond, that
+    /// may be the old data, so it is kept.
     fn finish_upgrade(&mut self, id: ApplicationId, upgrade: &Upgrade, outcome: &UpgradeOutcome) {
         let MajorVersions { from, to } = upgrade.versions;
         let expires = self.now().after(REPLACED_DATA_KEPT);
-        let before = upgrade.failure.as_deref();
+        let switch_failure = upgrade.failure.as_deref();
+
         if from == to {
             let failure = match outcome {
                 UpgradeOutcome::Failed(reason) => Some(reason.clone()),
                 UpgradeOutcome::Serving(_) | UpgradeOutcome::Possible(_) | UpgradeOutcome::Done => None,
             };
-            return self.end_upgrade(id, upgrade.order, failure);
+            self.end_upgrade(id, upgrade.order, failure);
+            return;
         }
+
         let (is_swapped, failure) = match outcome {
             UpgradeOutcome::Serving(version) if *version != to => {
-                let reason = before.unwrap_or("the data was not replaced");
+                let reason = switch_failure.unwrap_or("the data was not replaced");
                 let reason = format!("PostgreSQL {version} runs again with its data, because {reason}");
                 (false, Some(reason))
             }
             UpgradeOutcome::Failed(reason) => {
-                let first = before.map(|before| format!("{before}; then "));
-                (true, Some(first.unwrap_or_default() + reason))
+                let first_failure = switch_failure.map(|switch_failure| format!("{switch_failure}; then "));
+                (true, Some(first_failure.unwrap_or_default() + reason))
             }
             UpgradeOutcome::Serving(_) | UpgradeOutcome::Possible(_) | UpgradeOutcome::Done => (true, None),
         };
+
         if is_swapped && let Some(server) = self.application(id) {
             let has_toolchains = server.current_version().is_some_and(|version| !version.spec.tools().is_empty());
             server.server_major = has_toolchains.then_some(to);
             self.record_replaced_data(id);
         }
+
         if let Some(server) = self.application(id)
             && (is_swapped || upgrade.undoes.is_none())
         {
@@ -256,14 +274,14 @@ impl Transition<'_> {
             server.old_data.retain(|old| old.number != number);
             server.old_data.push(OldServerData { number, kept });
         }
+
         self.end_upgrade(id, upgrade.order, failure);
     }
 
     /// Ends the archive of a server's old data immediately, so that no new point to return to relies on it.
     fn record_replaced_data(&mut self, server: ApplicationId) {
         let now = self.now();
-        let server = self.state.applications.get(&server);
-        if let Some(serves) = server.and_then(|server| server.serves.clone())
+        if let Some(serves) = self.state.served_by(server).cloned()
             && self.state.supports(Feature::Protection)
             && let Some(backups) = self.backups(serves.application, &serves.service)
         {
@@ -278,9 +296,10 @@ impl Transition<'_> {
         let Some(server) = self.application(id) else {
             return;
         };
+
         server.upgrade = None;
-        if let Some(orders) = server.directory_backups() {
-            orders.ended = Some(EndedOrder {
+        if let Some(backups) = server.directory_backups() {
+            backups.ended = Some(EndedOrder {
                 order,
                 at,
                 failure: failure.map(|reason| truncate_message(&reason)),
@@ -309,18 +328,18 @@ impl State {
 
     /// True while a backup, a restore or an import needs the server of a service.
     pub fn has_order(&self, serves: &ServiceReference) -> bool {
-        let backups = self.backups_of(serves.application, &serves.service);
-        backups.is_some_and(|backups| backups.wanted.is_some())
+        self.backups_of(serves.application, &serves.service).is_some_and(|backups| backups.wanted.is_some())
     }
 
-    /// Why a service has no backup after this one. None if it has.
+    /// Why a service has no backup with a number above `last`. None if it has such a backup.
     fn failure_of_backup(&self, serves: &ServiceReference, last: u64) -> Option<String> {
         let backups = self.backups_of(serves.application, &serves.service);
         if backups.is_some_and(|backups| backups.last > last) {
             return None;
         }
-        let reason = backups.and_then(|backups| backups.ended.as_ref()?.failure.as_deref());
-        let reason = reason.unwrap_or("it was canceled");
+
+        let reason =
+            backups.and_then(|backups| backups.ended.as_ref()?.failure.as_deref()).unwrap_or("it was canceled");
         Some(format!("could not make a backup first: {reason}"))
     }
 
@@ -335,50 +354,56 @@ impl State {
         let owner = self.find_application(application)?;
         owner.check_not_managed()?;
         check_service(owner, service)?;
-        let mut services = owner.services.iter().filter(|one| one.name == *service);
-        let kind = services.find_map(|one| server(one.plugin.as_str()));
-        let Some((kind, managed)) = kind.zip(self.server_of(application, service)) else {
+
+        let kind =
+            owner.services.iter().filter(|spec| spec.name == *service).find_map(|spec| server(spec.plugin.as_str()));
+        let (Some(kind), Some(managed)) = (kind, self.server_of(application, service)) else {
             let reason = format!(
                 "`{service}` has no managed server of its own; an offered server is upgraded by its administrator"
             );
             return Err(RejectionCode::Invalid.with(reason));
         };
+
         if self.image_server(application, service).is_some() {
             let reason = format!(
-                "{} keeps the image that it started with: restore a backup into a new service, which pulls the latest one",
+                "{} keeps the image that it started with: restore a backup into a new service, which pulls \
+                 the latest one",
                 kind.title
             );
             return Err(RejectionCode::Invalid.with(reason));
         }
         if kind.reads_older {
             let reason = format!(
-                "{} reads the data of older versions, so there is nothing to convert: make a backup and install the new `{}`, which is used from the server's next start on",
+                "{} reads the data of older versions, so there is nothing to convert: \
+                 make a backup and install the new `{}`, which is used from the server's next start on",
                 kind.title, kind.package
             );
             return Err(RejectionCode::Invalid.with(reason));
         }
+
+        let present_major = managed.live_toolchain().and(managed.server_major);
+        let keeps_major = |request: &UpgradeServer| request.to.is_none() || request.to == present_major;
         let is_minor = self.supports(Feature::MinorUpdates)
-            && request.is_some_and(|request| {
-                !request.undo
-                    && (request.to.is_none() || request.to == managed.live_toolchain().and(managed.server_major))
-            });
+            && request.is_some_and(|request| !request.undo && keeps_major(request));
         if is_minor {
             managed.check_ready_to_roll()?;
         } else if managed.wanted_standby().is_some() {
             let reason = format!(
-                "a standby cannot follow this upgrade: remove it with `pm service standby {} {service} --off`, and add it again afterwards",
-                self.typed(owner.id)
+                "a standby cannot follow this upgrade: remove it with `pm service standby {} {service} --off`, and \
+                 add it again afterwards",
+                self.application_argument(owner.id)
             );
             return Err(RejectionCode::Invalid.with(reason));
         }
+
         self.check_not_lost(owner, service)?;
         check_busy(managed)?;
         managed.check_standby_gone()?;
-        let mut orders = managed.backups.values();
-        if managed.upgrade.is_some() || orders.any(|one| one.wanted.is_some()) {
+        if managed.upgrade.is_some() || managed.backups.values().any(|backups| backups.wanted.is_some()) {
             let reason = format!("`{service}` is being upgraded or moved: wait until it has finished");
             return Err(RejectionCode::Busy.with(reason));
         }
+
         Ok(managed)
     }
 }

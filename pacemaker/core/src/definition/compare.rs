@@ -48,8 +48,8 @@ impl Effect {
 struct Fact {
     /// The values to compare, which may be secret.
     values: Vec<Value>,
-    /// The value to show, if there is a short one that is not secret.
-    shown: Option<String>,
+    /// The value to show, if there is a short form that is not secret.
+    display: Option<String>,
 }
 
 #[derive(Default)]
@@ -60,19 +60,23 @@ impl Facts {
         self.0.entry((part, name.to_string())).or_default().values.push(json!(value));
     }
 
-    fn add_all(&mut self, part: Part, all: impl IntoIterator<Item = (impl std::fmt::Display, impl Serialize)>) {
-        for (name, value) in all {
+    fn add_all(&mut self, part: Part, entries: impl IntoIterator<Item = (impl std::fmt::Display, impl Serialize)>) {
+        for (name, value) in entries {
             self.add(part, name, value);
         }
     }
 
-    fn show(&mut self, part: Part, all: impl IntoIterator<Item = (impl std::fmt::Display, impl std::fmt::Display)>) {
-        for (name, value) in all {
-            self.0.entry((part, name.to_string())).or_default().shown = Some(value.to_string());
+    fn show(
+        &mut self,
+        part: Part,
+        entries: impl IntoIterator<Item = (impl std::fmt::Display, impl std::fmt::Display)>,
+    ) {
+        for (name, value) in entries {
+            self.0.entry((part, name.to_string())).or_default().display = Some(value.to_string());
         }
     }
 
-    /// The facts of a definition. The details of its code are only listed as far as `other` has code and types too.
+    /// The facts of a definition. The details of an instance type are only listed if `other` has that type too.
     fn of(definition: &Definition, other: &Definition) -> Self {
         let Definition {
             code,
@@ -94,29 +98,34 @@ impl Facts {
         } = definition;
 
         let mut facts = Self::default();
-        for (of, values) in overrides {
-            facts.show(Part::Override, values.iter().map(|(key, value)| (format!("{of}/{key}"), value)));
+        for (instance_type, values) in overrides {
+            facts.show(Part::Override, values.iter().map(|(key, value)| (format!("{instance_type}/{key}"), value)));
         }
         facts.add_all(Part::Variable, variables);
         facts.show(Part::Quantity, quantities);
-        facts.add_all(Part::Service, services.iter().chain(definition.used_services()).map(|one| (&one.name, one)));
+        facts.add_all(
+            Part::Service,
+            services.iter().chain(definition.used_services()).map(|service| (&service.name, service)),
+        );
         facts.add_all(Part::KeptPath, keep.iter().map(|path| (path, "command")));
         facts.add_all(Part::KeptPath, definition.kept_paths().iter().map(|path| (path, "release")));
         facts.add_all(Part::Domain, domains);
         facts.add_access(access);
-        facts.add_all(Part::Access, maintenance.iter().map(|one| ("maintenance", one)));
+        facts.add_all(Part::Access, maintenance.iter().map(|notice| ("maintenance", notice)));
         facts.add_all(Part::ErrorPage, error_pages);
         facts.add_all(Part::Cron, crons);
         facts.add_all(Part::LogDrain, drains.iter().cloned());
-        facts.add_all(Part::Channel, channels.iter().map(|one| (&one.receiver, one)));
-        facts.add_all(Part::Repository, repository.iter().map(|one| (&one.url, one)));
+        facts.add_all(Part::Channel, channels.iter().map(|channel| (&channel.receiver, channel)));
+        facts.add_all(Part::Repository, repository.iter().map(|settings| (&settings.url, settings)));
         facts.add_all(Part::Previews, &previews.variables);
-        facts.add_all(Part::Previews, previews.scrub.iter().map(|one| ("scrubbing command", one)));
+        facts.add_all(Part::Previews, previews.scrub.iter().map(|command| ("scrubbing command", command)));
+
         let state = stopped.map_or("running", Stopped::describe);
         facts.show(Part::State, [("", state)]);
         if let Some(code) = code {
             facts.add_code(code, other);
         }
+
         facts
     }
 
@@ -138,6 +147,7 @@ impl Facts {
             ("poll", switch(watch.polls)),
             ("wait-for-checks", switch(watch.waits_for_checks)),
         ];
+
         let mut facts = Self::default();
         facts.show(Part::Repository, options);
         facts.add(Part::Repository, "credentials", &repository.secrets);
@@ -148,14 +158,14 @@ impl Facts {
         &mut self,
         AccessRules { networks, passwords, login, blocked, open_paths, preflights }: &AccessRules,
     ) {
-        self.add_all(Part::Access, networks.iter().map(|one| (format!("allow {one}"), ())));
+        self.add_all(Part::Access, networks.iter().map(|network| (format!("allow {network}"), ())));
         self.add_all(
             Part::Access,
             passwords.iter().map(|(user, signature)| (format!("password of {user}"), signature)),
         );
         self.add_all(Part::Access, login.then_some(("login", ())));
-        let blocked = blocked.iter().map(|one| (format!("block {one}"), ()));
-        let open = open_paths.iter().map(|one| (format!("open {one}"), ()));
+        let blocked = blocked.iter().map(|network| (format!("block {network}"), ()));
+        let open = open_paths.iter().map(|path| (format!("open {path}"), ()));
         self.add_all(Part::Access, blocked.chain(open));
         self.add_all(Part::Access, preflights.then_some(("preflights", ())));
     }
@@ -176,12 +186,14 @@ impl Facts {
             instance_types,
             services,
         } = &**spec;
+
         self.add(Part::Code, "", (code.id(), package, has_sandbox, home, logs));
         self.show(
             Part::Code,
-            [("", revision.as_ref().map_or_else(|| code.id(), |one| format!("commit {:.8}", one.commit)))],
+            [("", revision.as_ref().map_or_else(|| code.id(), |revision| format!("commit {:.8}", revision.commit)))],
         );
         self.add_all(Part::InheritedVariable, workspace_secrets);
+
         for mut spec in instance_types.iter().cloned() {
             // Once a service exists, a plan repeats its variables as references, which give the same values.
             for service in services {
@@ -198,17 +210,23 @@ impl Facts {
         if let Program::Image(image) = &mut spec.runtime.program {
             self.show(Part::Image, [(&name, &image.source)]);
             self.add(Part::Image, &name, &image.source);
-            self.add_all(Part::Volume, image.volumes.drain(..).map(|one| (format!("{name}:{}", one.path), one.name)));
+            self.add_all(
+                Part::Volume,
+                image.volumes.drain(..).map(|volume| (format!("{name}:{}", volume.path), volume.name)),
+            );
             image.source = ImageSource::Registry { reference: String::new(), digest: None };
         }
-        self.add_all(Part::Domain, spec.hostnames.drain(..).map(|one| (one, &name)));
-        self.add_all(Part::Cron, spec.crons.drain(..).map(|one| (format!("{name}/{}", one.name), one)));
+
+        self.add_all(Part::Domain, spec.hostnames.drain(..).map(|hostname| (hostname, &name)));
+        self.add_all(Part::Cron, spec.crons.drain(..).map(|cron| (format!("{name}/{}", cron.name), cron)));
+
         if other.instance_type(&name).is_some() {
             self.add_all(
                 Part::InheritedVariable,
                 std::mem::take(&mut spec.env).into_iter().map(|(key, value)| (key, (&name, value))),
             );
-            (spec.quantity, spec.placement.node) = (0, None);
+            spec.quantity = 0;
+            spec.placement.node = None;
             let keys = json!(spec);
             let keys = keys.as_object().into_iter().flatten().filter(|(_, value)| !value.is_null());
             self.add_all(Part::Process, keys.map(|(key, value)| (format!("{name}/{key}"), value)));
@@ -222,18 +240,19 @@ fn label(part: Part, name: &str) -> String {
 
 fn compare(Facts(before): Facts, Facts(after): Facts) -> Vec<Effect> {
     let keys: BTreeSet<_> = before.keys().chain(after.keys()).filter(|key| before.get(key) != after.get(key)).collect();
-    let effects = keys.into_iter().map(|key| {
-        let change = match [&before, &after].map(|facts| facts.get(key).map(|fact| fact.shown.as_ref())) {
-            [Some(Some(old)), Some(Some(new))] if old != new => format!("{old} → {new}"),
-            [None, Some(Some(new))] => new.clone(),
-            [None, _] => "added".to_owned(),
-            [_, None] => "removed".to_owned(),
-            [Some(_), Some(_)] => "changed".to_owned(),
-        };
-        let (part, name) = key.clone();
-        Effect { text: format!("{}: {change}", label(part, &name)), part, name, risk: None }
-    });
-    effects.collect()
+    keys.into_iter()
+        .map(|key| {
+            let change = match [&before, &after].map(|facts| facts.get(key).map(|fact| fact.display.as_ref())) {
+                [Some(Some(old)), Some(Some(new))] if old != new => format!("{old} → {new}"),
+                [None, Some(Some(new))] => new.clone(),
+                [None, _] => "added".to_owned(),
+                [_, None] => "removed".to_owned(),
+                [Some(_), Some(_)] => "changed".to_owned(),
+            };
+            let (part, name) = key.clone();
+            Effect { text: format!("{}: {change}", label(part, &name)), part, name, risk: None }
+        })
+        .collect()
 }
 
 impl Definition {
@@ -254,8 +273,8 @@ impl Definition {
     /// The names of what a user has changed, for the audit log and the list of releases.
     pub(crate) fn summarize(&self, wanted: &Self) -> String {
         let mut effects = self.differences(wanted);
-        effects.retain(|one| ![Part::Process, Part::InheritedVariable].contains(&one.part));
-        let labels: Vec<String> = effects.iter().map(|one| label(one.part, &one.name)).collect();
+        effects.retain(|effect| ![Part::Process, Part::InheritedVariable].contains(&effect.part));
+        let labels: Vec<String> = effects.iter().map(|effect| label(effect.part, &effect.name)).collect();
         truncate_message(&format!("changed {}", labels.join(", ")))
     }
 }

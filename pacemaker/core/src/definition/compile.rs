@@ -34,11 +34,13 @@ impl State {
         let has_new_paths =
             wanted.keep.iter().any(|path| !before.keep.contains(path) && !path.is_in(before.kept_paths()));
         let is_changed = has_new_paths
-            || (&wanted.code, &wanted.overrides, &wanted.services)
-                != (&before.code, &before.overrides, &before.services);
+            || wanted.code != before.code
+            || wanted.overrides != before.overrides
+            || wanted.services != before.services;
         if is_changed && operation != Operation::Prepare {
             self.compile(workspace, &mut wanted, before.kept_paths())?;
         }
+
         Ok(Define {
             workspace: workspace.clone(),
             application: name.clone(),
@@ -50,22 +52,24 @@ impl State {
         })
     }
 
-    /// Only a deployment stops keeping a path, so those in `kept` stay.
+    /// Derives the spec of a definition's code again. Only a deployment stops keeping a path, so `kept_paths` stay.
     fn compile(
         &self,
         workspace: &WorkspaceStub,
         definition: &mut Definition,
-        kept: &[KeptPath],
+        kept_paths: &[KeptPath],
     ) -> Result<(), Rejection> {
         let Some(code) = &mut definition.code else {
             return Ok(());
         };
+
         let mut spec = read_manifest(&code.manifest, &definition.overrides)?.spec;
         for new in &mut spec.instance_types {
             if let Some(old) = code.spec.instance_types.iter().find(|old| old.name == new.name) {
                 new.pin_like(old);
             }
         }
+
         if !spec.store_volumes() {
             return Err(invalid("a service has the name that the volumes need"));
         }
@@ -73,43 +77,53 @@ impl State {
         if !self.supports(Feature::Toolchains) {
             spec.services.iter_mut().for_each(|service| service.version = None);
         }
-        let before: Vec<_> = code.spec.tools().into_iter().cloned().collect();
-        self.fit_tools(&mut spec, &before, Inheritance::SamePackage);
+
+        let previous_tools: Vec<_> = code.spec.tools().into_iter().cloned().collect();
+        self.fit_tools(&mut spec, &previous_tools, Inheritance::SamePackage);
         if code.spec.fetched_languages().next().is_some() {
             self.fetch_missing_languages(&mut spec);
         }
+
         self.drop_hostnames(workspace, &mut spec);
-        spec.add_kept_paths(&[&code.spec.keep, kept, &definition.keep].concat()).map_err(invalid)?;
+        spec.add_kept_paths(&[&code.spec.keep, kept_paths, &definition.keep].concat()).map_err(invalid)?;
         if code.spec.overlaps_on_uploads() {
             spec.allow_overlap_on_uploads();
         }
+
         *code.spec = spec;
         Ok(())
     }
 
-    /// Removes the manifest's hostnames and TCP ports in a workspace that allows none, so that one manifest works in all
-    /// workspaces. Those of a preview belong to the application that the pull request changes.
+    /// Removes the manifest's hostnames and TCP ports in a workspace that allows none, so that one manifest works in
+    /// all workspaces. A preview loses them too, because they belong to the application that the pull request changes.
     pub fn drop_hostnames(&self, workspace: &WorkspaceStub, spec: &mut VersionSpec) -> Option<Notice> {
-        let found = self.workspace_by_stub(workspace)?;
-        if !found.policy.forbids_domains && !found.tags.contains_key(PREVIEW_OF) {
+        let record = self.workspace_by_stub(workspace)?;
+        if !record.policy.forbids_domains && !record.tags.contains_key(PREVIEW_OF) {
             return None;
         }
+
         let dropped: usize = spec
             .instance_types
             .iter_mut()
-            .map(|one| one.hostnames.drain(..).count().saturating_add(one.rules.tcp.drain(..).count()))
+            .map(|instance_type| {
+                instance_type.hostnames.drain(..).count().saturating_add(instance_type.rules.tcp.drain(..).count())
+            })
             .sum();
-        (dropped > 0 && found.policy.forbids_domains).then(|| {
-        let message = format!("workspace `{workspace}` allows no custom domains, so the manifest's `hostnames` and `tcp` ports are left out");
-        Notice::general(HOSTNAMES_KEY, message)
-    })
+
+        (dropped > 0 && record.policy.forbids_domains).then(|| {
+            let message = format!(
+                "workspace `{workspace}` allows no custom domains, so the manifest's `hostnames` and `tcp` ports \
+                 are left out"
+            );
+            Notice::general(HOSTNAMES_KEY, message)
+        })
     }
 }
 
 /// Reads a manifest that is valid by itself, with overrides.
 ///
 /// # Errors
-/// If they do not fit it.
+/// If the overrides do not fit the manifest.
 pub fn read_manifest(text: &str, overrides: &Overrides) -> Result<CheckedManifest, Rejection> {
     manifest::parse_with(text, overrides).map_err(|faults| {
         let faults: Vec<String> = faults.iter().map(|fault| format!("`{}`: {}", fault.path, fault.message)).collect();
@@ -118,16 +132,17 @@ pub fn read_manifest(text: &str, overrides: &Overrides) -> Result<CheckedManifes
 }
 
 impl Definition {
-    /// Overrides a key of the manifest, or without a value, stops that.
+    /// Overrides a key of the manifest. Without a value, removes the override.
     ///
     /// # Errors
     /// If the key cannot be overridden, or the type does not exist.
-    pub fn set(&mut self, of: &InstanceTypeName, key: &str, value: Option<&str>) -> Result<(), Rejection> {
+    pub fn set(&mut self, instance_type: &InstanceTypeName, key: &str, value: Option<&str>) -> Result<(), Rejection> {
         let key = canonical_key(key, value.unwrap_or_default()).map_err(invalid)?;
-        if value.is_some() && !self.overrides.contains_key(of) {
-            self.check_type(of)?;
+        if value.is_some() && !self.overrides.contains_key(instance_type) {
+            self.check_type(instance_type)?;
         }
-        let values = self.overrides.entry(of.clone()).or_default();
+
+        let values = self.overrides.entry(instance_type.clone()).or_default();
         match value {
             Some(value) => values.insert(key, value.to_owned()),
             None => values.remove(&key),
@@ -140,33 +155,39 @@ impl Definition {
         if self.code.is_none() || self.instance_type(name).is_some() {
             return Ok(());
         }
-        let names: Vec<&str> = self.types().map(|one| one.name.as_str()).collect();
+
+        let names: Vec<&str> = self.types().map(|spec| spec.name.as_str()).collect();
         Err(RejectionCode::InstanceTypeNotFound
             .with(format!("there is no instance type `{name}`; the application has {}", names.join(", "))))
     }
 
     /// The types that run the repository of an image, or else the only type with an image from a registry.
     pub fn types_for_image(&self, image: &str) -> Vec<InstanceTypeName> {
-        let mut all: Vec<_> = self.types().filter_map(|one| Some((&one.name, one.image_reference()?))).collect();
-        if all.len() > 1 {
-            all.retain(|(_, known)| repository(known) == repository(image));
+        let mut types: Vec<_> = self.types().filter_map(|spec| Some((&spec.name, spec.image_reference()?))).collect();
+        if types.len() > 1 {
+            types.retain(|(_, reference)| repository(reference) == repository(image));
         }
-        all.into_iter().map(|(name, _)| name.clone()).collect()
+        types.into_iter().map(|(name, _)| name.clone()).collect()
     }
 
     /// Replaces the image of a type, and nothing else.
     ///
     /// # Errors
     /// If the name is not valid, or the type runs no image from a registry.
-    pub fn set_image(&mut self, of: &InstanceTypeName, image: &str) -> Result<(), Rejection> {
+    pub fn set_image(&mut self, instance_type: &InstanceTypeName, image: &str) -> Result<(), Rejection> {
         if !is_reference(image) {
             return Err(invalid(format!("`{image:.100}` is not the name of an image")));
         }
-        let refusal = || invalid(format!("`{of}` runs no image from a registry"));
+
+        let refusal = || invalid(format!("`{instance_type}` runs no image from a registry"));
         let code = self.code.as_mut().ok_or_else(refusal)?;
-        code.manifest = manifest::with_image(&code.manifest, of, image).ok_or_else(refusal)?;
+        code.manifest = manifest::with_image(&code.manifest, instance_type, image).ok_or_else(refusal)?;
         code.package = None;
-        code.spec.instance_types.iter_mut().filter(|one| one.name == *of).for_each(InstanceTypeSpec::unpin);
+        code.spec
+            .instance_types
+            .iter_mut()
+            .filter(|spec| spec.name == *instance_type)
+            .for_each(InstanceTypeSpec::unpin);
         Ok(())
     }
 }

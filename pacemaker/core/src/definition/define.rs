@@ -28,9 +28,9 @@ pub struct Define {
     pub workspace: WorkspaceStub,
     /// The application.
     pub application: ApplicationName,
-    /// Fence: the definition that the new one was derived from.
+    /// Fence: the definition that `wanted` was derived from.
     pub before: Box<Definition>,
-    /// The new definition. A blank one removes an application that was never deployed.
+    /// The new definition. A blank definition removes an application that was never deployed.
     pub wanted: Box<Definition>,
     /// The operation that derived it.
     pub operation: Operation,
@@ -46,9 +46,9 @@ pub struct Define {
 pub enum Operation {
     /// A change by a user.
     Edit,
-    /// The same in a release that starts next to the current one.
+    /// A change by a user, in a release that starts next to the current release.
     Try,
-    /// The same as a safe update, which backs up the data first.
+    /// A change by a user, as a safe update, which backs up the data first.
     Update,
     /// A change for the deployment that follows.
     Prepare,
@@ -66,7 +66,7 @@ impl LogCommand for Define {
         Feature::newest([
             Some(Feature::Definitions),
             Feature::newest(paths.map(|path| Some(path.feature()))),
-            self.observation.as_ref().map(|_| Feature::FirstStarts),
+            self.observation.is_some().then_some(Feature::FirstStarts),
         ])
     }
 
@@ -80,16 +80,19 @@ impl LogCommand for Define {
         let existing = state.application_by_name(workspace, &self.application);
         let application =
             existing.cloned().unwrap_or_else(|| Application::new(&state.counters, workspace, self.application.clone()));
-        let (id, is_new) = (application.id, existing.is_none());
+        let id = application.id;
+        let is_new = existing.is_none();
+
         check_idle(&application)?;
         application.check_scrubbed()?;
         if state.definition_of(&application) != *self.before {
             return Err(stale(format!("`{}` was changed at the same time: try again", self.application)));
         }
-        let defined = state.defined(application, &self.wanted, change.by.as_deref())?;
+        let defined = state.with_definition(application, &self.wanted, change.by.as_deref())?;
         if let Operation::Transfer(source) = self.operation {
             state.check_transfer(&defined, source)?;
         }
+
         let outcome = match &self.wanted.code {
             Some(code) if self.needs_release() => {
                 let outcome = self.release(change, code)?;
@@ -107,6 +110,7 @@ impl LogCommand for Define {
             }
             None => Outcome::Done,
         };
+
         if let Outcome::Job { job, .. } = outcome
             && self.before.code.is_some()
             && let Some(record) = change.job(job)
@@ -117,22 +121,26 @@ impl LogCommand for Define {
                 followed: defined.followed.clone(),
             }));
         }
+
         change.write_definition(defined, &self.before, &self.wanted);
         match &self.operation {
             Operation::Edit | Operation::Try | Operation::Update | Operation::Prepare | Operation::Reuse(_) => {}
             Operation::Follow(original) => change.record_followed(id, (**original).clone()),
             Operation::Transfer(source) => change.begin_transfer(id, *source, self.before.stopped),
         }
+
         Ok(outcome)
     }
 }
 
 impl Define {
     fn needs_release(&self) -> bool {
-        let (before, wanted) = (&self.before, &self.wanted);
+        let before = &self.before;
+        let wanted = &self.wanted;
         matches!(self.operation, Operation::Reuse(_) | Operation::Transfer(_))
-            || (&before.code, &before.variables, &before.overrides)
-                != (&wanted.code, &wanted.variables, &wanted.overrides)
+            || before.code != wanted.code
+            || before.variables != wanted.variables
+            || before.overrides != wanted.overrides
     }
 
     fn describe(&self) -> String {
@@ -152,10 +160,12 @@ impl Define {
 
     fn deployment(&self, code: &Code) -> Deploy {
         let mut spec = code.spec.clone();
-        for one in &mut spec.instance_types {
-            let quantity = self.wanted.quantities.get(&one.name).copied().unwrap_or(one.quantity);
-            one.quantity = one.scale.as_ref().map_or(quantity, |scale| scale.clamp_quantity(quantity));
+        for instance_type in &mut spec.instance_types {
+            let quantity = self.wanted.quantities.get(&instance_type.name).copied().unwrap_or(instance_type.quantity);
+            instance_type.quantity =
+                instance_type.scale.as_ref().map_or(quantity, |scale| scale.clamp_quantity(quantity));
         }
+
         Deploy {
             workspace: self.workspace.clone(),
             spec,
@@ -172,42 +182,52 @@ impl Define {
         }
     }
 
+    /// Deploys the wanted code with the wanted settings.
     fn release(&self, change: &mut Transition<'_>, code: &Code) -> Result<Outcome, Rejection> {
         let settings = settings_of(&self.wanted.variables)?;
         let outcome = self.deployment(code).apply(change)?;
-        if let Outcome::Job { application, version: number, .. } = outcome
-            && let Some(application) = change.application(application)
+        let Outcome::Job { application: id, version: number, .. } = outcome else {
+            return Ok(outcome);
+        };
+        let Some(application) = change.application(id) else {
+            return Ok(outcome);
+        };
+
+        let repeated = application.versions.range(..number).map(|(_, version)| version).rfind(|version| {
+            code.package.is_some() && version.package == code.package && version.manifest == code.manifest
+        });
+        let repeats = repeated.map(|version| version.repeats.unwrap_or(version.number));
+        let is_current = self.before.code.as_ref().is_some_and(|before| before.package == code.package);
+        let mut has_run =
+            self.operation == Operation::Edit && !is_current && repeated.is_some_and(|version| !version.is_untried);
+
+        if let Operation::Reuse(release) = self.operation
+            && let Some(reused) = application.versions.get_mut(&release)
         {
-            let mut earlier = application.versions.range(..number).map(|(_, version)| version);
-            let repeated = earlier.rfind(|one| {
-                code.package.is_some() && (&one.package, &one.manifest) == (&code.package, &code.manifest)
-            });
-            let repeats = repeated.map(|one| one.repeats.unwrap_or(one.number));
-            let is_current = self.before.code.as_ref().is_some_and(|before| before.package == code.package);
-            let mut has_run =
-                self.operation == Operation::Edit && !is_current && repeated.is_some_and(|one| !one.is_untried);
-            if let Operation::Reuse(release) = self.operation
-                && let Some(reused) = application.versions.get_mut(&release)
-            {
-                has_run = !reused.is_untried;
-                // The new release takes the place of one that ran for a test.
-                if !has_run && reused.goal == VersionGoal::Running && application.rules.trial.is_none() {
-                    (reused.goal, reused.state) = (VersionGoal::Registered, VersionState::Ready);
-                }
-            }
-            if let Some(version) = application.versions.get_mut(&number) {
-                version.settings = settings;
-                version.overrides.clone_from(&self.wanted.overrides);
-                version.repeats = repeats;
-                version.change = Some(self.describe());
-                version.has_sandbox = code.has_sandbox || repeats.is_none();
-                // As in a rollback, older migrations must not run on newer data.
-                version.is_released = has_run;
-            }
-            if has_run && let Some(record) = application.job.and_then(|job| change.job(job)) {
-                record.job.kind = JobKind::Rollback;
+            has_run = !reused.is_untried;
+            // If the reused release only ran for a test, the new release takes its place.
+            if !has_run && reused.goal == VersionGoal::Running && application.rules.trial.is_none() {
+                reused.goal = VersionGoal::Registered;
+                reused.state = VersionState::Ready;
             }
         }
+
+        if let Some(version) = application.versions.get_mut(&number) {
+            version.settings = settings;
+            version.overrides.clone_from(&self.wanted.overrides);
+            version.repeats = repeats;
+            version.change = Some(self.describe());
+            version.has_sandbox = code.has_sandbox || repeats.is_none();
+            // As in a rollback, older migrations must not run on newer data.
+            version.is_released = has_run;
+        }
+        if has_run
+            && let Some(job) = application.job
+            && let Some(record) = change.job(job)
+        {
+            record.job.kind = JobKind::Rollback;
+        }
+
         Ok(outcome)
     }
 }

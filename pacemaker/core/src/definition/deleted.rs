@@ -25,24 +25,27 @@ impl State {
     pub fn undeleted(&self, workspace: &WorkspaceStub, name: &ApplicationName) -> Result<Definition, Rejection> {
         let id = self.find_workspace(workspace)?.id;
         let existing = self.application_by_name(id, name);
-        // One whose restore has failed is still stopped, and has only the releases of such attempts.
-        let is_attempt = |one: &Application| {
-            one.stopped == Some(Stopped::All)
-                && one.versions.values().all(|version| version.change.as_deref() == Some(UNDELETED))
+
+        // An application whose undeletion has failed is still stopped, and has only the releases of such attempts.
+        let is_failed_attempt = |application: &Application| {
+            application.stopped == Some(Stopped::All)
+                && application.versions.values().all(|version| version.change.as_deref() == Some(UNDELETED))
         };
-        if existing.is_some_and(|one| one.current.is_some() && !is_attempt(one)) {
+        if existing.is_some_and(|application| application.current.is_some() && !is_failed_attempt(application)) {
             return Err(RejectionCode::VersionState.with(format!(
                 "`{name}` exists. `pm service show` lists the final backups of an earlier application of this name"
             )));
         }
-        let all = self.deleted.iter().filter(|one| one.workspace == id);
-        let Some(deleted) = all.clone().rfind(|one| one.name.is_same(name.as_str())) else {
-            let names: Vec<&str> = all.map(|one| one.name.as_str()).collect();
+
+        let candidates = self.deleted.iter().filter(|candidate| candidate.workspace == id);
+        let Some(deleted) = candidates.clone().rfind(|candidate| candidate.name.is_same(name.as_str())) else {
+            let names: Vec<&str> = candidates.map(|candidate| candidate.name.as_str()).collect();
             let names = join_or(&names, ", ", "none");
             return Err(RejectionCode::ApplicationNotFound.with(format!(
                 "`{name}` was not deleted in the last week; deleted applications in `{workspace}`: {names}"
             )));
         };
+
         let application = existing.cloned().unwrap_or_else(|| Application::new(&self.counters, id, name.clone()));
         Ok(deleted.definition.clone().undeleted(|domain| check_domain(self, &application, domain, None).is_ok()))
     }
@@ -64,35 +67,38 @@ impl Transition<'_> {
     /// Keeps the definition of an application that is being deleted, unless the platform had created it.
     pub(crate) fn remember_deleted(&mut self, id: ApplicationId) {
         let state = &*self.state;
-        let application = state.applications.get(&id).filter(|one| {
-            state.supports(Feature::DeletedApplications)
-                && one.current.is_some()
-                && one.serves.is_none()
-                && state.preview_source(one).is_none()
-        });
-        let deleted = application.map(|one| DeletedApplication {
-            workspace: one.workspace,
-            name: one.name.clone(),
-            definition: state.definition_of(one),
-            expires: self.now().after(REPLACED_DATA_KEPT),
-        });
-        let all = &mut self.state.deleted;
-        all.extend(deleted);
-        all.drain(..all.len().saturating_sub(DELETED_DEFINITIONS_MAX));
+        if state.supports(Feature::DeletedApplications)
+            && let Some(application) = state.applications.get(&id)
+            && application.current.is_some()
+            && application.serves.is_none()
+            && state.preview_source(application).is_none()
+        {
+            let deleted = DeletedApplication {
+                workspace: application.workspace,
+                name: application.name.clone(),
+                definition: state.definition_of(application),
+                expires: self.now().after(REPLACED_DATA_KEPT),
+            };
+            self.state.deleted.push(deleted);
+        }
+
+        let surplus = self.state.deleted.len().saturating_sub(DELETED_DEFINITIONS_MAX);
+        self.state.deleted.drain(..surplus);
     }
 
     /// Drops the definition with which an application has come back.
     pub(super) fn forget_deleted(&mut self, id: ApplicationId) {
         let State { applications, deleted, .. } = &mut *self.state;
         if let Some(application) = applications.get(&id)
-            && let Some(position) = deleted
-                .iter()
-                .rposition(|one| one.workspace == application.workspace && one.name.is_same(application.name.as_str()))
+            && let Some(position) = deleted.iter().rposition(|entry| {
+                entry.workspace == application.workspace && entry.name.is_same(application.name.as_str())
+            })
         {
             deleted.remove(position);
         }
-        // It must not pass for a failed attempt later.
-        for version in applications.get_mut(&id).into_iter().flat_map(|one| one.versions.values_mut()) {
+
+        // Replace `UNDELETED`, so that `undeleted` does not mistake the application for a failed attempt later.
+        for version in applications.get_mut(&id).into_iter().flat_map(|application| application.versions.values_mut()) {
             version.change = Some("came back after its deletion".to_owned());
         }
     }

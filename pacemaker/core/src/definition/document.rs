@@ -31,7 +31,7 @@ impl Definition {
     /// The definition without its secrets.
     pub fn export(self) -> ApplicationDocument {
         let images =
-            self.types().filter_map(|one| Some((one.name.clone(), one.image_reference()?.to_owned()))).collect();
+            self.types().filter_map(|spec| Some((spec.name.clone(), spec.image_reference()?.to_owned()))).collect();
         let Self {
             code,
             overrides,
@@ -41,7 +41,7 @@ impl Definition {
             keep,
             domains,
             access,
-            // It lasts minutes, so a file should neither begin nor end it.
+            // Maintenance lasts minutes, so a file should neither begin nor end it.
             maintenance: _,
             error_pages,
             crons,
@@ -51,6 +51,7 @@ impl Definition {
             previews,
             stopped,
         } = self;
+
         let (variables, secrets) = export_variables(variables);
         let (preview_variables, preview_secrets) = export_variables(previews.variables);
         ApplicationDocument {
@@ -60,7 +61,7 @@ impl Definition {
             variables,
             secrets,
             quantities,
-            services: services.iter().map(|one| (one.name.clone(), export_service(one))).collect(),
+            services: services.iter().map(|service| (service.name.clone(), export_service(service))).collect(),
             keep,
             domains,
             allow: access.networks,
@@ -72,12 +73,12 @@ impl Definition {
             error_pages,
             crons: crons.iter().map(|(key, spec)| export_cron(key, spec)).collect(),
             log_drains: drains.into_iter().map(|(receiver, _)| receiver).collect(),
-            channels: channels.into_iter().map(|one| one.receiver).collect(),
-            repository: repository.map(|one| one.url),
+            channels: channels.into_iter().map(|channel| channel.receiver).collect(),
+            repository: repository.map(|repository| repository.url),
             preview_variables,
             preview_secrets,
             preview_scrub: previews.scrub,
-            stopped: stopped.filter(|one| *one <= Stopped::Background),
+            stopped: stopped.filter(|stopped| *stopped <= Stopped::Background),
         }
     }
 
@@ -87,28 +88,37 @@ impl Definition {
     /// If a value is not valid, or the document names a secret that the application lacks.
     pub fn applied(mut self, document: ApplicationDocument, unmentioned: Unmentioned) -> Result<Self, Rejection> {
         self.check_document(&document)?;
+
         let mut crons = BTreeMap::new();
         for cron in &document.crons {
-            crons.extend([self.import_cron(cron)?]);
+            let (key, spec) = self.import_cron(cron)?;
+            crons.insert(key, spec);
         }
-        let (mut set, known) = (Self::default(), self.clone());
-        for (of, values) in &document.set {
-            values.iter().try_for_each(|(key, value)| set.set(of, key, Some(value)))?;
+
+        // A blank definition checks and normalizes the keys.
+        let mut overridden = Self::default();
+        for (instance_type, values) in &document.set {
+            for (key, value) in values {
+                overridden.set(instance_type, key, Some(value))?;
+            }
         }
+
+        let before = self.clone();
         if unmentioned == Unmentioned::Prune {
             self = self.pruned(&document);
         }
-        for (of, values) in set.overrides {
-            self.overrides.entry(of).or_default().extend(values);
+        for (instance_type, values) in overridden.overrides {
+            self.overrides.entry(instance_type).or_default().extend(values);
         }
-        for (of, image) in &document.images {
-            if known.instance_type(of).and_then(InstanceTypeSpec::image_reference) != Some(image) {
-                self.set_image(of, image)?;
+        for (instance_type, image) in &document.images {
+            if before.instance_type(instance_type).and_then(InstanceTypeSpec::image_reference) != Some(image) {
+                self.set_image(instance_type, image)?;
             }
         }
         for (name, service) in document.services {
             self.import_service(name, service)?;
         }
+
         Ok(Self {
             code: self.code,
             overrides: self.overrides,
@@ -139,14 +149,15 @@ impl Definition {
         })
     }
 
-    /// Only what a document cannot contain, as far as it names that.
+    /// Removes everything that a document can specify. Secrets and the like stay if the document names them.
     fn pruned(mut self, document: &ApplicationDocument) -> Self {
         self.variables.retain(|key, _| document.secrets.contains(key));
         self.previews.variables.retain(|key, _| document.preview_secrets.contains(key));
-        self.services.retain(|one| document.services.contains_key(&one.name));
+        self.services.retain(|service| document.services.contains_key(&service.name));
         self.access.passwords.retain(|user, _| document.passwords.contains(user));
         self.drains.retain(|(receiver, _)| document.log_drains.contains(receiver));
-        self.channels.retain(|one| document.channels.contains(&one.receiver));
+        self.channels.retain(|channel| document.channels.contains(&channel.receiver));
+
         Self {
             code: self.code,
             overrides: BTreeMap::new(),
@@ -161,7 +172,7 @@ impl Definition {
             crons: BTreeMap::new(),
             drains: self.drains,
             channels: self.channels,
-            repository: self.repository.filter(|_| document.repository.is_some()),
+            repository: if document.repository.is_some() { self.repository } else { None },
             previews: Previews { variables: self.previews.variables, scrub: None },
             stopped: None,
         }
@@ -176,26 +187,30 @@ impl Definition {
         {
             return Err(invalid(format!("`{name}` is a secret: list it under `secrets`, or unset it first")));
         }
-        let domains = document.domains.iter().filter(|(name, one)| self.domains.get(name) != Some(one));
-        let types = document.set.keys().filter(|of| !self.overrides.contains_key(of));
+
+        let changed_domains = document.domains.iter().filter(|(name, domain)| self.domains.get(name) != Some(domain));
+        let types = document.set.keys().filter(|instance_type| !self.overrides.contains_key(instance_type));
         types
             .chain(document.quantities.keys())
-            .chain(domains.map(|(_, one)| &one.instance_type))
-            .try_for_each(|of| self.check_type(of))?;
-        let own = self.clone().export();
+            .chain(changed_domains.map(|(_, domain)| &domain.instance_type))
+            .try_for_each(|instance_type| self.check_type(instance_type))?;
+
+        // A document only names what contains a secret, so the application must have it already.
+        let present = self.clone().export();
         let repository = BTreeSet::from_iter(document.repository.clone());
         let named = [
             (&document.secrets, self.variables.keys().cloned().collect(), "env set"),
             (&document.preview_secrets, self.previews.variables.keys().cloned().collect(), "repository previews"),
-            (&document.passwords, own.passwords, "route access password"),
-            (&document.log_drains, own.log_drains, "app log-drain add"),
-            (&document.channels, own.channels, "notify add"),
-            (&repository, BTreeSet::from_iter(own.repository), "repository connect"),
+            (&document.passwords, present.passwords, "route access password"),
+            (&document.log_drains, present.log_drains, "app log-drain add"),
+            (&document.channels, present.channels, "notify add"),
+            (&repository, BTreeSet::from_iter(present.repository), "repository connect"),
         ];
-        let missing = named.iter().flat_map(|(wanted, known, verb)| {
-            wanted.difference(known).map(move |name| format!("`{name}` (`pm {verb}`)"))
+        let missing = named.iter().flat_map(|(wanted, existing, verb)| {
+            wanted.difference(existing).map(move |name| format!("`{name}` (`pm {verb}`)"))
         });
         let missing = missing.collect::<Vec<_>>().join(", ");
+
         if missing.is_empty() {
             return Ok(());
         }
@@ -206,15 +221,16 @@ impl Definition {
 
     fn import_service(&mut self, name: ServiceName, document: ServiceDocument) -> Result<(), Rejection> {
         let env = document.env.iter().map(|(name, template)| (name.to_string(), template.clone())).collect();
-        match self.services.iter_mut().find(|one| one.name == name) {
-            Some(known) if export_service(known) == document => {}
-            Some(known) if known.plugin == document.plugin => {
-                (known.env, known.extensions) = (env, document.extensions);
+        match self.services.iter_mut().find(|service| service.name == name) {
+            Some(existing) if export_service(existing) == document => {}
+            Some(existing) if existing.plugin == document.plugin => {
+                existing.env = env;
+                existing.extensions = document.extensions;
             }
-            Some(known) => {
+            Some(existing) => {
                 return Err(invalid(format!(
                     "`{name}` is a `{}`: choose another name for the new service",
-                    known.plugin
+                    existing.plugin
                 )));
             }
             None if [ATTACHED, PARAMETERS, FILESYSTEM].contains(&document.plugin.as_str()) => {
@@ -235,11 +251,13 @@ impl Definition {
         if let Some((key, spec)) = self.crons.iter().find(|(key, spec)| export_cron(key, spec) == *cron) {
             return Ok((key.clone(), spec.clone()));
         }
+
         let refusal = |reason: &str| invalid(format!("cron `{:.64}`: {reason}", cron.name));
         let spec = cron.spec().map_err(|error| refusal(&error.to_string()))?;
         if spec.uri.ends_with(HIDDEN_QUERY) {
             return Err(refusal("write the query of its `uri`, which is not exported"));
         }
+
         let instance_type = cron.instance_type.clone().ok_or_else(|| refusal("`instance_type` is missing"))?;
         self.check_type(&instance_type)?;
         Ok((CronKey { instance_type, name: spec.name.clone() }, spec))
@@ -268,18 +286,24 @@ fn export_service(service: &ServiceSpec) -> ServiceDocument {
     ServiceDocument { plugin, env, extensions: service.extensions.clone() }
 }
 
-/// The plain values, and the names of the others.
-fn export_variables(all: Variables) -> (BTreeMap<String, String>, BTreeSet<String>) {
-    let (mut plain, mut secrets) = (BTreeMap::new(), BTreeSet::new());
-    for (key, value) in all {
-        match (is_secret(&key, &value), value) {
-            (false, Value::Plain(text)) => plain.extend([(key, text)]),
-            _ => secrets.extend([key]),
+/// The plain values, and the names of the secrets.
+fn export_variables(variables: Variables) -> (BTreeMap<String, String>, BTreeSet<String>) {
+    let mut plain = BTreeMap::new();
+    let mut secrets = BTreeSet::new();
+    for (key, value) in variables {
+        let must_hide = is_secret(&key, &value);
+        match value {
+            Value::Plain(text) if !must_hide => {
+                plain.insert(key, text);
+            }
+            Value::Plain(_) | Value::Secret(_) => {
+                secrets.insert(key);
+            }
         }
     }
     (plain, secrets)
 }
 
-fn import_variables(known: Variables, plain: BTreeMap<String, String>) -> Variables {
-    merge(known, plain.into_iter().map(|(key, text)| (key, Value::Plain(text))).collect())
+fn import_variables(existing: Variables, plain: BTreeMap<String, String>) -> Variables {
+    merge(existing, plain.into_iter().map(|(key, text)| (key, Value::Plain(text))).collect())
 }

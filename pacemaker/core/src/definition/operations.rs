@@ -1,4 +1,4 @@
-//! The operations on a definition. None uses `..`, so each must say what it does with a new field.
+//! The operations on a definition. None of them uses `..`, so each must say what it does with a new field.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ use crate::records::definitions::{Definition, Previews, Variables};
 use crate::records::rules::AccessRules;
 
 impl Definition {
-    /// The definition with another of its releases, as that ran.
+    /// The definition with another of its releases, with the settings and quantities of that release.
     #[must_use]
     pub fn rolled_back(self, release: &Version) -> Self {
         Self {
@@ -70,7 +70,7 @@ impl Definition {
             quantities: merge(original.quantities, self.quantities),
             services: add_services(self.services, original.services),
             keep: union(self.keep, original.keep),
-            // The original's follow when the data is complete.
+            // The original's domains follow when the data is complete.
             domains: self.domains,
             access: if has_rules { self.access } else { original.access },
             maintenance: self.maintenance,
@@ -88,7 +88,7 @@ impl Definition {
     /// The definition that previews get from their original.
     #[must_use]
     pub fn previewed(self) -> Self {
-        let is_private = self.repository.is_some_and(|one| one.has_private_previews);
+        let is_private = self.repository.is_some_and(|repository| repository.has_private_previews);
         Self {
             code: None,
             overrides: self.overrides,
@@ -109,7 +109,7 @@ impl Definition {
         }
     }
 
-    /// A preview after what it gets from its original has changed. Its own changes win.
+    /// A preview after the definition from its original has changed from `old` to `new`. The preview's own changes win.
     #[must_use]
     pub fn following(self, old: &Self, new: Self) -> Self {
         Self {
@@ -132,7 +132,8 @@ impl Definition {
         }
     }
 
-    /// The definition with the rules that users have changed while a job ran, which has made `present` from `old`.
+    /// This definition, plus the changes that users made to rules while a job ran. Those changes turned `old` into
+    /// `present`.
     #[must_use]
     pub(crate) fn with_changes(self, old: &Self, present: Self) -> Self {
         Self {
@@ -184,24 +185,27 @@ pub(super) fn merge<K: Ord, V>(mut weaker: BTreeMap<K, V>, stronger: BTreeMap<K,
     weaker
 }
 
-/// A variable also replaces those of the same name that are limited to a type, which would override it.
+/// A stronger variable also replaces the weaker variables of its name for single types, which would override it.
 fn merge_variables(mut weaker: Variables, stronger: Variables) -> Variables {
     weaker.retain(|key, _| stronger.keys().all(|other| variable_name(other) != variable_name(key)));
     merge(weaker, stronger)
 }
 
 pub(super) fn union<T: PartialEq>(mut own: Vec<T>, mut others: Vec<T>) -> Vec<T> {
-    others.retain(|one| !own.contains(one));
+    others.retain(|item| !own.contains(item));
     own.extend(others);
     own
 }
 
 /// Leaves out the services of other applications, because using one needs a role for its owner.
 fn add_services(own: Vec<ServiceSpec>, mut others: Vec<ServiceSpec>) -> Vec<ServiceSpec> {
-    others.retain(|one| one.plugin.as_str() != ATTACHED && own.iter().all(|known| known.name != one.name));
+    others.retain(|service| {
+        service.plugin.as_str() != ATTACHED && own.iter().all(|existing| existing.name != service.name)
+    });
     union(own, others)
 }
 
+/// Takes the `new` value, unless `own` has been changed from the `old` value.
 fn follow<T: PartialEq>(own: T, old: &T, new: T) -> T {
     if own == *old { new } else { own }
 }
@@ -217,6 +221,7 @@ fn follow_access(own: AccessRules, old: &AccessRules, new: AccessRules) -> Acces
     }
 }
 
+/// Like `follow`, for each key separately.
 fn follow_each<K: Ord, V: PartialEq>(
     mut own: BTreeMap<K, V>,
     old: &BTreeMap<K, V>,

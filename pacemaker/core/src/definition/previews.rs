@@ -1,7 +1,7 @@
 //! Previews follow their original, and may start with a scrubbed copy of its data.
 //!
 //! The copy is made for a release with the original's code, in which the scrubbing command runs. The branch is deployed
-//! over that, so its release commands migrate realistic data.
+//! over that release, so its release commands migrate realistic data.
 
 use std::collections::BTreeMap;
 
@@ -36,24 +36,32 @@ impl State {
     }
 
     pub(crate) fn home_of(&self, workspace: WorkspaceId) -> WorkspaceId {
-        let tag = self.workspaces.get(&workspace).and_then(|one| one.tags.get(PREVIEW_OF)?.as_u64());
+        if !self.supports(Feature::Previews) {
+            return workspace;
+        }
+
+        let tag = self.workspaces.get(&workspace).and_then(|record| record.tags.get(PREVIEW_OF)?.as_u64());
         let original = tag.and_then(|id| self.applications.get(&ApplicationId(id)));
-        original.filter(|_| self.supports(Feature::Previews)).map_or(workspace, |one| one.workspace)
+        original.map_or(workspace, |original| original.workspace)
     }
 
     /// The idle previews whose originals have changed, each with its workspace.
     pub fn outdated_previews(&self) -> Vec<(ApplicationId, WorkspaceStub)> {
-        let all = self
-            .applications
+        if !self.supports(Feature::Previews) {
+            return Vec::new();
+        }
+
+        self.applications
             .values()
-            .filter(|one| self.supports(Feature::Previews) && one.current.is_some() && one.busy_with().is_none());
-        let outdated = all.filter_map(|preview| {
-            let original =
-                self.preview_source(preview).filter(|one| one.name == preview.name && one.repository.is_some())?;
-            let is_outdated = preview.followed.as_deref() != Some(&self.definition_of(original).previewed());
-            is_outdated.then_some((original.id, self.stub_of(preview.workspace).ok()?))
-        });
-        outdated.collect()
+            .filter(|application| application.current.is_some() && application.busy_with().is_none())
+            .filter_map(|preview| {
+                let original = self
+                    .preview_source(preview)
+                    .filter(|source| source.name == preview.name && source.repository.is_some())?;
+                let is_outdated = preview.followed.as_deref() != Some(&self.definition_of(original).previewed());
+                is_outdated.then_some((original.id, self.stub_of(preview.workspace).ok()?))
+            })
+            .collect()
     }
 
     /// The command that creates the preview in a workspace, or brings it up to date.
@@ -62,17 +70,21 @@ impl State {
     /// If the original's settings do not fit the branch, or its data cannot be copied safely.
     pub fn define_preview(&self, original: ApplicationId, workspace: &WorkspaceStub) -> Result<Define, Rejection> {
         let application = self.find_application(original)?;
-        let (name, definition) = (&application.name, self.definition_of(application));
+        let name = &application.name;
+        let definition = self.definition_of(application);
+
         let preview = self.deployed_to(workspace, name);
-        let old = preview.and_then(|one| one.followed.clone()).unwrap_or_default();
+        let old = preview.and_then(|preview| preview.followed.clone()).unwrap_or_default();
         let new = definition.clone().previewed();
         let mut wanted = self.definition(workspace, name).following(&old, new.clone());
-        let is_new = preview.is_none_or(|one| one.versions.is_empty());
+
+        let is_new = preview.is_none_or(|preview| preview.versions.is_empty());
         if is_new && definition.previews.scrub.is_some() && !self.copied_services(application).is_empty() {
             self.check_scrub(application, &definition)?;
             wanted.code = definition.code;
             return self.define(workspace, name, wanted, Operation::Transfer(DataSource::Previewed(original)));
         }
+
         self.define(workspace, name, wanted, Operation::Follow(Box::new(new)))
     }
 
@@ -84,7 +96,7 @@ impl State {
             && application.is_private_server(version, spec)
     }
 
-    /// True while a scrubbing command must wait for these servers to start.
+    /// True while a scrubbing command must wait for private servers to start.
     pub(crate) fn awaits_scrub_servers(&self, application: &Application, version: &Version) -> bool {
         version.types().any(|spec| {
             self.serves_scrub(application, version, spec) && !is_type_settled(self, application, version, spec)
@@ -96,23 +108,29 @@ impl State {
     /// # Errors
     /// Names the variable or service that leads there.
     pub fn check_scrub(&self, application: &Application, definition: &Definition) -> Result<(), Rejection> {
-        let of_services = self.service_variables(application, application.current_version());
+        let service_variables = self.service_variables(application, application.current_version());
         let settings = definition.variables.keys().map(|key| variable_name(key));
-        let inherited = definition.types().flat_map(|one| one.env.keys()).map(String::as_str);
+        let inherited = definition.types().flat_map(|spec| spec.env.keys()).map(String::as_str);
         let secrets = definition.code.iter().flat_map(|code| code.workspace_secrets.keys()).map(VariableName::as_str);
+
         let variable = settings
             .chain(inherited)
             .chain(secrets)
             .filter(|name| {
-                definition.previews.variables.get(*name).is_none_or(|own| Some(own) == definition.variables.get(*name))
+                definition
+                    .previews
+                    .variables
+                    .get(*name)
+                    .is_none_or(|for_previews| Some(for_previews) == definition.variables.get(*name))
             })
-            .find(|name| *name == "DATABASE_URL" || of_services.contains_key(*name));
+            .find(|name| *name == "DATABASE_URL" || service_variables.contains_key(*name));
+
         let reason = if let Some(name) = variable {
             format!(
                 "`{name}`: give previews their own with `pm repository previews {} {name}`",
-                self.typed(application.id)
+                self.application_argument(application.id)
             )
-        } else if let Some(service) = definition.used_services().find(|one| one.plugin.as_str() == PARAMETERS) {
+        } else if let Some(service) = definition.used_services().find(|service| service.plugin.as_str() == PARAMETERS) {
             format!("the outside service `{}`", service.name)
         } else {
             return Ok(());
@@ -130,12 +148,14 @@ impl Transition<'_> {
 
     /// Makes the scrubbing command the release command of a job, and its next step.
     pub(super) fn begin_scrubbing(&mut self, job: JobId, original: ApplicationId) -> Result<(), Rejection> {
-        let command = self.state.find_application(original)?.previews.scrub.clone();
-        let command = command.ok_or_else(|| invalid("previews no longer get a copy of the data"))?;
+        let Some(command) = self.state.find_application(original)?.previews.scrub.clone() else {
+            return Err(invalid("previews no longer get a copy of the data"));
+        };
+
         if let Some(version) = self.target_of(job).and_then(|(id, number)| self.version(id, number)) {
             version.spec.release = Some(ReleaseSpec {
                 script: ShellScript { commands: vec![command] },
-                instance_type: version.release_type().map(|one| one.name.clone()),
+                instance_type: version.release_type().map(|spec| spec.name.clone()),
                 timeout: SCRUB_TIMEOUT,
                 env: BTreeMap::new(),
             });
@@ -143,15 +163,18 @@ impl Transition<'_> {
         if let Some(record) = self.job(job) {
             record.job.steps.push(waiting_step(StepName::Release));
         }
+
         Ok(())
     }
 
     /// Lets a preview run if the release command that has just succeeded was its scrubbing command.
     pub(crate) fn end_scrubbing(&mut self, VersionTarget { application: id, version }: VersionTarget) {
-        let application = self.state.applications.get(&id);
-        if application.is_some_and(|one| one.stopped == Some(Stopped::Unscrubbed) && one.current == Some(version)) {
+        let is_scrubbing = self.state.applications.get(&id).is_some_and(|application| {
+            application.stopped == Some(Stopped::Unscrubbed) && application.current == Some(version)
+        });
+        if is_scrubbing {
             self.set_stopped(id, None);
-            // It must not run again with other settings.
+            // The scrubbing command must not run again with other settings.
             if let Some(version) = self.version(id, version) {
                 version.spec.release = None;
             }

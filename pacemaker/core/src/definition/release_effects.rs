@@ -13,6 +13,7 @@ use crate::records::applications::{Application, Version};
 use crate::records::definitions::Definition;
 use crate::state::State;
 
+/// The note about a release that is deployed without being promoted.
 pub(super) fn unpromoted(version: &Version) -> Effect {
     let text = if version.types().any(|spec| spec.exclusive && spec.is_public()) {
         "the new release answers no requests until it is promoted, because it keeps files or is exclusive"
@@ -22,7 +23,7 @@ pub(super) fn unpromoted(version: &Version) -> Effect {
     Effect::note(text, None)
 }
 
-/// The current release of an application and the next one, which may be the same.
+/// The current release of an application and the next release, which may be the same.
 #[derive(Clone, Copy)]
 pub(super) struct ReleaseChange<'a> {
     pub(super) state: &'a State,
@@ -32,38 +33,42 @@ pub(super) struct ReleaseChange<'a> {
 }
 
 impl ReleaseChange<'_> {
+    /// The effects of making the next release current.
     pub(super) fn switch_effects(&self) -> Vec<Effect> {
         let Self { state, application, current, next } = self;
         let untouched = state.untouched_types(current, next);
+
         let mut notes: Vec<String> = untouched.iter().map(|name| format!("`{name}` keeps running")).collect();
         if next.is_restart() {
             notes.push("all instances are replaced".to_owned());
         }
-        if next.change.is_none()
-            && next.quantities.iter().any(|(name, new)| current.quantities.get(name).is_some_and(|old| old != new))
-        {
+        let changes_quantity =
+            next.quantities.iter().any(|(name, new)| current.quantities.get(name).is_some_and(|old| old != new));
+        if next.change.is_none() && changes_quantity {
             notes.push("to let `pm scale` decide for all releases, remove `quantity` from the manifest".to_owned());
         }
-        let typed = state.typed(application.id);
-        notes.extend(application.unserved_domains(next).map(|(name, of)| {
-            format!("`{name}` leads nowhere, because the application has no instance type `{of}` now; choose another with `pm domain add {typed} {name} --type TYPE`")
+
+        let application_name = state.application_argument(application.id);
+        notes.extend(application.unserved_domains(next).map(|(name, instance_type)| {
+            format!(
+                "`{name}` leads nowhere, because the application has no instance type `{instance_type}` now; \
+                 choose another with `pm domain add {application_name} {name} --type TYPE`"
+            )
         }));
         let trial = application.rules.trial.filter(|trial| trial.version != next.number);
         notes.extend(trial.map(|trial| format!("release {} loses its weight, and stops", trial.version)));
-        notes.extend(
-            application
-                .rules
-                .maintenance
-                .iter()
-                .map(|_| "maintenance stays on, so visitors do not get the new release".to_owned()),
-        );
+        if application.rules.maintenance.is_some() {
+            notes.push("maintenance stays on, so visitors do not get the new release".to_owned());
+        }
         if !state.transfers.contains_key(&application.id) && application.procedure.is_none() {
             notes.extend(state.describe_stopped(application));
         }
+
         let mut effects: Vec<_> = notes.into_iter().map(|text| Effect::note(text, None)).collect();
-        if next.types().any(|one| {
-            one.exclusive && one.is_public() && !untouched.contains(&one.name) && !application.has_stopped(one)
-        }) {
+        let has_downtime = next.types().any(|spec| {
+            spec.exclusive && spec.is_public() && !untouched.contains(&spec.name) && !application.has_stopped(spec)
+        });
+        if has_downtime {
             effects.push(Effect::note(
                 "requests wait while the old instances stop and the new ones start",
                 Some(Risk::RequestsWait),
@@ -75,15 +80,26 @@ impl ReleaseChange<'_> {
     /// The changes in directories of the source that only filled their volume at its first start.
     pub(super) fn undeployed_files(&self) -> Vec<Effect> {
         let is_deployment = self.next.is_untried;
+        if !is_deployment {
+            return Vec::new();
+        }
+
         let changed = self.next.seeds.iter().filter_map(|(directory, entries)| {
             let before = self.current.seeds.get(directory)?;
             let names: BTreeSet<&String> = before.keys().chain(entries.keys()).collect();
-            let names = names.into_iter().filter(|name| before.get(*name) != entries.get(*name));
-            let paths: Vec<String> = names.map(|name| format!("`{directory}/{name}`")).collect();
-            (is_deployment && !paths.is_empty()).then(|| paths.join(", "))
+            let paths: Vec<String> = names
+                .into_iter()
+                .filter(|name| before.get(*name) != entries.get(*name))
+                .map(|name| format!("`{directory}/{name}`"))
+                .collect();
+            (!paths.is_empty()).then(|| paths.join(", "))
         });
+
         let texts = changed.map(|paths| {
-            format!("the changes to {paths} are not deployed, because the volume has its own files by now: add `:ro` to the mount to deploy them each time")
+            format!(
+                "the changes to {paths} are not deployed, because the volume has its own files by now: \
+                 add `:ro` to the mount to deploy them each time"
+            )
         });
         texts.map(|text| Effect::note(text, Some(Risk::LosesData))).collect()
     }
@@ -92,44 +108,59 @@ impl ReleaseChange<'_> {
     pub(super) fn written_files(&self, running: &Definition, reports: &NodeReports) -> Vec<Effect> {
         let Self { state, application, current, next } = self;
         let untouched = state.untouched_types(current, next);
-        let is_affected = |of: &InstanceTypeName| {
-            current.number != next.number && !untouched.contains(of)
-                || next.quantities.get(of) < running.quantities.get(of)
-                || state.is_being_published(application.id)
+        let is_affected = |instance_type: &InstanceTypeName| {
+            let is_replaced = current.number != next.number && !untouched.contains(instance_type);
+            let is_scaled_down = next.quantities.get(instance_type) < running.quantities.get(instance_type);
+            is_replaced || is_scaled_down || state.is_being_published(application.id)
         };
-        // A job keeps found data only after its build.
+
+        // A job keeps the data that it finds only after its build, so predict those paths from the nodes' reports.
         let reported = |id, node| reports.usage_of(id, node)?.data_paths.clone();
-        let last = state.last_instances(application, current, next).into_iter();
-        let results = last.map(|(id, node)| (id, node, reported(id, node)));
-        let found = state.found_data(application, next, results.collect());
-        let kept = found.map(|(paths, ..)| paths).unwrap_or_default();
-        let (mut left, mut writers) = (BTreeMap::<&str, u64>::new(), BTreeSet::new());
-        for instance in state.instances_of(current).filter(|one| is_affected(&one.instance_type)) {
+        let results = state
+            .last_instances(application, current, next)
+            .into_iter()
+            .map(|(id, node)| (id, node, reported(id, node)));
+        let found_data = state.found_data(application, next, results.collect());
+        let found_paths = found_data.map(|data| data.paths).unwrap_or_default();
+
+        let mut lost_bytes = BTreeMap::<&str, u64>::new();
+        let mut writers = BTreeSet::new();
+        for instance in state.instances_of(current).filter(|instance| is_affected(&instance.instance_type)) {
             let usage = reports.usage_of(instance.id, instance.node);
             for files in usage.into_iter().flat_map(|usage| &usage.unkept) {
                 if next.spec.persists(&files.path) {
                     writers.insert(instance.node);
-                } else if kept.iter().all(|path| path.to_string() != files.path) {
-                    let bytes = left.entry(&files.path).or_default();
+                } else if found_paths.iter().all(|path| path.to_string() != files.path) {
+                    let bytes = lost_bytes.entry(&files.path).or_default();
                     *bytes = bytes.saturating_add(files.bytes);
                 }
             }
         }
         writers.retain(|node| Some(*node) != application.data_node);
+
         let mut texts: Vec<_> = writers
             .iter()
-            .map(|node| format!("only the files on one node are carried over, not those on node {node}: `pm app exec` can copy them first"))
+            .map(|node| {
+                format!(
+                    "only the files on one node are carried over, not those on node {node}: \
+                     `pm app exec` can copy them first"
+                )
+            })
             .collect();
-        if !left.is_empty() {
-            let (sizes, paths): (Vec<_>, Vec<_>) =
-                left.iter().map(|(path, bytes)| (format!("{} to `{path}`", ByteSize(*bytes)), argument(path))).unzip();
+        if !lost_bytes.is_empty() {
+            let (sizes, paths): (Vec<_>, Vec<_>) = lost_bytes
+                .iter()
+                .map(|(path, bytes)| (format!("{} to `{path}`", ByteSize(*bytes)), argument(path)))
+                .unzip();
             texts.push(format!(
-                "the instances have written {}, which the new ones do not get: `pm keep {} {}` keeps these files, also within a week afterwards",
+                "the instances have written {}, which the new ones do not get: \
+                 `pm keep {} {}` keeps these files, also within a week afterwards",
                 sizes.join(", "),
-                state.typed(application.id),
+                state.application_argument(application.id),
                 paths.join(" ")
             ));
         }
+
         texts.into_iter().map(|text| Effect::note(text, Some(Risk::LosesData))).collect()
     }
 }

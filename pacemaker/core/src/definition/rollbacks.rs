@@ -23,19 +23,31 @@ impl ReleaseChange<'_> {
         let has_same_code = |version: &&Version| {
             version.source == next.source && version.spec.image_sources() == next.spec.image_sources()
         };
-        let ran = application.versions.values().filter(|version| !version.is_untried);
-        let last_use = ran.filter(has_same_code).map(|version| version.number).max()?;
-        let mut updates = application.update_sets.iter();
-        let (update, set) = updates.find(|(update, _)| last_use < **update && **update <= current.number)?;
-        let mut backups = application.backups.values().flat_map(|backups| &backups.kept);
-        let remedy = if backups.any(|backup| backup.set.is_some_and(|own| own.number == *set)) {
-            let typed = state.typed(application.id);
+        let last_use = application
+            .versions
+            .values()
+            .filter(|version| !version.is_untried)
+            .filter(has_same_code)
+            .map(|version| version.number)
+            .max()?;
+        let (update, set) =
+            application.update_sets.iter().find(|(update, _)| last_use < **update && **update <= current.number)?;
+
+        let has_backup = application
+            .backups
+            .values()
+            .flat_map(|backups| &backups.kept)
+            .any(|backup| backup.set.is_some_and(|backup_set| backup_set.number == *set));
+        let remedy = if has_backup {
+            let name = state.application_argument(application.id);
             format!(
-                "`pm service restore {typed} --all={set}` also goes back to the data from before it, without what was written since"
+                "`pm service restore {name} --all={set}` also goes back to the data from before it, without what was \
+                 written since"
             )
         } else {
             "the backup from before it has been deleted".to_owned()
         };
+
         let text = format!("the older code gets the data as the update to release {update} has left it: {remedy}");
         Some(Effect::note(text, Some(Risk::LosesData)))
     }
@@ -43,17 +55,18 @@ impl ReleaseChange<'_> {
 
 impl State {
     /// The reason why the platform has rolled a release back, and the secrets that this has revived.
-    pub(crate) fn describe_retreat(&self, application: &Application, version: &Version) -> Option<String> {
-        let reason = version.retreat.as_ref()?;
+    pub(crate) fn describe_auto_rollback(&self, application: &Application, version: &Version) -> Option<String> {
+        let reason = version.auto_rollback_reason.as_ref()?;
         let restored = application.current_version().filter(|current| current.number < version.number);
         let keys = restored.map_or_else(Vec::new, |restored| revived_keys(application, version, restored));
         if keys.is_empty() {
             return Some(reason.clone());
         }
+
         Some(format!(
             "{reason}. These secrets have their earlier values again: `{}`. Replace them with `pm env set {} NAME`",
             keys.join("`, `"),
-            self.typed(application.id)
+            self.application_argument(application.id)
         ))
     }
 
@@ -62,14 +75,19 @@ impl State {
         if job.kind != JobKind::Rollback || job.by.as_deref() != Some(PLATFORM) {
             return None;
         }
+
         let application = self.applications.get(&job.application)?;
         let restored = application.versions.get(&job.version_number)?;
-        let mut versions = application.versions.values();
-        let failed = versions.rfind(|version| version.created <= job.created && version.retreat.is_some())?;
-        let with = |release| self.definition_of(application).rolled_back(release);
-        let mut effects = with(failed).differences(&with(restored));
+        let failed = application
+            .versions
+            .values()
+            .rfind(|version| version.created <= job.created && version.auto_rollback_reason.is_some())?;
+
+        let definition_with = |release| self.definition_of(application).rolled_back(release);
+        let mut effects = definition_with(failed).differences(&definition_with(restored));
         let keys = revived_keys(application, failed, restored);
         effects.extend(keys.iter().map(|key| revived_secret(key, "")));
+
         let workspace = self.stub_of(application.workspace).ok()?;
         Some(effects.into_iter().map(|effect| effect.on(&workspace, &application.name)).collect())
     }

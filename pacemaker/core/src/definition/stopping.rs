@@ -33,8 +33,9 @@ impl LogCommand for SetStopped {
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let application = change.state.find_application(self.application)?;
         application.check_scrubbed()?;
-        let version = crate::services::renewal::current(application)?.number;
+        let version = crate::services::renewal::idle_current_version(application)?.number;
         let target = VersionTarget::new(self.application, version);
+
         change.set_stopped(self.application, self.is_stopped.then_some(Stopped::All));
         Ok(if self.is_stopped {
             change.begin_job(JobKind::Stop, target, &[StepName::Stop])
@@ -45,7 +46,7 @@ impl LogCommand for SetStopped {
 }
 
 impl Transition<'_> {
-    /// Crons do not make up for the time in which the application was stopped.
+    /// Stops or starts an application. Its crons do not make up for the time in which it was stopped.
     pub(crate) fn set_stopped(&mut self, id: ApplicationId, stopped: Option<Stopped>) {
         if let Some(application) = self.application(id) {
             // Routers hold requests until the instances run.
@@ -88,11 +89,11 @@ impl State {
 
     /// The sentence about a stopped application.
     pub(crate) fn describe_stopped(&self, application: &Application) -> Option<String> {
-        let typed = self.typed(application.id);
+        let name = self.application_argument(application.id);
         Some(match application.stopped? {
-            Stopped::All => format!("the application is stopped: `pm start {typed}` starts it"),
+            Stopped::All => format!("the application is stopped: `pm start {name}` starts it"),
             Stopped::Background => {
-                format!("its workers and crons are stopped: `pm start {typed}` starts them")
+                format!("its workers and crons are stopped: `pm start {name}` starts them")
             }
             other @ (Stopped::Publishing | Stopped::Unscrubbed) => {
                 format!("the application is {}", other.describe())

@@ -40,31 +40,41 @@ impl State {
         let DataSource::Published(id) = source else {
             return Ok(());
         };
+
         let original = self.find_application(id)?;
         original.check_scrubbed()?;
         if id == target.id {
             return Err(invalid("it is already there"));
         }
-        let is_published = self.transfers.iter().any(|(to, one)| *to != target.id && one.source == source);
+        let is_published =
+            self.transfers.iter().any(|(receiver, transfer)| *receiver != target.id && transfer.source == source);
         if is_published || self.transfers.contains_key(&id) {
             return Err(invalid("the application is already being published"));
         }
         if let Some(trial) = original.rules.trial {
             return Err(invalid(format!("release {} has a weight: promote it, or roll it back", trial.version)));
         }
+
         let mut merged = target.clone();
         for (name, to) in &original.rules.redirects {
             check_redirect(&merged, name, to)?;
             merged.rules.redirects.insert(name.clone(), to.clone());
         }
-        original.domains.keys().try_for_each(|_| self.check_domains_allowed(target))
+
+        if !original.domains.is_empty() {
+            self.check_domains_allowed(target)?;
+        }
+        Ok(())
     }
 
-    /// The services whose data can be copied. Databases come last, so that they are copied first.
+    /// The services whose data can be copied. The list is used from its end, so databases come last in order to be
+    /// copied first.
     pub(super) fn copied_services(&self, application: &Application) -> Vec<ServiceName> {
-        let used = application.current_services();
-        let mut names: Vec<_> =
-            used.map(|one| one.name.clone()).filter(|name| self.can_back_up(application.id, name)).collect();
+        let mut names: Vec<_> = application
+            .current_services()
+            .map(|service| service.name.clone())
+            .filter(|name| self.can_back_up(application.id, name))
+            .collect();
         names.sort_by_key(|name| !self.is_directory(application.id, name));
         names
     }
@@ -74,36 +84,42 @@ impl State {
         application.versions.values().all(|version| self.has_no_writers(version))
     }
 
-    /// The same for one of its releases.
+    /// True if no process of a release can write.
     pub(crate) fn has_no_writers(&self, version: &Version) -> bool {
         self.instances_of(version).all(|instance| {
             !instance.wants_process() && (has_no_process(instance.seen.state) || is_silent(self, instance))
         })
     }
 
-    /// Fails as busy while a service has an order, and afterwards if that has failed.
+    /// Fails as busy while a service has an order, and afterwards with the order's failure, if it had one.
     pub(super) fn check_order_ended(&self, id: ApplicationId, service: &ServiceName) -> Result<(), Rejection> {
         let backups = self.find_application(id)?.backups.get(service);
-        wait_until(backups.is_none_or(|one| one.wanted.is_none()))?;
-        let failure = backups.and_then(|one| one.ended.as_ref()?.failure.as_ref());
-        failure.map_or(Ok(()), |reason| Err(invalid(format!("could not copy the data of `{service}`: {reason}"))))
+        wait_until(backups.is_none_or(|backups| backups.wanted.is_none()))?;
+
+        match backups.and_then(|backups| backups.ended.as_ref()?.failure.as_ref()) {
+            Some(reason) => Err(invalid(format!("could not copy the data of `{service}`: {reason}"))),
+            None => Ok(()),
+        }
     }
 
     /// The newest backup of a service that was made for this reason.
     pub(crate) fn backup_for(&self, id: ApplicationId, service: &ServiceName, reason: BackupReason) -> Option<u64> {
-        let kept = self.backups_of(id, service)?.kept.iter();
-        let matching = kept.filter(|backup| backup.occasion == Some(reason));
+        let matching = self.backups_of(id, service)?.kept.iter().filter(|backup| backup.occasion == Some(reason));
         Some(matching.max_by_key(|backup| backup.at)?.number)
     }
 }
 
 impl Transition<'_> {
     /// Adds the copy of data to the deployment that has just begun. Workers and crons wait for the data.
-    pub(super) fn begin_transfer(&mut self, id: ApplicationId, source: DataSource, before: Option<Stopped>) {
-        let Some((job, application)) = self.state.applications.get(&id).and_then(|one| Some((one.job?, one))) else {
+    pub(super) fn begin_transfer(&mut self, id: ApplicationId, source: DataSource, stopped_before: Option<Stopped>) {
+        let Some(application) = self.state.applications.get(&id) else {
             return;
         };
-        let meanwhile = match source {
+        let Some(job) = application.job else {
+            return;
+        };
+
+        let stopped_meanwhile = match source {
             DataSource::Published(_) => Stopped::Background,
             DataSource::Previewed(_) => Stopped::Unscrubbed,
             DataSource::FinalBackups => Stopped::All,
@@ -115,24 +131,26 @@ impl Transition<'_> {
             services: Vec::new(),
             on_success: application.stopped,
             on_failure: if application.current.is_some() {
-                before
-            } else if meanwhile == Stopped::Background {
+                stopped_before
+            } else if stopped_meanwhile == Stopped::Background {
                 Some(Stopped::All)
             } else {
-                Some(meanwhile)
+                Some(stopped_meanwhile)
             },
             source_before: None,
         };
+
         if let DataSource::Previewed(original) = source
             && let Some(original) = self.state.applications.get(&original)
         {
             self.record_followed(id, self.state.definition_of(original).previewed());
         }
         self.state.transfers.insert(id, transfer);
-        self.set_stopped(id, Some(meanwhile));
+        self.set_stopped(id, Some(stopped_meanwhile));
+
         if let Some(record) = self.job(job) {
             // Migrations are only needed by instances that start before the data is there.
-            record.job.steps.retain(|step| step.name != StepName::Release || meanwhile == Stopped::Background);
+            record.job.steps.retain(|step| step.name != StepName::Release || stopped_meanwhile == Stopped::Background);
             record.job.steps.push(waiting_step(StepName::Restore));
         }
     }
@@ -147,6 +165,7 @@ impl Transition<'_> {
                 Some(_) => continue,
                 None => Err(stale("the job has ended")),
             };
+
             match result {
                 Ok(()) => {}
                 Err(rejection) if rejection.code == RejectionCode::Busy => {
@@ -155,6 +174,7 @@ impl Transition<'_> {
                 }
                 Err(rejection) => self.fail_transfer(id, &transfer, rejection.message),
             }
+
             self.state.transfers.remove(&id);
             for changed in transfer.source.application().into_iter().chain([id]) {
                 self.end_resuming(changed);
@@ -163,26 +183,33 @@ impl Transition<'_> {
         }
     }
 
+    /// Copies one service after another. Fails as busy until all are copied, and the application has resumed.
     fn copy_data(&mut self, id: ApplicationId, transfer: &mut DataTransfer) -> Result<(), Rejection> {
         let from = transfer.source.application().unwrap_or(id);
         let is_published = matches!(transfer.source, DataSource::Published(_));
         let reason = if from == id { BackupReason::Deletion } else { BackupReason::Clone };
+
         if transfer.stage == TransferStage::Deploying {
             let source = self.state.find_application(from)?;
             // Visitors must not wait for a shell or a backup.
-            wait_until(!is_published || source.busy_with().is_none() && source.is_at_rest())?;
+            let is_source_idle = source.busy_with().is_none() && source.is_at_rest();
+            wait_until(!is_published || is_source_idle)?;
+
             transfer.services = self.state.copied_services(source);
             transfer.services.retain(|name| from != id || self.state.backup_for(id, name, reason).is_some());
-            (transfer.stage, transfer.source_before) = (TransferStage::Waiting, source.stopped);
+            transfer.stage = TransferStage::Waiting;
+            transfer.source_before = source.stopped;
             if is_published && !transfer.services.is_empty() {
                 self.set_stopped(from, Some(Stopped::Publishing));
             }
         }
+
         while let Some(service) = transfer.services.last().cloned() {
             transfer.stage = match transfer.stage {
                 TransferStage::Waiting if from != id => {
                     let source = self.state.find_application(from)?;
-                    wait_until(source.orders().next().is_none() && (!is_published || self.state.is_quiet(source)))?;
+                    let is_source_ready = !is_published || self.state.is_quiet(source);
+                    wait_until(source.orders().next().is_none() && is_source_ready)?;
                     OrderBackup::new(from, service, BackupTask::MakeFor(reason)).apply(self)?;
                     TransferStage::BackingUp
                 }
@@ -197,7 +224,7 @@ impl Transition<'_> {
                     let of = (from != id).then(|| ServiceReference { application: from, service: service.clone() });
                     OrderBackup { application: id, service, task: BackupTask::Restore(Some(backup)), of }
                         .apply(self)?;
-                    // From now on, a failure may leave it with a part of the new data.
+                    // From now on, a failure may leave the application with part of the new data.
                     transfer.on_failure = transfer.on_failure.or(Some(Stopped::Background));
                     TransferStage::Restoring
                 }
@@ -208,9 +235,11 @@ impl Transition<'_> {
                 }
             };
         }
+
         wait_until(!self.state.is_resuming(self.state.find_application(id)?))
     }
 
+    /// Ends a transfer whose data has been copied. A preview must still be scrubbed.
     fn complete(&mut self, id: ApplicationId, transfer: &DataTransfer) -> Result<(), Rejection> {
         match transfer.source {
             DataSource::Published(original) => {
@@ -221,6 +250,7 @@ impl Transition<'_> {
             DataSource::Previewed(original) => return self.begin_scrubbing(transfer.job, original),
             DataSource::FinalBackups => self.forget_deleted(id),
         }
+
         self.set_stopped(id, transfer.on_success);
         Ok(())
     }
@@ -230,15 +260,18 @@ impl Transition<'_> {
         let Some(original) = self.application(from) else {
             return;
         };
-        let (mut domains, mut redirects) =
-            (std::mem::take(&mut original.domains), std::mem::take(&mut original.rules.redirects));
+        let mut domains = std::mem::take(&mut original.domains);
+        let mut redirects = std::mem::take(&mut original.rules.redirects);
         self.release_claims(from);
+
         // The manifest of a kept release may claim a name too.
-        let staying: Vec<_> = domains.extract_if(.., |name, _| self.state.claims.contains_key(name.as_str())).collect();
+        let still_claimed: Vec<_> =
+            domains.extract_if(.., |name, _| self.state.claims.contains_key(name.as_str())).collect();
         if let Some(original) = self.application(from) {
-            original.domains.extend(staying);
+            original.domains.extend(still_claimed);
             original.rules.redirects.extend(redirects.extract_if(.., |name, _| !domains.contains_key(name)));
         }
+
         self.state.claims.extend(domains.keys().map(|name| (name.to_string(), to)));
         if let Some(target) = self.application(to) {
             target.domains.extend(domains);
@@ -251,16 +284,18 @@ impl Transition<'_> {
             let failure = JobFailure::new(StepName::Restore, "service_failed", message);
             self.end_and_undo(transfer.job, Some(failure));
         }
-        let restoring = transfer.services.last().filter(|_| transfer.stage == TransferStage::Restoring);
+
+        let restoring = if transfer.stage == TransferStage::Restoring { transfer.services.last() } else { None };
         let due = self
             .state
-            .wanted_backups()
+            .pending_orders()
             .into_iter()
             .find(|due| due.application == id && Some(&due.service) == restoring && !due.order.is_switching());
         if let Some(due) = due {
             self.cancel_order(&due, "its deployment was aborted");
             self.settle_data_jobs();
         }
+
         self.set_stopped(id, transfer.on_failure);
         if let DataSource::Published(original) = transfer.source
             && transfer.stage != TransferStage::Deploying

@@ -4,8 +4,8 @@
 //! Preparing ─► Waiting ─► Stopping ─► BackingUp ─► Migrating ─► Starting ─► the release is current
 //!                                                      └────────────┴─ the job fails ─► Reverting ─► Restoring
 //! ```
-//! Until the new release is current, it gets no requests, and neither its crons nor its workers run. So going back loses
-//! nothing but its migrations. An update advances at the end of every command, and needs no particular leader.
+//! Until the new release is current, it gets no requests, and neither its crons nor its workers run. So going back
+//! loses nothing but its migrations. An update advances at the end of every command, and needs no particular leader.
 
 use common::api::VersionState;
 use common::api::definitions::Stopped;
@@ -27,13 +27,17 @@ use crate::state::State;
 use crate::transition::Transition;
 
 impl State {
-    /// True if a version is deployed as a safe update: by request, or because it has other code and its manifest says so.
+    /// True if a version is deployed as a safe update: by request, or because it has other code and its manifest says
+    /// so.
     pub(crate) fn needs_backup_first(&self, application: &Application, next: &Version, is_requested: bool) -> bool {
-        let is_due = application.current_version().is_some_and(|current| {
-            let has_other_code =
-                (&current.source, current.spec.image_sources()) != (&next.source, next.spec.image_sources());
-            is_requested || has_other_code && (next.spec.backs_up || next.spec.images().any(|image| image.is_updated))
-        });
+        let Some(current) = application.current_version() else {
+            return false;
+        };
+
+        let has_other_code = current.source != next.source || current.spec.image_sources() != next.spec.image_sources();
+        let wants_backups = next.spec.backs_up || next.spec.images().any(|image| image.is_updated);
+        let is_due = is_requested || (has_other_code && wants_backups);
+
         is_due && self.supports(Feature::SafeUpdates) && !self.copied_services(application).is_empty()
     }
 }
@@ -46,13 +50,12 @@ impl Application {
 
     /// True while no cron fires.
     pub(crate) fn has_paused_crons(&self) -> bool {
-        let update = self.update;
-        self.stopped.is_some() || update.is_some_and(|one| one.stage > UpdateStage::Preparing)
+        self.stopped.is_some() || self.update.is_some_and(|update| update.stage > UpdateStage::Preparing)
     }
 
     /// True for a private server that the release commands of an update may need now.
     pub(crate) fn serves_migration(&self, version: &Version, spec: &InstanceTypeSpec) -> bool {
-        let update = self.update.filter(|one| one.stage == UpdateStage::Migrating);
+        let update = self.update.filter(|update| update.stage == UpdateStage::Migrating);
         let next = update.and_then(|update| self.versions.get(&update.version));
         next.is_some_and(|next| next.spec.release.is_some()) && self.is_private_server(version, spec)
     }
@@ -78,17 +81,15 @@ impl Application {
 
 /// True for a worker that the release does not need in order to start. It could do what no backup undoes.
 pub(super) fn is_background(version: &Version, spec: &InstanceTypeSpec) -> bool {
-    let mut types = version.types();
-    let image = spec.runtime.image();
     spec.standalone
-        && image.is_none_or(|image| image.container.ready == Readiness::Started)
-        && !types.any(|other| other.sandbox.after.contains(&spec.name))
+        && spec.runtime.image().is_none_or(|image| image.container.ready == Readiness::Started)
+        && !version.types().any(|other| other.sandbox.after.contains(&spec.name))
 }
 
 impl Transition<'_> {
     /// Advances the update of an application as far as the state allows.
     pub(crate) fn advance_update(&mut self, id: ApplicationId) {
-        while let Some(update) = self.state.applications.get(&id).and_then(|one| one.update) {
+        while let Some(update) = self.state.applications.get(&id).and_then(|application| application.update) {
             match self.next_stage(id, update) {
                 Ok(next) => self.set_update(id, next),
                 Err(rejection) if rejection.code == RejectionCode::Busy => return,
@@ -97,11 +98,12 @@ impl Transition<'_> {
         }
     }
 
-    /// Begins the next stage. Fails as busy if the present one is not done.
+    /// Begins the next stage. Fails as busy if the present stage is not done.
     fn next_stage(&mut self, id: ApplicationId, mut update: Update) -> Result<Option<Update>, Rejection> {
         let state = &*self.state;
         let application = state.find_application(id)?;
         let step = state.jobs.get(&update.job).and_then(JobRecord::step);
+
         update.stage = match update.stage {
             UpdateStage::Preparing | UpdateStage::Waiting | UpdateStage::Stopping | UpdateStage::BackingUp
                 if step.is_none() =>
@@ -124,10 +126,8 @@ impl Transition<'_> {
             }
             UpdateStage::Stopping => {
                 wait_until(state.is_quiet(application))?;
-                let backup = BackUpSet { application: id, is_for_cluster: false };
-                backup.apply(self)?;
-                let last = self.state.find_application(id)?.last_set.as_ref();
-                update.set = last.map(|set| set.number);
+                BackUpSet { application: id, is_for_cluster: false }.apply(self)?;
+                update.set = self.state.find_application(id)?.last_set.as_ref().map(|set| set.number);
                 UpdateStage::BackingUp
             }
             UpdateStage::BackingUp => {
@@ -138,33 +138,40 @@ impl Transition<'_> {
                 wait_until(step >= Some(StepName::Start))?;
                 UpdateStage::Starting
             }
-            // It ends when the release becomes current.
+            // This stage ends when the release becomes current.
             UpdateStage::Starting => return Err(RejectionCode::Busy.with("")),
             UpdateStage::Reverting => {
                 wait_until(state.is_quiet(application))?;
-                let restore = RestoreSet { application: id, set: update.set };
-                restore.apply(self)?;
+                RestoreSet { application: id, set: update.set }.apply(self)?;
                 UpdateStage::Restoring
             }
-            UpdateStage::Restoring => return state.check_set_ended(application).map(|()| None),
+            UpdateStage::Restoring => {
+                state.check_set_ended(application)?;
+                return Ok(None);
+            }
         };
+
         Ok(Some(update))
     }
 
     /// Decides whether the data goes back after a failure.
     fn begin_reverting(&mut self, id: ApplicationId, update: Update) -> Option<Update> {
-        let (set, typed) = (update.set?, self.state.typed(id));
+        let set = update.set?;
+        let name = self.state.application_argument(id);
         if let Some(version) = self.version(id, update.version) {
             version.is_released = false;
         }
+
         if self.state.borrowers(id).next().is_some() {
             self.set_stopped(id, Some(Stopped::All));
             let text = format!(
-                "The application stays stopped, because others may have written to its data since the backup: `pm service restore {typed} --all={set}` goes back anyway, and `pm start {typed}` starts it"
+                "The application stays stopped, because others may have written to its data since the backup: \
+                 `pm service restore {name} --all={set}` goes back anyway, and `pm start {name}` starts it"
             );
             self.add_to_failure(update, &text);
             return None;
         }
+
         let text = format!(
             "The data goes back to set {set}, from before the update, and the replaced data is kept for a week"
         );
@@ -175,11 +182,13 @@ impl Transition<'_> {
     /// Ends an update whose backup or restore has failed.
     fn fail_update(&mut self, id: ApplicationId, update: Update, reason: &str) {
         if update.stage >= UpdateStage::Reverting {
-            // The old release must not run on data that the new one has migrated.
+            // The old release must not run on data that the new release has migrated.
             self.set_stopped(id, Some(Stopped::All));
-            let (set, typed) = (update.set.unwrap_or_default(), self.state.typed(id));
+            let set = update.set.unwrap_or_default();
+            let name = self.state.application_argument(id);
             let text = format!(
-                "The restore failed, so the application is stopped: {reason}. Run `pm service restore {typed} --all={set}`, then `pm start {typed}`"
+                "The restore failed, so the application is stopped: {reason}. \
+                 Run `pm service restore {name} --all={set}`, then `pm start {name}`"
             );
             self.add_to_failure(update, &text);
         } else {
@@ -190,28 +199,30 @@ impl Transition<'_> {
             );
             self.end_and_undo(update.job, Some(failure));
         }
+
         self.set_update(id, None);
     }
 
     fn add_to_failure(&mut self, update: Update, sentence: &str) {
-        if let Some(failure) = self.job(update.job).and_then(|one| one.job.failure.as_mut()) {
+        if let Some(failure) = self.job(update.job).and_then(|record| record.job.failure.as_mut()) {
             failure.message = format!("{}. {sentence}", failure.message.trim_end_matches('.'));
         }
     }
 
-    /// Ends an update whose release has become current. The previous one stays stopped, because the data has changed.
+    /// Ends an update whose release has become current. The old release stays stopped, because the data has changed.
     pub(crate) fn complete_update(&mut self, id: ApplicationId) {
         let records_sets = self.state.supports(Feature::UpdateSets);
-        let application = self.application(id).filter(|one| one.update.is_some());
-        let Some(application) = application else {
+        let Some(application) = self.application(id).filter(|application| application.update.is_some()) else {
             return;
         };
+
         if records_sets && let Some(Update { version, set: Some(set), .. }) = application.update {
             application.update_sets.insert(version, set);
             if application.update_sets.len() > VERSIONS_PER_APPLICATION_MAX {
                 application.update_sets.pop_first();
             }
         }
+
         application.watch = None;
         if let Some(from) = application.switch.and_then(|switch| switch.from) {
             self.set_version_goal(id, from, VersionGoal::Registered);
@@ -230,10 +241,12 @@ impl Transition<'_> {
 }
 
 impl State {
-    /// Fails as busy while the last set is being made or restored, and afterwards if that has failed.
+    /// Fails as busy while the last set is being made or restored, and afterwards with its failure, if it had one.
     fn check_set_ended(&self, application: &Application) -> Result<(), Rejection> {
         wait_until(application.orders().all(|order| order.set.is_none()))?;
-        let mut services = application.last_set.iter().flat_map(|set| &set.services);
-        services.try_for_each(|service| self.check_order_ended(application.id, service))
+        for service in application.last_set.iter().flat_map(|set| &set.services) {
+            self.check_order_ended(application.id, service)?;
+        }
+        Ok(())
     }
 }

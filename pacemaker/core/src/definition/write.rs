@@ -31,19 +31,23 @@ pub(crate) fn settings_of(variables: &Variables) -> Result<Settings<Value>, Reje
         if matches!(value, Value::Plain(text) if text.len() > VALUE_MAX_BYTES || text.contains('\0')) {
             return Err(invalid(format!("`{name}` has more than {VALUE_MAX_BYTES} bytes, or a null character")));
         }
+
         let target = match key.split_once('/') {
-            Some((of, _)) => settings.types.entry(InstanceTypeName::parse(of).map_err(invalid)?).or_default(),
+            Some((type_name, _)) => {
+                settings.types.entry(InstanceTypeName::parse(type_name).map_err(invalid)?).or_default()
+            }
             None => &mut settings.all,
         };
         target.insert(name, value.clone());
     }
+
     check_settings(&settings)?;
     Ok(settings)
 }
 
 impl State {
-    /// A copy of an application with a definition, which is refused as the commands for its parts would refuse them.
-    pub(crate) fn defined(
+    /// A copy of an application with a new definition. Refuses whatever the commands for the single parts would refuse.
+    pub(crate) fn with_definition(
         &self,
         mut application: Application,
         wanted: &Definition,
@@ -68,21 +72,25 @@ impl State {
             stopped,
         } = wanted.clone();
         self.check_sizes(&application, wanted, author)?;
+
         if application.current.is_none() {
-            (application.settings, application.overrides) = (settings_of(&variables)?, overrides);
+            application.settings = settings_of(&variables)?;
+            application.overrides = overrides;
         }
-        for service in services.iter().filter(|one| !application.attached.contains(one)) {
-            crate::services::attached::check_name(&service.name)?;
+        for service in services.iter().filter(|service| !application.attached.contains(service)) {
+            crate::services::attached::check_service_name(&service.name)?;
             self.check_service(&self.stub_of(application.workspace)?, Some(&application), service)?;
         }
         self.define_domains(&mut application, domains)?;
+
         let rules = &mut application.rules;
         rules.pages.clear();
         rules.access = access;
         rules.maintenance =
-            maintenance.map(|(one, html)| Maintenance { page: html.map(|html| rules.store(html)), ..one });
+            maintenance.map(|(notice, html)| Maintenance { page: html.map(|html| rules.store(html)), ..notice });
         rules.error_pages = error_pages.into_iter().map(|(status, html)| (status, rules.store(html))).collect();
         rules.check()?;
+
         settings_of(&previews.variables)?;
         Ok(Application {
             attached: services,
@@ -102,10 +110,11 @@ impl State {
         domains: BTreeMap<HostPattern, DomainDocument>,
     ) -> Result<(), Rejection> {
         let redirects = &mut application.rules.redirects;
-        application
-            .domains
-            .retain(|name, _| domains.get(name).is_some_and(|one| one.redirect_to.as_ref() == redirects.get(name)));
+        application.domains.retain(|name, _| {
+            domains.get(name).is_some_and(|domain| domain.redirect_to.as_ref() == redirects.get(name))
+        });
         redirects.retain(|name, _| application.domains.contains_key(name));
+
         for (name, domain) in domains {
             if !application.domains.contains_key(&name) {
                 check_domain(self, application, &name, domain.redirect_to.as_ref())?;
@@ -123,22 +132,25 @@ impl State {
         author: Option<&str>,
     ) -> Result<(), Rejection> {
         let is_new = !self.applications.contains_key(&application.id);
-        let known: Vec<_> = self.shared_channels(application.id).map(|(_, one)| one).collect();
-        let added = wanted.channels.iter().filter(|one| !known.contains(one)).count();
-        let own_channels = self.channels().filter(|(_, one)| one.by.as_deref() == author).count();
-        let overrides = wanted.overrides.values().flatten().map(|(key, value)| key.len().saturating_add(value.len()));
+        let existing: Vec<_> = self.shared_channels(application.id).map(|(_, channel)| channel).collect();
+        let added = wanted.channels.iter().filter(|channel| !existing.contains(channel)).count();
+        let channels_of_author = self.channels().filter(|(_, channel)| channel.by.as_deref() == author).count();
+        let override_sizes =
+            wanted.overrides.values().flatten().map(|(key, value)| key.len().saturating_add(value.len()));
+
         let sizes = [
             ("applications", self.applications.len().saturating_add(usize::from(is_new)), APPLICATIONS_MAX),
             ("channels", self.channels().count().saturating_add(added), CHANNELS_MAX),
-            ("channels from one user", own_channels.saturating_add(added), CHANNELS_PER_AUTHOR_MAX),
+            ("channels from one user", channels_of_author.saturating_add(added), CHANNELS_PER_AUTHOR_MAX),
             ("log drains", wanted.drains.len(), LOG_DRAINS_PER_APPLICATION_MAX),
             ("added crons", wanted.crons.len(), ADDED_CRONS_MAX),
             ("domains", wanted.domains.len(), HOSTNAMES_PER_VERSION_MAX),
             ("kept paths", wanted.keep.len(), common::application::keep::PATHS_MAX),
             ("added services", wanted.services.len(), ADDED_SERVICES_MAX),
-            ("bytes of overrides", overrides.sum(), VALUE_MAX_BYTES),
+            ("bytes of overrides", override_sizes.sum(), VALUE_MAX_BYTES),
             ("bytes of a command", wanted.previews.scrub.as_ref().map_or(0, String::len), VALUE_MAX_BYTES),
         ];
+
         match sizes.into_iter().find(|(_, count, limit)| count > limit) {
             Some((what, count, limit)) => {
                 Err(RejectionCode::LimitExceeded
@@ -150,42 +162,56 @@ impl State {
 }
 
 impl Transition<'_> {
-    /// Stores the result of [`State::defined`]. A release may have changed the other fields of the record since.
+    /// Stores the result of [`State::with_definition`]. A release may have changed the other fields of the record since.
     pub(super) fn write_definition(&mut self, mut defined: Application, before: &Definition, wanted: &Definition) {
-        let (id, index) = (defined.id, self.index());
-        let remembers = self.state.supports(Feature::HeldCommits);
+        let id = defined.id;
+        let index = self.index();
+        let remembers_commits = self.state.supports(Feature::HeldCommits);
         if let Some(application) = self.application(id) {
-            (application.settings, application.overrides) = (defined.settings, defined.overrides);
-            (application.attached, application.keep) = (defined.attached, defined.keep);
-            (application.domains, application.rules) = (defined.domains, defined.rules);
-            (application.added_crons, application.previews) = (defined.added_crons, defined.previews);
+            application.settings = defined.settings;
+            application.overrides = defined.overrides;
+            application.attached = defined.attached;
+            application.keep = defined.keep;
+            application.domains = defined.domains;
+            application.rules = defined.rules;
+            application.added_crons = defined.added_crons;
+            application.previews = defined.previews;
             if before.repository != wanted.repository {
-                if remembers && let Some(repository) = &mut defined.repository {
-                    repository.remember(application);
+                if remembers_commits && let Some(repository) = &mut defined.repository {
+                    repository.inherit_from(application);
                     repository.watch.changed = index;
                 }
                 application.repository = defined.repository;
             }
         }
+
         self.release_claims(id);
         self.state.claims.extend(wanted.domains.keys().map(|name| (name.to_string(), id)));
         self.set_stopped(id, defined.stopped);
+
         for key in before.crons.keys().filter(|key| wanted.crons.get(key) != before.crons.get(key)) {
             self.retire_cron(id, key, "the cron was changed");
             self.redefine_cron(id, key);
         }
-        let drains = self.state.log_drains(id).iter();
-        let kept: Vec<_> =
-            drains.filter(|one| wanted.drains.iter().any(|(_, url)| *url == one.url)).map(|one| one.id).collect();
-        self.remove_log_drains(id, |drain| !kept.contains(&drain));
-        for (receiver, url) in wanted.drains.iter().filter(|one| !before.drains.contains(one)) {
+
+        let remaining_drains: Vec<_> = self
+            .state
+            .log_drains(id)
+            .iter()
+            .filter(|drain| wanted.drains.iter().any(|(_, url)| *url == drain.url))
+            .map(|drain| drain.id)
+            .collect();
+        self.remove_log_drains(id, |drain| !remaining_drains.contains(&drain));
+        for (receiver, url) in wanted.drains.iter().filter(|drain| !before.drains.contains(drain)) {
             self.insert_log_drain(id, receiver, url);
         }
-        let removed = self.state.shared_channels(id).filter(|(_, one)| !wanted.channels.contains(one));
+
+        let removed =
+            self.state.shared_channels(id).filter(|(_, subscription)| !wanted.channels.contains(subscription));
         for (channel, _) in removed.collect::<Vec<_>>() {
             self.state.notifications.channels.remove(&channel);
         }
-        for channel in wanted.channels.iter().filter(|one| !before.channels.contains(one)) {
+        for channel in wanted.channels.iter().filter(|channel| !before.channels.contains(channel)) {
             self.insert_channel(Subscription { scope: Scope::Application(id), ..channel.clone() });
         }
     }
@@ -194,9 +220,10 @@ impl Transition<'_> {
 impl Application {
     pub(crate) fn undo_definition(&mut self, DefinitionUndo { services, keep, followed }: DefinitionUndo) {
         // A path whose files were carried over is kept by all releases.
-        let kept = self.current_version().map(|one| one.spec.keep.clone()).unwrap_or_default();
-        self.keep.retain(|path| keep.contains(path) || path.is_in(&kept));
+        let release_paths = self.current_version().map(|version| version.spec.keep.clone()).unwrap_or_default();
+        self.keep.retain(|path| keep.contains(path) || path.is_in(&release_paths));
         self.attached = services;
+
         if let Some(new) = &mut self.followed {
             **new = Definition {
                 access: new.access.clone(),

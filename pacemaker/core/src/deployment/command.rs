@@ -21,9 +21,10 @@ use crate::transition::Transition;
 /// Stores a deployment. [`State::derive_deployment`] prepares it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Deployment {
-    /// The fingerprint. A repeated request is derived from another state, so the rest of its command differs.
+    /// The fingerprint of the request. A repeated request is derived from a later state, so the rest of its command
+    /// differs.
     pub request: Digest,
-    /// Fence: the definition that it was derived from.
+    /// Fence: the definition that this deployment was derived from.
     pub before: Box<Definition>,
     /// The new definition, without code. Only its overrides, variables, services and kept paths differ.
     pub wanted: Box<Definition>,
@@ -40,7 +41,7 @@ pub struct Deployment {
 
 impl LogCommand for Deployment {
     fn needs(&self) -> Option<Feature> {
-        let observing = self.observation.as_ref().map(|_| Feature::FirstStarts);
+        let observing = self.observation.is_some().then_some(Feature::FirstStarts);
         Feature::newest([Some(Feature::Deployments), self.release.needs(), observing])
     }
 
@@ -53,16 +54,22 @@ impl LogCommand for Deployment {
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
-        let (state, name) = (&*change.state, &self.release.spec.application);
+        let state = &*change.state;
+        let name = &self.release.spec.application;
         let workspace = state.find_workspace(&self.release.workspace)?.id;
-        let application = state.application_by_name(workspace, name).cloned();
-        let application = application.unwrap_or_else(|| Application::new(&state.counters, workspace, name.clone()));
+        let application = state
+            .application_by_name(workspace, name)
+            .cloned()
+            .unwrap_or_else(|| Application::new(&state.counters, workspace, name.clone()));
+
         if state.definition_of(&application) != *self.before {
             return Err(stale(format!("`{name}` was changed at the same time: try again")));
         }
         if let Some(wanted) = self.changed_definition() {
-            state.defined(application, &wanted, change.by.as_deref())?;
+            // Only the checks are needed here: `complete` stores the parts that a deployment can change.
+            state.with_definition(application, &wanted, change.by.as_deref())?;
         }
+
         let outcome = self.release.apply_with(change, |application, version| self.complete(application, version))?;
         change.observe_deployment(&outcome, self.observation.as_ref());
         Ok(outcome)
@@ -76,6 +83,7 @@ impl Deployment {
         (wanted != *self.before).then_some(wanted)
     }
 
+    /// Stores the new parts of the definition in the application, and in the version that the release has created.
     fn complete(&self, application: &mut Application, version: &mut Version) -> Result<(), Rejection> {
         // The version already has the settings that a promotion copies.
         let mut variables = variables_of(&version.settings);
@@ -86,6 +94,7 @@ impl Deployment {
         if let Some(seeds) = &self.seeds {
             version.seeds.clone_from(seeds);
         }
+
         application.attached.clone_from(&self.wanted.services);
         application.keep.clone_from(&self.wanted.keep);
         if application.current.is_none() {
@@ -95,18 +104,20 @@ impl Deployment {
         Ok(())
     }
 
-    /// The commands for a protocol version. Older ones store the definition first, and then the release.
+    /// The commands for a protocol version. Older protocol versions store the definition first, and then the release.
     pub(super) fn into_commands(self, protocol: ProtocolVersion) -> Vec<Command> {
         let has_settings = self.wanted.variables != self.before.variables;
-        // The refusal of this command names the pacemakers that must be upgraded.
+        // New settings need this command even if it is not supported: its refusal names the pacemakers to upgrade.
         if protocol.supports(Feature::Deployments) || has_settings {
             return vec![Command::Deployment(self)];
         }
-        let (workspace, application) = (&self.release.workspace, &self.release.spec.application);
+
+        let workspace = &self.release.workspace;
+        let application = &self.release.spec.application;
         let mut commands = Vec::new();
         if protocol.supports(Feature::Definitions) {
-            commands.extend(self.changed_definition().map(|wanted| {
-                Command::Define(Define {
+            if let Some(wanted) = self.changed_definition() {
+                commands.push(Command::Define(Define {
                     workspace: workspace.clone(),
                     application: application.clone(),
                     before: self.before.clone(),
@@ -114,18 +125,18 @@ impl Deployment {
                     operation: Operation::Prepare,
                     cron_key: None,
                     observation: None,
-                })
-            }));
+                }));
+            }
         } else {
-            let services = self.wanted.services.iter().skip(self.before.services.len());
-            commands.extend(services.map(|service| {
-                Command::AddService(AddService {
+            for service in self.wanted.services.iter().skip(self.before.services.len()) {
+                commands.push(Command::AddService(AddService {
                     workspace: workspace.clone(),
                     application: application.clone(),
                     service: service.clone(),
-                })
-            }));
+                }));
+            }
         }
+
         commands.push(Command::Deploy(self.release));
         commands
     }

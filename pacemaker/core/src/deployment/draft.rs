@@ -1,6 +1,6 @@
-//! A deployment while it is derived, with its first and last steps.
+//! A deployment while it is being derived, and the first and last steps of that.
 
-use common::api::applications::Observation;
+use common::api::applications::{Observation, Seeds};
 use common::api::stories::JobStory;
 use common::application::image::interpolation::interpolate;
 use common::application::{Limits, VersionSpec};
@@ -25,10 +25,11 @@ pub(super) struct Draft<'a> {
     pub(super) state: &'a State,
     pub(super) request: &'a DeploymentRequest,
     pub(super) surroundings: Surroundings<'a>,
-    /// The application as it is; a blank one if it is new.
+    /// The application as it is; blank if it is new.
     pub(super) application: Application,
+    /// The definition before the deployment.
     pub(super) before: Definition,
-    /// The definition that the release gets. Its code is still the old one.
+    /// The definition that the release gets. It still has the old code.
     pub(super) wanted: Definition,
     pub(super) imported: Imported,
     pub(super) manifest: String,
@@ -44,13 +45,17 @@ impl<'a> Draft<'a> {
     ) -> Result<Self, Rejection> {
         let workspace = state.find_workspace(&request.workspace)?.id;
         let name = &request.checked.spec.application;
-        let application = state.application_by_name(workspace, name).cloned();
-        let application = application.unwrap_or_else(|| Application::new(&state.counters, workspace, name.clone()));
+        let application = state
+            .application_by_name(workspace, name)
+            .cloned()
+            .unwrap_or_else(|| Application::new(&state.counters, workspace, name.clone()));
+
         let before = state.definition_of(&application);
         let mut wanted = before.clone();
         if let CodeSource::Promotion(original) | CodeSource::PromotionWithSettings(original) = request.options.source {
             wanted = wanted.promoted(state.definition_of(state.find_application(original)?));
         }
+
         let imported = application.current_or_newest().map(|version| version.imported.clone());
         Ok(Self {
             state,
@@ -72,30 +77,34 @@ impl<'a> Draft<'a> {
     }
 
     /// The application's name as an argument of `pm`.
-    pub(super) fn typed(&self) -> String {
+    pub(super) fn application_argument(&self) -> String {
         match (&self.application.name, self.request.workspace.as_str()) {
             (name, DEFAULT_WORKSPACE) => name.to_string(),
             (name, workspace) => format!("{name} --workspace {workspace}"),
         }
     }
 
-    /// Refuses the code and the settings of the current release, if the request asks for that.
+    /// Refuses a deployment with the code and the settings of the current release, if the request asks for that.
     pub(super) fn check_changed(&self) -> Result<(), DeploymentError> {
-        // A running job may be about to replace the current release.
-        let is_checked =
-            self.request.options.source == CodeSource::ChangedUpload && self.application.busy_with().is_none();
-        match self.application.current_version() {
-            Some(current)
-                if is_checked
-                    && (&current.source.digest, &current.manifest)
-                        == (&self.request.content.source, &self.manifest)
-                    && self.wanted == self.before =>
-            {
-                let number = current.number;
-                Err(DeploymentError::Unchanged(format!("Release {number} has the same files and the same manifest.")))
-            }
-            Some(_) | None => Ok(()),
+        if self.request.options.source != CodeSource::ChangedUpload {
+            return Ok(());
         }
+        // A running job may be about to replace the current release.
+        if self.application.busy_with().is_some() {
+            return Ok(());
+        }
+        let Some(current) = self.application.current_version() else {
+            return Ok(());
+        };
+
+        let has_same_code = current.source.digest == self.request.content.source && current.manifest == self.manifest;
+        if has_same_code && self.wanted == self.before {
+            let number = current.number;
+            return Err(DeploymentError::Unchanged(format!(
+                "Release {number} has the same files and the same manifest."
+            )));
+        }
+        Ok(())
     }
 
     /// Reads the manifest with the overrides. Types that `pm scale` or the autoscaler decides keep their quantities.
@@ -103,43 +112,51 @@ impl<'a> Draft<'a> {
         let mut scaled = self.request.checked.scaled.clone();
         if !self.wanted.overrides.is_empty() || self.manifest != self.request.content.manifest {
             let checked = read_manifest(&self.manifest, &self.wanted.overrides)?;
-            (self.spec, scaled) = (checked.spec, checked.scaled);
+            self.spec = checked.spec;
+            scaled = checked.scaled;
         }
-        let types = self.spec.instance_types.iter_mut();
-        for spec in types.filter(|spec| scaled.contains(&spec.name) || spec.scale.is_some()) {
-            let before = self.state.quantity_of(&self.request.workspace, &self.application.name, &spec.name);
-            let quantity = before.unwrap_or(spec.quantity);
-            spec.quantity = spec.scale.as_ref().map_or(quantity, |scale| scale.clamp_quantity(quantity));
+
+        for spec in &mut self.spec.instance_types {
+            if scaled.contains(&spec.name) || spec.scale.is_some() {
+                let quantity = self
+                    .state
+                    .quantity_of(&self.request.workspace, &self.application.name, &spec.name)
+                    .unwrap_or(spec.quantity);
+                spec.quantity = spec.scale.as_ref().map_or(quantity, |scale| scale.clamp_quantity(quantity));
+            }
         }
+
         Ok(())
     }
 
     /// Adapts the release to the nodes, the workspace and the protocol version.
     pub(super) fn fit_to_cluster(&mut self) {
-        let (state, content) = (self.state, &self.request.content);
-        if state.supports(Feature::FetchedLanguages) && (content.package.is_none() || content.has_fetched_languages) {
+        let state = self.state;
+        let content = &self.request.content;
+        let needs_languages = content.package.is_none() || content.has_fetched_languages;
+        if needs_languages && state.supports(Feature::FetchedLanguages) {
             state.fetch_missing_languages(&mut self.spec);
         }
         if let Some(prepare) = &mut self.spec.prepare {
             prepare.is_clean = self.request.options.clean;
         }
+
         self.notices.extend(state.drop_hostnames(&self.request.workspace, &mut self.spec));
         drop_unsupported(&mut self.spec, state.protocol);
     }
 
+    /// Checks the release, and turns the draft into commands.
     pub(super) fn finish(self) -> Result<DerivedDeployment, Rejection> {
-        let (state, request, release) = (self.state, self.request, self.release());
+        let state = self.state;
+        let request = self.request;
+        let release = self.release();
         state.check_required(&self.application, &release, settings_of(&self.wanted.variables)?)?;
+
         let story = JobStory {
             plan: self.notices.iter().map(|notice| PlanItem::notice(&notice.message)).collect(),
             first_steps: self.first_steps(),
             ..JobStory::default()
         };
-        let mut bytes = 0_usize;
-        let seeds = request.options.seeds.clone().into_iter().take_while(|(directory, entries)| {
-            bytes = entries.keys().chain([directory]).map(String::len).fold(bytes, usize::saturating_add);
-            bytes <= SEEDS_MAX_BYTES
-        });
         let deployment = Deployment {
             observation: self.observation(),
             request: request.id.clone(),
@@ -147,8 +164,9 @@ impl<'a> Draft<'a> {
             wanted: Box::new(Definition { code: None, ..self.wanted }),
             release,
             imported: self.imported,
-            seeds: request.options.source.is_upload().then(|| seeds.collect()),
+            seeds: request.options.source.is_upload().then(|| seeds_within_limit(&request.options.seeds)),
         };
+
         Ok(DerivedDeployment {
             commands: deployment.into_commands(state.protocol),
             notices: [request.checked.notices.clone(), self.notices].concat(),
@@ -156,19 +174,22 @@ impl<'a> Draft<'a> {
         })
     }
 
+    /// The observation that the job ends with: the one that the caller asks for, or a blank one for a planned upload.
     fn observation(&self) -> Option<Observation> {
         let options = &self.request.options;
-        let is_possible =
-            options.promote && !options.is_observed_by_caller && self.state.supports(Feature::FirstStarts);
+        if !options.promote || options.is_observed_by_caller || !self.state.supports(Feature::FirstStarts) {
+            return None;
+        }
+
         let is_planned = options.source.is_upload() && self.spec.has_current_plan();
-        let observation = options.observation.clone().or_else(|| is_planned.then(Observation::default));
-        if is_possible { observation } else { None }
+        options.observation.clone().or_else(|| is_planned.then(Observation::default))
     }
 
     fn release(&self) -> Deploy {
         let DeploymentRequest { content, options, .. } = self.request;
         let has_revisions = self.state.supports(Feature::Revisions);
         let has_origins = self.state.supports(Feature::Origins);
+
         Deploy {
             workspace: self.request.workspace.clone(),
             spec: Box::new(self.spec.clone()),
@@ -176,21 +197,21 @@ impl<'a> Draft<'a> {
             source: content.source.clone(),
             promote: options.promote,
             cron_key: Some(self.request.cron_key.clone()),
-            revision: has_revisions.then(|| content.revision.clone()).flatten(),
-            package: has_revisions.then(|| content.package.clone()).flatten(),
-            origin: has_origins.then(|| content.origin.clone()).flatten(),
+            revision: if has_revisions { content.revision.clone() } else { None },
+            package: if has_revisions { content.package.clone() } else { None },
+            origin: if has_origins { content.origin.clone() } else { None },
             settings_of: options.source.settings_of(),
             secrets: self.request.secrets.clone(),
             backs_up: options.backup,
         }
     }
 
-    /// The first steps of a recipe that is being installed. They keep `${URL}` until the release has one.
+    /// The first steps of a recipe that is being installed. They keep `${URL}` until the release has a URL.
     fn first_steps(&self) -> Option<String> {
         let recipe = self.request.checked.recipe.as_ref()?;
         let steps = interpolate(&recipe.first_steps, &|name| match (name, self.wanted.variables.get(name)) {
             ("URL", _) => Some("${URL}".to_owned()),
-            ("APP", _) => Some(self.typed()),
+            ("APP", _) => Some(self.application_argument()),
             (_, Some(Value::Plain(text))) => Some(text.clone()),
             (_, Some(Value::Secret(_)) | None) => None,
         });
@@ -198,25 +219,44 @@ impl<'a> Draft<'a> {
     }
 }
 
+/// The first directories whose names, together with the names of their entries, fit in `SEEDS_MAX_BYTES`.
+fn seeds_within_limit(seeds: &Seeds) -> Seeds {
+    let mut bytes = 0_usize;
+    seeds
+        .clone()
+        .into_iter()
+        .take_while(|(directory, entries)| {
+            bytes = entries.keys().chain([directory]).map(String::len).fold(bytes, usize::saturating_add);
+            bytes <= SEEDS_MAX_BYTES
+        })
+        .collect()
+}
+
 /// Removes what some pacemakers do not support yet.
 fn drop_unsupported(spec: &mut VersionSpec, protocol: ProtocolVersion) {
     spec.skips_comparison &= protocol.supports(Feature::OptionalComparison);
+
     if !protocol.supports(Feature::Toolchains) {
-        spec.services.iter_mut().for_each(|service| service.version = None);
+        for service in &mut spec.services {
+            service.version = None;
+        }
     }
+
     if !protocol.supports(Feature::Overlap) {
         for instance_type in &mut spec.instance_types {
             instance_type.overlap = None;
         }
     }
+
     if !protocol.supports(Feature::Leases) {
-        // Before that, every exclusive type has a lease.
+        // In older protocol versions, every exclusive type has a lease.
         for instance_type in &mut spec.instance_types {
             instance_type.leased = false;
         }
     }
+
     if !protocol.supports(Feature::ReleaseCommands) {
-        // The first release accepted these, but they had no effect.
+        // The first protocol version accepted these keys, but they had no effect.
         spec.release = None;
         for instance_type in &mut spec.instance_types {
             instance_type.limits = Limits { disk: instance_type.limits.disk, ..Limits::default() };

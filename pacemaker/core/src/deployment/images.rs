@@ -20,8 +20,14 @@ use crate::records::settings::Value;
 use crate::releases::change::ChangeSettings;
 use crate::state::State;
 
-/// The name of an image, and its digest if the tag is not to be resolved again.
-pub type ImageLookup = (String, Option<String>);
+/// An image to look up in its registry.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ImageLookup {
+    /// The name of the image.
+    pub name: String,
+    /// The digest to keep. If there is none, the tag is resolved again.
+    pub digest: Option<String>,
+}
 
 /// The answers of registries.
 pub type ResolvedImages = BTreeMap<ImageLookup, ResolvedImage>;
@@ -48,14 +54,21 @@ pub fn pin_images<'a>(
     spec: &mut VersionSpec,
     images: impl IntoIterator<Item = (&'a ImageLookup, &'a ResolvedImage)>,
 ) -> Result<(), VolumesError> {
-    for ((name, _), image) in images {
-        let types = spec.instance_types.iter_mut();
-        for instance_type in types.filter(|own| own.image_reference() == Some(name)) {
+    for (ImageLookup { name, .. }, image) in images {
+        for instance_type in
+            spec.instance_types.iter_mut().filter(|instance_type| instance_type.image_reference() == Some(name))
+        {
             instance_type.pin(&image.digest, &image.config);
         }
     }
+
     let fits = spec.images().all(|image| image.volumes.len() <= VOLUMES_MAX);
-    (fits && spec.store_volumes()).then_some(()).ok_or(VolumesError)
+    if !fits {
+        return Err(VolumesError);
+    }
+
+    let is_stored = spec.store_volumes();
+    if is_stored { Ok(()) } else { Err(VolumesError) }
 }
 
 impl Draft<'_> {
@@ -64,16 +77,18 @@ impl Draft<'_> {
         if !self.request.options.source.is_upload() || self.spec.images().next().is_none() {
             return Ok(());
         }
+
         let settings = ImageSettings::of(self.state, &self.application, &self.wanted.variables);
-        for (of, template) in image_templates(&self.manifest) {
-            let image = settings.fill(&of, &template, self.surroundings.open)?;
-            let filled = with_image(&self.manifest, &of, &image);
-            self.manifest = filled.ok_or_else(|| invalid(format!("`{of}` has `image_template` without `image`")))?;
+        for (instance_type, template) in image_templates(&self.manifest) {
+            let image = settings.fill(&instance_type, &template, self.surroundings.open)?;
+            let filled = with_image(&self.manifest, &instance_type, &image);
+            self.manifest =
+                filled.ok_or_else(|| invalid(format!("`{instance_type}` has `image_template` without `image`")))?;
         }
         Ok(())
     }
 
-    /// Pins the images: like those of the release that is deployed again, or else to their digests in the registries.
+    /// Pins the images. A release that is deployed again keeps its digests, and other digests come from the registries.
     pub(super) fn pin_images(&mut self) -> Result<(), DeploymentError> {
         let pinned = &self.request.content.pinned;
         let is_pull = self.request.options.source == CodeSource::Pull;
@@ -82,83 +97,115 @@ impl Draft<'_> {
             lookups = self.lookups(is_pull);
         } else {
             for spec in &mut self.spec.instance_types {
-                if let Some(known) = pinned.iter().find(|known| known.name == spec.name) {
-                    spec.pin_like(known);
+                if let Some(earlier) = pinned.iter().find(|earlier| earlier.name == spec.name) {
+                    spec.pin_like(earlier);
                 }
             }
         }
-        let known = self.surroundings.images;
-        let missing: Vec<_> = lookups.iter().filter(|lookup| !known.contains_key(*lookup)).cloned().collect();
+
+        let resolved = self.surroundings.images;
+        let missing: Vec<_> = lookups.iter().filter(|lookup| !resolved.contains_key(*lookup)).cloned().collect();
         if !missing.is_empty() {
             return Err(DeploymentError::ImagesNeeded(missing));
         }
         if self.spec.images().next().is_some() {
-            pin_images(&mut self.spec, known.iter().filter(|(lookup, _)| lookups.contains(*lookup)))?;
+            pin_images(&mut self.spec, resolved.iter().filter(|(lookup, _)| lookups.contains(*lookup)))?;
         }
-        let before: BTreeSet<_> = pinned.iter().filter_map(|spec| Some(&spec.runtime.image()?.source)).collect();
-        if is_pull && before == self.spec.image_sources() && !before.iter().any(|source| source.is_built()) {
+
+        let earlier_sources: BTreeSet<_> =
+            pinned.iter().filter_map(|spec| Some(&spec.runtime.image()?.source)).collect();
+        let has_built_image = earlier_sources.iter().any(|source| source.is_built());
+        if is_pull && earlier_sources == self.spec.image_sources() && !has_built_image {
             let reason = "The current release has no image of which there is a newer one.";
             return Err(DeploymentError::Unchanged(reason.to_owned()));
         }
+
         for message in self.describe_images() {
             self.notice(NOTICE_KEY, message);
         }
         Ok(())
     }
 
-    /// The images in registries. As in Compose, a tag keeps its image until the user pulls.
+    /// The images to look up in registries. As in Compose, a tag keeps its image until the user pulls.
     fn lookups(&self, is_pull: bool) -> BTreeSet<ImageLookup> {
         let current = self.application.current_version();
-        let images = current.iter().flat_map(|version| version.spec.images());
-        let held = images.filter(|image| !is_pull && image.interpolates && !image.is_updated);
-        let held: BTreeMap<_, _> = held.filter_map(|image| image.source.in_registry()).collect();
-        let names = self.spec.instance_types.iter().filter_map(InstanceTypeSpec::image_reference);
-        names.map(|name| (name.to_owned(), held.get(name).copied().flatten().map(str::to_owned))).collect()
+        let present_digests: BTreeMap<_, _> = current
+            .iter()
+            .flat_map(|version| version.spec.images())
+            .filter(|image| !is_pull && image.interpolates && !image.is_updated)
+            .filter_map(|image| image.source.in_registry())
+            .map(|image| (image.reference, image.digest))
+            .collect();
+
+        self.spec
+            .instance_types
+            .iter()
+            .filter_map(InstanceTypeSpec::image_reference)
+            .map(|name| {
+                let digest = present_digests.get(name).copied().flatten();
+                ImageLookup { name: name.to_owned(), digest: digest.map(str::to_owned) }
+            })
+            .collect()
     }
 
     fn describe_images(&self) -> Vec<String> {
-        let (spec, mut messages) = (&self.spec, Vec::new());
+        let spec = &self.spec;
+        let mut messages = Vec::new();
         for instance_type in &spec.instance_types {
             let Some(image) = instance_type.runtime.image() else {
                 continue;
             };
             let paths: Vec<&str> = image.volumes.iter().map(|volume| volume.path.as_str()).collect();
             let port = instance_type.sandbox.port.map(|port| format!(" on port {port}"));
-            let kept = (!paths.is_empty()).then(|| format!(", and keeps {}", paths.join(", ")));
-            let details: String = port.into_iter().chain(kept).collect();
+            let volumes = (!paths.is_empty()).then(|| format!(", and keeps {}", paths.join(", ")));
+            let details: String = port.into_iter().chain(volumes).collect();
             messages.push(format!("`{}` runs {}{details}", instance_type.name, image.source));
         }
+
         if spec.images().any(|image| !image.volumes.is_empty()) {
             messages.push(format!("volumes are in the service `{VOLUMES}`: {}", spec.cost_notice()));
         }
+
         let wants_network = spec.instance_types.iter().any(InstanceTypeSpec::wants_network);
         if wants_network && !self.state.has_capability(Capability::Network) {
             messages.push(format!(
-                "instances use the machine's network, so they must listen on the port in PORT, and cannot reach each other by name; for their own network, a node needs {}",
+                "instances use the machine's network, so they must listen on the port in PORT, and cannot reach each \
+                 other by name; for their own network, a node needs {}",
                 Capability::Network.needs()
             ));
         }
+
         messages
     }
 }
 
-/// The variables that the name of an image can refer to: the settings for all types, and those of the workspace.
+/// The variables that the name of an image can refer to: the settings for all types, and the workspace's variables.
 struct ImageSettings(Variables);
 
 impl ImageSettings {
     fn of(state: &State, application: &Application, settings: &Variables) -> Self {
-        let shared = state.home_workspace(application).into_iter().flat_map(|workspace| &workspace.variables);
-        let shared = shared.map(|(name, text)| (name.to_string(), Value::Plain(text.clone())));
+        let shared = state
+            .home_workspace(application)
+            .into_iter()
+            .flat_map(|workspace| &workspace.variables)
+            .map(|(name, text)| (name.to_string(), Value::Plain(text.clone())));
         Self(shared.chain(settings.clone()).collect())
     }
 
-    fn fill(&self, of: &InstanceTypeName, template: &str, open: OpenSecret<'_>) -> Result<String, Rejection> {
-        // Viewers see the image. Other names may be secrets only because `.env` was imported as a whole.
+    fn fill(
+        &self,
+        instance_type: &InstanceTypeName,
+        template: &str,
+        open: OpenSecret<'_>,
+    ) -> Result<String, Rejection> {
+        // Viewers see the name of the image, so it must not contain a variable that is named like a secret.
+        // Other variables may be secrets only because `.env` was imported as a whole.
         if let Some(name) = names(template).iter().find(|name| is_secret_name(name)) {
             return Err(invalid(format!(
-                "the image of `{of}` cannot refer to {name}, because its name would show that secret"
+                "the image of `{instance_type}` cannot refer to {name}, because its name would show that secret"
             )));
         }
+
         let filled = interpolate(template, &|name| match self.0.get(name)? {
             Value::Plain(text) => Some(text.clone()),
             Value::Secret(sealed) => open(name, sealed),
@@ -166,9 +213,10 @@ impl ImageSettings {
         if filled.required.is_empty() && is_reference(&filled.text) {
             return Ok(filled.text);
         }
-        // The result could show a secret.
+
+        // Quote the template, because the filled name could show a secret.
         Err(invalid(format!(
-            "with these settings, `{template:.200}` is not the name of an image for `{of}`: check {}",
+            "with these settings, `{template:.200}` is not the name of an image for `{instance_type}`: check {}",
             names(template).join(", ")
         )))
     }
@@ -184,27 +232,32 @@ impl State {
         change: &ChangeSettings,
         open: OpenSecret<'_>,
     ) -> Result<Option<Define>, Rejection> {
-        let application = self.deployed_to(&change.workspace, &change.application);
-        let current = application.and_then(Application::current_version);
-        let Some((application, current)) =
-            application.zip(current.filter(|version| version.spec.images().next().is_some()))
+        let Some(application) = self.deployed_to(&change.workspace, &change.application) else {
+            return Ok(None);
+        };
+        let Some(current) = application.current_version().filter(|version| version.spec.images().next().is_some())
         else {
             return Ok(None);
         };
+
         let before = self.definition_of(application);
-        let (mut wanted, mut settings) = (before.clone(), current.settings.clone());
+        let mut wanted = before.clone();
+        let mut settings = current.settings.clone();
         change.apply_to(&mut settings);
         wanted.variables = variables_of(&settings);
+
         let values = ImageSettings::of(self, application, &wanted.variables);
         let mut templates = image_templates(&current.manifest);
         let is_changed = |name: &String| before.variables.get(name) != wanted.variables.get(name);
         templates.retain(|_, template| names(template).iter().any(is_changed));
-        for (of, template) in templates {
-            let image = values.fill(&of, &template, open)?;
-            if current.instance_type(&of).and_then(InstanceTypeSpec::image_reference) != Some(&image) {
-                wanted.set_image(&of, &image)?;
+        for (instance_type, template) in templates {
+            let image = values.fill(&instance_type, &template, open)?;
+            let current_image = current.instance_type(&instance_type).and_then(InstanceTypeSpec::image_reference);
+            if current_image != Some(image.as_str()) {
+                wanted.set_image(&instance_type, &image)?;
             }
         }
+
         if wanted.code == before.code {
             return Ok(None);
         }

@@ -46,29 +46,36 @@ impl Draft<'_> {
         if !self.request.options.promote {
             return Err(invalid("kept files become volumes only in a safe update: leave out --no-promote".to_owned()));
         }
-        let (reports, node) = (self.surroundings.reports, self.application.data_node);
+        let reports = self.surroundings.reports;
+        let node = self.application.data_node;
         self.state.check_hearts_keep(reports, Feature::InheritedVolumes, node)
     }
 
-    /// Keeps the paths of `pm keep`, and the `suggested` ones unless the application is better off without them.
+    /// Keeps the paths of `pm keep`, and the `suggested` paths unless the application is better off without them.
     pub(super) fn keep_paths(&mut self, suggested: &[KeptPath]) -> Result<(), Rejection> {
-        let (state, reports) = (self.state, self.surroundings.reports);
-        let current = self.before.kept_paths().to_vec();
+        let state = self.state;
+        let reports = self.surroundings.reports;
+        let current_paths = self.before.kept_paths().to_vec();
+
         // A kept path stays kept, or its data would vanish. A published application brings its files along.
         let is_published = self.request.options.source.settings_of().is_some();
-        let (known, mut new): (Vec<_>, Vec<_>) =
-            suggested.iter().cloned().partition(|path| is_published || path.is_in(&current));
-        let (is_first, mut obstacle) = (self.application.current.is_none(), self.obstacle());
+        let (already_kept, mut new): (Vec<_>, Vec<_>) =
+            suggested.iter().cloned().partition(|path| is_published || path.is_in(&current_paths));
+
+        let is_first = self.application.current.is_none();
+        let mut obstacle = self.obstacle();
         if is_first && self.has_suggested_database() && obstacle == Some(Obstacle::Database) {
             // No user chose this database, so it is no sign that uploads are stored elsewhere. It only replaces SQLite.
             new.retain(|path| !path.is_database());
             obstacle = None;
         }
-        self.spec.add_kept_paths(&[self.wanted.keep.clone(), known].concat()).map_err(refusal)?;
-        if self.spec.keep.iter().any(|path| !path.is_in(&current)) {
+
+        self.spec.add_kept_paths(&[self.wanted.keep.clone(), already_kept].concat()).map_err(refusal)?;
+        if self.spec.keep.iter().any(|path| !path.is_in(&current_paths)) {
             state.check_hearts_keep_paths(reports, &self.spec.keep, None)?;
         }
         self.check_inheritance()?;
+
         new.retain(|path| !path.is_in(&self.spec.keep));
         let protocol = state.common_protocol(reports);
         if new.iter().any(|path| !protocol.supports(path.feature())) {
@@ -78,22 +85,25 @@ impl Draft<'_> {
         if keeps_new {
             self.spec.add_kept_paths(&new).map_err(refusal)?;
         }
-        let latest = self.application.current_or_newest();
-        if latest.is_some_and(|version| version.spec.overlaps_on_uploads())
-            || is_first && keeps_new && state.supports(Feature::Overlap)
-        {
+
+        let had_overlap =
+            self.application.current_or_newest().is_some_and(|version| version.spec.overlaps_on_uploads());
+        let gets_overlap = is_first && keeps_new && state.supports(Feature::Overlap);
+        if had_overlap || gets_overlap {
             self.spec.allow_overlap_on_uploads();
         }
-        if self.spec.keep.iter().any(|path| !path.is_in(&current)) {
+
+        if self.spec.keep.iter().any(|path| !path.is_in(&current_paths)) {
             state.check_space_to_keep(reports, self.application.id)?;
         }
         if !new.is_empty() {
             self.notice(keep::KEY, self.describe_decision(&new, obstacle));
         }
+
         Ok(())
     }
 
-    /// True if the project's files name a database, or another workspace has both it and the paths.
+    /// True if the project's files name a database, or another workspace has both the database and the paths.
     fn has_suggested_database(&self) -> bool {
         // A plan suggests no database that a failed deployment has added.
         let is_planned = self.spec.instance_types.iter().any(|spec| spec.env.contains_key(PLAN));
@@ -101,22 +111,27 @@ impl Draft<'_> {
     }
 
     fn obstacle(&self) -> Option<Obstacle> {
-        let is_database = |own: &ServiceSpec| {
-            let kind = self.state.kind_of(self.application.id, own);
-            let plugin = kind.as_ref().unwrap_or(&own.plugin).as_str();
+        let is_database = |spec: &ServiceSpec| {
+            let kind = self.state.kind_of(self.application.id, spec);
+            let plugin = kind.as_ref().unwrap_or(&spec.plugin).as_str();
             [POSTGRES, MYSQL].contains(&service::server(plugin).map_or(plugin, |server| server.shared))
         };
+
         if !self.state.supports(Feature::KeptPaths) {
-            Some(Obstacle::NotUpgraded)
-        } else if self.spec.services.iter().any(is_database) || self.wanted.variables.contains_key("DATABASE_URL") {
-            Some(Obstacle::Database)
-        } else {
-            (self.state.nodes_of_writers(&self.application).len() > 1).then_some(Obstacle::SeveralMachines)
+            return Some(Obstacle::NotUpgraded);
         }
+        if self.spec.services.iter().any(is_database) || self.wanted.variables.contains_key("DATABASE_URL") {
+            return Some(Obstacle::Database);
+        }
+        if self.state.nodes_of_writers(&self.application).len() > 1 {
+            return Some(Obstacle::SeveralMachines);
+        }
+        None
     }
 
     fn describe_decision(&self, new: &[KeptPath], obstacle: Option<Obstacle>) -> String {
-        let (paths, cost) = (keep::describe(new), self.spec.cost_notice());
+        let paths = keep::describe(new);
+        let cost = self.spec.cost_notice();
         if let Some(obstacle) = obstacle {
             return format!("not keeping {paths}, because {}; `pm keep` overrides this", obstacle.describe());
         }
@@ -126,8 +141,11 @@ impl Draft<'_> {
 
 impl State {
     fn live_hearts<'a>(&'a self, reports: &'a NodeReports) -> impl Iterator<Item = (NodeId, ProtocolVersion)> + 'a {
-        let hearts = reports.hearts.iter().map(|(node, heart)| (*node, heart.report.protocol));
-        hearts.filter(|(node, _)| !self.is_silent(*node))
+        reports
+            .hearts
+            .iter()
+            .map(|(node, heart)| (*node, heart.report.protocol))
+            .filter(|(node, _)| !self.is_silent(*node))
     }
 
     /// The newest protocol version that every pacemaker and every live heart has.
@@ -145,10 +163,12 @@ impl State {
         feature: Feature,
         only: Option<NodeId>,
     ) -> Result<(), Rejection> {
-        let mut hearts = self.live_hearts(reports).filter(|(node, _)| only.is_none_or(|only| only == *node));
-        hearts.find(|(_, protocol)| !protocol.supports(feature)).map_or(Ok(()), |(node, _)| {
-            Err(refusal(format!("node {node} runs an older `pm`, which ignores `keep`: upgrade it first")))
-        })
+        for (node, protocol) in self.live_hearts(reports) {
+            if only.is_none_or(|only| only == node) && !protocol.supports(feature) {
+                return Err(refusal(format!("node {node} runs an older `pm`, which ignores `keep`: upgrade it first")));
+            }
+        }
+        Ok(())
     }
 
     /// Refuses to keep these paths while a live heart lacks the feature that they need.
@@ -173,17 +193,20 @@ impl State {
         let Some(current) = self.current_version_of(id) else {
             return Ok(());
         };
+
         for (node, heart) in &reports.hearts {
             let writers = heart.report.instances.iter().filter(|instance| current.instances.contains(&instance.id));
             let unkept = writers.flat_map(|instance| &instance.usage).flat_map(|usage| &usage.unkept);
             let needed = unkept.map(|files| files.bytes).fold(0, u64::saturating_add);
             if needed > 0 && heart.report.load.disk_available < needed.saturating_add(DISK_RESERVE_BYTES) {
                 return Err(refusal(format!(
-                    "a copy of the {} that its instances have written does not fit on node {node}: free some disk space there",
+                    "a copy of the {} that its instances have written does not fit on node {node}: \
+                     free some disk space there",
                     ByteSize(needed)
                 )));
             }
         }
+
         Ok(())
     }
 }

@@ -1,7 +1,7 @@
 //! The databases that the files of a project name, such as a compose file.
 //!
-//! Only an application that has never run gets them. A running one has its data somewhere already, and a new
-//! `DATABASE_URL` would hide it.
+//! Only an application that has never run gets them. A running application has its data somewhere already, and a new
+//! `DATABASE_URL` would hide that data.
 
 use std::path::Path;
 
@@ -22,20 +22,23 @@ impl Draft<'_> {
         if !self.state.supports(Feature::Services) {
             return;
         }
-        let suggested = self.request.options.suggested_services.iter();
-        let missing: Vec<_> = suggested.filter(|service| self.lacks(service)).collect();
+
+        let missing: Vec<_> =
+            self.request.options.suggested_services.iter().filter(|service| self.lacks(service)).collect();
         for SuggestedService { name, plugin, env, version } in missing {
             let title = service::database(plugin.as_str()).map_or(plugin.as_str(), |database| database.title);
-            let env = env.iter().map(|(name, template)| (name.to_string(), template.clone()));
             let mut service = ServiceSpec::new(name.clone(), plugin.clone());
-            service.env = env.collect();
+            service.env = env.iter().map(|(name, template)| (name.to_string(), template.clone())).collect();
             if self.state.supports(Feature::Toolchains) {
                 service.version = *version;
             }
-            let message = if self.application.current.or(self.application.previous).is_some() {
+
+            let has_run = self.application.current.is_some() || self.application.previous.is_some();
+            let message = if has_run {
                 format!(
-                    "the project's files name a {title}, which this application does not have: `pm service create {} {name} --plugin {plugin}` adds an empty one",
-                    self.typed()
+                    "the project's files name a {title}, which this application does not have: \
+                     `pm service create {} {name} --plugin {plugin}` adds an empty one",
+                    self.application_argument()
                 )
             } else if let Err(rejection) = self.state.check_service(&self.request.workspace, None, &service) {
                 format!("the project needs a {title}, but gets none: {rejection}")
@@ -45,29 +48,34 @@ impl Draft<'_> {
             };
             self.notice(SERVICES_KEY, message);
         }
+
         self.spec.add_services(&self.wanted.services);
     }
 
     /// True unless the application has a service of this name or kind, or a setting that leads to a database elsewhere.
     fn lacks(&self, suggested: &SuggestedService) -> bool {
-        let (application, plugin) = (&self.application, suggested.plugin.as_str());
-        let has_service = application.attached.iter().chain(&application.services).any(|own| {
-            let kind = self.state.kind_of(application.id, own);
-            let kind = kind.as_ref().unwrap_or(&own.plugin).as_str();
-            own.name == suggested.name || service::server(kind).is_some_and(|server| server.shared == plugin)
+        let application = &self.application;
+        let plugin = suggested.plugin.as_str();
+
+        let has_service = application.attached.iter().chain(&application.services).any(|service| {
+            let kind = self.state.kind_of(application.id, service);
+            let kind = kind.as_ref().unwrap_or(&service.plugin).as_str();
+            service.name == suggested.name || service::server(kind).is_some_and(|server| server.shared == plugin)
         });
+
         let has_setting = self.wanted.variables.keys().any(|key| {
             let name = key.split_once('/').map_or(key.as_str(), |(_, name)| name);
-            let mut env = suggested.env.iter();
-            let template = env.find_map(|(own, template)| (own.as_str() == name).then_some(template));
+            let template =
+                suggested.env.iter().find_map(|(variable, template)| (variable.as_str() == name).then_some(template));
             template.is_some_and(|template| template.contains("{hostname}") || template.contains("{url}"))
-                || default_variables(plugin).any(|usual| usual == name)
+                || default_variables(plugin).any(|variable| variable == name)
         });
+
         !has_service && !has_setting
     }
 
-    /// Puts the uploads of a new 30loops application on shared storage, if there is any. Its startup commands link to
-    /// it. Returns the suggested paths that are left to keep.
+    /// Puts the uploads of a new 30loops application on shared storage, if there is any. The application's startup
+    /// commands link to that storage. Returns the suggested paths that are left to keep.
     pub(super) fn share_media(&mut self) -> Vec<KeptPath> {
         let mut paths = self.request.content.suggested_keep.clone();
         let is_media = |path: &KeptPath| path.path() == Path::new(MEDIA);
@@ -76,13 +84,17 @@ impl Draft<'_> {
         if !is_linked || !paths.iter().any(is_media) || self.request.options.source.settings_of().is_some() {
             return paths;
         }
+
         let is_shared = |services: &[ServiceSpec]| services.iter().any(|service| service.name.as_str() == MEDIA);
         let is_new = self.application.versions.is_empty() && self.wanted.keep.is_empty();
-        if is_new && !is_shared(&self.wanted.services) {
-            let offer = self.state.shared_storage_for(&self.request.workspace);
-            let service = offer.zip(ServiceName::parse(MEDIA).ok());
-            self.wanted.services.extend(service.map(|(plugin, name)| ServiceSpec::new(name, plugin)));
+        if is_new
+            && !is_shared(&self.wanted.services)
+            && let Some(plugin) = self.state.shared_storage_for(&self.request.workspace)
+            && let Ok(name) = ServiceName::parse(MEDIA)
+        {
+            self.wanted.services.push(ServiceSpec::new(name, plugin));
         }
+
         if is_shared(&self.wanted.services) {
             paths.retain(|path| !is_media(path));
         }

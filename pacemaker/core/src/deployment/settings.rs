@@ -1,4 +1,4 @@
-//! The settings that come with a deployment: those that it sets, and those that follow the project's `.env` files.
+//! The settings that come with a deployment: the values that it sets, and the values from the project's `.env` files.
 
 use common::application::image::interpolation::names;
 use common::digest::Digest;
@@ -30,7 +30,7 @@ impl NewSetting {
         setting_key(self.instance_type.as_ref(), &self.name)
     }
 
-    /// The value to store. The next value of a secret is a secret too.
+    /// The value to store. A secret stays a secret when it gets a new value.
     fn value_after(&self, current: Option<&Value>) -> Value {
         match (&self.plain, current) {
             (Some(text), None | Some(Value::Plain(_))) => Value::Plain(text.clone()),
@@ -51,6 +51,7 @@ impl Draft<'_> {
             let value = setting.value_after(self.wanted.variables.get(&setting.key()));
             self.wanted.variables.insert(setting.key(), value);
         }
+
         let mut ignored = Vec::new();
         for import in &options.imports {
             let key = import.key();
@@ -63,21 +64,29 @@ impl Draft<'_> {
                 ignored.push(key);
             }
         }
+
         if self.imported.len() > SETTINGS_MAX {
-            // Only the names that files no longer have can add up.
+            // The records only exceed the limit through names that the files no longer have, so drop those names.
             let keys: Vec<String> = options.imports.iter().map(NewSetting::key).take(SETTINGS_MAX).collect();
             self.imported.retain(|key, _| keys.contains(key));
         }
+
         if !ignored.is_empty() {
-            let (keys, typed) = (ignored.join(" "), self.typed());
+            let keys = ignored.join(" ");
+            let application = self.application_argument();
             let text = format!(
-                "`.env` differs from settings that do not follow it, which stay as they are: {keys}; `pm env set {typed} NAME` changes one"
+                "`.env` differs from settings that do not follow it, which stay as they are: {keys}; \
+                 `pm env set {application} NAME` changes one"
             );
             self.notice(SETTINGS_KEY, text);
         }
-        settings_of(&self.wanted.variables).map(drop)
+
+        // This only checks the names, the values and the limits.
+        settings_of(&self.wanted.variables)?;
+        Ok(())
     }
 
+    /// True if a setting already has the text of an import.
     fn has_text_of(&self, import: &NewSetting, current: &Value) -> bool {
         match current {
             Value::Secret(sealed) => *sealed == import.sealed,
@@ -91,18 +100,17 @@ impl Draft<'_> {
         match (self.imported.get(&import.key()), current) {
             (Some(imported), Some(current)) => *imported == Some(digest_of(current)),
             (Some(_), None) => false,
-            // An older `pm` may have imported it, without a record.
+            // An older `pm` may have imported the setting, without a record.
             (None, Some(current)) => current == value || self.was_written_into_image(import),
             (None, None) => !self.would_hide_command(import) && !self.would_hide_shared(import),
         }
     }
 
-    /// True if an image takes this setting from now on. Until now it had the file's value, so the setting may be stale,
-    /// and would downgrade a database.
+    /// True if an image takes this setting from now on. Until now the image had the file's value, so the stored setting
+    /// may be stale, and would downgrade a database.
     fn was_written_into_image(&self, import: &NewSetting) -> bool {
         let is_named_in = |manifest: &str| {
-            let templates = image_templates(manifest);
-            templates.values().flat_map(|template| names(template)).any(|name| name == import.key())
+            image_templates(manifest).values().flat_map(|template| names(template)).any(|name| name == import.key())
         };
         let current = self.application.current_version();
         import.plain.is_some()
@@ -112,16 +120,17 @@ impl Draft<'_> {
 
     /// True if a running application gets this variable from its workspace or from a service.
     fn would_hide_shared(&self, import: &NewSetting) -> bool {
-        let (state, application) = (self.state, &self.application);
+        let state = self.state;
+        let application = &self.application;
         application.current_version().is_some_and(|current| {
-            let workspace = state.home_workspace(application);
-            workspace.is_some_and(|workspace| workspace.variables.contains_key(&import.name))
+            state.home_workspace(application).is_some_and(|workspace| workspace.variables.contains_key(&import.name))
                 || state.secrets_from_workspace(application, &current.spec).contains_key(&import.name)
                 || state.service_variables(application, Some(current)).contains_key(import.name.as_str())
         })
     }
 
-    /// True if an import for one type would override a setting that it gets, and that a command set for all types.
+    /// True if an import for one type would override a setting that the type gets, and that a command has set for all
+    /// types.
     fn would_hide_command(&self, import: &NewSetting) -> bool {
         let name = import.name.as_str();
         let is_from_command = self
@@ -129,8 +138,8 @@ impl Draft<'_> {
             .variables
             .get(name)
             .is_some_and(|value| self.imported.get(name) != Some(&Some(digest_of(value))));
-        let mut types = self.spec.instance_types.iter();
-        let spec = types.find(|spec| Some(&spec.name) == import.instance_type.as_ref());
+
+        let spec = self.spec.instance_types.iter().find(|spec| Some(&spec.name) == import.instance_type.as_ref());
         let image = spec.and_then(|spec| Some((spec, spec.runtime.image()?)));
         is_from_command
             && image.is_none_or(|(spec, image)| {

@@ -1,4 +1,4 @@
-//! The tools of a deployment: those of its manifest, in the versions that the application already has.
+//! The tools of a deployment: the tools that its manifest names, in the versions that the application already has.
 
 use std::collections::BTreeSet;
 
@@ -15,29 +15,33 @@ const TOOLS_KEY: &str = "application.tools";
 impl Draft<'_> {
     /// Decides which tools come from toolchains, and which versions they keep.
     pub(super) fn choose_tools(&mut self) -> Result<(), Rejection> {
-        let (state, content) = (self.state, &self.request.content);
+        let state = self.state;
+        let content = &self.request.content;
         let baseline = state.tool_baseline(&self.application).map(|version| &version.spec);
-        let own: Vec<ToolSpec> = baseline.iter().flat_map(|spec| spec.tools()).cloned().collect();
+        let baseline_tools: Vec<ToolSpec> = baseline.iter().flat_map(|spec| spec.tools()).cloned().collect();
         let fetches_into_package = baseline.is_some_and(|spec| spec.fetched_languages().next().is_some());
-        let (before, inheritance) = match self.request.options.update_tools {
+
+        let (previous_tools, inheritance) = match self.request.options.update_tools {
             Some(_) if !state.has_toolchains() => {
                 let needs = Capability::Toolchains.needs();
                 return Err(
                     RejectionCode::NotOffered.with(format!("no node can fetch toolchains: a node needs {needs}"))
                 );
             }
-            Some(now) => (&own, Inheritance::Update(now)),
+            Some(now) => (&baseline_tools, Inheritance::Update(now)),
             None if content.package.is_some() => (&content.tools, Inheritance::SamePackage),
             None if fetches_into_package && self.spec.tools().is_empty() => return Ok(()),
-            None => (&own, Inheritance::SameVersions),
+            None => (&baseline_tools, Inheritance::SameVersions),
         };
+
         let declared: BTreeSet<String> = self.spec.tools().iter().map(|tool| tool.name.clone()).collect();
-        let left_out = state.fit_tools(&mut self.spec, before, inheritance);
+        let left_out = state.fit_tools(&mut self.spec, previous_tools, inheritance);
         if content.package.is_none() && left_out.iter().any(|tool| declared.contains(&tool.name)) {
             let text =
                 "this cluster does not fetch toolchains, so the programs of its nodes are used instead of `tools`";
             self.notice(TOOLS_KEY, text.to_owned());
         }
+
         Ok(())
     }
 }

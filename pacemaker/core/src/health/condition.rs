@@ -43,56 +43,78 @@ impl LogCommand for RecordTrouble {
 impl State {
     /// The state of an application. What visitors notice comes before what its developers are doing.
     pub fn condition(&self, application: &Application) -> ConditionView {
-        let is_switching =
-            application.handover || application.is_held || application.is_resuming || application.is_updating();
         let Some(version) = application.current_version() else {
             return self.condition_without_release(application);
         };
-        let types = version.types();
-        let mut wanted = types.filter(|one| version.quantity(&one.name) > 0 && !application.has_stopped(one));
-        let running =
-            || self.instances_of(version).filter(|one| one.assigned && one.seen.state == InstanceState::Running);
-        let unhealthy = running().find_map(|one| {
-            one.seen.unready.as_ref().filter(|_| {
-                running().all(|other| other.instance_type != one.instance_type || other.seen.unready.is_some())
-            })
-        });
-        let public = || {
-            running().filter(|one| version.instance_type(&one.instance_type).is_some_and(InstanceTypeSpec::is_public))
-        };
-        if wanted.clone().next().is_none() {
-            view(Condition::Stopped, application.stopped.map_or("it is scaled to 0", |_| ""))
-        } else if application.rules.maintenance.is_some() {
-            view(Condition::InMaintenance, "")
-        } else if let Some(down) = wanted.find(|spec| self.is_down(version, spec)) {
-            if is_switching {
-                view(Condition::Deploying, "requests wait")
-            } else {
-                view(Condition::Down, &format!("no instance of `{}` is running", down.name))
-            }
-        } else if let Some(reason) = self.database_trouble(application, version) {
-            view(Condition::FailingRequests, &reason)
-        } else if let Some(trouble) = &application.trouble {
-            trouble.clone()
-        } else if let Some(reason) = unhealthy {
-            view(Condition::FailingRequests, reason)
-        } else if let Some(slow) = running().find(|one| one.is_overloaded()) {
-            view(Condition::Slow, &format!("`{}` cannot keep up with its load", slow.instance_type))
-        } else if application.busy_with().is_some() {
-            view(Condition::Deploying, "")
-        } else if public().next().is_some() && public().all(|one| self.is_asleep(one)) {
-            view(Condition::Asleep, "")
-        } else {
-            view(Condition::Running, application.stopped.map_or("", Stopped::describe))
+
+        let mut wanted_types =
+            version.types().filter(|spec| version.quantity(&spec.name) > 0 && !application.has_stopped(spec));
+        if wanted_types.clone().next().is_none() {
+            let reason = if application.stopped.is_some() { "" } else { "it is scaled to 0" };
+            return view(Condition::Stopped, reason);
         }
+        if application.rules.maintenance.is_some() {
+            return view(Condition::InMaintenance, "");
+        }
+
+        if let Some(down) = wanted_types.find(|spec| self.is_down(version, spec)) {
+            let is_switching =
+                application.handover || application.is_held || application.is_resuming || application.is_updating();
+            if is_switching {
+                return view(Condition::Deploying, "requests wait");
+            }
+            return view(Condition::Down, &format!("no instance of `{}` is running", down.name));
+        }
+        if let Some(reason) = self.database_trouble(application, version) {
+            return view(Condition::FailingRequests, &reason);
+        }
+        if let Some(trouble) = &application.trouble {
+            return trouble.clone();
+        }
+
+        let running = || {
+            self.instances_of(version)
+                .filter(|instance| instance.assigned && instance.seen.state == InstanceState::Running)
+        };
+        let unready_reason = running().find_map(|instance| {
+            let reason = instance.seen.unready.as_ref()?;
+            let is_whole_type_unready =
+                running().all(|other| other.instance_type != instance.instance_type || other.seen.unready.is_some());
+            is_whole_type_unready.then_some(reason)
+        });
+        if let Some(reason) = unready_reason {
+            return view(Condition::FailingRequests, reason);
+        }
+        if let Some(slow) = running().find(|instance| instance.is_overloaded()) {
+            return view(Condition::Slow, &format!("`{}` cannot keep up with its load", slow.instance_type));
+        }
+
+        if application.busy_with().is_some() {
+            return view(Condition::Deploying, "");
+        }
+        let public = || {
+            running().filter(|instance| {
+                version.instance_type(&instance.instance_type).is_some_and(InstanceTypeSpec::is_public)
+            })
+        };
+        if public().next().is_some() && public().all(|instance| self.is_asleep(instance)) {
+            return view(Condition::Asleep, "");
+        }
+
+        view(Condition::Running, application.stopped.map_or("", Stopped::describe))
     }
 
     fn database_trouble(&self, application: &Application, version: &Version) -> Option<String> {
         if let Some((database, _)) = self.dead_databases(application).next() {
             return Some(format!("its database `{database}` is down"));
         }
-        let mut names = version.spec.services.iter().map(|service| &service.name);
-        let dropped = names.find(|name| self.is_dropped(application.id, name))?;
+
+        let dropped = version
+            .spec
+            .services
+            .iter()
+            .map(|service| &service.name)
+            .find(|name| self.is_dropped(application.id, name))?;
         Some(format!("its database `{dropped}` is missing"))
     }
 
@@ -107,9 +129,9 @@ impl State {
 
     /// True if no instance of a type runs.
     pub(crate) fn is_down(&self, version: &Version, spec: &InstanceTypeSpec) -> bool {
-        !self
-            .instances_of(version)
-            .any(|one| one.assigned && one.instance_type == spec.name && one.seen.state == InstanceState::Running)
+        !self.instances_of(version).any(|instance| {
+            instance.assigned && instance.instance_type == spec.name && instance.seen.state == InstanceState::Running
+        })
     }
 }
 

@@ -1,4 +1,4 @@
-//! The comparison of `GET /` in a new release and in the current one, before visitors reach the new one.
+//! The comparison of `GET /` in a new release and in the current release, before visitors reach the new release.
 
 use std::collections::BTreeSet;
 
@@ -19,12 +19,13 @@ use crate::records::outcome::{Outcome, Rejection, stale};
 use crate::state::State;
 use crate::transition::Transition;
 
-/// The time in which an error page must turn into a working one. Until `start_timeout`, a release may say that it is
+/// The time in which an error page must turn into a working page. Until `start_timeout`, a release may say that it is
 /// warming up, with 502 to 504 or by not responding.
 const ERROR_GRACE_PERIOD: Span = Span::seconds(8);
 
-/// The limit for warming up while visitors wait. Routers hold them for 30 seconds, in which the old release must be back.
-const HANDOVER_PATIENCE: Span = Span::seconds(15);
+/// The limit for warming up while visitors wait. Routers hold requests for 30 seconds, in which the old release must be
+/// back.
+const HANDOVER_TIMEOUT: Span = Span::seconds(15);
 
 /// The pages that a job waits for.
 #[derive(Clone, Debug)]
@@ -40,11 +41,11 @@ pub struct DuePages {
 /// The instances of a type in both releases. Of an exclusive type, only one runs at a time.
 #[derive(Clone, Debug)]
 pub struct PagePair {
-    /// One of the current release.
+    /// An instance of the current release.
     pub old: Option<PageSource>,
-    /// One of the new release.
+    /// An instance of the new release.
     pub new: Option<PageSource>,
-    /// The time in which the new one must have warmed up.
+    /// The time in which the new instance must have warmed up.
     pub warm_up: Span,
 }
 
@@ -79,23 +80,26 @@ impl LogCommand for RecordPages {
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
-        let found = change.state.jobs.get(&self.job).and_then(|record| {
+        let waiting = change.state.jobs.get(&self.job).and_then(|record| {
             let application = change.state.applications.get(&record.job.application)?;
             (application.page_check.as_ref() == Some(&self.stage)).then_some((application.id, record.step()?))
         });
-        let (id, step) = found.ok_or_else(|| stale(format!("job {} does not wait for these pages", self.job)))?;
+        let Some((id, step)) = waiting else {
+            return Err(stale(format!("job {} does not wait for these pages", self.job)));
+        };
+
         if let Some((instance, response)) = &self.broken {
             let message = format!(
-                "`GET /` works in the current release, but instance {instance} of the new one gives {}. If that is intended, set `application.compare_releases: false` in the manifest, or run `pm set {} compare_releases=false`",
+                "`GET /` works in the current release, but instance {instance} of the new one gives {}. If that is \
+                 intended, set `application.compare_releases: false` in the manifest, or run \
+                 `pm set {} compare_releases=false`",
                 response.description,
-                change.state.typed(id)
+                change.state.application_argument(id)
             );
             let failure =
                 Failure { output_tail: response.output_tail.clone(), ..Failure::new(FailureCode::Unhealthy, message) };
-            change.end_and_undo(
-                self.job,
-                Some(crate::jobs::job_failure(step, &failure, &failure.message, Some(*instance))),
-            );
+            let job_failure = crate::jobs::job_failure(step, &failure, &failure.message, Some(*instance));
+            change.end_and_undo(self.job, Some(job_failure));
         } else if let Some(application) = change.application(id) {
             application.page_check = Some(if self.working.is_empty() {
                 PageCheck::Passed
@@ -103,6 +107,7 @@ impl LogCommand for RecordPages {
                 PageCheck::AfterHandover(self.working.clone())
             });
         }
+
         Ok(Outcome::Done)
     }
 }
@@ -116,30 +121,54 @@ impl State {
     fn pages_of(&self, application: &Application) -> Option<DuePages> {
         let stage = application.page_check.clone()?;
         let record = self.running_job(application)?;
-        let (current, next) = (application.current_version()?, application.versions.get(&record.job.version_number)?);
-        let waiting = match (&stage, record.step()?) {
+        let current = application.current_version()?;
+        let next = application.versions.get(&record.job.version_number)?;
+
+        let handed_over_types = match (&stage, record.step()?) {
             // In a safe update, the current release stops in the earlier of these steps.
             (PageCheck::BeforeSwitch, StepName::BackUp | StepName::Healthy) => None,
             (PageCheck::AfterHandover(types), StepName::Promote) => Some(types),
             _ => return None,
         };
-        let types = next.types().filter(|one| has_pages(one) && !next.untouched.contains(&one.name));
-        let pairs = types.filter_map(|spec| {
-            let new = self.source_in(next, &spec.name);
-            Some(match waiting {
-                Some(types) => types.contains(&spec.name).then_some(PagePair {
-                    old: None,
-                    new,
-                    warm_up: if application.update.is_some() { spec.start_timeout } else { HANDOVER_PATIENCE },
-                })?,
-                None => PagePair { old: Some(self.source_in(current, &spec.name)?), new, warm_up: spec.start_timeout },
+        if !has_reached(self, application, next.number, Level::Healthy) {
+            return None;
+        }
+
+        let pairs = next
+            .types()
+            .filter(|spec| has_pages(spec) && !next.untouched.contains(&spec.name))
+            .filter_map(|spec| {
+                let new = self.source_in(next, &spec.name);
+                let Some(types) = handed_over_types else {
+                    let old = self.source_in(current, &spec.name)?;
+                    return Some(PagePair { old: Some(old), new, warm_up: spec.start_timeout });
+                };
+
+                let warm_up = if application.update.is_some() { spec.start_timeout } else { HANDOVER_TIMEOUT };
+                types.contains(&spec.name).then_some(PagePair { old: None, new, warm_up })
             })
-        });
-        has_reached(self, application, next.number, Level::Healthy).then(|| DuePages {
-            job: record.job.id,
-            stage: stage.clone(),
-            pairs: pairs.collect(),
-        })
+            .collect();
+
+        Some(DuePages { job: record.job.id, stage, pairs })
+    }
+
+    /// True if the running job makes a release current for the first time, and its pages can be compared.
+    fn needs_page_check(&self, target: VersionTarget) -> bool {
+        let Some(application) = self.applications.get(&target.application) else {
+            return false;
+        };
+        let (Some(record), Some(version)) = (self.running_job(application), application.versions.get(&target.version))
+        else {
+            return false;
+        };
+
+        let job = &record.job;
+        // Jobs without an author only bring new addresses of services, which must not wait.
+        let can_wait = job.by.is_some() || application.update.is_some();
+        let switches = job.kind != JobKind::Rollback && job.steps.iter().any(|step| step.name == StepName::Promote);
+        let is_new = version.is_untried && !version.is_restart();
+
+        can_wait && switches && is_new && !version.spec.skips_comparison && application.current_types().any(has_pages)
     }
 }
 
@@ -151,25 +180,10 @@ impl Application {
 }
 
 impl Transition<'_> {
-    /// Adds the comparison to a job that makes a release current for the first time. Jobs without an author only bring
-    /// new addresses of services, which must not wait.
+    /// Adds the comparison to a job that makes a release current for the first time.
     pub(crate) fn begin_page_check(&mut self, target: VersionTarget) {
-        let state = &*self.state;
-        let is_compared = state.applications.get(&target.application).and_then(|application| {
-            let (job, version) = (&state.running_job(application)?.job, application.versions.get(&target.version)?);
-            let switches = job.kind != JobKind::Rollback
-                && (job.by.is_some() || application.update.is_some())
-                && job.steps.iter().any(|step| step.name == StepName::Promote);
-            Some(
-                switches
-                    && version.is_untried
-                    && !version.is_restart()
-                    && !version.spec.skips_comparison
-                    && application.current_types().any(has_pages),
-            )
-        });
-        if is_compared == Some(true)
-            && state.supports(Feature::ReleaseComparison)
+        if self.state.supports(Feature::ReleaseComparison)
+            && self.state.needs_page_check(target)
             && let Some(application) = self.application(target.application)
         {
             application.page_check = Some(PageCheck::BeforeSwitch);

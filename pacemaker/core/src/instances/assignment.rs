@@ -28,10 +28,19 @@ pub(super) struct PlacedInstance {
     pub(super) confinement: Confinement,
 }
 
+/// The environment of a process.
+pub(crate) struct Environment {
+    /// All variables, by name.
+    pub(crate) variables: BTreeMap<String, String>,
+    /// The names of the secret variables.
+    pub(crate) secrets: BTreeSet<String>,
+}
+
 impl State {
     /// What a node should run. `term` is the leader's.
     pub fn assignment(&self, node: NodeId, term: u64) -> Option<Assignment> {
         let record = self.nodes.get(&node)?;
+
         Some(Assignment {
             cluster: self.cluster_id(),
             node_ttl: self.settings().node_ttl,
@@ -54,24 +63,27 @@ impl State {
 
     /// The cluster's ID. Empty until it is initialized.
     pub fn cluster_id(&self) -> String {
-        self.cluster().map_or_else(String::new, |(id, _)| id.to_owned())
+        self.cluster().map_or_else(String::new, |cluster| cluster.id.to_owned())
     }
 
     fn assigned_instance(&self, instance: &Instance) -> Option<AssignedInstance> {
         let application = self.applications.get(&instance.application)?;
         let version = application.versions.get(&instance.version)?;
+
         // During a minor update, the servers of a database run the programs of different releases.
-        let programs = match version.adopted.get(&instance.id) {
+        let program_version = match version.adopted.get(&instance.id) {
             Some(origin) if application.serves.is_some() => application.versions.get(origin),
             _ => None,
         };
-        let spec = programs.unwrap_or(version).instance_type(&instance.instance_type)?;
+        let spec = program_version.unwrap_or(version).instance_type(&instance.instance_type)?;
+
         let placed = PlacedInstance {
             id: instance.id,
             goal: instance.goal,
             node: instance.node,
             confinement: instance.confinement,
         };
+
         let mut assigned = self.instance_of(application, version, spec, placed)?;
         assigned.runtime.leave_out_compilers(&spec.startup);
         Some(assigned)
@@ -85,14 +97,16 @@ impl State {
         spec: &InstanceTypeSpec,
         PlacedInstance { id, goal, node, confinement }: PlacedInstance,
     ) -> Option<AssignedInstance> {
-        let (mut env, secrets) = version.environment_of(spec);
+        let Environment { variables: mut env, secrets } = version.environment_of(spec);
         self.add_server_variables(application, node, &mut env);
         if let Some(tool) = application.live_tool(version) {
             env.insert(MAJOR_VARIABLE.to_owned(), tool.wanted.clone());
         }
+
         let mut services = version.service_credentials();
         let origin = version.adopted.get(&id).and_then(|number| application.versions.get(number)).unwrap_or(version);
         env.extend(origin.commit_variable());
+
         Some(AssignedInstance {
             id,
             goal,
@@ -125,10 +139,7 @@ impl State {
             start_timeout: spec.start_timeout,
             standalone_wait: spec.standalone_wait,
             cron_key: has_crons(application, version).then(|| application.cron_key.clone()).flatten(),
-            hostname: match spec.standalone {
-                true => None,
-                false => self.internal_host(application, version, spec),
-            },
+            hostname: if spec.standalone { None } else { self.internal_host(application, version, spec) },
         })
     }
 
@@ -139,9 +150,11 @@ impl State {
             let role = if application.data_node == Some(node) { "primary" } else { STANDBY_SLOT };
             env.insert(SLOT_VARIABLE.to_owned(), role.to_owned());
         }
+
         if application.serves.is_some() && self.is_isolated() {
             env.insert(ISOLATED_VARIABLE.to_owned(), true.to_string());
         }
+
         if self.is_reached_directly(application) {
             env.insert(DIRECT_VARIABLE.to_owned(), true.to_string());
         }
@@ -151,24 +164,30 @@ impl State {
         let record = self.jobs.get(&job)?;
         let application = self.applications.get(&record.job.application)?;
         let version = application.versions.get(&record.job.version_number)?;
+
         match record.step() {
             Some(StepName::Release) => return self.assigned_release(record, application, version),
             Some(StepName::Run) => return self.assigned_run(record, application, version),
             _ => {}
         }
+
         let prepare = version.spec.prepare.as_ref()?;
         let mut env = prepare.env.clone();
         let mut secrets = version.add_variables(&mut env, None);
         env.extend(version.commit_variable());
+
         let images: Vec<ImageSpec> = version.spec.images().cloned().collect();
-        for (host, registry) in self.registries_of(application.workspace).filter(|_| !images.is_empty()) {
-            let name = RegistryAccess::variable(host);
-            env.insert(name.clone(), registry.access.0.clone());
-            secrets.insert(name);
+        if !images.is_empty() {
+            for (host, registry) in self.registries_of(application.workspace) {
+                let name = RegistryAccess::variable(host);
+                env.insert(name.clone(), registry.access.0.clone());
+                secrets.insert(name);
+            }
         }
+
         let mut services = version.service_credentials();
         let confinement = self.confinement(application, version);
-        // The network of a type that asks for one is for its program, and not for its build.
+        // If a type asks for its own network, that applies to its program, and not to its build.
         let network = if confinement.network {
             let spec = version.spec.instance_types.first()?;
             let command = TypeRef { application, version, spec };
@@ -176,6 +195,7 @@ impl State {
         } else {
             None
         };
+
         Some(AssignedBuild {
             job,
             subject: self.subject(application, version)?,
@@ -194,7 +214,7 @@ impl State {
             filters_calls: confinement.system_calls,
             // The cache of another node is older than the last build, and may have older packages.
             is_clean: prepare.is_clean || application.last_builder.is_some_and(|last| Some(last) != record.builder),
-            is_release: false,
+            is_release_command: false,
             directories: Vec::new(),
             shared_directories: Vec::new(),
             keep: None,
@@ -208,20 +228,22 @@ impl State {
         application: &Application,
         version: &Version,
     ) -> Option<AssignedBuild> {
-        let release = version.spec.release.as_ref()?;
+        let release_command = version.spec.release.as_ref()?;
         let spec = version.release_type()?;
-        let environment = if release.instance_type.is_some() {
+
+        let environment = if release_command.instance_type.is_some() {
             version.environment_of(spec)
         } else {
-            let mut env = release.env.clone();
+            let mut env = release_command.env.clone();
             let secrets = version.add_variables(&mut env, None);
-            (env, secrets)
+            Environment { variables: env, secrets }
         };
-        let of = TypeRef { application, version, spec };
+
+        let type_ref = TypeRef { application, version, spec };
         Some(AssignedBuild {
-            scripts: vec![release.script.clone()],
-            is_release: true,
-            ..self.assigned_command(record, of, environment, release.timeout)?
+            scripts: vec![release_command.script.clone()],
+            is_release_command: true,
+            ..self.assigned_command(record, type_ref, environment, release_command.timeout)?
         })
     }
 
@@ -229,23 +251,26 @@ impl State {
     pub(crate) fn assigned_command(
         &self,
         record: &JobRecord,
-        of: TypeRef<'_>,
-        (mut env, secrets): (BTreeMap<String, String>, BTreeSet<String>),
+        type_ref: TypeRef<'_>,
+        Environment { variables: mut env, secrets }: Environment,
         timeout: Span,
     ) -> Option<AssignedBuild> {
-        let (application, version) = (of.application, of.version);
+        let application = type_ref.application;
+        let version = type_ref.version;
+
         env.extend(version.commit_variable());
         let mut services = version.service_credentials();
         let confinement = self.confinement(application, version);
+
         Some(AssignedBuild {
             job: record.job.id,
             subject: self.subject(application, version)?,
             source: version.package.clone()?,
-            runtime: Some(of.spec.runtime.clone()),
+            runtime: Some(type_ref.spec.runtime.clone()),
             scripts: Vec::new(),
             env,
             secrets,
-            network: self.network_of_command(record.builder?, of, confinement, &mut services),
+            network: self.network_of_command(record.builder?, type_ref, confinement, &mut services),
             filters_calls: confinement.system_calls,
             services,
             images: Vec::new(),
@@ -254,7 +279,7 @@ impl State {
             home: version.home(),
             timeout,
             is_clean: false,
-            is_release: false,
+            is_release_command: false,
             directories: application.directories_of(version),
             shared_directories: self.shared_directories(application, version),
             keep: application.assigned_keep(version),
@@ -264,9 +289,11 @@ impl State {
 
     pub(crate) fn subject(&self, application: &Application, version: &Version) -> Option<Subject> {
         let workspace = self.workspaces.get(&application.workspace)?;
-        let repeated = version.repeats;
-        let repeated = repeated.and_then(|number| application.versions.get(&number));
-        let origin = repeated.filter(|origin| origin.package == version.package);
+        let origin = version
+            .repeats
+            .and_then(|number| application.versions.get(&number))
+            .filter(|origin| origin.package == version.package);
+
         Some(Subject {
             application_id: application.id,
             application: application.name.clone(),
@@ -281,11 +308,11 @@ impl State {
         })
     }
 
-    /// The URLs of each type with a port. [`Addresses::complete_urls`](crate::applications::Addresses::complete_urls) adds the
-    /// rest.
+    /// The URLs of each type with a port.
+    /// [`Addresses::complete_urls`](crate::applications::Addresses::complete_urls) adds the rest.
     fn public_urls(&self, application: &Application, version: &Version) -> BTreeMap<InstanceTypeName, String> {
-        let types = version.types();
-        types
+        version
+            .types()
             .filter(|spec| spec.is_public())
             .filter_map(|spec| {
                 let host = self.internal_host(application, version, spec)?;
@@ -296,27 +323,28 @@ impl State {
 }
 
 impl Version {
-    /// The variable with its commit. Clients can send any text, so only a hash is passed on.
+    /// The variable with the version's commit. Clients can send any text, so only a hash is passed on.
     pub(crate) fn commit_variable(&self) -> Option<(String, String)> {
         let commit = &self.revision.as_ref()?.commit;
         let is_hash = commit.bytes().all(|byte| byte.is_ascii_hexdigit());
         is_hash.then(|| ("PM_COMMIT".to_owned(), commit.clone()))
     }
 
-    /// The variables of a type with those of services and settings, and the names of the secret ones.
-    pub(crate) fn environment_of(&self, spec: &InstanceTypeSpec) -> (BTreeMap<String, String>, BTreeSet<String>) {
+    /// The variables of a type, including what services and settings add, and the names of the secret variables.
+    pub(crate) fn environment_of(&self, spec: &InstanceTypeSpec) -> Environment {
         let mut env = spec.env.clone();
         if spec.runtime.image().is_some_and(|image| image.interpolates) {
             common::credentials::mark_templates(&mut env);
         }
+
         let name = spec.static_files.as_ref().map_or(&spec.name, |files| &files.of);
         let secrets = self.add_variables(&mut env, Some(name));
         if let Some(image) = spec.runtime.image() {
-            let own = self.settings.types.get(name).into_iter().flatten();
-            let own = own.map(|(name, _)| name.as_str());
-            common::credentials::add_own_templates(&mut env, image, own);
+            let type_variables = self.settings.types.get(name).into_iter().flatten().map(|(name, _)| name.as_str());
+            common::credentials::add_own_templates(&mut env, image, type_variables);
         }
-        (env, secrets)
+
+        Environment { variables: env, secrets }
     }
 
     /// The type in whose runtime the release commands run.
@@ -330,6 +358,5 @@ impl Version {
 
 /// Every instance of a version with crons can check their signatures, whichever type they call.
 fn has_crons(application: &Application, version: &Version) -> bool {
-    let mut types = version.types();
-    !application.added_crons.is_empty() || types.any(|instance_type| !instance_type.crons.is_empty())
+    !application.added_crons.is_empty() || version.types().any(|instance_type| !instance_type.crons.is_empty())
 }

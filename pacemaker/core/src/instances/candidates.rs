@@ -1,8 +1,8 @@
 //! Chooses the best node for one more instance of a type.
 //!
 //! A node is suitable if it offers the runtime, has every tag and is in the zone that `placement` requires, reports
-//! regularly, is not being drained, and no instance of the type keeps crashing there. The best suitable node is the
-//! one, in this order,
+//! regularly, is not being drained, and no instance of the type keeps crashing there. The best suitable node is
+//! chosen by these criteria, in this order. It is the node
 //!
 //! 1. whose disk has room for the package, as far as is known;
 //! 2. whose zone has the fewest instances of the type, if the manifest says `spread: zone`;
@@ -51,19 +51,19 @@ struct NodeLoad {
 impl NodeLoad {
     fn of(load: Load, reserved: u64, starting: u64, instances: usize) -> Self {
         let assumed = starting.saturating_mul(ASSUMED_MEMORY_BYTES);
-        let used = load.memory_total.saturating_sub(load.memory_available).saturating_add(assumed).max(reserved);
-        let busy = load.load_milli.saturating_add(starting.saturating_mul(ASSUMED_CPU_MILLI));
+        let used_memory = load.memory_total.saturating_sub(load.memory_available).saturating_add(assumed).max(reserved);
+        let used_cpu = load.load_milli.saturating_add(starting.saturating_mul(ASSUMED_CPU_MILLI));
         Self {
-            memory: step(used, load.memory_total),
-            cpu: step(busy, u64::from(load.cpus).saturating_mul(1_000)),
+            memory: step(used_memory, load.memory_total),
+            cpu: step(used_cpu, u64::from(load.cpus).saturating_mul(1_000)),
             instances,
         }
     }
 }
 
+/// How much of `total` is used, on a scale from 0 to `STEPS`.
 fn step(used: u64, total: u64) -> u64 {
-    let steps = used.saturating_mul(STEPS).checked_div(total);
-    steps.unwrap_or(UNKNOWN_STEP).min(STEPS)
+    used.saturating_mul(STEPS).checked_div(total).unwrap_or(UNKNOWN_STEP).min(STEPS)
 }
 
 /// The cached data of a node.
@@ -75,7 +75,7 @@ struct Candidate {
     load: Load,
     /// The memory that its instances may use by their limits, in bytes.
     reserved: u64,
-    /// The generation at which `promised` was counted.
+    /// The generation at which `reserved` was counted.
     changed: Generation,
     starting: u64,
     instances: usize,
@@ -84,7 +84,7 @@ struct Candidate {
 impl Candidate {
     /// True if the disk has room for one more package of this size. Instances that are not running yet are assumed to
     /// need as much.
-    fn has_memory(&self, package_bytes: u64) -> bool {
+    fn has_disk_space(&self, package_bytes: u64) -> bool {
         let count = self.starting.saturating_add(1);
         self.load.has_space_for(package_bytes, count)
     }
@@ -97,10 +97,10 @@ impl Candidate {
 /// A number for each zone, in the order of their first appearance.
 type Zone = usize;
 
-/// The suitable nodes for a request, by zone, the least burdened first.
+/// The suitable nodes for a request, by zone, the least loaded first.
 ///
-/// A stored burden may be too small, because burdens grow during a plan. It is corrected when the node's turn comes.
-/// It is never too large.
+/// A stored load may be too small, because loads grow during a plan. It is corrected when the node's turn comes. A
+/// stored load is never too large.
 #[derive(Clone, Debug, Default)]
 struct SuitableNodes {
     zones: BTreeMap<Zone, BTreeSet<(NodeLoad, NodeId)>>,
@@ -114,7 +114,7 @@ pub(crate) struct PlacementRequest<'a> {
     pub(crate) occupied: Vec<NodeId>,
     /// Nodes that have already failed to run the type.
     pub(crate) failing: &'a [NodeId],
-    /// The size of its package. None if disk space does not matter.
+    /// The size of the package. None if disk space does not matter.
     pub(crate) package_bytes: Option<u64>,
     pub(crate) count: usize,
 }
@@ -135,21 +135,25 @@ impl Candidates {
         if self.nodes.is_empty() {
             return;
         }
+
         self.chosen.remove(&id);
         let Some(after) = self.candidate(state, reports, id) else {
             self.nodes.remove(&id);
             self.suitable.clear();
             return;
         };
+
         let node_load = after.node_load();
         let before = self.nodes.insert(id, after.clone());
         let suits_as_before = before.is_some_and(|before| {
-            (before.takes_instances, before.registered, before.zone)
-                == (after.takes_instances, after.registered, after.zone)
+            before.takes_instances == after.takes_instances
+                && before.registered == after.registered
+                && before.zone == after.zone
         });
         if !suits_as_before {
             self.suitable.clear();
         }
+
         for suitable in self.suitable.values_mut() {
             suitable.lower_load(id, after.zone, node_load);
         }
@@ -167,19 +171,21 @@ impl Candidates {
 
     fn candidate(&mut self, state: &State, reports: &NodeReports, id: NodeId) -> Option<Candidate> {
         let node = state.nodes.get(&id)?;
-        let known = self.nodes.get(&id);
-        let zone = match known.filter(|known| known.registered == node.registered) {
-            Some(known) => known.zone,
+
+        let cached = self.nodes.get(&id);
+        let zone = match cached.filter(|cached| cached.registered == node.registered) {
+            Some(cached) => cached.zone,
             None => {
                 let count = self.zones.len();
                 let zone = node.node.description.zone.clone();
                 *self.zones.entry(zone).or_insert(count)
             }
         };
-        let reserved = match known.filter(|known| known.changed == node.changed) {
-            Some(known) => known.reserved,
+        let reserved = match cached.filter(|cached| cached.changed == node.changed) {
+            Some(cached) => cached.reserved,
             None => state.reserved_on(node),
         };
+
         let load = reports.hearts.get(&id).map(|report| report.report.load);
         Some(Candidate {
             takes_instances: node.takes_instances(),
@@ -197,14 +203,16 @@ impl Candidates {
 impl State {
     /// The memory that the instances of a node may use by their limits, in bytes.
     fn reserved_on(&self, node: &NodeRecord) -> u64 {
-        let instances = node.instances.iter();
-        let instances = instances.filter_map(|id| self.instances.get(id));
-        let limits = instances.filter(|one| one.wants_process()).map(|one| {
-            let application = self.applications.get(&one.application)?;
-            let version = application.versions.get(&one.version)?;
-            version.instance_type(&one.instance_type)?.limits.memory
-        });
-        limits.flatten().fold(0, u64::saturating_add)
+        node.instances
+            .iter()
+            .filter_map(|id| self.instances.get(id))
+            .filter(|instance| instance.wants_process())
+            .filter_map(|instance| {
+                let application = self.applications.get(&instance.application)?;
+                let version = application.versions.get(&instance.version)?;
+                version.instance_type(&instance.instance_type)?.limits.memory
+            })
+            .fold(0, u64::saturating_add)
     }
 }
 
@@ -217,9 +225,9 @@ impl SuitableNodes {
         order.insert((node_load, node));
     }
 
-    /// A burden that has decreased must be updated immediately.
+    /// Stores a load if it has decreased. That cannot wait, because a stored load must never be too large.
     fn lower_load(&mut self, node: NodeId, zone: Zone, node_load: NodeLoad) {
-        if self.loads.get(&node).is_some_and(|known| node_load < *known) {
+        if self.loads.get(&node).is_some_and(|stored| node_load < *stored) {
             self.set(node, zone, node_load);
         }
     }

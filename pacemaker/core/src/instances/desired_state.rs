@@ -42,7 +42,7 @@ pub(crate) struct DesiredType<'a> {
 }
 
 impl DesiredType<'_> {
-    /// The desired state of one instance. Those that are not assigned should be gone.
+    /// The desired state of one instance. An instance that is not assigned should be gone.
     pub(crate) fn of(&self, id: InstanceId) -> DesiredInstance {
         self.wanted
             .binary_search_by_key(&id, |(instance, _)| instance.id)
@@ -61,11 +61,11 @@ impl State {
         spec: &InstanceTypeSpec,
     ) -> DesiredType<'a> {
         let assigned: Vec<&'a Instance> = self.assigned_of_type(version, spec).collect();
-        let goal = self.goal_of_type(application, version, spec);
-        let Some(goal) = goal else {
-            let gone = assigned.into_iter().map(|one| (one, DesiredInstance::Gone));
+        let Some(goal) = self.goal_of_type(application, version, spec) else {
+            let gone = assigned.into_iter().map(|instance| (instance, DesiredInstance::Gone));
             return DesiredType { wanted: gone.collect(), ..DesiredType::default() };
         };
+
         if let Some(replication) = &application.replication {
             // `services::standby` adds and removes the servers besides the primary.
             // The stopped instance of an earlier release must not compete with them for the data.
@@ -74,11 +74,13 @@ impl State {
                 (!is_earlier || instance.wants_process()) && replication.members().any(|node| node == instance.node)
             };
             let (members, primary): (Vec<_>, Vec<_>) = assigned.into_iter().partition(is_member);
+
             let mut desired = RankedInstances::new(self, spec, goal, primary).desired_exclusive(goal, 1);
-            desired.wanted.extend(members.into_iter().map(|one| (one, DesiredInstance::Running)));
+            desired.wanted.extend(members.into_iter().map(|instance| (instance, DesiredInstance::Running)));
             desired.wanted.sort_unstable_by_key(|(instance, _)| instance.id);
             return desired;
         }
+
         let quantity = usize::try_from(version.quantity(&spec.name)).unwrap_or(usize::MAX);
         let ranked = RankedInstances::new(self, spec, goal, assigned);
         if spec.exclusive { ranked.desired_exclusive(goal, quantity) } else { ranked.desired(goal, quantity) }
@@ -95,15 +97,7 @@ impl State {
             VersionGoal::Absent => None,
             _ if version.untouched.contains(&spec.name) => None,
             VersionGoal::Registered => Some(InstanceGoal::Registered),
-            VersionGoal::Running
-                if application.is_held
-                    || application.has_stopped(spec) && !self.runs_although_stopped(application, version, spec)
-                    || application.waits_for_update(version, spec)
-                    || application.is_missing_data(version)
-                    || application.must_stop(version) =>
-            {
-                Some(InstanceGoal::Registered)
-            }
+            VersionGoal::Running if must_not_run(self, application, version, spec) => Some(InstanceGoal::Registered),
             VersionGoal::Running => {
                 let waits = if spec.exclusive {
                     application.exclusive_owner != Some(version.number) && !application.passes_on(version, spec)
@@ -118,12 +112,13 @@ impl State {
     /// True for workers of a version that is kept warm for a rollback: the current version's workers do their work.
     /// They stay installed, and start when their version is current again.
     pub(crate) fn is_idle_worker(&self, application: &Application, version: &Version, spec: &InstanceTypeSpec) -> bool {
-        // Workers would take more than the release's share of the tasks. They start when it is being promoted.
+        // Workers would take more than the release's share of the tasks. They start when it is promoted.
         let is_canary = || {
             let job = self.running_job(application).map(|record| &record.job);
             application.rules.trial.is_some_and(|trial| trial.version == version.number)
                 && job.is_none_or(|job| job.kind == JobKind::Start || job.version_number != version.number)
         };
+
         self.supports(Feature::StandaloneSwitch)
             && spec.standalone
             && !spec.exclusive
@@ -141,16 +136,17 @@ impl State {
             .map(|instance| instance.node)
     }
 
-    /// The desired state of one instance. Those that are not assigned should be gone.
+    /// The desired state of one instance. An instance that is not assigned should be gone.
     pub(crate) fn desired_state(&self, instance: &Instance) -> DesiredInstance {
-        let verdict = || {
+        let lookup = || {
             let application = self.applications.get(&instance.application)?;
             let version = application.versions.get(&instance.version)?;
             let spec = version.instance_type(&instance.instance_type)?;
+
             let desired = self.desired_type(application, version, spec);
             Some(desired.of(instance.id))
         };
-        verdict().unwrap_or(DesiredInstance::Gone)
+        lookup().unwrap_or(DesiredInstance::Gone)
     }
 
     /// True for an instance of a type that only one version may run at a time.
@@ -178,15 +174,17 @@ impl State {
 
     /// Until when a lost instance may have a process, if it has a lease. Without a lease, this is unknown.
     ///
-    /// A lease ends one TTL after the last report that was acknowledged, by the node's own clock. Its shim kills what
-    /// holds it at most [`FENCE_GRACE`] later, with or without a heart. No report is acknowledged after the silence,
-    /// the decision to stop the instance, and the time from which the present leader counts (`counted_from`), so the
-    /// wait begins with the last of these. The silence itself has already lasted one TTL. This margin between the end
-    /// of one instance and the start of the next allows for clocks that differ and a kernel that is slow to kill.
+    /// A lease ends one TTL after the last report that was acknowledged, by the node's own clock. The shim kills the
+    /// process that holds the lease at most [`FENCE_GRACE`] later, with or without a heart. No report is acknowledged
+    /// after the silence, the decision to stop the instance, and the time from which the present leader counts
+    /// (`counted_from`), so the wait begins with the latest of these three. The silence itself has already lasted one
+    /// TTL. This margin between the end of one instance and the start of the next allows for clocks that differ and a
+    /// kernel that is slow to kill.
     pub(crate) fn may_still_run_until(&self, instance: &Instance, counted_from: Timestamp) -> Option<Timestamp> {
         if instance.quiet || instance.seen.state != InstanceState::Lost {
             return None;
         }
+
         let (version, spec) = self.type_of(instance)?;
         let ttl = self.settings().node_ttl;
         let wait = Span(ttl.0.saturating_add(spec.stop.grace.min(FENCE_GRACE).0));
@@ -194,24 +192,27 @@ impl State {
         self.needs_lease(version, spec).then(|| begins.after(wait))
     }
 
-    /// True if no other instance of the same exclusive type can have an unwanted process: neither one of another
-    /// version, nor one of its own that should be removed.
+    /// True if no other instance of the same exclusive type can have an unwanted process: neither an instance of
+    /// another version, nor an instance of the same version that should be removed.
     pub(crate) fn may_start(&self, instance: &Instance) -> bool {
         let Some(application) = self.applications.get(&instance.application) else {
             return false;
         };
-        let is_exclusive =
-            |version: &Version| version.instance_type(&instance.instance_type).is_some_and(|spec| spec.exclusive);
-        // The servers of a database with a standby fence each other, but those on one node share their data.
+
+        // The servers of a database with a standby fence each other, but servers on the same node share their data.
         if application.replication.is_some() {
             return !self.supports(Feature::MinorUpdates)
                 || self
                     .instances_of_application(application)
                     .all(|other| other.node != instance.node || other.assigned || other.quiet);
         }
+
+        let is_exclusive =
+            |version: &Version| version.instance_type(&instance.instance_type).is_some_and(|spec| spec.exclusive);
         if !application.versions.get(&instance.version).is_some_and(is_exclusive) {
             return true;
         }
+
         application.exclusive_owner == Some(instance.version)
             && application
                 .versions
@@ -227,7 +228,17 @@ impl State {
     }
 }
 
-/// True if a heart that reports this state, and knows that no process is wanted, has none.
+/// True if a type must have no processes, although the goal of its version is to run.
+fn must_not_run(state: &State, application: &Application, version: &Version, spec: &InstanceTypeSpec) -> bool {
+    let is_stopped = || application.has_stopped(spec) && !state.runs_although_stopped(application, version, spec);
+    application.is_held
+        || is_stopped()
+        || application.waits_for_update(version, spec)
+        || application.is_missing_data(version)
+        || application.must_stop(version)
+}
+
+/// True if an instance in this state has no process, provided that its heart knows that no process is wanted.
 pub(crate) fn has_no_process(state: InstanceState) -> bool {
     match state {
         InstanceState::Allocated | InstanceState::Registered | InstanceState::Stopped | InstanceState::Failed => true,
@@ -239,8 +250,8 @@ pub(crate) fn has_no_process(state: InstanceState) -> bool {
 ///
 /// Its heart resets the restarts when it has run well for a while.
 pub(crate) fn keeps_failing(instance: &Instance) -> bool {
-    let is_unreachable = instance.seen.unreachable.as_ref();
-    instance.seen.restarts >= RESTARTS_ON_ONE_NODE || is_unreachable.is_some_and(|unreachable| unreachable.is_replaced)
+    let is_unreachable = instance.seen.unreachable.as_ref().is_some_and(|unreachable| unreachable.is_replaced);
+    instance.seen.restarts >= RESTARTS_ON_ONE_NODE || is_unreachable
 }
 
 /// True if an instance has reached the goal of its type.

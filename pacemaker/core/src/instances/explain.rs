@@ -4,6 +4,7 @@ use common::api::Explanation;
 use common::id::{ApplicationId, InstanceId};
 use common::instance::{InstanceGoal, InstanceState};
 use common::node::Role;
+use common::routing_table::Route;
 use common::workspace::DEFAULT_WORKSPACE;
 
 use super::desired_state::{DesiredInstance, keeps_failing};
@@ -50,6 +51,7 @@ impl State {
             InstanceState::Failed => "has failed",
             InstanceState::Lost => "is lost: its node is silent",
         };
+
         format!(
             "instance {} of `{}` on {} {wanted} and {state} since {}",
             instance.id,
@@ -59,11 +61,12 @@ impl State {
         )
     }
 
-    /// The reasons for its state, and what to do.
+    /// The reasons for an instance's state, and what to do.
     pub(crate) fn instance_lines(&self, instance: &Instance, reports: &NodeReports) -> Vec<String> {
         let mut lines = Vec::new();
         lines.extend(self.heart_line(instance, reports));
         lines.extend(self.failure_lines(instance));
+
         match instance.exposure {
             Exposure::In => {
                 let problems = [
@@ -87,58 +90,66 @@ impl State {
             }
             Exposure::Out => {}
         }
+
         if self.desired_state(instance) == DesiredInstance::Running
             && instance.goal == InstanceGoal::Registered
             && !self.may_start(instance)
         {
-            lines.push("its type is exclusive: it starts when the other release's has stopped".to_owned());
+            lines
+                .push("its type is exclusive: it starts when the instance of the other release has stopped".to_owned());
         }
+
         lines
     }
 
-    /// What its health check says, and whether it still gets requests.
+    /// What the health check of an instance says, and whether the instance still gets requests.
     fn unready_line(&self, instance: &Instance) -> Option<String> {
         let reason = instance.seen.unready.as_ref()?;
-        let mut routes = self.table.get(&instance.application)?.values();
-        let gets_requests =
-            routes.any(|route| route.any(&|route| route.backends.iter().any(|one| one.instance == instance.id)));
-        let consequence = match gets_requests {
-            true => "requests still go to it, because no other instance of its type is healthy",
-            false => "requests go to other instances until its health check succeeds again",
+        let routes = self.table.get(&instance.application)?;
+        let has_instance = |route: &Route| route.backends.iter().any(|backend| backend.instance == instance.id);
+        let gets_requests = routes.values().any(|route| route.any(&has_instance));
+
+        let consequence = if gets_requests {
+            "requests still go to it, because no other instance of its type is healthy"
+        } else {
+            "requests go to other instances until its health check succeeds again"
         };
         Some(format!("{reason}; {consequence}"))
     }
 
     fn overloaded_line(&self, instance: &Instance) -> Option<String> {
-        let advice = || self.overload_advice(instance);
-        instance.is_overloaded().then(|| format!("it is {}", advice()))
+        instance.is_overloaded().then(|| format!("it is {}", self.overload_advice(instance)))
     }
 
     /// The diagnosis of an overloaded instance, with the command that helps.
     pub(crate) fn overload_advice(&self, instance: &Instance) -> String {
         let application = self.applications.get(&instance.application);
-        let version = application.and_then(|one| one.versions.get(&instance.version));
-        let current = version.map_or(1, |version| version.quantity(&instance.instance_type));
-        let typed = self.typed(instance.application);
+        let version = application.and_then(|application| application.versions.get(&instance.version));
+        let quantity = version.map_or(1, |version| version.quantity(&instance.instance_type));
+
+        let argument = self.application_argument(instance.application);
         let scale = if self.is_exclusive(instance) {
             "it with more threads or workers, because its type is exclusive".to_owned()
         } else {
-            let doubled = current.saturating_mul(2);
-            format!("it, for example with `pm scale {typed} {}={doubled}`", instance.instance_type)
+            let doubled = quantity.saturating_mul(2);
+            format!("it, for example with `pm scale {argument} {}={doubled}`", instance.instance_type)
         };
-        format!("too slow for its load: scale {scale}; if it hangs, run `pm restart {typed}`")
+        format!("too slow for its load: scale {scale}; if it hangs, run `pm restart {argument}`")
     }
 
-    /// How it last ended, its last output, and what its heart does next.
+    /// How an instance last ended, its last output, and what its heart does next.
     fn failure_lines(&self, instance: &Instance) -> Vec<String> {
         let restarts = instance.seen.restarts;
         let Some(failure) = &instance.seen.failure else {
             // Hearts of the first protocol version do not report the failure of an instance that is running again.
-            let restarted = format!("it was restarted {restarts} times since it last ran well");
-            return Vec::from_iter((restarts > 0).then_some(restarted));
+            if restarts == 0 {
+                return Vec::new();
+            }
+            return vec![format!("it was restarted {restarts} times since it last ran well")];
         };
-        let runs = instance.seen.state == InstanceState::Running;
-        let mut lines = vec![match (runs, restarts) {
+
+        let is_running = instance.seen.state == InstanceState::Running;
+        let mut lines = vec![match (is_running, restarts) {
             (true, 1) => format!("it was restarted: {}", failure.message),
             (true, _) => format!(
                 "it was restarted {restarts} times since it last ran well, most recently because: {}",
@@ -147,27 +158,31 @@ impl State {
             (false, _) => failure.message.clone(),
         }];
         lines.extend(quoted(&failure.output_tail));
-        if !runs && self.desired_state(instance) == DesiredInstance::Running {
+
+        if !is_running && self.desired_state(instance) == DesiredInstance::Running {
             lines.push(format!(
-                "its heart has restarted it {restarts} times and will try again: immediately at first, then after a delay that doubles from 1 s to 5 min"
+                "its heart has restarted it {restarts} times and will try again: \
+                 immediately at first, then after a delay that doubles from 1 s to 5 min"
             ));
         }
-        if !runs && keeps_failing(instance) {
+        if !is_running && keeps_failing(instance) {
             lines.push(
-                "it has used up its restarts on this node: a replacement is started on another suitable node, if there is one, and this instance stays until the replacement serves"
+                "it has used up its restarts on this node: a replacement is started on another suitable node, if \
+                 there is one, and this instance stays until the replacement serves"
                     .to_owned(),
             );
         }
+
         lines.push(format!(
             "`pm logs {} --instance {}` shows its complete output",
-            self.typed(instance.application),
+            self.application_argument(instance.application),
             instance.id
         ));
         lines
     }
 
     /// An application as an argument of `pm`: with its workspace, unless that is the default.
-    pub fn typed(&self, application: ApplicationId) -> String {
+    pub fn application_argument(&self, application: ApplicationId) -> String {
         let Some(application) = self.applications.get(&application) else {
             return String::new();
         };
@@ -181,15 +196,19 @@ impl State {
     fn heart_line(&self, instance: &Instance, reports: &NodeReports) -> Option<String> {
         let node = self.nodes.get(&instance.node)?;
         let name = self.describe_node(instance.node);
+
         if node.silent.contains(&Role::Heart) {
             let application = self.applications.get(&instance.application)?;
             let (version, _) = self.type_of(instance)?;
-            if let Some(advice) = version.directories().find_map(|one| self.silent_machine(application, &one.name)) {
+            if let Some(advice) =
+                version.directories().find_map(|directory| self.silent_machine(application, &directory.name))
+            {
                 return Some(advice);
             }
-            // If its replacement has no node, the lines of its type say what each one lacks.
+            // If its replacement has no node, the lines of its type say what each node lacks.
             return Some(format!("{name} is silent"));
         }
+
         let Some(report) = reports.hearts.get(&instance.node) else {
             return Some(format!("{name} has not reported to this leader yet"));
         };

@@ -32,6 +32,7 @@ impl Transition<'_> {
         if !instance.assigned || instance.goal == goal || !is_wanted {
             return Err(stale(format!("the goal of instance {id} need not change")));
         }
+
         if goal == InstanceGoal::Registered {
             self.expose(id, Exposure::Out);
         }
@@ -42,21 +43,24 @@ impl Transition<'_> {
     /// Removes an instance from the table, because it is about to be stopped.
     pub(crate) fn withdraw(&mut self, id: InstanceId, generation: Generation) -> Result<(), Rejection> {
         let instance = self.fenced(id, generation)?;
-        let is_unwanted = self.state.desired_state(&instance) != DesiredInstance::Running;
-        if instance.exposure != Exposure::In || !is_unwanted {
+        let is_wanted = self.state.desired_state(&instance) == DesiredInstance::Running;
+        if instance.exposure != Exposure::In || is_wanted {
             return Err(stale(format!("instance {id} must not be withdrawn")));
         }
+
         self.expose(id, Exposure::Withdrawn);
         Ok(())
     }
 
-    /// Starts the drain limit for its last requests.
+    /// Starts the drain limit for the last requests of an instance.
     pub(crate) fn begin_drain(&mut self, id: InstanceId, generation: Generation) -> Result<(), Rejection> {
         let instance = self.fenced(id, generation)?;
         if instance.exposure == Exposure::In || instance.draining_since.is_some() {
             return Err(stale(format!("instance {id} must not begin to drain")));
         }
-        let (index, now) = (self.index(), self.now());
+
+        let index = self.index();
+        let now = self.now();
         if let Some(instance) = self.instance(id) {
             instance.draining_since = Some(now);
             instance.generation = index;
@@ -72,6 +76,7 @@ impl Transition<'_> {
         if instance.exposure != Exposure::Withdrawn || !is_wanted {
             return Err(stale(format!("instance {id} must not return to the table")));
         }
+
         let serves = matches!(instance.seen.state, InstanceState::Running | InstanceState::Lost);
         let exposure = if serves { Exposure::In } else { Exposure::Out };
         self.expose(id, exposure);
@@ -81,12 +86,13 @@ impl Transition<'_> {
     /// Removes an instance from the assignment: its heart stops it and deletes its directory.
     pub(crate) fn unassign(&mut self, id: InstanceId, generation: Generation) -> Result<(), Rejection> {
         let instance = self.fenced(id, generation)?;
-        let is_gone = instance.assigned
+        let is_removable = instance.assigned
             && instance.exposure != Exposure::In
             && self.state.desired_state(&instance) == DesiredInstance::Gone;
-        if !is_gone {
+        if !is_removable {
             return Err(stale(format!("instance {id} must not be removed")));
         }
+
         self.expose(id, Exposure::Out);
         self.set_goal(id, InstanceGoal::Registered, false);
         Ok(())
@@ -109,6 +115,7 @@ impl Transition<'_> {
         if !is_lost || instance.quiet || instance.wants_process() {
             return Err(stale(format!("instance {id} is not lost, or still wanted")));
         }
+
         let index = self.index();
         if let Some(instance) = self.instance(id) {
             instance.quiet = true;

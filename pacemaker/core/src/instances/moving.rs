@@ -1,4 +1,4 @@
-//! Moves an instance to another node: its replacement starts there, and it stops once that serves.
+//! Moves an instance to another node: a replacement starts there, and the instance stops once that replacement serves.
 
 use common::application::InstanceTypeSpec;
 use common::id::{InstanceId, NodeId};
@@ -28,7 +28,8 @@ impl LogCommand for MoveInstance {
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         let instance = state.instances.get(&self.instance)?;
-        let (from, to) = (state.describe_node(instance.node), state.describe_node(self.to));
+        let from = state.describe_node(instance.node);
+        let to = state.describe_node(self.to);
         let text = format!("moved instance {} from {from} to {to}", instance.id);
         Some(AuditMessage::application(instance.application, text))
     }
@@ -38,21 +39,22 @@ impl LogCommand for MoveInstance {
         if let Some(instance) = change.instance(instance.id) {
             instance.is_moving = true;
         }
-        let (application, version) = (instance.application, instance.version);
-        change.place(application, version, &instance.instance_type, self.to)?;
+
+        change.place(instance.application, instance.version, &instance.instance_type, self.to)?;
         Ok(Outcome::Done)
     }
 }
 
 impl State {
     /// Checks everything that placing the replacement needs, so that a refusal leaves no trace.
-    fn check_move(&self, wanted: MoveInstance) -> Result<&Instance, Rejection> {
-        let MoveInstance { instance: id, to } = wanted;
+    fn check_move(&self, command: MoveInstance) -> Result<&Instance, Rejection> {
+        let MoveInstance { instance: id, to } = command;
         let refuse = |reason: &str| {
             let text = format!("instance {id} cannot move to node {to}: {reason}");
             RejectionCode::Invalid.with(text)
         };
-        let found = || {
+
+        let find_current = || {
             let instance = self.instances.get(&id).filter(|instance| instance.assigned)?;
             let application = self.applications.get(&instance.application)?;
             let version = application.current_version()?;
@@ -60,7 +62,8 @@ impl State {
             (version.number == instance.version).then_some((instance, application, version, spec))
         };
         let (instance, application, version, spec) =
-            found().ok_or_else(|| refuse("it is not an instance of a current release"))?;
+            find_current().ok_or_else(|| refuse("it is not an instance of a current release"))?;
+
         if let Some(job) = application.busy_with() {
             return Err(refuse(&format!("job {job} of its application is still running")));
         }
@@ -70,21 +73,20 @@ impl State {
         if !self.is_steady(application, version, spec) {
             return Err(refuse("other instances of its type are starting or stopping"));
         }
-        let mut others = self.feasible_nodes(spec).map(|node| node.node.id);
-        if to == instance.node || !others.any(|node| node == to) {
+        if to == instance.node || !self.feasible_nodes(spec).any(|node| node.node.id == to) {
             return Err(refuse("that is not another node that can run it"));
         }
+
         Ok(instance)
     }
 
     /// True if a type has exactly the wanted instances, and all of them serve.
     pub(super) fn is_steady(&self, application: &Application, version: &Version, spec: &InstanceTypeSpec) -> bool {
         let desired = self.desired_type(application, version, spec);
-        let mut instances = desired.wanted.iter();
         !desired.is_moving
-            && u32::try_from(instances.len()) == Ok(version.quantity(&spec.name))
+            && u32::try_from(desired.wanted.len()) == Ok(version.quantity(&spec.name))
             && self.goal_of_type(application, version, spec) == Some(InstanceGoal::Running)
-            && instances.all(|(instance, _)| is_met(instance, InstanceGoal::Running))
+            && desired.wanted.iter().all(|(instance, _)| is_met(instance, InstanceGoal::Running))
     }
 
     /// The progress of an instance's move.
@@ -109,8 +111,8 @@ pub enum MoveProgress {
 }
 
 impl Transition<'_> {
-    /// Lets the other instances of a type stay where they are, because this one has failed. It is probably a
-    /// replacement, and is surplus then.
+    /// Cancels the moves of the other instances of a type after an instance has failed. The failed instance is
+    /// probably a replacement, and then becomes surplus.
     pub(super) fn cancel_sibling_moves(&mut self, failed: &Instance) {
         let application = self.state.applications.get(&failed.application);
         let version = application.and_then(|application| application.versions.get(&failed.version));
@@ -119,10 +121,11 @@ impl Transition<'_> {
             .flat_map(|version| self.state.instances_of(version))
             .filter(|other| other.is_moving && other.instance_type == failed.instance_type)
             .filter(|other| other.id != failed.id)
-            // One that has left the table must return first, or it would be the surplus one.
+            // An instance that has left the table must return first, or it would count as the surplus.
             .filter(|other| other.exposure != Exposure::Withdrawn)
             .map(|other| other.id)
             .collect();
+
         for id in moving {
             if let Some(instance) = self.instance(id) {
                 instance.is_moving = false;

@@ -9,11 +9,11 @@ use crate::plan_builder::Reachability;
 use crate::records::instances::{Instance, Unreachable};
 use crate::state::State;
 
-/// The number of listed instances of a node. `pm status` has the others.
+/// The most instances that are listed for one node. `pm status` has the others.
 const INSTANCES_NAMED_MAX: usize = 5;
 
 impl State {
-    /// What requests do not reach, one sentence for each node.
+    /// Describes what requests cannot reach, in one sentence for each node.
     pub fn describe_network_faults(&self, reports: &NodeReports) -> Vec<String> {
         let mut faults: BTreeMap<(NodeId, &BTreeSet<NodeId>), Vec<InstanceId>> = BTreeMap::new();
         for instance in self.instances.values() {
@@ -22,13 +22,16 @@ impl State {
                 faults.entry(key).or_default().push(instance.id);
             }
         }
+
         let reach = Reachability::of(self, reports, false);
         let cut_off = reach.cut_off().iter().map(|router| {
             format!(
-                "The router of {} cannot reach any instance on other machines, but other routers can: check its network.",
+                "The router of {} cannot reach any instance on other machines, but other routers can: \
+                 check its network.",
                 self.describe_node(*router)
             )
         });
+
         faults
             .into_iter()
             .map(|((node, from), instances)| {
@@ -67,7 +70,7 @@ impl State {
     }
 
     fn remedy(&self, node: NodeId) -> String {
-        let address = self.node_summary(node).map_or_else(|| "it".to_owned(), |brief| brief.address.to_string());
+        let address = self.node_summary(node).map_or_else(|| "it".to_owned(), |summary| summary.address.to_string());
         format!(
             "open the ports of its instances, or correct `instance_address` if the machine's address is not {address}"
         )
@@ -75,13 +78,12 @@ impl State {
 }
 
 fn describe_instances(instances: &[InstanceId]) -> String {
-    let listed = instances.iter().take(INSTANCES_NAMED_MAX);
-    let names: Vec<String> = listed.map(ToString::to_string).collect();
+    let names: Vec<String> = instances.iter().take(INSTANCES_NAMED_MAX).map(ToString::to_string).collect();
     match instances {
-        [one] => format!("Instance {one}"),
+        [instance] => format!("Instance {instance}"),
         [.., last] if instances.len() <= INSTANCES_NAMED_MAX => {
-            let first = names.split_last().map_or(&[][..], |(_, first)| first);
-            format!("Instances {} and {last}", first.join(", "))
+            let all_but_last = names.split_last().map_or(&[][..], |(_, all_but_last)| all_but_last);
+            format!("Instances {} and {last}", all_but_last.join(", "))
         }
         _ => format!("Instances {} and {} more", names.join(", "), instances.len().saturating_sub(INSTANCES_NAMED_MAX)),
     }

@@ -22,26 +22,29 @@ use crate::state::State;
 use crate::text::{tail, truncate_message};
 use crate::transition::Transition;
 
-/// Examines nodes with new reports. Those without any news are removed from the list.
+/// Examines nodes with new reports. Nodes whose reports contain nothing new are removed from `news`.
 ///
-/// A heart that reports the same port for two instances stays on the list. The owner of the port depends on what
+/// A heart that reports the same port for two instances stays in `news`. The owner of the port depends on what
 /// happens to the other instance, which no report announces.
 pub(crate) fn plan_observations(new_plan: &mut PlanBuilder<'_>, news: &mut BTreeSet<NodeId>) {
-    let (state, reports) = (new_plan.state, new_plan.reports);
+    let state = new_plan.state;
+    let reports = new_plan.reports;
     let nodes: Vec<NodeId> = news.iter().copied().collect();
     for id in nodes {
         if new_plan.busy_nodes.contains(&id) {
             continue;
         }
+
         let node = state.nodes.get(&id).filter(|node| node.is_reporting(Role::Heart));
         let (Some(node), Some(report)) = (node, reports.hearts.get(&id)) else {
             news.remove(&id);
             continue;
         };
-        if is_known(new_plan, node, &report.report) {
+        if agrees_with_state(new_plan, node, &report.report) {
             news.remove(&id);
             continue;
         }
+
         let before = new_plan.actions.len();
         observe_node(new_plan, node, &report.report);
         if new_plan.is_full() {
@@ -53,39 +56,43 @@ pub(crate) fn plan_observations(new_plan: &mut PlanBuilder<'_>, news: &mut BTree
     }
 }
 
-/// True if a report agrees with the state about every instance of the node, and mentions no other. This is the usual
-/// case, and is recognized without copying anything.
-fn is_known(new_plan: &PlanBuilder<'_>, node: &NodeRecord, report: &HeartReport) -> bool {
+/// True if a report agrees with the state about every instance of the node, and mentions no other instance. This is
+/// the usual case, and is recognized without copying anything.
+fn agrees_with_state(new_plan: &PlanBuilder<'_>, node: &NodeRecord, report: &HeartReport) -> bool {
     let state = new_plan.state;
+    let agrees = |reported: &InstanceReport| {
+        let Some(instance) = state.instances.get(&reported.id) else {
+            return false;
+        };
+
+        let seen = &instance.seen;
+        let is_unchanged = seen.state == reported.state
+            && seen.port == reported.port
+            && seen.pid == reported.pid
+            && seen.restarts == reported.restarts
+            && seen.failure == reported.failure
+            && seen.unready == unready_reason(state, reported)
+            && seen.is_overloaded == is_overloaded(state, report, reported.id)
+            && seen.unreachable == new_plan.reach.unreachability(state, instance);
+        let is_settled = instance.exposure == Exposure::In || instance.quiet;
+        is_unchanged && instance.assigned && is_settled
+    };
+
     report.instances.len() == node.instances.len()
-        && report.instances.iter().all(|output| {
-            node.instances.contains(&output.id)
-                && state.instances.get(&output.id).is_some_and(|instance| {
-                    let seen = &instance.seen;
-                    let is_same = (seen.state, seen.port, seen.pid, seen.restarts)
-                        == (output.state, output.port, output.pid, output.restarts)
-                        && seen.failure == output.failure
-                        && seen.unready == unready_reason(state, output)
-                        && seen.is_overloaded == is_overloaded(state, report, output.id);
-                    is_same
-                        && seen.unreachable == new_plan.reach.unreachability(state, instance)
-                        && instance.assigned
-                        && (instance.exposure == Exposure::In || instance.quiet)
-                })
-        })
+        && report.instances.iter().all(|reported| node.instances.contains(&reported.id) && agrees(reported))
 }
 
 fn has_contested_port(report: &HeartReport) -> bool {
     let mut ports = BTreeSet::new();
-    let mut claims = report.instances.iter().filter_map(|instance| instance.port);
-    !claims.all(|port| ports.insert(port))
+    report.instances.iter().filter_map(|instance| instance.port).any(|port| !ports.insert(port))
 }
 
 fn observe_node(new_plan: &mut PlanBuilder<'_>, node: &NodeRecord, report: &HeartReport) {
     let reported: BTreeMap<InstanceId, ObservedState> = seen_instances(new_plan.state, report);
-    let known: Vec<&Instance> = new_plan.state.instances_of_node(node).collect();
-    // Removed instances are forgotten first, because another may already use their port.
-    for instance in &known {
+    let instances: Vec<&Instance> = new_plan.state.instances_of_node(node).collect();
+
+    // Removed instances are forgotten first, because another instance may already use their port.
+    for instance in &instances {
         let is_gone =
             !instance.assigned && report.assignment >= instance.goal_generation && !reported.contains_key(&instance.id);
         if is_gone {
@@ -93,7 +100,8 @@ fn observe_node(new_plan: &mut PlanBuilder<'_>, node: &NodeRecord, report: &Hear
             new_plan.add(Action::Forget { instance: instance.id, generation: instance.generation });
         }
     }
-    for instance in known {
+
+    for instance in instances {
         let Some(seen) = reported.get(&instance.id) else {
             continue;
         };
@@ -123,6 +131,7 @@ fn is_news(state: &State, instance: &Instance, seen: &ObservedState, report: &He
         // It ran all the time, while its goal changed back and forth.
         return seen.state == InstanceState::Running && instance.exposure == Exposure::Out;
     }
+
     !instance.quiet && has_no_process(seen.state) && state.is_exclusive(instance)
 }
 
@@ -139,7 +148,8 @@ fn seen_instances(state: &State, report: &HeartReport) -> BTreeMap<InstanceId, O
         observed.is_overloaded = is_overloaded(state, report, instance.id);
         seen.insert(instance.id, observed);
     }
-    // If two instances claim a port, it belongs to the one that already had it, or else to the older one.
+
+    // If two instances claim a port, it belongs to the instance that already had it, or else to the older instance.
     let mut owners: BTreeMap<u16, (bool, InstanceId)> = BTreeMap::new();
     for (id, observed) in &seen {
         let Some(port) = observed.port else {
@@ -149,12 +159,14 @@ fn seen_instances(state: &State, report: &HeartReport) -> BTreeMap<InstanceId, O
         let candidate = (!had_port, *id);
         owners.entry(port).and_modify(|owner| *owner = candidate.min(*owner)).or_insert(candidate);
     }
-    let owning: BTreeSet<InstanceId> = owners.values().map(|(_, id)| *id).collect();
+
+    let port_owners: BTreeSet<InstanceId> = owners.values().map(|(_, id)| *id).collect();
     for (id, observed) in &mut seen {
-        if !owning.contains(id) {
+        if !port_owners.contains(id) {
             observed.port = None;
         }
     }
+
     seen
 }
 
@@ -182,14 +194,17 @@ impl Transition<'_> {
         if seen.state == InstanceState::Lost {
             return Err(stale(format!("a heart cannot report instance {id} as lost")));
         }
+
         if let Some(port) = seen.port {
             self.free_port(before.node, id, port);
         }
-        let (index, now) = (self.index(), self.now());
+        let index = self.index();
+        let now = self.now();
         let failure = seen.failure.as_ref().map(|failure| truncated(self.state, failure));
         let Some(instance) = self.instance(id) else {
             return Err(stale(format!("there is no instance {id}")));
         };
+
         if instance.seen.state != seen.state {
             instance.since = now;
         }
@@ -202,21 +217,25 @@ impl Transition<'_> {
         let knows_goal = assignment >= instance.goal_generation;
         let wants_process = instance.wants_process();
         instance.quiet = !wants_process && knows_goal && has_no_process(seen.state);
+
         let exposure = match (instance.exposure, seen.state) {
             (Exposure::Withdrawn, _) => Exposure::Withdrawn,
-            // A heart that has not received the goal yet may be about to stop it.
+            // A heart that has not received the goal yet may be about to stop the instance.
             (Exposure::Out, InstanceState::Running) if wants_process && knows_goal => Exposure::In,
             (exposure, InstanceState::Running) => exposure,
             (_, _) => Exposure::Out,
         };
         self.expose(id, exposure);
+
         // No retry would change the package, so a job that only installs it must not wait.
         let is_refused = self.state.supports(Feature::RefusedPackages)
-            && failure.as_ref().is_some_and(|one| one.code == FailureCode::PackageRefused);
-        if seen.state == InstanceState::Failed && knows_goal && (wants_process || is_refused) {
+            && failure.as_ref().is_some_and(|failure| failure.code == FailureCode::PackageRefused);
+        let has_failed = seen.state == InstanceState::Failed && knows_goal;
+        if has_failed && (wants_process || is_refused) {
             self.fail_job_of(&before, failure.as_ref());
             self.cancel_sibling_moves(&before);
         }
+
         Ok(())
     }
 
@@ -229,8 +248,9 @@ impl Transition<'_> {
             .filter(|id| self.state.instances.get(id).is_some_and(|other| other.seen.port == Some(port)))
             .copied()
             .collect();
+
         for other in others {
-            // The generation stays the same, so that the heart's next report about it is not stale.
+            // The generation stays the same, so that the heart's next report about that instance is not stale.
             if let Some(other) = self.instance(other) {
                 other.seen.port = None;
             }
@@ -245,8 +265,16 @@ pub(crate) fn truncated(state: &State, failure: &Failure) -> Failure {
         message: truncate_message(&failure.message),
         output_tail: tail(&failure.output_tail, OUTPUT_TAIL_MAX_BYTES),
         fields: if state.supports(Feature::FailureFields) {
-            let paths = failure.fields.new_databases.iter().take(PATHS_MAX);
-            FailureFields { new_databases: paths.map(|path| truncate_message(path)).collect(), ..failure.fields }
+            FailureFields {
+                new_databases: failure
+                    .fields
+                    .new_databases
+                    .iter()
+                    .take(PATHS_MAX)
+                    .map(|path| truncate_message(path))
+                    .collect(),
+                ..failure.fields
+            }
         } else {
             FailureFields::default()
         },

@@ -23,7 +23,7 @@ use crate::state::State;
 pub enum ClientPurpose {
     /// A user's command, which sees the services as the application does.
     User,
-    /// The same, if the user has not named the service.
+    /// A user's command that does not name the service.
     UserWithoutName,
     /// The leader's work on a database. It does not need the machine with the application's files, which may be lost.
     Database,
@@ -42,8 +42,8 @@ struct ReleaseRef<'a> {
 }
 
 impl State {
-    /// An instance of a release and a node for it, preferably one that already has the release. Nodes in `tried` are
-    /// left out. The default is the current release, or else the newest one.
+    /// An instance of a release and a node for it, preferably a node that already has the release. Nodes in `tried` are
+    /// left out. The default is the current release, or else the newest release.
     ///
     /// # Errors
     /// If there is no release, no such type, or no node that could run it.
@@ -55,11 +55,12 @@ impl State {
         tried: &[NodeId],
     ) -> Result<(NodeId, AssignedInstance), Rejection> {
         let application = self.find_application(application)?;
-        let default = application.current_or_newest().map(|latest| latest.number);
-        let version = match release.or(default) {
-            Some(number) => self.enterable(application, number)?,
+        let default_number = application.current_or_newest().map(|latest| latest.number);
+        let version = match release.or(default_number) {
+            Some(number) => self.release_for_commands(application, number)?,
             None => runnable_version(application)?,
         };
+
         let version = &self.for_command(application, version);
         self.one_off_of(
             ReleaseRef { application, version, confinement: self.confinement(application, version) },
@@ -69,15 +70,15 @@ impl State {
         )
     }
 
-    /// A release in which commands can run: the current one, or a built one that has never been current.
-    pub(crate) fn enterable<'a>(
+    /// A release in which commands can run: the current release, or a built release that has never been current.
+    pub(crate) fn release_for_commands<'a>(
         &self,
         application: &'a Application,
         number: VersionNumber,
     ) -> Result<&'a Version, Rejection> {
-        // A command would fill such a path before the files of the running instances are carried over.
-        let kept = application.current_version().map(|own| &own.spec.keep);
-        let is_new = |path: &KeptPath| kept.is_some_and(|kept| !path.is_in(kept));
+        // A command would fill a newly kept path before the files of the running instances are carried over.
+        let kept_paths = application.current_version().map(|current| &current.spec.keep);
+        let is_new = |path: &KeptPath| kept_paths.is_some_and(|kept_paths| !path.is_in(kept_paths));
         let problem = match application.versions.get(&number) {
             None => "does not exist",
             Some(version) if application.current == Some(number) => return Ok(version),
@@ -87,9 +88,10 @@ impl State {
             Some(version) if version.spec.keep.iter().any(is_new) => "keeps new paths",
             Some(version) => return Ok(version),
         };
+
         Err(RejectionCode::VersionState.with(format!(
             "no command can run in release {number}, which {problem}: `pm release list {}` shows the others",
-            self.typed(application.id)
+            self.application_argument(application.id)
         )))
     }
 
@@ -101,9 +103,11 @@ impl State {
             version.settings.all.extend(settings.all);
             version.settings.types.extend(settings.types);
         }
+
         if version.is_untried && version.directories().next().is_some() {
             version.pin_to_data_node(Some(self.key_of(application.data_node)));
         }
+
         version
     }
 
@@ -120,6 +124,7 @@ impl State {
     ) -> Result<(NodeId, AssignedInstance), Rejection> {
         let application = self.find_application(application)?;
         let is_user = matches!(purpose, ClientPurpose::User | ClientPurpose::UserWithoutName);
+
         let mut version =
             without_image(self.with_client_services(application, runnable_version(application)?, purpose));
         if let Some(credentials) = &mut version.credentials {
@@ -129,6 +134,7 @@ impl State {
             }
         }
         self.add_client_programs(application, &mut version);
+
         match purpose {
             ClientPurpose::User | ClientPurpose::UserWithoutName | ClientPurpose::Files => {}
             ClientPurpose::Database => {
@@ -138,6 +144,7 @@ impl State {
             }
             ClientPurpose::FilesOn(node) => version.pin_to_data_node(Some(self.key_of(Some(node)))),
         }
+
         // The shell of a database can run any program. The leader's tasks need the pacemakers and new servers, so they
         // stay in the machine's network. They get neither the package nor the variables, which could replace `tar`.
         let mut confinement = self.confinement(application, &version);
@@ -148,6 +155,7 @@ impl State {
         if is_stripped {
             version.package = Some(PackageReference::empty());
         }
+
         let release = ReleaseRef { application, version: &version, confinement };
         let (node, mut assigned) = self.one_off_of(release, None, id, tried)?;
         assigned.runtime.leave_out_compilers(&assigned.startup);
@@ -159,30 +167,31 @@ impl State {
     }
 
     /// The version with the credentials of the services that a client may be asked for. By name, that is any service
-    /// whose data is kept, including those that only earlier versions use.
+    /// whose data is kept, including services that only earlier versions use.
     fn with_client_services(&self, application: &Application, version: &Version, purpose: ClientPurpose) -> Version {
         let mut version = version.clone();
         let mut credentials = version.service_credentials();
         let mut services = version.spec.services.clone();
-        let named = if purpose == ClientPurpose::UserWithoutName { &[] } else { application.services.as_slice() };
-        for service in named {
-            let is_left_out = services.iter().all(|one| one.name != service.name);
-            let known = self.all_credentials(application.id, service).pop();
-            if let Some(known) = known.filter(|_| is_left_out) {
-                credentials.insert(service.name.to_string(), known);
+        let nameable_services =
+            if purpose == ClientPurpose::UserWithoutName { &[] } else { application.services.as_slice() };
+
+        for service in nameable_services {
+            let is_left_out = services.iter().all(|listed| listed.name != service.name);
+            if is_left_out && let Some(service_credentials) = self.all_credentials(application.id, service).pop() {
+                credentials.insert(service.name.to_string(), service_credentials);
                 services.push(ServiceSpec { env: BTreeMap::new(), ..service.clone() });
             }
         }
+
         version.credentials = Some(credentials);
         version.spec.services = services;
         version.pin_to_data_node(Some(self.key_of(application.data_node)));
         version
     }
 
-    /// If the node is gone, no node has its files, and the empty key matches none.
+    /// The key of a node. If the node is gone, no node has its files, so the key is empty and matches no node.
     fn key_of(&self, node: Option<NodeId>) -> &str {
-        let node = node.and_then(|node| self.nodes.get(&node));
-        node.map_or("", |node| node.node.description.key.as_str())
+        node.and_then(|node| self.nodes.get(&node)).map_or("", |node| node.node.description.key.as_str())
     }
 
     fn one_off_of(
@@ -198,25 +207,24 @@ impl State {
             Some(wanted) => version.instance_type(wanted),
         };
         let Some(spec) = spec else {
-            let types = version.quantities.keys().map(InstanceTypeName::as_str);
-            let types: Vec<&str> = types.collect();
+            let types: Vec<&str> = version.quantities.keys().map(InstanceTypeName::as_str).collect();
             return Err(RejectionCode::InstanceTypeNotFound
                 .with(format!("`{name}` has no such instance type; it has {}", types.join(", "))));
         };
-        let nodes = self.nodes.values().filter(|node| {
+
+        let candidates = self.nodes.values().filter(|node| {
+            let can_confine = !node.lacks_isolation || confinement == Confinement::NONE;
             !tried.contains(&node.node.id)
                 && node.takes_commands()
-                && (!node.lacks_isolation || confinement == Confinement::NONE)
+                && can_confine
                 && suits(&node.node.description, spec)
         });
-        let has_version = |node: NodeId| {
-            let mut instances = self.instances_of(version);
-            instances.any(|instance| instance.node == node)
-        };
-        let node = nodes.min_by_key(|node| {
+        let has_version = |node: NodeId| self.instances_of(version).any(|instance| instance.node == node);
+        let node = candidates.min_by_key(|node| {
             let id = node.node.id;
             (node.is_draining, !has_version(id), node.instances.len(), id)
         });
+
         let assigned = node.and_then(|node| {
             self.instance_of(
                 application,
@@ -225,6 +233,7 @@ impl State {
                 PlacedInstance { id, goal: InstanceGoal::Running, node: node.node.id, confinement },
             )
         });
+
         let Some((node, mut assigned)) = node.zip(assigned) else {
             if confinement != Confinement::NONE {
                 check_isolation(self, spec)?;
@@ -232,7 +241,8 @@ impl State {
             return Err(RejectionCode::NotOffered
                 .with(format!("no node can run `{}` of `{name}` now: `pm why {name}` explains why", spec.name)));
         };
-        // It gets no requests, and does not count as an instance of its type.
+
+        // The instance gets no requests, and does not count as an instance of its type.
         assigned.standalone = true;
         assigned.exclusive = false;
         assigned.network = self.network_of_command(
@@ -255,9 +265,13 @@ impl State {
         id: InstanceId,
     ) -> Result<(NodeId, AssignedInstance), Rejection> {
         let application = self.find_application(application)?;
-        let found = || {
+
+        let copy_of_target = || {
             let instance = self.instances.get(&target)?;
-            let is_here = instance.application == application.id && instance.seen.state == InstanceState::Running;
+            if instance.application != application.id || instance.seen.state != InstanceState::Running {
+                return None;
+            }
+
             let version = application.versions.get(&instance.version)?;
             let spec = version.instance_type(&instance.instance_type)?;
             let assigned = self.instance_of(
@@ -271,9 +285,10 @@ impl State {
                     confinement: instance.confinement,
                 },
             )?;
-            is_here.then_some((instance.node, assigned))
+            Some((instance.node, assigned))
         };
-        found().ok_or_else(|| {
+
+        copy_of_target().ok_or_else(|| {
             let name = &application.name;
             RejectionCode::VersionState
                 .with(format!("`{name}` has no running instance {target}: `pm status {name}` lists them"))
@@ -292,6 +307,7 @@ fn without_image(mut version: Version) -> Version {
             spec.startup.clear();
         }
     }
+
     if has_images {
         version.package = Some(PackageReference::empty());
     }
@@ -308,7 +324,7 @@ fn runnable_version(application: &Application) -> Result<&Version, Rejection> {
     })
 }
 
-/// Removes the mark that gives a process an own network, in which the new server of a lost database is unreachable.
+/// Removes the mark that gives a process its own network, in which the new server of a lost database is unreachable.
 fn connect_directly(credentials: &mut Hidden<serde_json::Value>) {
     if let Some(mut fields) = credentials.reveal().as_object().cloned() {
         fields.remove(CREDENTIAL);

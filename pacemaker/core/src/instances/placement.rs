@@ -28,18 +28,19 @@ pub(crate) fn plan_placement(
     if new_plan.actions.len() > before {
         return false;
     }
+
     let mut is_at_rest = application.switch.is_none() && !is_building(new_plan, application);
     for version in application.versions.values() {
         for spec in &version.spec.instance_types {
             is_at_rest &= plan_type(new_plan, application, version, spec, candidates);
         }
     }
+
     is_at_rest
 }
 
 fn is_building(new_plan: &PlanBuilder<'_>, application: &Application) -> bool {
-    let job = new_plan.state.running_job(application);
-    let step = job.and_then(JobRecord::step);
+    let step = new_plan.state.running_job(application).and_then(JobRecord::step);
     matches!(step, Some(StepName::Prepare | StepName::Release))
 }
 
@@ -78,14 +79,15 @@ fn presumed_stopped_at(state: &State, instance: &Instance, elected: Timestamp) -
 
 /// Lost instances that were removed are in no desired state, but a successor may wait for them.
 fn presume_stopped(new_plan: &mut PlanBuilder<'_>, application: &Application) {
-    let (state, elected) = (new_plan.state, new_plan.reports.elected);
-    let is_exclusive = |spec: &InstanceTypeSpec| spec.exclusive;
+    let state = new_plan.state;
+    let elected = new_plan.reports.elected;
     for version in application.versions.values() {
-        if !version.types().any(is_exclusive) {
+        if !version.types().any(|spec| spec.exclusive) {
             continue;
         }
+
         for instance in state.instances_of(version) {
-            if presumed_stopped_at(state, instance, elected).is_some_and(|at| new_plan.now >= at) {
+            if presumed_stopped_at(state, instance, elected).is_some_and(|deadline| new_plan.now >= deadline) {
                 new_plan.add(Action::PresumeStopped { instance: instance.id, generation: instance.generation });
             }
         }
@@ -103,14 +105,15 @@ fn plan_type(
 ) -> bool {
     let state = new_plan.state;
     let desired = state.desired_type(application, version, spec);
-    let mut instances = desired.wanted.iter();
-    let must_wait = instances.any(|(instance, _)| awaits_report(new_plan, instance));
+    let must_wait = desired.wanted.iter().any(|(instance, _)| awaits_report(new_plan, instance));
     if must_wait || !move_instances(new_plan, spec, &desired) {
         return false;
     }
+
     place_missing(new_plan, application, version, spec, &desired, candidates);
-    let are_gone = !spec.exclusive || state.instances_of(version).all(|instance| instance.assigned || instance.quiet);
-    are_gone
+    let removed_have_stopped =
+        !spec.exclusive || state.instances_of(version).all(|instance| instance.assigned || instance.quiet);
+    removed_have_stopped
         && desired.missing == 0
         && !desired.is_moving
         && desired.wanted.iter().all(|(instance, wanted)| goal_matches(instance, *wanted))
@@ -118,12 +121,12 @@ fn plan_type(
 
 /// True for a lost instance whose node has come back, but has reported only to an earlier leader.
 ///
-/// It probably still runs, and would be replaced on its own node. The wait ends with a report, or with a new silence.
+/// The instance probably still runs, and would be replaced on its own node. The wait ends with a report, or with a new
+/// silence.
 fn awaits_report(new_plan: &PlanBuilder<'_>, instance: &Instance) -> bool {
-    let node = || new_plan.state.nodes.get(&instance.node);
     instance.seen.state == InstanceState::Lost
         && !new_plan.reports.hearts.contains_key(&instance.node)
-        && node().is_some_and(NodeRecord::takes_work)
+        && new_plan.state.nodes.get(&instance.node).is_some_and(NodeRecord::takes_work)
 }
 
 /// True if an instance's goal already matches its desired state.
@@ -135,7 +138,7 @@ fn goal_matches(instance: &Instance, wanted: DesiredInstance) -> bool {
     }
 }
 
-/// Plans the next step of each instance. Returns false if the desired state of the others depends on it.
+/// Plans the next step of each instance. Returns false after a step that may change the desired state of the others.
 ///
 /// The removal of an instance that keeps crashing also removes the reason to avoid its node, and the nodes that are
 /// left decide which other instances of the type are kept.
@@ -161,8 +164,10 @@ fn next_move(
     spec: &InstanceTypeSpec,
     wanted: DesiredInstance,
 ) -> Option<Action> {
-    let (id, generation) = (instance.id, instance.generation);
+    let id = instance.id;
+    let generation = instance.generation;
     let is_running_goal = instance.goal == InstanceGoal::Running;
+
     match wanted {
         DesiredInstance::Running if !is_running_goal => new_plan.state.may_start(instance).then_some(Action::SetGoal {
             instance: id,
@@ -178,13 +183,13 @@ fn next_move(
                 wanted == DesiredInstance::Gone && new_plan.state.waits_for_replacement(instance, new_plan.reports);
             (!waits).then_some(Action::Withdraw { instance: id, generation })
         }
-        DesiredInstance::Registered | DesiredInstance::Gone => match new_plan.release(instance, spec) {
-            Release::Waits => None,
-            Release::BeginsToDrain => Some(Action::BeginDrain { instance: id, generation }),
-            Release::Free if wanted == DesiredInstance::Registered => {
+        DesiredInstance::Registered | DesiredInstance::Gone => match new_plan.stop_permission(instance, spec) {
+            StopPermission::Waits => None,
+            StopPermission::BeginsToDrain => Some(Action::BeginDrain { instance: id, generation }),
+            StopPermission::Free if wanted == DesiredInstance::Registered => {
                 Some(Action::SetGoal { instance: id, generation, goal: InstanceGoal::Registered })
             }
-            Release::Free => Some(Action::Unassign { instance: id, generation }),
+            StopPermission::Free => Some(Action::Unassign { instance: id, generation }),
         },
     }
 }
@@ -203,9 +208,9 @@ fn place_missing(
     if version.package.is_none() || count == 0 {
         return;
     }
+
     let reports = new_plan.reports;
-    let occupied = desired.wanted.iter().map(|(instance, _)| instance.node);
-    let mut occupied: Vec<NodeId> = occupied.collect();
+    let mut occupied: Vec<NodeId> = desired.wanted.iter().map(|(instance, _)| instance.node).collect();
     let mut choose = |failing: &[NodeId], count| {
         let request = PlacementRequest {
             spec,
@@ -218,13 +223,14 @@ fn place_missing(
         occupied.extend(&chosen);
         chosen
     };
-    let avoided = reports.avoided.keys();
-    let avoided: Vec<NodeId> = desired.failing.iter().chain(avoided).copied().collect();
+
+    let avoided: Vec<NodeId> = desired.failing.iter().chain(reports.avoided.keys()).copied().collect();
     let mut chosen = choose(&avoided, count);
     if chosen.len() < count && !reports.avoided.is_empty() {
-        // Requests may not reach an instance there, but without any instance they certainly fail.
+        // Requests may not reach an instance on an avoided node, but without any instance they certainly fail.
         chosen.extend(choose(&desired.failing, count.saturating_sub(chosen.len())));
     }
+
     for node in chosen {
         new_plan.add(Action::Place {
             application: application.id,
@@ -237,31 +243,33 @@ fn place_missing(
 
 impl PlanBuilder<'_> {
     /// What a withdrawn instance still waits for before it may be stopped.
-    fn release(&self, instance: &Instance, spec: &InstanceTypeSpec) -> Release {
+    fn stop_permission(&self, instance: &Instance, spec: &InstanceTypeSpec) -> StopPermission {
         let was_routed = instance.left > Generation(0) && !spec.standalone;
         if !was_routed {
-            return Release::Free;
+            return StopPermission::Free;
         }
         if !self.is_acknowledged(instance.left) {
-            return Release::Waits;
+            return StopPermission::Waits;
         }
+
         let limit = self.state.settings().drain_limit;
         let has_cron = self.state.may_serve_cron(instance);
         if has_cron && self.state.is_retired(instance) {
-            // It ends by its timeout, and no other request follows.
-            return Release::Waits;
+            // The cron request ends by its timeout, and no other request follows.
+            return StopPermission::Waits;
         }
+
         match instance.draining_since {
-            _ if !has_cron && self.is_drained(instance.id) => Release::Free,
-            None => Release::BeginsToDrain,
-            Some(since) if self.now >= since.after(limit) => Release::Free,
-            Some(_) => Release::Waits,
+            _ if !has_cron && self.is_drained(instance.id) => StopPermission::Free,
+            None => StopPermission::BeginsToDrain,
+            Some(since) if self.now >= since.after(limit) => StopPermission::Free,
+            Some(_) => StopPermission::Waits,
         }
     }
 }
 
 /// Whether a withdrawn instance may be stopped.
-enum Release {
+enum StopPermission {
     /// Routers have not acknowledged, or requests are finishing.
     Waits,
     /// Routers have acknowledged, and requests are still running: the drain limit begins.

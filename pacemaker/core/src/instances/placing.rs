@@ -1,6 +1,7 @@
 //! Adds instances: a planned placement is checked again, and becomes a record.
 //!
-//! A plan places many instances of a type in a row. What they have in common is computed only once ([`PlacementCache`]).
+//! A plan places many instances of a type in a row. What they have in common is computed only once
+//! ([`PlacementCache`]).
 
 use common::application::InstanceTypeSpec;
 use common::id::{ApplicationId, Generation, InstanceId, InstanceTypeName, NodeId, VersionNumber};
@@ -11,6 +12,13 @@ use crate::records::applications::{Application, Version, VersionTarget};
 use crate::records::instances::{Exposure, Instance, ObservedState};
 use crate::records::outcome::{Rejection, stale};
 use crate::transition::{PlacementCache, Transition};
+
+/// The records to which a [`PlacementCache`] refers.
+struct PlacedType<'a> {
+    application: &'a Application,
+    version: &'a Version,
+    spec: &'a InstanceTypeSpec,
+}
 
 impl Transition<'_> {
     /// Adds an instance if one is missing and the node can run it.
@@ -32,10 +40,12 @@ impl Transition<'_> {
         };
         let goal =
             self.initial_goal(&placing, node).ok_or_else(|| stale(format!("node {node} cannot run this instance")))?;
+
         let target = VersionTarget::new(id, number);
         let instance_id = self.add_instance(target, instance_type, node, goal);
         placing.missing = placing.missing.saturating_sub(1);
         self.placing = Some(placing);
+
         if goal == InstanceGoal::Registered && self.is_startable(instance_id) {
             self.set_goal(instance_id, InstanceGoal::Running, true);
         }
@@ -53,8 +63,11 @@ impl Transition<'_> {
         let counter = &mut self.state.counters.instance;
         *counter = counter.saturating_add(1);
         let instance_id = InstanceId(*counter);
-        let (index, now) = (self.index(), self.now());
+
+        let index = self.index();
+        let now = self.now();
         let confinement = self.state.confinement_on(node, target.application, target.version);
+
         self.insert_instance(Instance {
             id: instance_id,
             application: target.application,
@@ -98,7 +111,7 @@ impl Transition<'_> {
     ) -> bool {
         placing.application == id
             && placing.version == number
-            && self.placed_type(placing).is_some_and(|(_, _, spec)| spec.name == *instance_type)
+            && self.placed_type(placing).is_some_and(|placed| placed.spec.name == *instance_type)
     }
 
     fn begin_placing(
@@ -110,9 +123,9 @@ impl Transition<'_> {
         let application = self.state.applications.get(&id)?;
         let version = application.versions.get(&number)?;
         version.package.as_ref()?;
-        let mut types = version.types();
-        let position = types.position(|spec| spec.name == *instance_type)?;
+        let position = version.types().position(|spec| spec.name == *instance_type)?;
         let spec = version.spec.instance_types.get(position)?;
+
         let desired = self.state.desired_type(application, version, spec);
         Some(PlacementCache {
             application: id,
@@ -123,26 +136,30 @@ impl Transition<'_> {
         })
     }
 
-    fn placed_type(&self, placing: &PlacementCache) -> Option<(&Application, &Version, &InstanceTypeSpec)> {
+    fn placed_type(&self, placing: &PlacementCache) -> Option<PlacedType<'_>> {
         let application = self.state.applications.get(&placing.application)?;
         let version = application.versions.get(&placing.version)?;
         let spec = version.spec.instance_types.get(placing.position)?;
-        Some((application, version, spec))
+        Some(PlacedType { application, version, spec })
     }
 
     /// The goal of a new instance. None if the node cannot run it.
     ///
-    /// An instance that may run next to others starts immediately. An exclusive one waits for its turn.
+    /// An instance that may run next to others starts immediately. An exclusive instance waits for its turn.
     fn initial_goal(&self, placing: &PlacementCache, node: NodeId) -> Option<InstanceGoal> {
-        let (application, version, spec) = self.placed_type(placing)?;
+        let PlacedType { application, version, spec } = self.placed_type(placing)?;
         let record = self.state.nodes.get(&node)?;
+
         let is_feasible =
             record.takes_instances() && suits(&record.node.description, spec) && !placing.failing.contains(&node);
-        let goal = if spec.exclusive {
-            InstanceGoal::Registered
+        if !is_feasible {
+            return None;
+        }
+
+        if spec.exclusive {
+            Some(InstanceGoal::Registered)
         } else {
-            self.state.goal_of_type(application, version, spec)?
-        };
-        is_feasible.then_some(goal)
+            self.state.goal_of_type(application, version, spec)
+        }
     }
 }

@@ -28,22 +28,23 @@ pub(crate) fn has_reached(state: &State, application: &Application, number: Vers
     let Some(version) = application.versions.get(&number) else {
         return false;
     };
+
     version.types().all(|spec| {
         let goal = state.goal_of_type(application, version, spec);
-        let wanted = usize::try_from(version.quantity(&spec.name)).unwrap_or(usize::MAX);
-        let reached = state
+        let quantity = usize::try_from(version.quantity(&spec.name)).unwrap_or(usize::MAX);
+        let reached_count = state
             .assigned_of_type(version, spec)
             .filter(|instance| match goal {
                 None => true,
                 Some(InstanceGoal::Registered) => {
                     // A version that only waits for a restore has not shown that it starts.
-                    level == Level::Placed
-                        || is_met(instance, InstanceGoal::Registered) && !application.has_holding_order()
+                    let is_installed = is_met(instance, InstanceGoal::Registered) && !application.has_holding_order();
+                    level == Level::Placed || is_installed
                 }
                 Some(InstanceGoal::Running) => reaches(instance, level),
             })
             .count();
-        reached >= wanted || version.untouched.contains(&spec.name)
+        reached_count >= quantity || version.untouched.contains(&spec.name)
     })
 }
 
@@ -86,7 +87,7 @@ pub(crate) fn is_type_settled(
         })
 }
 
-/// True if no heart can report an instance, because its node has none or is silent.
+/// True if no heart can report an instance, because its node has no heart or is silent.
 pub(crate) fn is_silent(state: &State, instance: &Instance) -> bool {
     state.nodes.get(&instance.node).is_none_or(|node| !node.is_reporting(Role::Heart))
 }
@@ -111,7 +112,6 @@ impl State {
         &'a self,
         application: &'a Application,
     ) -> impl Iterator<Item = &'a Instance> {
-        let versions = application.versions.values();
-        versions.flat_map(|version| self.instances_of(version))
+        application.versions.values().flat_map(|version| self.instances_of(version))
     }
 }

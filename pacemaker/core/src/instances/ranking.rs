@@ -2,10 +2,10 @@
 //!
 //! If there are more instances than needed, this decides which are kept:
 //!
-//! - *Settled* instances are kept first: those that serve before the others, and the longest serving first. So when a
-//!   silent node comes back, a running replacement stays and the returned instance is removed. If the replacement is not
-//!   running yet, the returned instance stays instead.
-//! - *Worn* instances have used up their restarts on their node, or routers cannot connect to them. They stay until
+//! - *Settled* instances are kept first: serving instances before the others, and the longest serving first. So when
+//!   a silent node comes back, a running replacement stays and the returned instance is removed. If the replacement is
+//!   not running yet, the returned instance stays instead.
+//! - *Failing* instances have used up their restarts on their node, or routers cannot connect to them. They stay until
 //!   others serve in their place. At most [`SPARES_MAX`] extra instances are tried elsewhere, so that a program that
 //!   crashes everywhere is not installed on every node.
 //! - *Leaving* instances are on a node that is being drained, or are being moved. They stay until their replacements
@@ -26,10 +26,28 @@ const SPARES_MAX: usize = 2;
 
 /// The order in which instances are kept, the smallest first.
 ///
-/// Those that serve come first, the longest serving before the others. Those that are already leaving the table come
-/// last, so that a choice is not reversed. If none should run, all leave the table, which says nothing about the
-/// order.
-type Rank = (u8, Timestamp, InstanceId);
+/// Instances that serve come first, the longest serving before the others. Instances that are already leaving the
+/// table come last, so that a choice is not reversed. If no instance should run, all of them leave the table, so
+/// leaving says nothing about the order.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Rank {
+    // The fields are compared in this order.
+    readiness: Readiness,
+    since: Timestamp,
+    id: InstanceId,
+}
+
+/// How close an instance is to serving, the closest first.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Readiness {
+    Running,
+    Starting,
+    Idle,
+    Allocated,
+    Stopping,
+    FailedOrLost,
+    LeavingTable,
+}
 
 /// The assigned instances of a type, by kind, each kind sorted by rank.
 #[derive(Default)]
@@ -59,6 +77,7 @@ impl<'a> RankedInstances<'a> {
                 ranked.settled.push(instance);
             }
         }
+
         ranked.is_moving = !ranked.lost.is_empty() || !ranked.leaving.is_empty() || !ranked.failing.is_empty();
         ranked.failing_nodes.extend(ranked.failing.iter().map(|instance| instance.node));
         ranked.can_move = ranked.is_moving && state.has_feasible_node(spec, &ranked.failing_nodes);
@@ -66,6 +85,7 @@ impl<'a> RankedInstances<'a> {
             let staying = ranked.failing.drain(..).chain(ranked.leaving.drain(..));
             ranked.settled.extend(staying);
         }
+
         for kind in [&mut ranked.settled, &mut ranked.failing, &mut ranked.leaving, &mut ranked.lost] {
             kind.sort_by_key(|instance| rank(instance, goal));
         }
@@ -85,13 +105,16 @@ impl<'a> RankedInstances<'a> {
     pub(crate) fn desired(self, goal: InstanceGoal, quantity: usize) -> DesiredType<'a> {
         // Only kept instances count, because the others will soon stop serving.
         let count_serving = |instances: &[&Instance], count: usize| {
-            let serves = |instance: &&&Instance| serves(instance, goal);
-            instances.iter().take(count).filter(serves).count()
+            instances.iter().take(count).filter(|instance| serves(instance, goal)).count()
         };
+
+        // Count how many instances of each kind are kept.
         let settled = self.settled.len().min(quantity);
-        let (serving, shortfall) = (count_serving(&self.settled, settled), quantity.saturating_sub(settled));
+        let serving = count_serving(&self.settled, settled);
+        let shortfall = quantity.saturating_sub(settled);
         let spares = quantity.saturating_add(SPARES_MAX).saturating_sub(settled);
         let failing = if serving >= quantity { 0 } else { self.failing.len().min(spares) };
+
         let still_needed =
             |serving: usize, instances: &[&Instance]| instances.len().min(quantity.saturating_sub(serving));
         let leaving = still_needed(serving, &self.leaving);
@@ -102,17 +125,19 @@ impl<'a> RankedInstances<'a> {
             InstanceGoal::Running => 0,
             InstanceGoal::Registered => lost,
         };
+
         let wanted = wanted_for(goal);
         let mut desired = self.empty_desired();
         desired.assign(&self.settled, &[(wanted, settled)]);
         desired.assign(&self.failing, &[(wanted, failing)]);
         desired.assign_no_start(&self.leaving, goal, leaving);
         desired.assign(&self.lost, &[(wanted, lost)]);
+
         let missing = shortfall.min(spares.saturating_sub(failing)).saturating_sub(idle);
         desired.finish(missing)
     }
 
-    /// The same for an exclusive type: an instance stops before another starts in its place.
+    /// Like [`Self::desired`], for an exclusive type: an instance stops before another starts in its place.
     ///
     /// Replacements of leaving instances are installed first, and stay idle until enough of them are ready. So the
     /// interruption lasts only as long as a stop and a start.
@@ -125,12 +150,14 @@ impl<'a> RankedInstances<'a> {
         let prepared = idle.iter().filter(|instance| is_met(instance, InstanceGoal::Registered)).count();
         let ready = retained.len().saturating_add(prepared);
         retained.extend(idle);
+
         let leaving = self.leaving.len().min(quantity.saturating_sub(ready));
         let running = settled.min(quantity.saturating_sub(leaving));
-        // A lost instance is removed before its replacement may start, and stays only if there is no replacement. Both
-        // together never have the goal to run more often than requested.
+        // A lost instance is removed before its replacement may start, and stays only if there is no replacement. So
+        // the number of instances with the goal to run never exceeds the quantity.
         let existing = running.saturating_add(leaving);
         let lost = if self.can_move { 0 } else { self.lost.len().min(quantity.saturating_sub(existing)) };
+
         let wanted = wanted_for(goal);
         let mut desired = self.empty_desired();
         let idle = settled.saturating_sub(running);
@@ -138,26 +165,27 @@ impl<'a> RankedInstances<'a> {
         desired.assign(surplus, &[]);
         desired.assign_no_start(&self.leaving, goal, leaving);
         desired.assign(&self.lost, &[(wanted, lost)]);
+
         let missing = quantity.saturating_sub(settled).saturating_sub(lost);
         desired.finish(missing)
     }
 }
 
 impl<'a> DesiredType<'a> {
-    /// Assigns goals to instances in order, each to its number of them. The rest should be removed.
+    /// Assigns goals to instances in order: each share is a goal and how many instances get it. The rest are removed.
     fn assign(&mut self, instances: &[&'a Instance], shares: &[(DesiredInstance, usize)]) {
-        let verdicts = shares
+        let goals = shares
             .iter()
             .flat_map(|(wanted, count)| std::iter::repeat_n(*wanted, *count))
             .chain(std::iter::repeat(DesiredInstance::Gone));
-        self.wanted.extend(instances.iter().copied().zip(verdicts));
+        self.wanted.extend(instances.iter().copied().zip(goals));
     }
 
     /// Assigns a goal to the first `count` instances but starts none, because they cannot stay where they are.
     fn assign_no_start(&mut self, instances: &[&'a Instance], goal: InstanceGoal, count: usize) {
         let (retained, rest) = instances.split_at(count.min(instances.len()));
-        let verdicts = retained.iter().map(|instance| (*instance, wanted_for(instance.goal.min(goal))));
-        self.wanted.extend(verdicts);
+        let goals = retained.iter().map(|instance| (*instance, wanted_for(instance.goal.min(goal))));
+        self.wanted.extend(goals);
         self.assign(rest, &[]);
     }
 
@@ -187,14 +215,14 @@ fn wanted_for(goal: InstanceGoal) -> DesiredInstance {
 
 fn rank(instance: &Instance, goal: InstanceGoal) -> Rank {
     let leaves = goal == InstanceGoal::Running && instance.exposure == Exposure::Withdrawn;
-    let class = match instance.seen.state {
-        _ if leaves => 6,
-        InstanceState::Running => 0,
-        InstanceState::Starting => 1,
-        InstanceState::Registered | InstanceState::Stopped => 2,
-        InstanceState::Allocated => 3,
-        InstanceState::Stopping => 4,
-        InstanceState::Failed | InstanceState::Lost => 5,
+    let readiness = match instance.seen.state {
+        _ if leaves => Readiness::LeavingTable,
+        InstanceState::Running => Readiness::Running,
+        InstanceState::Starting => Readiness::Starting,
+        InstanceState::Registered | InstanceState::Stopped => Readiness::Idle,
+        InstanceState::Allocated => Readiness::Allocated,
+        InstanceState::Stopping => Readiness::Stopping,
+        InstanceState::Failed | InstanceState::Lost => Readiness::FailedOrLost,
     };
-    (class, instance.since, instance.id)
+    Rank { readiness, since: instance.since, id: instance.id }
 }

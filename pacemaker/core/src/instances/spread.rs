@@ -40,10 +40,10 @@ impl TypeGroup<'_> {
     }
 
     fn count_on(&self, node: NodeId) -> usize {
-        self.placements.iter().filter(|(_, at)| *at == node).count()
+        self.placements.iter().filter(|(_, placed_on)| *placed_on == node).count()
     }
 
-    /// The node that has all its instances, if there are several.
+    /// The node that has all instances of the type, if there are several.
     pub(super) fn only_node(&self) -> Option<NodeId> {
         let (_, first) = self.placements.get(1)?;
         (self.count_on(*first) == self.placements.len()).then_some(*first)
@@ -69,9 +69,11 @@ impl State {
         let mut groups = self.type_groups();
         let mut model = Model::of(self, reports, &groups);
         groups.retain(|group| self.may_move(group));
+
         for group in &mut groups {
             while model.improve(group, Goal::Spread) {}
         }
+
         // One move per type and round, so that large types do not do all the moving.
         let mut has_moved = true;
         while std::mem::take(&mut has_moved) {
@@ -79,6 +81,7 @@ impl State {
                 has_moved |= model.improve(group, Goal::Level);
             }
         }
+
         model.moves
     }
 
@@ -87,25 +90,27 @@ impl State {
         let mut groups = self.type_groups();
         let mut model = Model::of(self, reports, &groups);
         let group = groups.iter_mut().find(|group| group.key() == *key)?;
-        (self.may_move(group) && model.improve(group, Goal::Spread)).then(|| model.moves.pop())?
+
+        if self.may_move(group) && model.improve(group, Goal::Spread) { model.moves.pop() } else { None }
     }
 
-    /// The types that have all their instances on one node, although another could run some.
+    /// The types that have all their instances on one node, although another node could run some.
     pub fn crowded_types(&self) -> Vec<TypeKey> {
-        let groups = self.type_groups().into_iter();
-        let crowded = groups.filter(|group| self.is_crowded(group) && self.may_move(group));
-        crowded.map(|group| group.key()).collect()
+        self.type_groups()
+            .into_iter()
+            .filter(|group| self.is_crowded(group) && self.may_move(group))
+            .map(|group| group.key())
+            .collect()
     }
 
     pub(super) fn is_crowded(&self, group: &TypeGroup<'_>) -> bool {
-        let node = group.only_node();
-        node.is_some_and(|node| self.has_feasible_node(group.spec, &[node]))
+        group.only_node().is_some_and(|node| self.has_feasible_node(group.spec, &[node]))
     }
 
     fn may_move(&self, group: &TypeGroup<'_>) -> bool {
         !group.spec.exclusive
             && group.application.busy_with().is_none()
-            && !group.placements.iter().any(|(one, _)| one.is_overloaded())
+            && !group.placements.iter().any(|(instance, _)| instance.is_overloaded())
             && self.is_steady(group.application, group.version, group.spec)
     }
 
@@ -116,19 +121,29 @@ impl State {
                 continue;
             };
             groups.extend(version.types().map(|spec| {
-                let instances = self.instances_of(version);
-                let members =
-                    instances.filter(|instance| instance.instance_type == spec.name && instance.wants_process());
-                TypeGroup {
-                    application,
-                    version,
-                    spec,
-                    placements: members.map(|instance| (instance, instance.node)).collect(),
-                }
+                let placements = self
+                    .instances_of(version)
+                    .filter(|instance| instance.instance_type == spec.name && instance.wants_process())
+                    .map(|instance| (instance, instance.node))
+                    .collect();
+                TypeGroup { application, version, spec, placements }
             }));
         }
         groups
     }
+}
+
+/// How full a node is for a type. Each field outweighs all fields below it.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct NodeRank {
+    /// The type's instances in the node's zone if the type spreads over zones, and otherwise zero.
+    in_zone_if_spreading: usize,
+    /// The type's instances on the node.
+    on_node: usize,
+    /// The type's instances in the node's zone.
+    in_zone: usize,
+    /// The instances of all types on the node.
+    total: usize,
 }
 
 /// The instances of one type on each node and in each zone.
@@ -157,11 +172,10 @@ fn count_by_key<K: Ord>(keys: impl Iterator<Item = K>) -> BTreeMap<K, usize> {
 }
 
 fn usage<'a>(reports: &'a NodeReports, instance: &Instance) -> Option<&'a Usage> {
-    let mut instances = reports.hearts.get(&instance.node)?.report.instances.iter();
-    instances.find(|report| report.id == instance.id)?.usage.as_ref()
+    reports.hearts.get(&instance.node)?.report.instances.iter().find(|report| report.id == instance.id)?.usage.as_ref()
 }
 
-/// True unless its heart reports that an instance has written no files that would be lost with it.
+/// True unless the heart reports that an instance has written no files that would be lost with it.
 pub(super) fn may_have_files(reports: &NodeReports, instance: &Instance) -> bool {
     let heart = reports.hearts.get(&instance.node);
     heart.is_none_or(|heart| !heart.report.protocol.supports(Feature::KeptPaths))
@@ -179,17 +193,16 @@ enum Goal {
 
 impl<'a> Model<'a> {
     fn of(state: &'a State, reports: &'a NodeReports, groups: &[TypeGroup<'_>]) -> Self {
-        let totals = count_by_key(groups.iter().flat_map(|group| &group.placements).map(|(_, at)| *at));
-        let available = state.nodes.values().filter(|node| node.takes_instances());
-        let emptiest = available.map(|node| totals.get(&node.node.id).copied().unwrap_or_default()).min();
-        Self {
-            state,
-            reports,
-            emptiest: emptiest.unwrap_or_default(),
-            totals,
-            added: BTreeMap::new(),
-            moves: Vec::new(),
-        }
+        let totals = count_by_key(groups.iter().flat_map(|group| &group.placements).map(|(_, node)| *node));
+        let emptiest = state
+            .nodes
+            .values()
+            .filter(|node| node.takes_instances())
+            .map(|node| totals.get(&node.node.id).copied().unwrap_or_default())
+            .min()
+            .unwrap_or_default();
+
+        Self { state, reports, emptiest, totals, added: BTreeMap::new(), moves: Vec::new() }
     }
 
     /// Moves one instance if that serves the goal. Returns false if nothing was moved.
@@ -197,39 +210,46 @@ impl<'a> Model<'a> {
         if self.moves.len() >= MOVES_MAX {
             return false;
         }
+
         let tally = self.tally(group);
-        let is_worthwhile = |at: NodeId| match goal {
-            Goal::Spread => tally.on_node(at) > 1,
-            Goal::Level => self.total(at) > self.emptiest.saturating_add(1),
+        let is_worthwhile = |node: NodeId| match goal {
+            Goal::Spread => tally.on_node(node) > 1,
+            Goal::Level => self.total(node) > self.emptiest.saturating_add(1),
         };
-        let movable = group.placements.iter().filter(|(instance, at)| {
-            instance.node == *at && is_worthwhile(*at) && !may_have_files(self.reports, instance)
+        let movable = group.placements.iter().filter(|(instance, node)| {
+            instance.node == *node && is_worthwhile(*node) && !may_have_files(self.reports, instance)
         });
-        let fullest = movable.max_by_key(|(_, at)| self.rank(group, &tally, *at));
+        let fullest = movable.max_by_key(|(_, node)| self.rank(group, &tally, *node));
         let Some((instance, from)) = fullest.copied() else {
             return false;
         };
+
         let helps = |to: NodeId| {
-            let (on_source, on_target) = (tally.on_node(from), tally.on_node(to));
-            let (from_zone, to_zone) = (self.zone(from), self.zone(to));
+            let on_source = tally.on_node(from);
+            let on_target = tally.on_node(to);
+            let from_zone = self.zone(from);
+            let to_zone = self.zone(to);
             let keeps_zones = from_zone == to_zone || tally.in_zone(from_zone) > tally.in_zone(to_zone);
             match goal {
                 Goal::Spread => {
-                    on_source > on_target.saturating_add(1) && (keeps_zones || !group.spec.placement.spread_zones)
+                    let zones_allow_move = keeps_zones || !group.spec.placement.spread_zones;
+                    on_source > on_target.saturating_add(1) && zones_allow_move
                 }
                 Goal::Level => {
                     on_source > on_target && keeps_zones && self.total(from) > self.total(to).saturating_add(1)
                 }
             }
         };
-        let size = group.version.package.as_ref().map_or(0, |package| package.size);
-        let needed = self.memory_of(group, instance);
+
+        let package_size = group.version.package.as_ref().map_or(0, |package| package.size);
+        let memory = self.memory_of(group, instance);
         let fits = |to: NodeId| {
             let heart = self.reports.hearts.get(&to);
-            heart.is_some_and(|heart| heart.report.load.has_space_for(size, 1))
-                && self.memory_shortfall(to, needed) == 0
+            heart.is_some_and(|heart| heart.report.load.has_space_for(package_size, 1))
+                && self.memory_shortfall(to, memory) == 0
                 && !self.reports.avoided.contains_key(&to)
         };
+
         let Some(to) = self.best(group, |to| helps(to) && fits(to)) else {
             return false;
         };
@@ -240,42 +260,50 @@ impl<'a> Model<'a> {
     /// The best of the nodes that can run a type and meet a condition.
     fn best(&self, group: &TypeGroup<'_>, condition: impl Fn(NodeId) -> bool) -> Option<NodeId> {
         let tally = self.tally(group);
-        let nodes = self.state.feasible_nodes(group.spec).map(|node| node.node.id);
-        nodes.filter(|node| condition(*node)).min_by_key(|node| self.rank(group, &tally, *node))
+        self.state
+            .feasible_nodes(group.spec)
+            .map(|node| node.node.id)
+            .filter(|node| condition(*node))
+            .min_by_key(|node| self.rank(group, &tally, *node))
     }
 
     /// The order of nodes for a type, the emptiest first.
-    fn rank(&self, group: &TypeGroup<'_>, tally: &Tally<'a>, node: NodeId) -> [usize; 4] {
+    fn rank(&self, group: &TypeGroup<'_>, tally: &Tally<'a>, node: NodeId) -> NodeRank {
         let in_zone = tally.in_zone(self.zone(node));
-        let first = if group.spec.placement.spread_zones { in_zone } else { 0 };
-        [first, tally.on_node(node), in_zone, self.total(node)]
+        let in_zone_if_spreading = if group.spec.placement.spread_zones { in_zone } else { 0 };
+        NodeRank { in_zone_if_spreading, on_node: tally.on_node(node), in_zone, total: self.total(node) }
     }
 
     fn tally(&self, group: &TypeGroup<'_>) -> Tally<'a> {
-        let nodes = || group.placements.iter().map(|(_, at)| *at);
+        let nodes = || group.placements.iter().map(|(_, node)| *node);
         Tally { nodes: count_by_key(nodes()), zones: count_by_key(nodes().map(|node| self.zone(node))) }
     }
 
+    /// Moves an instance in the model, and adds the move to the plan.
     fn record(&mut self, group: &mut TypeGroup<'_>, id: InstanceId, to: NodeId) {
-        let Some((instance, at)) = group.placements.iter_mut().find(|(one, _)| one.id == id) else {
+        let Some((instance, node)) = group.placements.iter_mut().find(|(instance, _)| instance.id == id) else {
             return;
         };
-        let (instance, from) = (*instance, std::mem::replace(at, to));
+        let instance = *instance;
+        let from = std::mem::replace(node, to);
+
         self.totals.insert(from, self.total(from).saturating_sub(1));
         self.totals.insert(to, self.total(to).saturating_add(1));
-        let needed = self.memory_of(group, instance);
+        let memory = self.memory_of(group, instance);
         let added = self.added.entry(to).or_default();
-        *added = added.saturating_add(needed);
-        let workspace = self.state.workspaces.get(&group.application.workspace);
-        self.moves.extend(workspace.map(|workspace| InstanceMove {
-            workspace: workspace.stub.clone(),
-            application: group.application.id,
-            name: group.application.name.clone(),
-            instance_type: group.spec.name.clone(),
-            instance: id,
-            from,
-            to,
-        }));
+        *added = added.saturating_add(memory);
+
+        if let Some(workspace) = self.state.workspaces.get(&group.application.workspace) {
+            self.moves.push(InstanceMove {
+                workspace: workspace.stub.clone(),
+                application: group.application.id,
+                name: group.application.name.clone(),
+                instance_type: group.spec.name.clone(),
+                instance: id,
+                from,
+                to,
+            });
+        }
     }
 
     fn total(&self, node: NodeId) -> usize {
@@ -288,16 +316,14 @@ impl<'a> Model<'a> {
 
     /// The memory that an instance uses, or else its limit.
     fn memory_of(&self, group: &TypeGroup<'_>, instance: &Instance) -> u64 {
-        let used = usage(self.reports, instance).map(|usage| usage.memory);
-        let used = used.filter(|bytes| *bytes > 0);
+        let used = usage(self.reports, instance).map(|usage| usage.memory).filter(|bytes| *bytes > 0);
         used.or(group.spec.limits.memory).unwrap_or_default()
     }
 
     /// The bytes that a node would lack if it got `extra`. Zero if it has not reported its memory.
     fn memory_shortfall(&self, node: NodeId, extra: u64) -> u64 {
-        let load = self.reports.hearts.get(&node).map(|heart| heart.report.load);
-        let free = load.filter(|load| load.memory_total > 0);
+        let load = self.reports.hearts.get(&node).map(|heart| heart.report.load).filter(|load| load.memory_total > 0);
         let added = self.added.get(&node).copied().unwrap_or_default();
-        free.map_or(0, |load| added.saturating_add(extra).saturating_sub(load.memory_available))
+        load.map_or(0, |load| added.saturating_add(extra).saturating_sub(load.memory_available))
     }
 }

@@ -18,7 +18,7 @@ use crate::state::State;
 
 /// The runtime of `pm`.
 const RUNTIME: &str = "paasmaker.runtime.shell";
-/// The instance type of such an instance, as nodes know it.
+/// The instance type of a task's instance, as nodes know it.
 const INSTANCE_TYPE: &str = "errand";
 
 impl State {
@@ -36,21 +36,27 @@ impl State {
         tried: &[NodeId],
     ) -> Result<(NodeId, AssignedInstance), Rejection> {
         let workspace = self.find_workspace(stub)?;
-        let known = self.application_by_name(workspace.id, name);
-        let hearts = self.nodes.values().filter(|node| node.takes_commands() && !tried.contains(&node.node.id));
+        let application = self.application_by_name(workspace.id, name);
+
         let hash = |node: NodeId| Digest::of(format!("{stub} {name} {node}").as_bytes());
-        let chosen = hearts.map(|node| node.node.id).min_by_key(|node| (self.is_draining(*node), hash(*node)));
+        let chosen = self
+            .nodes
+            .values()
+            .filter(|node| node.takes_commands() && !tried.contains(&node.node.id))
+            .map(|node| node.node.id)
+            .min_by_key(|node| (self.is_draining(*node), hash(*node)));
         let instance_type = InstanceTypeName::parse(INSTANCE_TYPE);
         let plugin = PluginName::parse(RUNTIME);
         let (Some(node), Ok(instance_type), Ok(plugin)) = (chosen, instance_type, plugin) else {
             let reason = "no live heart can do this: `pm node list` shows the nodes";
             return Err(RejectionCode::NotOffered.with(reason));
         };
+
         let assigned = AssignedInstance {
             id,
             goal: InstanceGoal::Running,
             subject: Subject {
-                application_id: known.map_or(ApplicationId(0), |known| known.id),
+                application_id: application.map_or(ApplicationId(0), |application| application.id),
                 application: name.clone(),
                 version: VersionNumber(0),
                 version_id: VersionId(0),
@@ -97,9 +103,11 @@ impl State {
 
     /// The URLs of the API, separated by commas.
     fn pacemaker_urls(&self) -> String {
-        let pacemakers = self.nodes.values();
-        let pacemakers = pacemakers.filter(|node| node.has_role(Role::Pacemaker));
-        let urls = pacemakers.map(|node| node.node.description.api.as_str());
-        urls.collect::<Vec<_>>().join(",")
+        self.nodes
+            .values()
+            .filter(|node| node.has_role(Role::Pacemaker))
+            .map(|node| node.node.description.api.as_str())
+            .collect::<Vec<_>>()
+            .join(",")
     }
 }

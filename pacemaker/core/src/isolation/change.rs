@@ -19,7 +19,7 @@ use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::state::State;
 use crate::transition::Transition;
 
-/// The most opened addresses. Each is a rule in every network.
+/// The most addresses that can be open. Each is a rule in every network.
 const OPENED_MAX: usize = 256;
 
 /// Changes the setting or one of its exceptions.
@@ -59,8 +59,7 @@ impl LogCommand for ChangeIsolation {
                     change.state.check_can_isolate()?;
                 }
                 change.state.network.isolation.is_on = Some(is_on);
-                let all = change.state.applications.keys().copied();
-                change.queue_restarts(all.collect());
+                change.queue_restarts(change.state.applications.keys().copied().collect());
             }
             IsolationChange::Open { address } => {
                 change.state.check_can_open(address)?;
@@ -74,12 +73,14 @@ impl LogCommand for ChangeIsolation {
             }
             IsolationChange::Exempt { application, from } => {
                 change.state.find_application(application)?.check_not_managed()?;
-                let (applications, isolation) = (&change.state.applications, &mut change.state.network.isolation);
+                let applications = &change.state.applications;
+                let isolation = &mut change.state.network.isolation;
                 isolation.exempt.insert(application, from);
                 isolation.exempt.retain(|id, from| *from != Confinement::NONE && applications.contains_key(id));
                 change.queue_restarts(vec![application]);
             }
         }
+
         change.renew_isolation();
         Ok(Outcome::Done)
     }
@@ -89,7 +90,7 @@ fn canonical(address: SocketAddr) -> SocketAddr {
     SocketAddr::new(address.ip().to_canonical(), address.port())
 }
 
-/// Begins the next restart after a change, once the last one has ended.
+/// Begins the next restart after a change, once the previous restart has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ContinueIsolation {
     /// The application to restart.
@@ -105,19 +106,24 @@ impl LogCommand for ContinueIsolation {
         state.needs_restart(application).then(|| AuditMessage::application(self.application, text))
     }
 
-    /// Each application gets one attempt. If that is refused or fails, it stays among the problems of the cluster.
+    /// Each application gets one attempt. If that is refused or fails, the application stays among the problems of the
+    /// cluster.
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         if change.state.next_isolation_restart() != Some(*self) {
             return Err(RejectionCode::Busy.with("it is not the turn of this application"));
         }
+
         let application = self.application;
         change.state.network.isolation.waiting.remove(&application);
-        // A rollback would bring its instances back as they are.
-        if change.state.applications.get(&application).is_some_and(|found| change.state.is_warm_outdated(found)) {
+
+        // A rollback would bring the instances of the warm release back as they are.
+        let record = change.state.applications.get(&application);
+        if record.is_some_and(|record| change.state.is_warm_outdated(record)) {
             change.stop_warm(application);
         }
-        let found = change.state.applications.get(&application);
-        if found.is_some_and(|found| change.state.needs_restart(found))
+
+        let record = change.state.applications.get(&application);
+        if record.is_some_and(|record| change.state.needs_restart(record))
             && let Ok(Outcome::Job { job, .. }) = (Restart { application }).apply(change)
         {
             change.state.network.isolation.restart = Some(job);
@@ -132,29 +138,36 @@ impl State {
         if self.is_restarting_for_isolation() {
             return None;
         }
-        let mut waiting = self.network.isolation.waiting.iter().copied();
-        let is_ready = |id: &ApplicationId| self.applications.get(id).is_none_or(|found| check_idle(found).is_ok());
-        let application = waiting.find(is_ready)?;
+
+        let is_ready =
+            |id: &ApplicationId| self.applications.get(id).is_none_or(|application| check_idle(application).is_ok());
+        let application = self.network.isolation.waiting.iter().copied().find(is_ready)?;
         Some(ContinueIsolation { application })
     }
 
     pub(super) fn is_restarting_for_isolation(&self) -> bool {
-        let job = self.network.isolation.restart;
-        let job = job.and_then(|job| self.jobs.get(&job));
-        job.is_some_and(|record| record.job.finished.is_none())
+        self.network
+            .isolation
+            .restart
+            .and_then(|job| self.jobs.get(&job))
+            .is_some_and(|record| record.job.finished.is_none())
     }
 
     /// True if an instance of the current release runs with another confinement. Managed servers are not restarted.
     pub(super) fn runs_without(&self, application: &Application, wanted: Confinement) -> bool {
-        let current = application.current_version().into_iter();
-        let mut instances = current.flat_map(|version| self.instances_of(version));
-        application.serves.is_none()
-            && instances.any(|instance| instance.wants_process() && instance.confinement != wanted)
+        if application.serves.is_some() {
+            return false;
+        }
+
+        application.current_version().is_some_and(|version| {
+            self.instances_of(version).any(|instance| instance.wants_process() && instance.confinement != wanted)
+        })
     }
 
     fn needs_restart(&self, application: &Application) -> bool {
-        let current = application.current_version();
-        current.is_some_and(|version| self.runs_without(application, self.confinement(application, version)))
+        application
+            .current_version()
+            .is_some_and(|version| self.runs_without(application, self.confinement(application, version)))
     }
 
     /// True if the previous release is still running with another confinement.
@@ -167,9 +180,8 @@ impl State {
     }
 
     fn check_can_isolate(&self) -> Result<(), Rejection> {
-        let hearts = self.nodes_with_role(Role::Heart);
-        let mut descriptions = hearts.map(|node| &node.node.description).peekable();
-        if descriptions.peek().is_some() && descriptions.all(cannot_isolate) {
+        let mut hearts = self.nodes_with_role(Role::Heart).map(|node| &node.node.description).peekable();
+        if hearts.peek().is_some() && hearts.all(cannot_isolate) {
             let needs = Capability::Isolation.needs();
             return Err(
                 RejectionCode::NotOffered.with(format!("no node can isolate applications: a node needs {needs}"))
@@ -180,7 +192,8 @@ impl State {
 
     fn check_can_open(&self, address: SocketAddr) -> Result<(), Rejection> {
         let ip = address.ip().to_canonical();
-        if address.port() == 0 || ip.is_unspecified() || ip.is_ipv6() && ip.is_loopback() {
+        let is_ipv6_loopback = ip.is_ipv6() && ip.is_loopback();
+        if address.port() == 0 || ip.is_unspecified() || is_ipv6_loopback {
             return Err(RejectionCode::Invalid.with(format!(
                 "{address} cannot be opened: name one address with its port, and 127.0.0.1 for the node itself"
             )));
@@ -188,20 +201,26 @@ impl State {
         if self.network.isolation.opened.len() >= OPENED_MAX {
             return Err(RejectionCode::LimitExceeded.with(format!("at most {OPENED_MAX} addresses can be open")));
         }
+
         Ok(())
     }
 }
 
 impl Transition<'_> {
-    /// Queues the applications that may need a restart. One with a job may be about to switch to earlier instances.
+    /// Queues the applications that may need a restart. An application with a job is always queued, because it may be
+    /// about to switch to earlier instances.
     fn queue_restarts(&mut self, mut candidates: Vec<ApplicationId>) {
         let state = &*self.state;
+        let may_need_restart = |application: &Application| {
+            application.job.is_some() || state.needs_restart(application) || state.is_warm_outdated(application)
+        };
         candidates.retain(|id| {
-            state.applications.get(id).is_some_and(|found| {
-                found.serves.is_none()
-                    && (found.job.is_some() || state.needs_restart(found) || state.is_warm_outdated(found))
-            })
+            state
+                .applications
+                .get(id)
+                .is_some_and(|application| application.serves.is_none() && may_need_restart(application))
         });
+
         self.state.network.isolation.waiting.extend(candidates);
     }
 }

@@ -38,12 +38,14 @@ impl LogCommand for AbortJob {
         if job.state.is_final() {
             return Err(RejectionCode::Invalid.with(format!("job {id} has already ended")));
         }
+
         let procedure = change.state.procedures.get(&job.parent.unwrap_or(id));
         if procedure.is_some_and(Procedure::is_going_back) {
             let reason =
                 format!("job {id} is already putting the earlier release and data back: wait until it has ended");
             return Err(RejectionCode::VersionState.with(reason));
         }
+
         let is_deploying =
             change.state.applications.get(&job.application).is_some_and(|application| application.job == Some(id));
         if change.state.procedures.contains_key(&id) && !is_deploying {
@@ -53,9 +55,10 @@ impl LogCommand for AbortJob {
             return change.abort_data_job(id, &data_job);
         }
         if job.kind == JobKind::Run {
-            change.end_run(id, JobState::Aborted, None);
+            change.end_single_step_job(id, JobState::Aborted, None);
             return Ok(Outcome::Done);
         }
+
         let application = change.state.find_application(job.application)?;
         let refuse = |reason: String| Err(RejectionCode::VersionState.with(reason));
         match job.kind {
@@ -83,12 +86,14 @@ impl LogCommand for AbortJob {
                 ));
             }
         }
+
         if application.current == Some(job.version_number) && !change.state.is_abortable_when_current(record) {
             return refuse(format!(
                 "release {} is already current: roll back instead of aborting job {id}",
                 job.version_number
             ));
         }
+
         change.end_and_undo(id, None);
         Ok(Outcome::Done)
     }

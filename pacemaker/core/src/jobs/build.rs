@@ -27,27 +27,28 @@ use crate::transition::Transition;
 
 /// Plans the next action for an application's build. A silent builder is replaced.
 pub(crate) fn plan_build(new_plan: &PlanBuilder<'_>, application: &Application) -> Option<Action> {
-    let job = new_plan
-        .state
-        .running_job(application)
-        .filter(|job| is_building(job) && new_plan.state.due_search(job.job.id).is_none())?;
-    let is_release = job.step() == Some(StepName::Release);
-    match job.builder {
-        Some(builder) if can_build(new_plan, builder) => outcome(new_plan, job.job.id, builder, is_release),
+    let record = new_plan.state.running_job(application)?;
+    if !is_building(record) || new_plan.state.due_search(record.job.id).is_some() {
+        return None;
+    }
+
+    let is_release_command = record.step() == Some(StepName::Release);
+    match record.builder {
+        Some(builder) if can_build(new_plan, builder) => outcome(new_plan, record.job.id, builder, is_release_command),
         // The release commands may have done anything, and may still be running.
-        Some(builder) if is_release => are_commands_lost(new_plan, builder).then(|| Action::FailBuild {
-            job: job.job.id,
+        Some(builder) if is_release_command => are_commands_lost(new_plan, builder).then(|| Action::FailBuild {
+            job: record.job.id,
             node: builder,
             failure: interrupted(),
         }),
-        None | Some(_) if is_release => assign_release(new_plan, job),
-        None | Some(_) => assign(new_plan, job),
+        None | Some(_) if is_release_command => assign_release_commands(new_plan, record),
+        None | Some(_) => assign_builder(new_plan, record),
     }
 }
 
 /// True while a node has something to run for a job.
-fn is_building(job: &JobRecord) -> bool {
-    matches!(job.step(), Some(StepName::Prepare | StepName::Release | StepName::Run))
+fn is_building(record: &JobRecord) -> bool {
+    matches!(record.step(), Some(StepName::Prepare | StepName::Release | StepName::Run))
 }
 
 /// The jobs that a build waits for on its node. Hearts start builds in the order of their arrival.
@@ -55,12 +56,18 @@ pub(super) fn builds_ahead(state: &State, job: JobId, node: NodeId) -> Vec<JobId
     let Some(node) = state.nodes.get(&node) else {
         return Vec::new();
     };
-    let builds = node.builds.iter().filter_map(|id| state.jobs.get(id));
-    let builds = builds.filter(|record| record.step() == Some(StepName::Prepare));
-    let mut builds: Vec<_> = builds.map(|record| (record.generation, record.job.id)).collect();
+
+    let mut builds: Vec<_> = node
+        .builds
+        .iter()
+        .filter_map(|id| state.jobs.get(id))
+        .filter(|record| record.step() == Some(StepName::Prepare))
+        .map(|record| (record.generation, record.job.id))
+        .collect();
     builds.sort_unstable();
-    let running = builds.iter().take(usize::from(node.node.description.builds.at_once));
-    let running: Vec<JobId> = running.map(|(_, id)| *id).collect();
+
+    let at_once = usize::from(node.node.description.builds.at_once);
+    let running: Vec<JobId> = builds.iter().take(at_once).map(|(_, id)| *id).collect();
     if running.contains(&job) { Vec::new() } else { running }
 }
 
@@ -68,43 +75,47 @@ pub(super) fn builds_ahead(state: &State, job: JobId, node: NodeId) -> Vec<JobId
 fn interrupted() -> Failure {
     Failure::new(
         FailureCode::ReleaseFailed,
-        "the node was lost while they ran, and they are not run again by themselves: see what they have done, then deploy again",
+        "the node was lost while they ran, and they are not run again by themselves: \
+         see what they have done, then deploy again",
     )
 }
 
 /// Chooses a node that could run the application, with the runtime and the files of the commands' type.
-fn assign_release(new_plan: &PlanBuilder<'_>, job: &JobRecord) -> Option<Action> {
+fn assign_release_commands(new_plan: &PlanBuilder<'_>, record: &JobRecord) -> Option<Action> {
     let state = new_plan.state;
-    let application = state.applications.get(&job.job.application)?;
-    let version = application.versions.get(&job.job.version_number)?;
+    let application = state.applications.get(&record.job.application)?;
+    let version = application.versions.get(&record.job.version_number)?;
     if state.awaits_scrub_servers(application, version) {
         return None;
     }
+
     let spec = version.release_type()?;
     let nodes = state.instance_nodes(None).filter(|node| {
         let report = new_plan.reports.hearts.get(&node.node.id);
-        let knows_release = report.is_some_and(|heart| heart.report.protocol.supports(Feature::ReleaseCommands));
-        knows_release && suits(&node.node.description, spec)
+        let supports_commands = report.is_some_and(|heart| heart.report.protocol.supports(Feature::ReleaseCommands));
+        supports_commands && suits(&node.node.description, spec)
     });
     let node = nodes.min_by_key(|node| (node.builds.len(), node.instances.len(), node.node.id))?;
-    Some(Action::AssignBuild { job: job.job.id, node: node.node.id, instead_of: job.builder })
+    Some(Action::AssignBuild { job: record.job.id, node: node.node.id, instead_of: record.builder })
 }
 
 fn can_build(new_plan: &PlanBuilder<'_>, node: NodeId) -> bool {
     new_plan.state.nodes.get(&node).is_some_and(|node| !node.silent.contains(&Role::Heart))
 }
 
-/// Chooses a node whose disk has room: one that is reserved for builds, then the one with the application's cache, then
-/// the one with the fewest builds, the fewest instances, and the lowest ID.
-fn assign(new_plan: &PlanBuilder<'_>, job: &JobRecord) -> Option<Action> {
+/// Chooses the node for a build. In this order, it prefers a node whose disk has room, that is reserved for builds,
+/// that has the application's cache, and that has the fewest builds, the fewest instances, and the lowest ID.
+fn assign_builder(new_plan: &PlanBuilder<'_>, record: &JobRecord) -> Option<Action> {
     let state = new_plan.state;
-    let application = state.applications.get(&job.job.application)?;
-    let version = application.versions.get(&job.job.version_number)?;
+    let application = state.applications.get(&record.job.application)?;
+    let version = application.versions.get(&record.job.version_number)?;
+
     // Older hearts cannot build without a source, as for the image of a managed server.
     let nodes = state.builder_nodes(&version.spec).filter(|node| {
         let report = new_plan.reports.hearts.get(&node.node.id);
         application.serves.is_none() || report.is_some_and(|heart| heart.report.protocol.supports(Feature::MongoDb))
     });
+
     let node = nodes.max_by_key(|node| {
         let report = new_plan.reports.hearts.get(&node.node.id);
         let has_space = report.is_none_or(|report| report.report.load.has_space_for(version.source.size, 1));
@@ -112,16 +123,23 @@ fn assign(new_plan: &PlanBuilder<'_>, job: &JobRecord) -> Option<Action> {
         let has_cache = application.last_builder == Some(node.node.id);
         (has_space, node.node.description.builds.is_reserved, has_cache, Reverse(rank))
     })?;
-    Some(Action::AssignBuild { job: job.job.id, node: node.node.id, instead_of: job.builder })
+    Some(Action::AssignBuild { job: record.job.id, node: node.node.id, instead_of: record.builder })
 }
 
-pub(super) fn outcome(new_plan: &PlanBuilder<'_>, job: JobId, node: NodeId, is_release: bool) -> Option<Action> {
+/// The action that records what a node reports about the build or the commands of a job, if there is news.
+pub(super) fn outcome(
+    new_plan: &PlanBuilder<'_>,
+    job: JobId,
+    node: NodeId,
+    is_release_command: bool,
+) -> Option<Action> {
     let report = &new_plan.reports.hearts.get(&node)?.report;
-    let mut builds = report.builds.iter();
-    let build = builds.find(|build| build.job == job && build.is_release == is_release)?;
+    let build =
+        report.builds.iter().find(|build| build.job == job && build.is_release_command == is_release_command)?;
     if let Some(action) = pin_tools(new_plan.state, node, build) {
         return Some(action);
     }
+
     match &build.state {
         BuildState::Running => None,
         BuildState::Succeeded { package } => new_plan.state.has_package(&package.digest).then(|| Action::FinishBuild {
@@ -135,21 +153,25 @@ pub(super) fn outcome(new_plan: &PlanBuilder<'_>, job: JobId, node: NodeId, is_r
     }
 }
 
-/// Records the choices of a build that its release does not have yet.
+/// Records the toolchains that a build has chosen, and that its release does not have yet.
 fn pin_tools(state: &State, node: NodeId, build: &BuildReport) -> Option<Action> {
     let job = build.job;
     let spec = &StepContext::of(state, state.jobs.get(&job)?)?.version.spec;
     let is_open = |choice: &&ToolSpec| {
-        let mut tools = spec.tools().into_iter();
-        tools.any(|tool| tool.toolchain.is_none() && tool.is_same_request(choice))
+        spec.tools().into_iter().any(|tool| tool.toolchain.is_none() && tool.is_same_request(choice))
     };
     let tools: Vec<ToolSpec> = build.tools.iter().filter(is_open).cloned().collect();
-    let mut toolchains = tools.iter().filter_map(|tool| tool.toolchain.as_ref());
-    if toolchains.any(|toolchain| !state.has_package(&toolchain.package.digest)) {
+
+    let has_lost_toolchain = tools
+        .iter()
+        .filter_map(|tool| tool.toolchain.as_ref())
+        .any(|toolchain| !state.has_package(&toolchain.package.digest));
+    if has_lost_toolchain {
         let reason = "its toolchain was deleted with the last release that used it: deploy again";
         let failure = Failure::new(FailureCode::FetchFailed, reason);
         return Some(Action::FailBuild { job, node, failure });
     }
+
     (!tools.is_empty()).then_some(Action::PinTools { job, node, tools })
 }
 
@@ -165,7 +187,8 @@ impl Transition<'_> {
         if !self.state.nodes.get(&node).is_some_and(|node| node.takes_work()) {
             return Err(stale(format!("node {node} cannot build")));
         }
-        self.release_builder(id);
+
+        self.unassign_builder(id);
         if let Some(node) = self.node(node) {
             node.builds.insert(id);
         }
@@ -190,22 +213,25 @@ impl Transition<'_> {
         let Some((application, number)) = self.target_of(id) else {
             return Err(stale(format!("there is no job {id}")));
         };
+
         let step = self.step_of(id);
         if step == Some(StepName::Run) {
-            self.end_run(id, JobState::Succeeded, None);
+            self.end_single_step_job(id, JobState::Succeeded, None);
             return Ok(());
         }
-        let is_release = step == Some(StepName::Release);
-        self.release_builder(id);
+
+        let is_release_command = step == Some(StepName::Release);
+        self.unassign_builder(id);
         if let Some(version) = self.version(application, number) {
-            if is_release {
+            if is_release_command {
                 version.is_released = true;
             } else {
                 version.package = Some(package);
                 version.state = VersionState::Prepared;
             }
         }
-        if !is_release
+
+        if !is_release_command
             && self.state.supports(Feature::Builders)
             && let Some(application) = self.application(application)
         {
@@ -224,9 +250,10 @@ impl Transition<'_> {
             _ => (StepName::Prepare, "the build"),
         };
         let message = format!("{subject} on node {node} ({name}) failed: {}", failure.message);
+
         let failure = job_failure(step, failure, &message, None);
         if step == StepName::Run {
-            self.end_run(id, JobState::Failed, Some(failure));
+            self.end_single_step_job(id, JobState::Failed, Some(failure));
         } else {
             self.end_and_undo(id, Some(failure));
         }
@@ -247,7 +274,7 @@ impl Transition<'_> {
         self.state.jobs.get(&id)?.step()
     }
 
-    /// Handles the loss of a builder. Another one takes over, except for release commands, which may have done
+    /// Handles the loss of a builder. Another node takes over, except for release commands, which may have done
     /// anything.
     pub(crate) fn lose_builder(&mut self, id: JobId, node: NodeId) {
         let failure = match self.step_of(id) {
@@ -258,12 +285,12 @@ impl Transition<'_> {
         match failure {
             // The job is building there, so this cannot be stale.
             Some(failure) => self.fail_build(id, node, &failure).unwrap_or_default(),
-            None => self.release_builder(id),
+            None => self.unassign_builder(id),
         }
         self.touch_job(id);
     }
 
-    pub(crate) fn release_builder(&mut self, id: JobId) {
+    pub(crate) fn unassign_builder(&mut self, id: JobId) {
         let Some(builder) = self.state.jobs.get(&id).and_then(|record| record.builder) else {
             return;
         };

@@ -22,6 +22,7 @@ impl State {
             || format!("application {}, which was deleted", job.application),
             |application| format!("`{}`", application.name),
         );
+
         let mut lines = Vec::new();
         if let Some(by) = &job.by {
             lines.push(format!("`{by}` started it"));
@@ -33,6 +34,7 @@ impl State {
         } else if !job.state.is_final() {
             lines.extend(self.waits_of_job(record, reports));
         }
+
         Some(Explanation {
             subject: describe_job(job, &format!(" of {name}")),
             summary: self.job_sentence(record),
@@ -41,14 +43,18 @@ impl State {
     }
 
     pub(crate) fn last_failure(&self, application: &Application) -> Vec<String> {
-        let last = self
+        let last_job = self
             .jobs
             .values()
             .rev()
             .find(|record| record.job.application == application.id && !record.job.kind.is_about_data());
-        let Some((record, failure)) = last.and_then(|record| Some((record, record.job.failure.as_ref()?))) else {
+        let Some(record) = last_job else {
             return Vec::new();
         };
+        let Some(failure) = &record.job.failure else {
+            return Vec::new();
+        };
+
         let mut lines = vec![format!(
             "the last job, {} ({} of release {}), failed: {}",
             record.job.id,
@@ -65,7 +71,7 @@ impl State {
         let mut lines: Vec<String> = quoted(&failure.output_tail).collect();
         let command = match failure.instance {
             Some(instance) if self.log_node(instance).is_some() => {
-                Some(format!("`pm logs {} --instance {instance}`", self.typed(job.application)))
+                Some(format!("`pm logs {} --instance {instance}`", self.application_argument(job.application)))
             }
             None if matches!(failure.step, StepName::Prepare | StepName::Release) => {
                 Some(format!("`pm job follow {}`", job.id))
@@ -93,26 +99,39 @@ impl State {
         if let Some(progress) = self.progress_of(record.job.id) {
             return vec![progress];
         }
+
         if let Some(parts) = self.awaited_parts(record.job.id).filter(|parts| !parts.is_empty()) {
-            let parts = parts.iter().filter_map(|id| self.jobs.get(id));
-            let lines = parts.map(|part| [vec![self.job_sentence(part)], self.waits_of_job(part, reports)]);
-            return lines.flatten().flatten().collect();
-        } else if let Some((_, work)) = self.rebalancing_job().filter(|(job, _)| *job == record.job.id) {
-            let moving = work.moving.iter().map(|moving| {
-                format!(
-                    "instance {0} is moving to node {1}: `pm why instance:{0}` says more",
-                    moving.instance, moving.to
-                )
-            });
-            return moving.collect();
-        } else if record.job.kind == JobKind::Restore {
+            let mut lines = Vec::new();
+            for part in parts.iter().filter_map(|id| self.jobs.get(id)) {
+                lines.push(self.job_sentence(part));
+                lines.extend(self.waits_of_job(part, reports));
+            }
+            return lines;
+        }
+
+        if let Some((job, rebalancing)) = self.rebalancing_job()
+            && job == record.job.id
+        {
+            return rebalancing
+                .moving
+                .iter()
+                .map(|moving| {
+                    format!(
+                        "instance {0} is moving to node {1}: `pm why instance:{0}` says more",
+                        moving.instance, moving.to
+                    )
+                })
+                .collect();
+        }
+
+        if record.job.kind == JobKind::Restore {
             return vec!["other work on its data, and the requests to its other releases, must end first".to_owned()];
         }
-        let waits = || {
-            let context = StepContext::of(self, record)?;
-            Some(context.step()?.waits(&context, reports))
+
+        let Some(context) = StepContext::of(self, record) else {
+            return Vec::new();
         };
-        waits().unwrap_or_default()
+        context.step().map(|step| step.waits(&context, reports)).unwrap_or_default()
     }
 
     /// Instances of a version that are not running yet.

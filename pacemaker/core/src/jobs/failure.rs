@@ -15,10 +15,12 @@ pub(crate) fn job_failure(
     message: &str,
     instance: Option<common::id::InstanceId>,
 ) -> JobFailure {
+    // The wire name of the code. Every code is serialized as a string, so this cannot fail.
     let code = serde_json::to_value(failure.code)
         .ok()
         .and_then(|code| code.as_str().map(ToOwned::to_owned))
         .unwrap_or_default();
+
     JobFailure {
         step,
         code,
@@ -35,6 +37,7 @@ impl Transition<'_> {
         let Some(job) = self.job_bringing_up(instance) else {
             return;
         };
+
         let unknown = Failure::new(FailureCode::Exited, "its heart does not say why");
         let failure = failure.unwrap_or(&unknown);
         let node = self.state.node_name(instance.node);
@@ -42,6 +45,7 @@ impl Transition<'_> {
             "instance {} of type `{}` on node {} ({node}) failed: {}",
             instance.id, instance.instance_type, instance.node, failure.message
         );
+
         let step = self.step_of(job).map_or(StepName::Start, |step| failed_step(failure.code, step));
         self.pass_steps_before(job, step);
         let failure = job_failure(step, failure, &message, Some(instance.id));
@@ -52,14 +56,15 @@ impl Transition<'_> {
     fn job_bringing_up(&self, instance: &Instance) -> Option<JobId> {
         let application = self.state.applications.get(&instance.application)?;
         let record = self.state.running_job(application)?;
-        let is_bringing_up = record.job.version_number == instance.version
-            && (application.current != Some(instance.version) || self.state.is_abortable_when_current(record))
-            && record.step()? < StepName::Drain;
+        let can_be_undone =
+            application.current != Some(instance.version) || self.state.is_abortable_when_current(record);
+        let is_bringing_up =
+            record.job.version_number == instance.version && can_be_undone && record.step()? < StepName::Drain;
         is_bringing_up.then_some(record.job.id)
     }
 }
 
-/// The step in which an instance with this failure was, but not one before the job's own step.
+/// The step at which an instance with this failure stopped, or the job's current step if that is later.
 fn failed_step(code: FailureCode, step: StepName) -> StepName {
     let reached = match code {
         FailureCode::FetchFailed

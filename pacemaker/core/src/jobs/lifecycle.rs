@@ -13,7 +13,7 @@ use crate::state::State;
 use crate::transition::Transition;
 
 impl Transition<'_> {
-    /// Creates a running job. Its steps are settled when the command is.
+    /// Creates a running job. Its steps advance when the command is settled.
     pub(crate) fn begin_job(&mut self, kind: JobKind, target: VersionTarget, steps: &[StepName]) -> Outcome {
         let outcome = self.add_job(kind, target, steps);
         if let Outcome::Job { job, .. } = outcome
@@ -30,17 +30,18 @@ impl Transition<'_> {
         let counter = &mut self.state.counters.job;
         *counter = counter.saturating_add(1);
         let id = JobId(*counter);
+
         let index = self.index();
         let by = self.by.clone();
-        let version = if target.application == CLUSTER {
-            Some((VersionId(0), VersionGoal::Absent, VersionState::New))
+
+        let (version, goal_before, state_before) = if target.application == CLUSTER {
+            (VersionId(0), VersionGoal::Absent, VersionState::New)
+        } else if let Some(version) = self.version(target.application, target.version) {
+            (version.id, version.goal, version.state)
         } else {
-            let version = self.version(target.application, target.version);
-            version.map(|version| (version.id, version.goal, version.state))
-        };
-        let Some((version, goal_before, state_before)) = version else {
             return Outcome::Done;
         };
+
         let record = JobRecord {
             job: Job {
                 id,
@@ -66,6 +67,7 @@ impl Transition<'_> {
             undo: None,
             story: None,
         };
+
         self.state.jobs.insert(id, record);
         self.prune_jobs(target.application);
         Outcome::Job { job: id, application: target.application, version: target.version }
@@ -76,14 +78,15 @@ impl Transition<'_> {
         let application = self.target_of(id).and_then(|(application, _)| self.state.applications.get(&application));
         let version = application.and_then(|application| Some(application.versions.get(&number)?.id));
         if let Some((version, record)) = version.zip(self.job(id)) {
-            (record.job.version, record.job.version_number) = (version, number);
+            record.job.version = version;
+            record.job.version_number = number;
         }
     }
 
     /// Marks the job's application, so that it is settled.
     pub(crate) fn touch_job(&mut self, id: JobId) {
         if let Some((application, _)) = self.target_of(id) {
-            self.application(application);
+            self.touch_application(application);
         }
     }
 
@@ -94,14 +97,17 @@ impl Transition<'_> {
 
     /// Ends a job that did not succeed, and undoes what it started.
     pub(crate) fn end_and_undo(&mut self, id: JobId, failure: Option<JobFailure>) {
-        self.release_builder(id);
+        self.unassign_builder(id);
         let now = self.now();
         let Some(record) = self.job(id) else {
             return;
         };
-        let (goal, state) = (record.goal_before, record.state_before);
+
+        let goal_before = record.goal_before;
+        let state_before = record.state_before;
         let undo = record.undo.take();
         let failed_step = failure.as_ref().map(|failure| failure.step);
+
         let job = &mut record.job;
         job.state = match failure {
             Some(_) => JobState::Failed,
@@ -113,18 +119,21 @@ impl Transition<'_> {
                 step.started.get_or_insert(now);
                 step.ended = Some(now);
             } else if !step.state.is_final() {
-                step.ended = step.started.map(|_| now);
+                step.ended = step.started.is_some().then_some(now);
                 step.state = JobState::Aborted;
             }
         }
         job.finished = Some(now);
         job.failure = failure;
-        let (application, number) = (job.application, job.version_number);
+
+        let application = job.application;
+        let number = job.version_number;
         if let Some(version) = self.version(application, number) {
-            version.goal = goal;
-            version.state =
-                if state == VersionState::New && version.package.is_some() { VersionState::Prepared } else { state };
+            version.goal = goal_before;
+            let was_built = state_before == VersionState::New && version.package.is_some();
+            version.state = if was_built { VersionState::Prepared } else { state_before };
         }
+
         if let Some(application) = self.application(application) {
             application.job = None;
             application.switch = None;
@@ -136,6 +145,7 @@ impl Transition<'_> {
                 application.undo_definition(*undo);
             }
         }
+
         // A release that could not be started or promoted must not keep its visitors.
         let canary = self.state.applications.get(&application).and_then(|application| application.rules.trial);
         if canary.is_some_and(|canary| canary.version == number) {
@@ -149,9 +159,14 @@ impl Transition<'_> {
         let Some(record) = self.job(id) else {
             return;
         };
-        for earlier in
-            record.job.steps.iter_mut().take_while(|earlier| earlier.name != step).filter(|earlier| earlier.name < step)
-        {
+
+        let earlier_steps = record
+            .job
+            .steps
+            .iter_mut()
+            .take_while(|earlier| earlier.name != step)
+            .filter(|earlier| earlier.name < step);
+        for earlier in earlier_steps {
             if earlier.state != JobState::Succeeded {
                 earlier.state = JobState::Succeeded;
                 earlier.started.get_or_insert(now);
@@ -166,42 +181,44 @@ impl Transition<'_> {
         let Some(record) = self.job(id) else {
             return;
         };
+
         record.job.state = JobState::Succeeded;
         record.job.finished = Some(now);
         let application = record.job.application;
-        self.release_application(application);
+        self.make_idle(application);
     }
 
     /// Makes an application idle, because its job has done all that could be undone.
-    pub(crate) fn release_application(&mut self, id: ApplicationId) {
-        let job = self.application(id).and_then(|application| {
+    pub(crate) fn make_idle(&mut self, id: ApplicationId) {
+        if let Some(application) = self.application(id) {
             application.switch = None;
-            application.job.take()
-        });
-        if let Some(record) = job.and_then(|job| self.job(job)) {
-            record.undo = None;
+            let job = application.job.take();
+            if let Some(record) = job.and_then(|job| self.job(job)) {
+                record.undo = None;
+            }
         }
         self.share_credentials(id);
     }
 
     /// Drops the oldest finished jobs beyond the limits.
     fn prune_jobs(&mut self, application: ApplicationId) {
-        let finished = |record: &&JobRecord| record.job.state.is_final();
-        let mut app_jobs: Vec<JobId> = self
+        let is_finished = |record: &&JobRecord| record.job.state.is_final();
+        let mut oldest_of_application: Vec<JobId> = self
             .state
             .jobs
             .values()
-            .filter(finished)
+            .filter(is_finished)
             .filter(|record| record.job.application == application)
             .map(|record| record.job.id)
             .collect();
-        app_jobs.truncate(app_jobs.len().saturating_sub(JOBS_PER_APPLICATION_MAX));
-        for id in app_jobs {
+        oldest_of_application.truncate(oldest_of_application.len().saturating_sub(JOBS_PER_APPLICATION_MAX));
+        for id in oldest_of_application {
             self.state.jobs.remove(&id);
         }
+
         let excess = self.state.jobs.len().saturating_sub(JOBS_MAX);
         let oldest: Vec<JobId> =
-            self.state.jobs.values().filter(finished).map(|record| record.job.id).take(excess).collect();
+            self.state.jobs.values().filter(is_finished).map(|record| record.job.id).take(excess).collect();
         for id in oldest {
             self.state.jobs.remove(&id);
         }
@@ -220,15 +237,15 @@ impl State {
 
     /// True for a job that starts a stopped application, or copies data. Its release stays current if it ends early.
     pub(crate) fn is_abortable_when_current(&self, record: &JobRecord) -> bool {
-        let mut steps = record.job.steps.iter();
-        self.supports(Feature::Definitions)
-            && (record.job.kind == JobKind::Start
-                || steps.any(|step| step.name == StepName::Restore && step.started.is_some()))
+        let has_begun_restore =
+            record.job.steps.iter().any(|step| step.name == StepName::Restore && step.started.is_some());
+        let keeps_release = record.job.kind == JobKind::Start || has_begun_restore;
+        self.supports(Feature::Definitions) && keeps_release
     }
 
     /// True if an application's job concerns this version, or all of them.
     pub(crate) fn is_busy_with(&self, application: &Application, version: VersionNumber) -> bool {
         self.running_job(application)
-            .is_some_and(|job| job.job.kind == JobKind::Delete || job.job.version_number == version)
+            .is_some_and(|record| record.job.kind == JobKind::Delete || record.job.version_number == version)
     }
 }

@@ -63,6 +63,7 @@ impl LogCommand for StartRun {
         let VersionTarget { application: id, version } = self.target;
         let application = change.state.find_application(id)?;
         application.check_not_managed()?;
+
         // The clients that copy the data have no author.
         if let Some(stopped) = application.stopped
             && stopped >= Stopped::Publishing
@@ -75,6 +76,7 @@ impl LogCommand for StartRun {
             let reason = format!("`{}` is being updated: try again in a moment", application.name);
             return Err(RejectionCode::Busy.with(reason));
         }
+
         if application.has_holding_order() {
             let reason =
                 format!("the files of `{}` are being replaced or moved: try again in a moment", application.name);
@@ -83,21 +85,22 @@ impl LogCommand for StartRun {
         if application.runs.len() >= RUNS_PER_APPLICATION_MAX {
             let name = &application.name;
             return Err(RejectionCode::LimitExceeded.with(format!(
-                    "{RUNS_PER_APPLICATION_MAX} commands are already running in `{name}`, which is the limit: wait for one to finish, or end one with `pm job abort`"
-                ),
-            ));
+                "{RUNS_PER_APPLICATION_MAX} commands are already running in `{name}`, which is the limit: \
+                 wait for one to finish, or end one with `pm job abort`"
+            )));
         }
-        let node = change.state.nodes.get(&self.node);
-        let job = change.state.running_job(application);
-        let exists = application.versions.contains_key(&version)
-            && job.is_none_or(|job| job.job.kind != JobKind::Delete)
-            && node.is_some_and(|node| {
-                node.takes_instances() || change.state.supports(Feature::CommandsDuringDrains) && node.takes_commands()
-            });
-        if !exists {
+
+        let is_deleting =
+            change.state.running_job(application).is_some_and(|record| record.job.kind == JobKind::Delete);
+        let is_node_available = change.state.nodes.get(&self.node).is_some_and(|node| {
+            let runs_while_draining = change.state.supports(Feature::CommandsDuringDrains) && node.takes_commands();
+            node.takes_instances() || runs_while_draining
+        });
+        if !application.versions.contains_key(&version) || is_deleting || !is_node_available {
             return Err(RejectionCode::NotOffered
                 .with("the chosen release or node has just been removed: run the command again"));
         }
+
         let outcome = change.add_job(JobKind::Run, self.target, &[StepName::Run]);
         if let Outcome::Job { job, .. } = outcome {
             change.begin_run(job, self);
@@ -112,12 +115,13 @@ pub(crate) fn plan_runs(new_plan: &PlanBuilder<'_>, application: &Application) -
     application.runs.iter().find_map(|job| {
         let record = new_plan.state.jobs.get(job)?;
         let node = record.builder?;
-        let is_gone = match application.versions.get(&record.job.version_number) {
+        let failure_reason = match application.versions.get(&record.job.version_number) {
             None => Some("its release was removed while it was running"),
             Some(_) if are_commands_lost(new_plan, node) => Some(LOST),
             Some(_) => None,
         };
-        match is_gone {
+
+        match failure_reason {
             None => outcome(new_plan, *job, node, false),
             Some(reason) => Some(Action::FailBuild { job: *job, node, failure: failed(reason) }),
         }
@@ -146,8 +150,9 @@ impl State {
         let run = record.run.as_ref()?;
         let spec: &InstanceTypeSpec = version.instance_type(&run.instance_type)?;
         let environment = self.for_command(application, version).environment_of(spec);
-        let of = TypeRef { application, version, spec };
+        let type_ref = TypeRef { application, version, spec };
         let command = run.command.as_ref();
+
         Some(AssignedBuild {
             scripts: spec.startup.clone(),
             run: Some(AssignedRun {
@@ -156,7 +161,7 @@ impl State {
                 limits: spec.limits,
                 directory: spec.directory.clone(),
             }),
-            ..self.assigned_command(record, of, environment, LIFETIME)?
+            ..self.assigned_command(record, type_ref, environment, LIFETIME)?
         })
     }
 }
@@ -172,7 +177,7 @@ impl Transition<'_> {
         }
     }
 
-    /// Starts the step of a job that has only one.
+    /// Starts the step of a job that has only one step.
     pub(crate) fn start_steps(&mut self, id: JobId) {
         let now = self.now();
         for step in self.job(id).into_iter().flat_map(|record| &mut record.job.steps) {
@@ -196,20 +201,24 @@ impl Transition<'_> {
     }
 
     /// Ends a job that has one step. The node of a command ends the processes that are left.
-    pub(crate) fn end_run(&mut self, id: JobId, state: JobState, failure: Option<JobFailure>) {
-        self.release_builder(id);
+    pub(crate) fn end_single_step_job(&mut self, id: JobId, state: JobState, failure: Option<JobFailure>) {
+        self.unassign_builder(id);
         let now = self.now();
         let Some(record) = self.job(id) else {
             return;
         };
+
         // The log has the command, and nothing else needs it.
         record.run = None;
         let job = &mut record.job;
-        (job.state, job.failure, job.finished) = (state, failure, Some(now));
+        job.state = state;
+        job.failure = failure;
+        job.finished = Some(now);
         for step in &mut job.steps {
             step.state = state;
             step.ended = Some(now);
         }
+
         let application = job.application;
         if let Some(application) = self.application(application) {
             application.runs.remove(&id);
@@ -218,10 +227,9 @@ impl Transition<'_> {
 
     /// Ends all commands of an application.
     pub(crate) fn end_runs(&mut self, application: ApplicationId) {
-        let application = self.state.applications.get(&application);
-        let runs = application.map(|application| application.runs.clone());
+        let runs = self.state.applications.get(&application).map(|application| application.runs.clone());
         for job in runs.unwrap_or_default() {
-            self.end_run(job, JobState::Aborted, None);
+            self.end_single_step_job(job, JobState::Aborted, None);
         }
     }
 }

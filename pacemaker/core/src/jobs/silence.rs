@@ -1,6 +1,6 @@
 //! When the leader gives up a one-off or release command whose node has fallen silent.
 //!
-//! Ending its job also ends the command, as soon as the node is back.
+//! Ending the command's job also ends the command, as soon as the node is back.
 
 use common::id::NodeId;
 use common::node::Role;
@@ -31,7 +31,9 @@ pub(crate) fn command_deadlines(state: &State, application: &Application, electe
         .collect()
 }
 
-/// None while the node's heart reports. A new leader begins the wait again, because reports had nowhere to go.
+/// When the commands on a node count as lost. None while the node's heart reports.
+///
+/// A new leader begins the wait again, because reports had nowhere to go before its election.
 fn deadline_of(node: &NodeRecord, elected: Timestamp) -> Option<Timestamp> {
     if !node.silent.contains(&Role::Heart) {
         return None;

@@ -2,7 +2,7 @@
 //! waits for.
 //!
 //! [`Transition::settle`] runs at the end of every command that changed an application. Steps whose condition is in
-//! the state succeed there, in the same entry of the log. Only those that depend on reports of routers need
+//! the state succeed there, in the same entry of the log. Only steps that depend on reports of routers need
 //! [`Action::CompleteStep`].
 
 mod run;
@@ -125,14 +125,17 @@ pub(crate) fn steps_of_deployment(spec: &VersionSpec, promote: bool, protocol: P
     if has_idle_steps {
         steps.push(StepName::Package);
     }
+
     // A version that is only being tried must not change what the current version uses.
     if spec.release.is_some() && promote {
         steps.push(StepName::Release);
     }
+
     steps.extend(STARTING_STEPS);
     if promote {
         steps.extend(PROMOTING_STEPS);
     }
+
     steps
 }
 
@@ -147,7 +150,7 @@ pub(crate) fn with_services(version: &Version, protocol: ProtocolVersion, steps:
 }
 
 /// The steps that make a version current. Its release commands come first if they have not run yet.
-pub(crate) fn with_release(version: &Version, steps: &[StepName]) -> Vec<StepName> {
+pub(crate) fn with_release_commands(version: &Version, steps: &[StepName]) -> Vec<StepName> {
     let is_due = version.spec.release.is_some() && !version.is_released;
     let first = is_due.then_some(StepName::Release);
     first.into_iter().chain(steps.iter().copied()).collect()
@@ -184,8 +187,8 @@ impl<'a> StepContext<'a> {
     }
 
     fn all_instances(&self) -> impl Iterator<Item = &'a Instance> + use<'a> {
-        let (state, versions) = (self.state, self.application.versions.values());
-        versions.flat_map(|version| state.instances_of(version))
+        let state = self.state;
+        self.application.versions.values().flat_map(|version| state.instances_of(version))
     }
 }
 
@@ -203,8 +206,10 @@ pub(crate) fn plan_step(new_plan: &PlanBuilder<'_>, application: &Application) -
 impl Transition<'_> {
     /// Advances an application's job as far as the state alone allows.
     pub(crate) fn settle(&mut self, id: ApplicationId) {
+        // Each round ends the job, completes one step, or stops at a step that must wait.
         while let Some(record) = self.job_of(id) {
-            let (job, kind) = (record.job.id, record.job.kind);
+            let job = record.job.id;
+            let kind = record.job.kind;
             let Some(name) = record.step() else {
                 self.end_succeeded(job);
                 if kind == JobKind::Delete {
@@ -212,19 +217,23 @@ impl Transition<'_> {
                 }
                 continue;
             };
+
             if self.state.due_search(job).is_some() {
                 break;
             }
+
             let step = step_logic(kind, name);
             self.begin_step(job, name);
             self.advance_update(id);
             self.hand_over(id);
-            let context = self.job_of(id).and_then(|job| StepContext::of(self.state, job));
+
+            let context = self.job_of(id).and_then(|record| StepContext::of(self.state, record));
             if !context.is_some_and(|context| step.is_met(&context)) {
                 break;
             }
             self.succeed_step(job, name, step);
         }
+
         self.advance_update(id);
         self.record_stopped_writers(id);
         self.end_handover(id);
@@ -238,10 +247,12 @@ impl Transition<'_> {
         if record.step() != Some(name) {
             return Err(stale(format!("job {id} is not at that step")));
         }
+
         let step = step_logic(record.job.kind, name);
         if !StepContext::of(self.state, record).is_some_and(|context| step.may_complete(&context)) {
             return Err(stale(format!("job {id} cannot complete that step yet")));
         }
+
         self.succeed_step(id, name, step);
         self.touch_job(id);
         Ok(())
@@ -251,15 +262,18 @@ impl Transition<'_> {
         self.state.running_job(self.state.applications.get(&id)?)
     }
 
-    /// Marks a step as running, and begins it once.
+    /// Marks a step as running, and begins it, unless it has already begun.
     pub(crate) fn begin_step(&mut self, id: JobId, name: StepName) {
         let now = self.now();
         let Some(record) = self.job(id) else {
             return;
         };
-        let (target, step) = (record.target(), step_logic(record.job.kind, name));
-        let entry = record.job.steps.iter_mut().find(|entry| entry.name == name);
-        if let Some(entry) = entry.filter(|entry| entry.started.is_none()) {
+
+        let target = record.target();
+        let step = step_logic(record.job.kind, name);
+        if let Some(entry) = record.job.steps.iter_mut().find(|entry| entry.name == name)
+            && entry.started.is_none()
+        {
             entry.started = Some(now);
             entry.state = JobState::Running;
             step.begin(self, target);
@@ -271,6 +285,7 @@ impl Transition<'_> {
         let Some(record) = self.job(id) else {
             return;
         };
+
         let target = record.target();
         if let Some(entry) = record.job.steps.iter_mut().find(|entry| entry.name == name) {
             entry.state = JobState::Succeeded;
@@ -306,8 +321,8 @@ mod tests {
             instance_types: Vec::new(),
             services: Vec::new(),
         };
-        let short = steps_of_deployment(&spec, false, ProtocolVersion::CURRENT);
-        assert_eq!(short, STARTING_STEPS);
+        let short_steps = steps_of_deployment(&spec, false, ProtocolVersion::CURRENT);
+        assert_eq!(short_steps, STARTING_STEPS);
 
         spec.prepare = Some(PrepareSpec {
             apt: Vec::new(),
@@ -318,8 +333,8 @@ mod tests {
         });
         spec.services =
             vec![ServiceSpec::new(ServiceName::parse("db").unwrap(), PluginName::parse("example.database").unwrap())];
-        let full = steps_of_deployment(&spec, true, ProtocolVersion::CURRENT);
-        assert!(full.starts_with(&[StepName::Services, StepName::Prepare]));
-        assert!(full.ends_with(&[StepName::Retire]) && full.is_sorted());
+        let all_steps = steps_of_deployment(&spec, true, ProtocolVersion::CURRENT);
+        assert!(all_steps.starts_with(&[StepName::Services, StepName::Prepare]));
+        assert!(all_steps.ends_with(&[StepName::Retire]) && all_steps.is_sorted());
     }
 }

@@ -1,4 +1,4 @@
-//! The public addresses of nodes. They are set from outside, because a machine behind NAT cannot see its own.
+//! The public addresses of nodes. They are set from outside, because a machine behind NAT cannot see its own address.
 
 use std::net::IpAddr;
 
@@ -7,7 +7,7 @@ use common::network;
 use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
-use super::describe::unknown;
+use super::describe::node_not_found;
 use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::state::State;
@@ -35,8 +35,9 @@ impl LogCommand for SetPublicAddresses {
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         if !change.state.is_node(self.node) {
-            return Err(unknown(self.node));
+            return Err(node_not_found(self.node));
         }
+
         let mut addresses: Vec<IpAddr> = self.addresses.iter().map(IpAddr::to_canonical).collect();
         addresses.sort();
         addresses.dedup_by_key(|address| address.is_ipv4());
@@ -44,6 +45,7 @@ impl LogCommand for SetPublicAddresses {
             return Err(RejectionCode::Invalid
                 .with("name at most one address of IPv4 and one of IPv6, other than 0.0.0.0 and ::"));
         }
+
         if let Some(record) = change.node(self.node) {
             record.node.public_addresses = addresses;
         }

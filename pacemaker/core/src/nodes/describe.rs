@@ -42,7 +42,7 @@ impl LogCommand for RegisterNode {
     }
 }
 
-/// Updates the description of a node that has joined. A removed one is refused.
+/// Updates the description of a node that has joined. A removed node is refused.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct DescribeNode {
     /// The node, according to its certificate.
@@ -64,12 +64,13 @@ impl LogCommand for DescribeNode {
         let Self { node: id, description } = self;
         check_description(description)?;
         let Some(node) = change.state.nodes.get(id) else {
-            return Err(unknown(*id));
+            return Err(node_not_found(*id));
         };
         if node.node.description.key != description.key {
             return Err(RejectionCode::Invalid
                 .with(format!("node {id} joined with another key, and a node cannot change its key")));
         }
+
         change.update_node(*id, description)
     }
 }
@@ -81,29 +82,35 @@ impl Transition<'_> {
         if let Some(granted) = granted {
             check_granted(granted, &description.roles)?;
         }
+
         if !description.roles.contains(&Role::Heart) {
             for instance in self.instances_on(id) {
                 self.mark_lost(instance);
             }
         }
-        let known = self.state.node(id).map(|node| node.description.peer_addresses());
-        if known != Some(description.peer_addresses()) {
+
+        let old_addresses = self.state.node(id).map(|node| node.description.peer_addresses());
+        if old_addresses != Some(description.peer_addresses()) {
             self.renew_firewalls();
         }
+
         let is_changed = self.state.node(id).is_some_and(|node| node.description != *description);
         let now = self.now();
         for application in self.applications_on(id) {
             // The node's new address is also that of its backends.
-            self.application(application);
+            self.touch_application(application);
         }
+
         if let Some(node) = self.node(id) {
-            // A public address that was also the one for peers moves with the machine.
-            let (old, new) = (node.node.description.address, description.address);
-            for address in
-                node.node.public_addresses.iter_mut().filter(|one| **one == old && is_private(old) == is_private(new))
-            {
-                *address = new;
+            // A public address that was also the address for peers moves with the machine.
+            let old = node.node.description.address;
+            let new = description.address;
+            if is_private(old) == is_private(new) {
+                for address in node.node.public_addresses.iter_mut().filter(|address| **address == old) {
+                    *address = new;
+                }
             }
+
             node.node.description = description.clone();
             node.registered = now;
             if std::mem::take(&mut node.is_shutting_down) {
@@ -112,6 +119,7 @@ impl Transition<'_> {
             node.silent.retain(|role| description.roles.contains(role));
             refresh(node);
         }
+
         if is_changed {
             self.renew_isolation();
         }
@@ -130,6 +138,7 @@ impl Transition<'_> {
         let counter = &mut self.state.counters.node;
         *counter = counter.saturating_add(1);
         let id = NodeId(*counter);
+
         let record = NodeRecord {
             silent_since: None,
             node: Node { id, description: description.clone(), state: NodeState::Active, public_addresses: Vec::new() },
@@ -150,6 +159,7 @@ impl Transition<'_> {
             tcp_ports: Vec::new(),
             lacks_isolation: false,
         };
+
         self.add_node_record(record);
         Ok(Outcome::Node(id))
     }
@@ -165,7 +175,7 @@ impl Transition<'_> {
     pub(super) fn add_node_record(&mut self, record: NodeRecord) {
         let id = record.node.id;
         // Marked as changed before it exists: its new assignment needs a generation, even if it is empty.
-        self.node(id);
+        self.touch_node(id);
         self.state.nodes.insert(id, record);
         self.renew_firewalls();
         self.place_lost_files();
@@ -191,6 +201,7 @@ pub(crate) fn check_description(description: &NodeDescription) -> Result<(), Rej
     check_text("a node's key", &description.key)?;
     check_text("a node's name", &description.name)?;
     check_tags("a node", &description.tags)?;
+
     let size = serde_json::to_vec(description).map_or(usize::MAX, |bytes| bytes.len());
     if size > NODE_DESCRIPTION_MAX_BYTES {
         return Err(RejectionCode::LimitExceeded.with(format!(
@@ -205,6 +216,7 @@ pub(crate) fn check_granted(granted: &BTreeSet<Role>, roles: &BTreeSet<Role>) ->
     if roles.is_subset(granted) {
         return Ok(());
     }
+
     let describe = |roles: &BTreeSet<Role>| {
         let names: Vec<&str> = roles.iter().copied().map(describe_role).collect();
         names.join(", ")
@@ -224,6 +236,6 @@ fn describe_role(role: Role) -> &'static str {
     }
 }
 
-pub(crate) fn unknown(id: NodeId) -> Rejection {
+pub(crate) fn node_not_found(id: NodeId) -> Rejection {
     RejectionCode::NodeNotFound.with(format!("there is no node {id}: `pm node list` lists them"))
 }

@@ -8,7 +8,7 @@ use common::protocol::Feature;
 use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::describe::unknown;
+use super::describe::node_not_found;
 use super::silence::refresh;
 use crate::limits::REMOVED_NODES_KEPT;
 use crate::log_command::{AuditMessage, LogCommand};
@@ -17,7 +17,7 @@ use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::state::State;
 use crate::transition::Transition;
 
-/// Drains a node: it gets no new instances, and the existing ones are stopped when their replacements serve elsewhere.
+/// Drains a node: it gets no new instances, and its instances are stopped when their replacements serve elsewhere.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DrainNode {
     /// The node.
@@ -75,13 +75,13 @@ impl LogCommand for RemoveNode {
     }
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {
-        let lost = match state.only_copies(self.node).len() {
+        let lost_data = match state.only_copies(self.node).len() {
             0 => String::new(),
             1 => " and the only copy of the data of a service".to_owned(),
-            data => format!(" and the only copy of the data of {data} services"),
+            count => format!(" and the only copy of the data of {count} services"),
         };
         let name = state.describe_node(self.node);
-        Some(AuditMessage::cluster(format!("removed {name}{lost}")))
+        Some(AuditMessage::cluster(format!("removed {name}{lost_data}")))
     }
 
     /// Removes the node with its instances. If it has the only copy of some data, it may come back
@@ -92,6 +92,7 @@ impl LogCommand for RemoveNode {
         if change.state.supports(Feature::LostData) && !self.loses_data {
             change.state.check_only_copies(id)?;
         }
+
         if change.state.supports(Feature::RecentClusterBackups) {
             change.state.was_redundant |= change.state.has_redundant_pacemakers();
         }
@@ -106,11 +107,14 @@ impl LogCommand for RemoveNode {
         for job in builds.into_iter().flatten() {
             change.lose_builder(job, id);
         }
+
         let record = change.state.nodes.get(&id).cloned();
         change.remove_node_record(id);
         if !change.state.lost_with(id).is_empty() {
             let removed = &mut change.state.removed_nodes;
-            removed.extend(record.map(|record| (id, record)));
+            if let Some(record) = record {
+                removed.insert(id, record);
+            }
             if removed.len() > REMOVED_NODES_KEPT {
                 removed.pop_first();
             }
@@ -122,77 +126,89 @@ impl LogCommand for RemoveNode {
 impl State {
     /// Refuses the removal of a node that is still needed.
     ///
-    /// Nothing on it may still serve, and no exclusive instance may still run there, because a successor elsewhere
-    /// would not know about it.
+    /// Nothing on the node may still serve, and no exclusive instance may still run there, because a successor
+    /// elsewhere would not know about that instance.
     ///
     /// # Errors
     /// Says what prevents the removal, and what to do.
     pub fn check_removal(&self, id: NodeId, now: Timestamp) -> Result<(), Rejection> {
         let Some(node) = self.nodes.get(&id) else {
-            return Err(unknown(id));
+            return Err(node_not_found(id));
         };
         let name = &node.node.description.name;
         let busy = |reason: String| Err(RejectionCode::Busy.with(reason));
         let instances = || self.instances_of_node(node);
-        let live = instances().filter(|instance| instance.seen.state != InstanceState::Lost).count();
-        if live > 0 {
+
+        let live_count = instances().filter(|instance| instance.seen.state != InstanceState::Lost).count();
+        if live_count > 0 {
             let data = self.only_copies(id);
             let command = data.first().and_then(|data| self.command_to_move(data));
             let advice = command.map_or_else(
                 || format!("drain it first (`pm node drain {id}`), and wait until it is empty"),
                 |command| format!("move its data to another machine first, beginning with {command}"),
             );
-            return busy(format!("node {id} ({name}) still has {live} instances: {advice}"));
+            return busy(format!("node {id} ({name}) still has {live_count} instances: {advice}"));
         }
-        let awaits_rescue = self.applications.values().find(|owner| owner.file_standby.former.contains_key(&id));
-        if let Some(owner) = awaits_rescue
+
+        let owner_awaiting_rescue =
+            self.applications.values().find(|owner| owner.file_standby.former.contains_key(&id));
+        if let Some(owner) = owner_awaiting_rescue
             && !self.is_silent(id)
             && self.supports(Feature::SetAsideCopies)
         {
             return busy(format!(
-                "node {id} ({name}) still has the data of `{}` from before a takeover: wait until that is kept as a backup, or switch the machine off to give it up",
+                "node {id} ({name}) still has the data of `{}` from before a takeover: \
+                 wait until that is kept as a backup, or switch the machine off to give it up",
                 owner.name
             ));
         }
-        let mut jobs = node.builds.iter().filter_map(|job| self.jobs.get(job));
+
         let is_silent = node.silent.contains(&Role::Heart);
         let runs_once = |job: &&JobRecord| matches!(job.step(), Some(StepName::Release | StepName::Run));
-        if let Some(job) = jobs.find(runs_once).filter(|_| !is_silent) {
+        if !is_silent && let Some(job) = node.builds.iter().filter_map(|job| self.jobs.get(job)).find(runs_once) {
             return busy(format!(
                 "node {id} ({name}) runs commands of job {}: wait until they have finished",
                 job.job.id
             ));
         }
+
         if !node.is_draining && self.live_routers().any(|router| router.node.id == id) {
             return busy(format!(
-                "the router of node {id} ({name}) is still running: drain it first (`pm node drain {id}`), and wait until it gets no requests"
+                "the router of node {id} ({name}) is still running: \
+                 drain it first (`pm node drain {id}`), and wait until it gets no requests"
             ));
         }
+
         let may_run_until = instances()
             .filter_map(|instance| self.may_still_run_until(instance, Timestamp(0)))
             .filter(|until| *until > now)
             .max();
-        may_run_until.map_or(Ok(()), |until| {
-            // The log's time may be ahead of every clock.
+        if let Some(until) = may_run_until {
+            // The log's time may be ahead of every clock, so the message gives a duration.
             let wait = until.since(now).0.div_ceil(1000);
-            busy(format!(
-                "node {id} ({name}) is down, and an exclusive instance may still run there: it can be removed in {wait}s"
-            ))
-        })
+            return busy(format!(
+                "node {id} ({name}) is down, and an exclusive instance may still run there: \
+                 it can be removed in {wait}s"
+            ));
+        }
+
+        Ok(())
     }
 }
 
 impl Transition<'_> {
     pub(super) fn set_draining(&mut self, id: NodeId, is_draining: bool) -> Result<Outcome, Rejection> {
         for application in self.applications_on(id) {
-            self.application(application);
+            self.touch_application(application);
         }
+
         let Some(node) = self.node(id) else {
-            return Err(unknown(id));
+            return Err(node_not_found(id));
         };
         node.is_draining = is_draining;
         node.is_shutting_down = false;
         refresh(node);
+
         self.update_summary(id);
         Ok(Outcome::Done)
     }

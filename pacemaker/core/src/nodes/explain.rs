@@ -25,13 +25,14 @@ impl State {
         if hearts.is_empty() {
             return vec!["no node runs a heart: start one".to_owned()];
         }
+
         let failing: Vec<NodeId> = self.failing_nodes(version, spec).collect();
         let mut lines = Vec::from_iter(self.describe_files(application, spec));
-        let nodes = hearts.iter().take(NODES_LISTED_MAX).map(|node| {
+        for node in hearts.iter().take(NODES_LISTED_MAX) {
             let verdict = verdict(node, spec, &failing);
-            format!("{} {verdict}", self.describe_node(node.node.id))
-        });
-        lines.extend(nodes);
+            lines.push(format!("{} {verdict}", self.describe_node(node.node.id)));
+        }
+
         let omitted = hearts.len().saturating_sub(NODES_LISTED_MAX);
         if omitted > 0 {
             lines.push(format!("and {omitted} more nodes"));
@@ -46,7 +47,8 @@ impl State {
             format!("start that machine again, or {takeover}")
         } else if self.is_silent(node) {
             format!(
-                "start that machine again, or if it is lost for good, `pm node remove {node}` shows the backups that can be restored elsewhere"
+                "start that machine again, or if it is lost for good, `pm node remove {node}` shows the backups that \
+                 can be restored elsewhere"
             )
         } else if self.is_being_emptied(node) && self.is_moving_data_from(node) {
             let command = self.move_command(application)?;
@@ -54,10 +56,11 @@ impl State {
         } else {
             format!("{} moves it", self.move_command(application)?)
         };
+
         Some(format!("its data is on {}, so it runs only there: {advice}", self.describe_node(node)))
     }
 
-    /// What will happen to the instances on nodes that are being drained, while this many instances have no node.
+    /// What will happen to the instances on nodes that are being drained, while `missing` instances have no node.
     pub(crate) fn describe_drains(
         &self,
         application: &Application,
@@ -65,21 +68,22 @@ impl State {
         spec: &InstanceTypeSpec,
         missing: u32,
     ) -> Vec<String> {
-        let on_draining: Vec<String> = self
+        let mut lines: Vec<String> = self
             .assigned_of_type(version, spec)
             .filter(|instance| {
-                let node = self.nodes.get(&instance.node);
-                node.is_some_and(|node| node.is_draining && !node.silent.contains(&Role::Heart))
+                self.nodes
+                    .get(&instance.node)
+                    .is_some_and(|node| node.is_draining && !node.silent.contains(&Role::Heart))
             })
             .map(|instance| {
                 format!("instance {} is on {}, which is being drained", instance.id, self.describe_node(instance.node))
             })
             .collect();
-        if on_draining.is_empty() {
+        if lines.is_empty() {
             return Vec::new();
         }
+
         let failing: Vec<NodeId> = self.failing_nodes(version, spec).collect();
-        let mut lines = on_draining;
         if application.wanted_standby().is_some() {
             lines.push("it will be stopped when both servers of the database are on other nodes".to_owned());
         } else if self.has_feasible_node(spec, &failing) {
@@ -92,6 +96,7 @@ impl State {
                 lines.extend(self.describe_nodes(application, version, spec));
             }
         }
+
         lines
     }
 
@@ -116,27 +121,30 @@ fn verdict(node: &NodeRecord, spec: &InstanceTypeSpec, failing: &[NodeId]) -> St
     if !offers(description, runtime) {
         return format!("does not offer {} version {}", runtime.plugin, runtime.version);
     }
+
     let placement = &spec.placement;
     if !has_files(description, placement) {
         return "does not have its files".to_owned();
     }
     for (name, wanted) in &placement.tags {
         match description.tags.get(name) {
-            Some(found) if found == wanted => {}
-            Some(found) => {
-                return format!("has the tag {name}: {found}, but `placement` requires {wanted}");
+            Some(value) if value == wanted => {}
+            Some(value) => {
+                return format!("has the tag {name}: {value}, but `placement` requires {wanted}");
             }
             None => return format!("has no tag `{name}`, but `placement` requires {wanted}"),
         }
     }
+
     if let Some(wanted) = &placement.zone
         && description.zone.as_ref() != Some(wanted)
     {
         return match &description.zone {
-            Some(found) => format!("is in zone {found}, but `placement` requires {wanted}"),
+            Some(zone) => format!("is in zone {zone}, but `placement` requires {wanted}"),
             None => format!("is in no zone, but `placement` requires {wanted}"),
         };
     }
+
     if node.is_draining {
         return "is being drained".to_owned();
     }

@@ -54,27 +54,28 @@ impl LogCommand for CreateJoinToken {
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let Self { hash, roles, ttl, .. } = self;
         let now = change.now();
-        let shown_expires = ttl.map(|_| self.expires);
+        let shown_expires = ttl.is_some().then_some(self.expires);
         let expires = ttl.map_or(self.expires, |ttl| now.after(ttl));
         check_token(hash, roles, expires, now)?;
         if expires <= now {
             return Err(RejectionCode::Invalid.with("a join token must be valid for some time"));
         }
+
         let Some(cluster) = &mut change.state.cluster else {
             return Ok(Outcome::Done);
         };
         let grant = JoinGrant { roles: roles.clone(), expires, shown_expires, used_by: None };
         match cluster.join_tokens.get(hash) {
-            Some(known) if *known == grant => return Ok(Outcome::Done),
+            Some(existing) if *existing == grant => return Ok(Outcome::Done),
             // The request was repeated because its response was lost. The lifetime has already begun.
-            Some(known) if ttl.is_some() && known.roles == *roles => return Ok(Outcome::Done),
+            Some(existing) if ttl.is_some() && existing.roles == *roles => return Ok(Outcome::Done),
             Some(_) => {
                 return Err(RejectionCode::Invalid.with("this join token already exists: use another secret"));
             }
             None => {}
         }
-        let retained = cluster.join_tokens.values();
-        let retained = retained.filter(|grant| is_kept(grant, now)).count();
+
+        let retained = cluster.join_tokens.values().filter(|grant| is_kept(grant, now)).count();
         check_count(retained.saturating_add(1))?;
         cluster.join_tokens.retain(|_, grant| is_kept(grant, now));
         cluster.join_tokens.insert(hash.clone(), grant);
@@ -110,21 +111,24 @@ impl LogCommand for JoinNode {
             .and_then(|tokens| tokens.get(token))
             .ok_or_else(|| refused("is not known to this cluster"))?
             .clone();
-        let known = change.state.node_by_key(&description.key);
+
+        let node_with_key = change.state.node_by_key(&description.key);
         if let Some(node) = grant.used_by {
-            return if known == Some(node) {
+            return if node_with_key == Some(node) {
                 change.update_node(node, description)
             } else {
                 Err(refused("has already been used, and works for only one node"))
             };
         }
+
         if change.now() >= grant.expires {
             return Err(refused("has expired"));
         }
         check_granted(&grant.roles, &description.roles)?;
-        if let Some(node) = known {
+        if let Some(node) = node_with_key {
             return Err(key_is_taken(node));
         }
+
         let outcome = change.insert_node(description, Some(&grant.roles))?;
         if let Outcome::Node(node) = outcome
             && let Some(cluster) = &mut change.state.cluster
@@ -148,7 +152,7 @@ pub struct JoinTokenRecord {
 }
 
 impl Transition<'_> {
-    /// The first tokens of a cluster, without those that expired before it was created.
+    /// The first tokens of a cluster, without tokens that expired before it was created.
     pub(crate) fn first_join_tokens(
         &self,
         records: &[JoinTokenRecord],
@@ -163,6 +167,7 @@ impl Transition<'_> {
                 JoinGrant { roles: record.roles.clone(), expires: record.expires, shown_expires: None, used_by: None };
             tokens.insert(record.hash.clone(), grant);
         }
+
         check_count(tokens.len())?;
         Ok(tokens)
     }
@@ -202,7 +207,7 @@ fn refused(reason: &str) -> Rejection {
 /// Keys are visible to users, so a key alone proves nothing.
 fn key_is_taken(node: NodeId) -> Rejection {
     RejectionCode::Invalid.with(format!(
-            "node {node} has this machine's key: start the agent with the complete data directory of that node, or with a new one to join as another node"
-        ),
-    )
+        "node {node} has this machine's key: start the agent with the complete data directory of that node, or \
+         with a new one to join as another node"
+    ))
 }

@@ -20,12 +20,13 @@ pub const VOTERS_MAX: usize = 5;
 
 /// The learners that should become voters, together in one change. Empty if there are none.
 ///
-/// `caught_up` are learners whose log is as complete as the voters'. Those with the lowest IDs are promoted, so that
+/// `caught_up` are learners whose log is as complete as the voters'. The lowest IDs are promoted, so that
 /// every leader makes the same choice.
 pub fn wanted_voters(voters: &BTreeSet<NodeId>, caught_up: &BTreeSet<NodeId>) -> BTreeSet<NodeId> {
     let Some(missing) = next_odd(voters.len()).checked_sub(voters.len()) else {
         return BTreeSet::new();
     };
+
     let learners: BTreeSet<NodeId> = caught_up.difference(voters).copied().collect();
     if voters.is_empty() || learners.len() < missing {
         return BTreeSet::new();
@@ -40,9 +41,10 @@ pub fn may_remove(voters: &BTreeSet<NodeId>, live: &BTreeSet<NodeId>, node: Node
     if !voters.contains(&node) {
         return true;
     }
-    let rest = || voters.iter().filter(|voter| **voter != node);
-    let alive = rest().filter(|voter| live.contains(voter)).count();
-    alive.saturating_mul(2) > rest().count()
+
+    let remaining_voters = || voters.iter().filter(|voter| **voter != node);
+    let alive = remaining_voters().filter(|voter| live.contains(voter)).count();
+    alive.saturating_mul(2) > remaining_voters().count()
 }
 
 /// The next higher number of voters: 1, 3 or 5.

@@ -30,27 +30,31 @@ impl State {
 
     /// The runtimes that a manifest may request: every version that a node offers.
     pub fn runtimes(&self) -> Vec<RuntimeView> {
-        let mut nodes: BTreeMap<(&str, Vec<u64>, &str), u64> = BTreeMap::new();
+        let mut node_counts: BTreeMap<(&str, Vec<u64>, &str), u64> = BTreeMap::new();
         for node in self.instance_nodes(None) {
             for (plugin, versions) in &node.node.description.runtimes {
                 for version in versions.iter().filter(|version| *version != FETCHED) {
                     // Compares numbers, so that 3.9 comes before 3.11.
                     let numbers = version.split('.').filter_map(|part| part.parse().ok());
                     let key = (plugin.as_str(), numbers.collect(), version.as_str());
-                    let count = nodes.entry(key).or_default();
+                    let count = node_counts.entry(key).or_default();
                     *count = count.saturating_add(1);
                 }
             }
         }
+
         // `pm` concludes from this runtime which keys of a manifest the cluster accepts.
-        nodes.retain(|(plugin, ..), _| *plugin != runtime::IMAGE || self.supports(Feature::Images));
-        nodes.retain(|(.., version), _| *version != Capability::Toolchains.version() || self.has_toolchains());
-        let views = nodes.into_iter().map(|((plugin, _, version), nodes)| RuntimeView {
-            plugin: plugin.to_owned(),
-            version: version.to_owned(),
-            nodes,
-        });
-        views.collect()
+        node_counts.retain(|(plugin, ..), _| *plugin != runtime::IMAGE || self.supports(Feature::Images));
+        node_counts.retain(|(.., version), _| *version != Capability::Toolchains.version() || self.has_toolchains());
+
+        node_counts
+            .into_iter()
+            .map(|((plugin, _, version), nodes)| RuntimeView {
+                plugin: plugin.to_owned(),
+                version: version.to_owned(),
+                nodes,
+            })
+            .collect()
     }
 
     /// Nodes that take instances, and have this runtime if one is given.
@@ -60,9 +64,9 @@ impl State {
         })
     }
 
-    /// True if a node that takes work has this ability.
-    pub fn has_capability(&self, ability: Capability) -> bool {
-        self.nodes.values().any(|node| node.takes_work() && has_ability(&node.node.description, ability))
+    /// True if a node that takes work has this capability.
+    pub fn has_capability(&self, capability: Capability) -> bool {
+        self.nodes.values().any(|node| node.takes_work() && has_capability(&node.node.description, capability))
     }
 
     /// Nodes that could build a version.
@@ -74,18 +78,19 @@ impl State {
                 && runtime.is_none_or(|runtime| offers(description, runtime))
                 && runs_tools(description, spec.tools())
                 && spec.fetched_languages().all(|language| can_fetch(description, language))
-                && spec.build_capabilities().all(|ability| has_ability(description, ability))
+                && spec.build_capabilities().all(|capability| has_capability(description, capability))
         })
     }
 
     /// Refuses a version whose runtimes the cluster lacks, if its source has not been uploaded yet.
     ///
     /// # Errors
-    /// The same that its deployment would have after the upload.
+    /// The refusal that the deployment would get after the upload.
     pub fn check_before_upload(&self, source: &Digest, spec: &VersionSpec) -> Result<(), Rejection> {
         if self.has_package(source) || self.has_toolchains() {
             return Ok(());
         }
+
         let mut spec = spec.clone();
         spec.runtimes_mut().for_each(|runtime| runtime.tools.clear());
         if self.supports(Feature::FetchedLanguages) {
@@ -96,12 +101,19 @@ impl State {
 
     /// Makes the build fetch the versions of languages that no node has, where that is possible.
     pub fn fetch_missing_languages(&self, spec: &mut VersionSpec) {
-        let type_runtimes = spec.instance_types.iter().map(|one| &one.runtime);
-        let type_runtimes = type_runtimes.filter(|runtime| self.instance_nodes(Some(runtime)).next().is_none());
         let builders = || self.nodes.values().filter(|node| node.takes_builds()).map(|node| &node.node.description);
-        let build_runtimes = spec.prepare.iter().flat_map(|prepare| &prepare.runtime);
-        let build_runtimes = build_runtimes.filter(|runtime| !builders().any(|node| offers(node, runtime)));
+        let type_runtimes = spec
+            .instance_types
+            .iter()
+            .map(|instance_type| &instance_type.runtime)
+            .filter(|runtime| self.instance_nodes(Some(runtime)).next().is_none());
+        let build_runtimes = spec
+            .prepare
+            .iter()
+            .flat_map(|prepare| &prepare.runtime)
+            .filter(|runtime| !builders().any(|node| offers(node, runtime)));
         let missing: Vec<RuntimeSpec> = type_runtimes.chain(build_runtimes).cloned().collect();
+
         for runtime in missing {
             if let Some(language) = FetchableLanguage::find(runtime.plugin.as_str(), &runtime.version)
                 && builders().any(|node| can_fetch(node, language))
@@ -119,41 +131,49 @@ fn can_fetch(description: &NodeDescription, language: &FetchableLanguage) -> boo
 }
 
 fn has_version(description: &NodeDescription, plugin: &str, version: &str) -> bool {
-    let mut runtimes = description.runtimes.iter();
-    runtimes.any(|(name, versions)| name.as_str() == plugin && versions.iter().any(|one| one == version))
+    description
+        .runtimes
+        .iter()
+        .any(|(name, versions)| name.as_str() == plugin && versions.iter().any(|offered| offered == version))
 }
 
-/// True if the node reports this ability.
-pub(crate) fn has_ability(description: &NodeDescription, ability: Capability) -> bool {
-    has_version(description, runtime::IMAGE, ability.version())
+/// True if the node reports this capability.
+pub(crate) fn has_capability(description: &NodeDescription, capability: Capability) -> bool {
+    has_version(description, runtime::IMAGE, capability.version())
 }
 
 /// True for a node with a heart that lacks what isolation needs.
 pub(crate) fn cannot_isolate(node: &NodeDescription) -> bool {
-    node.roles.contains(&Role::Heart) && !has_ability(node, Capability::Isolation)
+    node.roles.contains(&Role::Heart) && !has_capability(node, Capability::Isolation)
 }
 
-/// The ability that a node needs for the sandboxes of a type, if they are not ordinary ones.
-fn ability_for(spec: &InstanceTypeSpec) -> Option<Capability> {
-    let ability = if spec.sandbox.has_apt {
+/// The capability that a node needs for the sandboxes of a type, if those sandboxes are not ordinary.
+fn capability_for(spec: &InstanceTypeSpec) -> Option<Capability> {
+    let capability = if spec.sandbox.has_apt {
         Capability::Apt
-    } else if spec.runtime.image().is_some_and(|one| !one.container.is_usual()) {
+    } else if spec.runtime.image().is_some_and(|image| !image.container.is_usual()) {
         Capability::Compose
     } else {
         Capability::Images
     };
-    (!spec.sandbox.is_usual() || spec.runtime.image().is_some()).then_some(ability)
+    (!spec.sandbox.is_usual() || spec.runtime.image().is_some()).then_some(capability)
 }
 
-/// Refuses a version that needs an ability which no node has.
-fn check_abilities(state: &State, spec: &VersionSpec) -> Result<(), Rejection> {
-    let mut needed = spec.build_capabilities().chain(spec.instance_types.iter().filter_map(ability_for));
-    let Some(ability) =
-        needed.find(|ability| state.instance_nodes(None).next().is_some() && !state.has_capability(*ability))
-    else {
+/// Refuses a version that needs a capability which no node has.
+fn check_capabilities(state: &State, spec: &VersionSpec) -> Result<(), Rejection> {
+    if state.instance_nodes(None).next().is_none() {
+        return Ok(());
+    }
+
+    let missing = spec
+        .build_capabilities()
+        .chain(spec.instance_types.iter().filter_map(capability_for))
+        .find(|capability| !state.has_capability(*capability));
+    let Some(capability) = missing else {
         return Ok(());
     };
-    let action = match ability {
+
+    let action = match capability {
         Capability::Images | Capability::Network => "run images, or types with `port` or `public`",
         Capability::Compose => "run images with `environment`, `contents`, `read_only`, `restart` or `ready`",
         Capability::Isolation => "isolate applications",
@@ -161,36 +181,36 @@ fn check_abilities(state: &State, spec: &VersionSpec) -> Result<(), Rejection> {
         Capability::Dockerfiles => "build a Dockerfile",
         Capability::Apt => "install the packages under `apt`",
     };
-    let reason = format!("no node can {action}: a node needs {}", ability.needs());
+    let reason = format!("no node can {action}: a node needs {}", capability.needs());
     Err(RejectionCode::NotOffered.with(reason))
 }
 
 /// True if the node can run the tools of a runtime, and has its version unless a toolchain provides that.
 pub(crate) fn offers(description: &NodeDescription, runtime: &RuntimeSpec) -> bool {
-    let versions = description.runtimes.get(&runtime.plugin);
-    let is_installed = versions.is_some_and(|versions| versions.contains(&runtime.version));
-    runs_tools(description, &runtime.tools) && (is_installed || runtime.has_own_language())
+    let is_installed =
+        description.runtimes.get(&runtime.plugin).is_some_and(|versions| versions.contains(&runtime.version));
+    let has_language = is_installed || runtime.has_own_language();
+    runs_tools(description, &runtime.tools) && has_language
 }
 
-/// True if a node can mount these tools, and fetch those that have no toolchain yet.
+/// True if a node can mount these tools, and fetch the tools that have no toolchain yet.
 pub(crate) fn runs_tools<'a>(node: &NodeDescription, tools: impl IntoIterator<Item = &'a ToolSpec>) -> bool {
     tools.into_iter().all(|spec| match &spec.toolchain {
         Some(toolchain) => has_version(node, runtime::IMAGE, &toolchain.architecture),
-        None => has_ability(node, Capability::Toolchains),
+        None => has_capability(node, Capability::Toolchains),
     })
 }
 
 /// True if the node has the files of the application, or no node has them yet.
 pub(crate) fn has_files(description: &NodeDescription, placement: &PlacementSpec) -> bool {
-    let node = placement.node.as_ref();
-    node.is_none_or(|key| *key == description.key)
+    placement.node.as_ref().is_none_or(|key| *key == description.key)
 }
 
 /// True if an instance of this type may be placed on the node.
 pub(crate) fn suits(description: &NodeDescription, spec: &InstanceTypeSpec) -> bool {
     let placement = &spec.placement;
     offers(description, &spec.runtime)
-        && ability_for(spec).is_none_or(|ability| has_ability(description, ability))
+        && capability_for(spec).is_none_or(|capability| has_capability(description, capability))
         && has_files(description, placement)
         && placement.tags.iter().all(|(name, value)| description.tags.get(name) == Some(value))
         && placement.zone.as_ref().is_none_or(|zone| description.zone.as_ref() == Some(zone))
@@ -204,7 +224,7 @@ pub(crate) struct Requirements {
     version: Option<String>,
     /// The architecture of each tool; none if it has no toolchain yet.
     architectures: Vec<Option<String>>,
-    ability: Option<&'static str>,
+    capability: Option<&'static str>,
     /// As JSON.
     tags: String,
     zone: Option<String>,
@@ -213,13 +233,15 @@ pub(crate) struct Requirements {
 
 impl Requirements {
     pub(crate) fn of(spec: &InstanceTypeSpec) -> Self {
-        let (runtime, placement) = (&spec.runtime, &spec.placement);
+        let runtime = &spec.runtime;
+        let placement = &spec.placement;
         let toolchains = runtime.tools.iter().map(|tool| tool.toolchain.as_ref());
         Self {
             plugin: runtime.plugin.to_string(),
             version: (!runtime.has_own_language()).then(|| runtime.version.clone()),
             architectures: toolchains.map(|toolchain| Some(toolchain?.architecture.clone())).collect(),
-            ability: ability_for(spec).map(Capability::version),
+            capability: capability_for(spec).map(Capability::version),
+            // A map with strings as keys can always be serialized.
             tags: serde_json::to_string(&placement.tags).unwrap_or_default(),
             zone: placement.zone.clone(),
             node: placement.node.clone(),
@@ -229,12 +251,13 @@ impl Requirements {
 
 /// Refuses a version that no node could run or build, and lists the alternatives.
 pub(crate) fn check_offered(state: &State, spec: &VersionSpec) -> Result<(), Rejection> {
-    check_abilities(state, spec)?;
+    check_capabilities(state, spec)?;
     for instance_type in &spec.instance_types {
         if state.has_feasible_node(instance_type, &[]) {
             continue;
         }
         check_isolation(state, instance_type)?;
+
         if let Some(key) = &instance_type.placement.node {
             let Some(node) = state.node_of_key(key) else {
                 let reason = format!(
@@ -246,25 +269,28 @@ pub(crate) fn check_offered(state: &State, spec: &VersionSpec) -> Result<(), Rej
             let message = state.describe_stranded(node, instance_type.name.as_str());
             return Err(RejectionCode::NotOffered.with(message));
         }
+
         let runtime = &instance_type.runtime;
         let subject = format!("instance type `{}`", instance_type.name);
         if state.instance_nodes(Some(runtime)).next().is_none() {
             return Err(not_offered(state, spec, &subject, runtime));
         }
         return Err(RejectionCode::NotOffered.with(format!(
-                "no node that offers {} version {} has {}, which {subject} requires under `placement`: change that, or what the nodes have (`pm node show N`)",
-                runtime.plugin,
-                runtime.version,
-                describe_placement(&instance_type.placement)
-            ),
-        ));
+            "no node that offers {} version {} has {}, which {subject} requires under `placement`: \
+             change that, or what the nodes have (`pm node show N`)",
+            runtime.plugin,
+            runtime.version,
+            describe_placement(&instance_type.placement)
+        )));
     }
+
     let Some(prepare) = &spec.prepare else {
         return Ok(());
     };
     if state.builder_nodes(spec).next().is_some() {
         return Ok(());
     }
+
     let reason = match &prepare.runtime {
         Some(runtime) if state.instance_nodes(Some(runtime)).next().is_none() => {
             return Err(not_offered(state, spec, "`prepare`", runtime));
@@ -277,24 +303,28 @@ pub(crate) fn check_offered(state: &State, spec: &VersionSpec) -> Result<(), Rej
     Err(RejectionCode::NotOffered.with(format!("no node can run the prepare commands: {reason}")))
 }
 
-/// Refuses a type without a feasible node, if one would suit it that cannot isolate.
+/// Refuses a type without a feasible node, if a node would suit it but cannot isolate.
 pub(crate) fn check_isolation(state: &State, spec: &InstanceTypeSpec) -> Result<(), Rejection> {
-    let mut nodes = state.nodes.values();
-    let lacking = nodes.find(|node| node.lacks_isolation && node.takes_work() && suits(&node.node.description, spec));
-    lacking.map_or(Ok(()), |node| {
-        Err(RejectionCode::NotOffered.with(format!(
-            "{} cannot isolate applications, and no other node can run `{}`: it needs {}. `pm cluster isolate --off` does without isolation",
-            state.describe_node(node.node.id),
-            spec.name,
-            Capability::Isolation.needs()
-        )))
-    })
+    let suitable_without_isolation = state
+        .nodes
+        .values()
+        .find(|node| node.lacks_isolation && node.takes_work() && suits(&node.node.description, spec));
+    let Some(node) = suitable_without_isolation else {
+        return Ok(());
+    };
+
+    Err(RejectionCode::NotOffered.with(format!(
+        "{} cannot isolate applications, and no other node can run `{}`: it needs {}. \
+         `pm cluster isolate --off` does without isolation",
+        state.describe_node(node.node.id),
+        spec.name,
+        Capability::Isolation.needs()
+    )))
 }
 
 /// The tags and the zone that a node must have.
 fn describe_placement(placement: &PlacementSpec) -> String {
-    let tags = placement.tags.iter();
-    let tags = tags.map(|(name, value)| format!("the tag {name}={value}"));
+    let tags = placement.tags.iter().map(|(name, value)| format!("the tag {name}={value}"));
     let zone = placement.zone.iter().map(|zone| format!("the zone {zone}"));
     tags.chain(zone).collect::<Vec<_>>().join(" and ")
 }
@@ -305,17 +335,14 @@ fn no_heart(state: &State) -> String {
         .nodes
         .values()
         .find(|node| node.node.state == NodeState::Draining && node.node.description.roles.contains(&Role::Heart));
-    draining.map_or_else(
-        || {
-            let has_builders = state.nodes.values().any(NodeRecord::takes_builds);
-            let qualifier = if has_builders { " without `builds_only`" } else { "" };
-            format!("no node runs a heart{qualifier}: start one")
-        },
-        |node| {
-            let id = node.node.id;
-            format!("node {id} is being drained: `pm node undrain {id}` makes it available again")
-        },
-    )
+    if let Some(node) = draining {
+        let id = node.node.id;
+        return format!("node {id} is being drained: `pm node undrain {id}` makes it available again");
+    }
+
+    let has_builders = state.nodes.values().any(NodeRecord::takes_builds);
+    let qualifier = if has_builders { " without `builds_only`" } else { "" };
+    format!("no node runs a heart{qualifier}: start one")
 }
 
 fn not_offered(state: &State, spec: &VersionSpec, subject: &str, runtime: &RuntimeSpec) -> Rejection {
@@ -323,19 +350,26 @@ fn not_offered(state: &State, spec: &VersionSpec, subject: &str, runtime: &Runti
     let offered = offered_runtimes(state);
     // The runtimes of `pm` itself have one version, and cannot be installed.
     let is_builtin = [runtime::SHELL, runtime::STATIC, runtime::IMAGE].contains(&plugin.as_str());
-    if !runtime.tools.is_empty() && !offered.is_empty() && (is_builtin || runtime.has_own_language()) {
+    let needs_no_installation = is_builtin || runtime.has_own_language();
+    if !runtime.tools.is_empty() && !offered.is_empty() && needs_no_installation {
         let needs = Capability::Toolchains.needs();
         return RejectionCode::NotOffered.with(format!(
             "no node can run the toolchains of {subject}: a node needs the processors of the one that built it, {needs}"
         ));
     }
+
     let is_absent = !offered.is_empty() && !offered.contains_key(plugin.as_str());
-    let advice = match state.install_command(spec).filter(|_| is_absent) {
-_ if is_builtin => String::new(),
-Some(command) => format!(". An administrator installs what is missing with {command}"),
-None => ". To add one, install it on a node, as a package of the system or with mise; or request another version in the manifest, or in the project's own version file".to_owned(),
-};
-    let list = match offered.get(plugin.as_str()) {
+    let advice = if is_builtin {
+        String::new()
+    } else if is_absent && let Some(command) = state.install_command(spec) {
+        format!(". An administrator installs what is missing with {command}")
+    } else {
+        ". To add one, install it on a node, as a package of the system or with mise; \
+         or request another version in the manifest, or in the project's own version file"
+            .to_owned()
+    };
+
+    let alternatives = match offered.get(plugin.as_str()) {
         Some(versions) => {
             let versions: Vec<&str> = versions.iter().map(String::as_str).collect();
             format!("nodes have {}", versions.join(", "))
@@ -346,8 +380,9 @@ None => ". To add one, install it on a node, as a package of the system or with 
             format!("nodes offer {}", names.join(", "))
         }
     };
+
     RejectionCode::NotOffered
-        .with(format!("no node offers {plugin} version {version}, which {subject} requires; {list}{advice}"))
+        .with(format!("no node offers {plugin} version {version}, which {subject} requires; {alternatives}{advice}"))
 }
 
 /// Every runtime that an active heart offers, with its versions.

@@ -34,9 +34,11 @@ impl LogCommand for ReadmitNode {
         if change.state.is_node(id) {
             return Ok(Outcome::Done);
         }
+
         let Some(record) = change.state.removed_nodes.get(&id).cloned() else {
             let reason = format!(
-                "node {id} cannot come back, because it was not removed with the only copy of some data: let its machine join with a new data directory (`pm cluster token`)"
+                "node {id} cannot come back, because it was not removed with the only copy of some data: \
+                 let its machine join with a new data directory (`pm cluster token`)"
             );
             return Err(RejectionCode::NodeNotFound.with(reason));
         };
@@ -46,6 +48,7 @@ impl LogCommand for ReadmitNode {
         }
         change.state.check_not_restoring(id)?;
         change.check_node_limit()?;
+
         change.add_node_record(NodeRecord {
             node: Node { state: NodeState::Active, ..record.node },
             registered: change.now(),

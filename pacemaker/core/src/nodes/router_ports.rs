@@ -10,7 +10,7 @@ use common::protocol::Feature;
 use common::public_url::RouterPorts;
 use serde::{Deserialize, Serialize};
 
-use super::describe::unknown;
+use super::describe::node_not_found;
 use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::outcome::{Outcome, Rejection};
 use crate::state::State;
@@ -39,8 +39,9 @@ impl LogCommand for RecordRouterPorts {
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         if !change.state.is_node(self.node) {
-            return Err(unknown(self.node));
+            return Err(node_not_found(self.node));
         }
+
         if let Some(node) = change.node(self.node) {
             node.router_ports = Some(self.ports);
             node.tcp_ports.clone_from(&self.tcp_ports);
@@ -51,17 +52,18 @@ impl LogCommand for RecordRouterPorts {
 }
 
 impl RecordRouterPorts {
-    /// The command for a router's report, if the state can record its ports, and has others.
+    /// The command for a router's report, if the state can record its ports, and they have changed.
     pub fn if_new(state: &State, node: NodeId, report: &RouterReport) -> Option<Self> {
-        let (known, ports) = (state.nodes.get(&node)?, report.ports?);
+        let record = state.nodes.get(&node)?;
+        let ports = report.ports?;
         let tcp_ports = if state.supports(Feature::Isolation) { report.tcp_ports.clone() } else { Vec::new() };
-        let is_new = known.router_ports != Some(ports) || known.tcp_ports != tcp_ports;
+        let is_new = record.router_ports != Some(ports) || record.tcp_ports != tcp_ports;
         (state.supports(Feature::RouterPorts) && is_new).then_some(Self { node, ports, tcp_ports })
     }
 }
 
 impl State {
-    /// The ports of most routers; on a tie, those of the oldest node. `configured` is used until a router has reported.
+    /// The ports that most routers use; on a tie, the oldest node wins. `configured` applies until a router reports.
     pub fn router_ports(&self, configured: RouterPorts) -> RouterPorts {
         let mut votes: BTreeMap<RouterPorts, (usize, Reverse<NodeId>)> = BTreeMap::new();
         for node in self.nodes_with_role(Role::Router) {
@@ -70,7 +72,7 @@ impl State {
                 *count = count.saturating_add(1);
             }
         }
-        let winner = votes.into_iter().max_by_key(|(_, votes)| *votes);
-        winner.map_or(configured, |(ports, _)| ports)
+
+        votes.into_iter().max_by_key(|(_, votes)| *votes).map_or(configured, |(ports, _)| ports)
     }
 }

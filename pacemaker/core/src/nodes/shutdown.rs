@@ -34,6 +34,7 @@ impl LogCommand for DrainForShutdown {
         if change.state.is_draining(self.node) {
             return Ok(Outcome::Done);
         }
+
         let outcome = change.set_draining(self.node, true)?;
         if let Some(node) = change.node(self.node) {
             node.is_shutting_down = true;
@@ -45,13 +46,12 @@ impl LogCommand for DrainForShutdown {
 impl State {
     /// True if another machine with a heart or a router is up.
     ///
-    /// One that is being drained counts too. If all machines shut down together, the last one is then drained as well,
-    /// and the others do not wait for it to take their instances.
+    /// A machine that is being drained counts too. If all machines shut down together, the last machine is then drained
+    /// as well, and the others do not wait for it to take their instances.
     pub fn has_other_serving_node(&self, id: NodeId) -> bool {
         self.nodes.values().any(|other| {
-            other.node.id != id
-                && other.node.state != NodeState::Down
-                && (other.has_role(Role::Heart) || other.has_role(Role::Router))
+            let serves = other.has_role(Role::Heart) || other.has_role(Role::Router);
+            other.node.id != id && other.node.state != NodeState::Down && serves
         })
     }
 
@@ -60,23 +60,26 @@ impl State {
     pub fn movable_instances_on(&self, id: NodeId) -> usize {
         let can_move = |instance: &&Instance| {
             let application = self.applications.get(&instance.application);
-            if let Some((server, record)) = application.and_then(|one| Some((one, one.replication.as_deref()?))) {
+            if let Some(server) = application
+                && let Some(replication) = server.replication.as_deref()
+            {
                 // A primary waits until it has handed over, and a standby until commits no longer wait for it.
                 return if server.data_node == Some(id) {
-                    record.successor().is_some_and(|node| !self.is_draining(node))
+                    replication.successor().is_some_and(|node| !self.is_draining(node))
                 } else {
-                    record.standby == Some(id) && record.phase != StandbyPhase::Joining
+                    replication.standby == Some(id) && replication.phase != StandbyPhase::Joining
                 };
             }
+
             application
                 .and_then(|application| application.versions.get(&instance.version))
                 .and_then(|version| version.instance_type(&instance.instance_type))
                 .is_some_and(|spec| self.has_feasible_node(spec, &[id]))
         };
-        let runs = |instance: &&Instance| {
-            let state = instance.seen.state;
-            matches!(state, InstanceState::Running | InstanceState::Stopping)
-        };
+
+        let runs =
+            |instance: &&Instance| matches!(instance.seen.state, InstanceState::Running | InstanceState::Stopping);
+
         self.placed_on(id).filter_map(|instance| self.instances.get(instance)).filter(runs).filter(can_move).count()
     }
 }

@@ -1,4 +1,4 @@
-//! Detects roles of nodes that are silent, and those that have come back.
+//! Detects roles of nodes that are silent, and roles that have come back.
 //!
 //! Hearts and routers are judged separately: a router that hangs must not make the instances on its machine lost, and
 //! a heart that hangs must not be waited for as a router.
@@ -28,7 +28,7 @@ const PROBED_TTLS_MAX: u64 = 10;
 /// The roles that report.
 const REPORTING_ROLES: [Role; 2] = [Role::Heart, Role::Router];
 
-/// When each reporting role of each node will become silent, and which ones already are.
+/// When each reporting role of each node will become silent, and which roles already are.
 ///
 /// A time in the queue may be too early, because the role has reported since. It is corrected when it comes to the
 /// front. So a report costs nothing here.
@@ -52,10 +52,15 @@ impl SilenceTracker {
             } else {
                 self.silent.remove(&(id, role));
             }
-            match node.filter(|_| !is_silent) {
-                Some(_) if self.queued.contains_key(&(id, role)) => {}
-                Some(node) => self.set(id, role, Some(silent_at(reports, node, role, ttl))),
-                None => self.set(id, role, None),
+
+            if let Some(node) = node
+                && !is_silent
+            {
+                if !self.queued.contains_key(&(id, role)) {
+                    self.set(id, role, Some(silent_at(reports, node, role, ttl)));
+                }
+            } else {
+                self.set(id, role, None);
             }
         }
     }
@@ -68,23 +73,26 @@ impl SilenceTracker {
         if let Some(before) = before {
             self.queue.remove(&(before, node, role));
         }
-        self.queue.extend(at.map(|at| (at, node, role)));
+        if let Some(at) = at {
+            self.queue.insert((at, node, role));
+        }
     }
 
+    /// Plans to mark the roles that have become silent, and the silent roles that have reported again.
     pub(crate) fn plan(&mut self, new_plan: &mut PlanBuilder<'_>) {
         let overdue = self.overdue(new_plan);
         let ttl = new_plan.state.settings().node_ttl;
-        for (id, role) in self.silent.union(&overdue) {
-            let (id, role) = (*id, *role);
+
+        for &(id, role) in self.silent.union(&overdue) {
             let Some(node) = new_plan.state.nodes.get(&id) else {
                 continue;
             };
+
             if overdue.contains(&(id, role)) {
                 new_plan.busy_nodes.insert(id);
-                let applications = instances_applications(new_plan.state, node);
-                new_plan.busy_applications.extend(applications);
+                new_plan.busy_applications.extend(applications_of_node(new_plan.state, node));
                 let is_dated = role == Role::Heart && new_plan.state.supports(Feature::SetAsideCopies);
-                let reported = is_dated.then(|| last_report(new_plan.reports, id, role)).flatten();
+                let reported = if is_dated { last_report(new_plan.reports, id, role) } else { None };
                 new_plan.add(Action::MarkSilent { node: id, role, reported });
             } else if last_report(new_plan.reports, id, role).is_some_and(|at| new_plan.now < at.after(ttl)) {
                 new_plan.busy_nodes.insert(id);
@@ -99,8 +107,7 @@ impl SilenceTracker {
         let ttl = new_plan.state.settings().node_ttl;
         let mut overdue = BTreeMap::new();
         while let Some((at, id, role)) = self.queue.first().copied() {
-            let node = new_plan.state.nodes.get(&id);
-            let actual = node.map(|node| silent_at(new_plan.reports, node, role, ttl));
+            let actual = new_plan.state.nodes.get(&id).map(|node| silent_at(new_plan.reports, node, role, ttl));
             match actual {
                 Some(actual) if actual <= new_plan.now => {
                     self.queue.pop_first();
@@ -110,7 +117,8 @@ impl SilenceTracker {
                 actual => self.set(id, role, actual),
             }
         }
-        // They are reported again until the state marks them as silent.
+
+        // Overdue roles stay in the queue, so that they are returned again until the state marks them as silent.
         for ((id, role), at) in &overdue {
             self.queue.insert((*at, *id, *role));
         }
@@ -127,8 +135,7 @@ impl SilenceTracker {
 impl State {
     /// The instances that are placed on a node. An unknown node has none.
     pub(crate) fn placed_on(&self, node: NodeId) -> impl Iterator<Item = &InstanceId> {
-        let record = self.nodes.get(&node);
-        record.into_iter().flat_map(|record| &record.instances)
+        self.nodes.get(&node).into_iter().flat_map(|record| &record.instances)
     }
 }
 
@@ -141,11 +148,13 @@ impl Transition<'_> {
         if !node.is_reporting(role) {
             return Err(stale(format!("node {id} is already marked as silent")));
         }
+
         if role == Role::Heart {
             for instance in self.instances_on(id) {
                 self.mark_lost(instance);
             }
         }
+
         if let Some(node) = self.node(id) {
             if role == Role::Heart {
                 node.silent_since = reported;
@@ -157,11 +166,12 @@ impl Transition<'_> {
     }
 
     /// Marks a silent role as heard. Observations then report the state of its instances.
-    pub(crate) fn mark_alive(&mut self, id: NodeId, role: Role) -> Result<(), Rejection> {
+    pub(crate) fn mark_heard(&mut self, id: NodeId, role: Role) -> Result<(), Rejection> {
         let is_silent = |node: &NodeRecord| node.silent.contains(&role);
         if !self.state.nodes.get(&id).is_some_and(is_silent) {
             return Err(stale(format!("node {id} is not silent")));
         }
+
         if let Some(node) = self.node(id) {
             node.silent.remove(&role);
             refresh(node);
@@ -174,7 +184,8 @@ impl Transition<'_> {
     }
 }
 
-/// A node with any silent reporting role is shown as down. Decisions depend on the role instead.
+/// Derives the state in which a node is shown. A node with any silent reporting role is shown as down. Decisions depend
+/// on the role instead.
 pub(crate) fn refresh(node: &mut NodeRecord) {
     node.node.state = match node.node.state {
         NodeState::Stopped => NodeState::Stopped,
@@ -224,6 +235,6 @@ fn last_report(reports: &NodeReports, node: NodeId, role: Role) -> Option<Timest
     }
 }
 
-fn instances_applications(state: &State, node: &NodeRecord) -> impl Iterator<Item = common::id::ApplicationId> {
+fn applications_of_node(state: &State, node: &NodeRecord) -> impl Iterator<Item = common::id::ApplicationId> {
     state.instances_of_node(node).map(|instance| instance.application)
 }

@@ -40,13 +40,17 @@ impl LogCommand for RecordInstallation {
 impl State {
     /// The one command that installs all missing languages and database servers of a version.
     pub(super) fn install_command(&self, spec: &VersionSpec) -> Option<String> {
-        let languages = spec.runtimes().filter(|runtime| self.instance_nodes(Some(runtime)).next().is_none());
-        let mut plugins: Vec<&str> = languages.map(|runtime| runtime.plugin.as_str()).collect();
+        let mut plugins: Vec<&str> = spec
+            .runtimes()
+            .filter(|runtime| self.instance_nodes(Some(runtime)).next().is_none())
+            .map(|runtime| runtime.plugin.as_str())
+            .collect();
         for service in spec.services.iter().filter(|service| !self.offers.contains_key(&service.plugin)) {
             plugins.extend(server(service.plugin.as_str()).map(|server| server.runtime));
         }
+
         let offered = self.runtimes();
-        plugins.retain(|plugin| offered.iter().all(|one| one.plugin != *plugin));
+        plugins.retain(|plugin| offered.iter().all(|runtime| runtime.plugin != *plugin));
         software::add_command(&plugins)
     }
 }

@@ -1,4 +1,4 @@
-//! Words about data that exists on one node only.
+//! Describes data that exists on one node only.
 
 use common::api::nodes::StoredData;
 use common::id::WorkspaceStub;
@@ -8,11 +8,11 @@ use common::workspace::DEFAULT_WORKSPACE;
 pub(crate) fn workspace_flag(workspace: &WorkspaceStub) -> String {
     match workspace.as_str() {
         DEFAULT_WORKSPACE => String::new(),
-        other => format!(" --workspace {other}"),
+        stub => format!(" --workspace {stub}"),
     }
 }
 
-/// `db` of `shop` in workspace `staging`.
+/// Names the data of a service, such as "`db` of `shop` in workspace `staging`".
 pub(crate) fn describe_data(data: &StoredData) -> String {
     format!("`{}` of `{}` in workspace `{}`", data.service, data.application, data.workspace)
 }

@@ -18,7 +18,7 @@ use crate::state::State;
 use crate::text::check_text;
 use crate::transition::Transition;
 
-/// Adds a channel. Adding the same one again changes nothing.
+/// Adds a channel. Adding the same channel again changes nothing.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AddChannel(pub Subscription);
 
@@ -36,16 +36,20 @@ impl LogCommand for AddChannel {
             let reason = "the cluster has no mail server: an administrator sets one with `pm notify mail-server`";
             return Err(RejectionCode::Invalid.with(reason));
         }
+
         if state.channel_of(&self.0).is_some() {
             return Ok(Outcome::Done);
         }
-        let author_count = state.channels().filter(|(_, one)| one.by == change.by).count();
+
+        let author_count = state.channels().filter(|(_, channel)| channel.by == change.by).count();
         if state.channels().count() >= CHANNELS_MAX || author_count >= CHANNELS_PER_AUTHOR_MAX {
             let reason = format!(
-                "a cluster has at most {CHANNELS_MAX} channels, and {CHANNELS_PER_AUTHOR_MAX} from one user: remove some"
+                "a cluster has at most {CHANNELS_MAX} channels, and {CHANNELS_PER_AUTHOR_MAX} from one user: \
+                 remove some"
             );
             return Err(RejectionCode::LimitExceeded.with(reason));
         }
+
         change.insert_channel(self.0.clone());
         Ok(Outcome::Done)
     }
@@ -119,8 +123,9 @@ impl LogCommand for SetHeartbeat {
 impl State {
     /// The monitor to call now. A cluster without a router or a heart serves no visitor, so it stays silent.
     pub fn due_heartbeat(&self) -> Option<&Heartbeat> {
-        let has = |role| self.nodes.values().any(|node| node.is_reporting(role));
-        self.notifications.heartbeat.as_ref().filter(|_| has(Role::Router) && has(Role::Heart))
+        let is_running = |role| self.nodes.values().any(|node| node.is_reporting(role));
+        let heartbeat = self.notifications.heartbeat.as_ref()?;
+        (is_running(Role::Router) && is_running(Role::Heart)).then_some(heartbeat)
     }
 
     /// Everything about notifications.
@@ -128,10 +133,9 @@ impl State {
         &self.notifications
     }
 
-    /// The channels, except those of deleted users, workspaces and applications.
+    /// The channels, except the channels of deleted users, workspaces and applications.
     pub fn channels(&self) -> impl Iterator<Item = (ChannelId, &Channel)> {
-        let all = self.notifications.channels.keys();
-        all.filter_map(|id| Some((*id, self.channel(*id)?)))
+        self.notifications.channels.keys().filter_map(|id| Some((*id, self.channel(*id)?)))
     }
 
     /// A channel, unless its user, workspace or application was deleted.
@@ -148,8 +152,7 @@ impl State {
 
     /// The channel with this subscription.
     pub fn channel_of(&self, subscription: &Subscription) -> Option<ChannelId> {
-        let found = self.channels().find(|(_, one)| one.subscription == *subscription);
-        found.map(|(id, _)| id)
+        self.channels().find(|(_, channel)| channel.subscription == *subscription).map(|(id, _)| id)
     }
 
     /// A channel as the API shows it.
@@ -170,24 +173,25 @@ impl State {
         })
     }
 
-    /// True if a channel may be told about something at this place.
+    /// True if a channel may be told about something in this scope.
     pub fn concerns(&self, subscription: &Subscription, scope: Scope) -> bool {
         let may_see = |name| {
             let grants = self.people.persons.get(name).map(|user| self.grants_of(user));
-            let mut grants = grants.into_iter().flatten();
-            grants.any(|grant| grant.role >= UserRole::Viewer && self.covers(grant.scope, scope))
+            grants.into_iter().flatten().any(|grant| grant.role >= UserRole::Viewer && self.covers(grant.scope, scope))
         };
         self.covers(subscription.scope, scope) && subscription.user.as_ref().is_none_or(may_see)
     }
 
     /// One sentence for each channel whose messages cannot be delivered.
     pub fn problems_of_channels(&self) -> Vec<String> {
-        let shared = self.channels().filter(|(_, one)| one.subscription.user.is_none());
-        let problems = shared.filter_map(|(id, channel)| {
-            let (receiver, failure) = (&channel.subscription.receiver, channel.failure.as_ref()?);
-            Some(format!("Notifications to {receiver} fail: {failure}. `pm notify test {id}` tries again."))
-        });
-        problems.collect()
+        self.channels()
+            .filter(|(_, channel)| channel.subscription.user.is_none())
+            .filter_map(|(id, channel)| {
+                let receiver = &channel.subscription.receiver;
+                let failure = channel.failure.as_ref()?;
+                Some(format!("Notifications to {receiver} fail: {failure}. `pm notify test {id}` tries again."))
+            })
+            .collect()
     }
 }
 
@@ -201,10 +205,11 @@ impl Transition<'_> {
             dropped: 0,
             failure: None,
         };
-        let alive: Vec<ChannelId> = self.state.channels().map(|(id, _)| id).collect();
-        let all = &mut self.state.notifications;
-        all.channels.retain(|id, _| alive.contains(id));
-        all.last_channel = all.last_channel.saturating_add(1);
-        all.channels.insert(ChannelId(all.last_channel), channel);
+
+        let live_channels: Vec<ChannelId> = self.state.channels().map(|(id, _)| id).collect();
+        let notifications = &mut self.state.notifications;
+        notifications.channels.retain(|id, _| live_channels.contains(id));
+        notifications.last_channel = notifications.last_channel.saturating_add(1);
+        notifications.channels.insert(ChannelId(notifications.last_channel), channel);
     }
 }

@@ -1,4 +1,4 @@
-//! Tells a problem that is over from one whose evidence is only missing.
+//! Distinguishes a problem that is over from a problem whose evidence is only missing.
 
 use std::collections::BTreeSet;
 
@@ -21,25 +21,23 @@ impl State {
         let Some(application) = id.parse().ok().and_then(|id| self.applications.get(&id)) else {
             return false;
         };
-        let is_silent = |node: &NodeId, role| {
-            let silent = self.silent_roles(*node);
-            silent.is_some_and(|roles| roles.contains(&role))
-        };
+
+        let is_silent = |node: &NodeId, role| self.silent_roles(*node).is_some_and(|roles| roles.contains(&role));
         let repository = application.repository.as_ref();
         match part {
-            // Jobs are pruned oldest first, so a successful one that is left came after the problem.
+            // Jobs are pruned oldest first, so a successful job that is left came after the problem.
             "deployment" | "rollback" => {
-                !self.jobs.values().map(|one| &one.job).any(|job| {
+                !self.jobs.values().map(|record| &record.job).any(|job| {
                     job.application == application.id && is_deployment(job) && job.state == JobState::Succeeded
                 })
             }
-            // Fetches of pull requests have displaced that of the branch.
+            // Fetches of pull requests have displaced the last fetch of the branch.
             "repository" => application.repository.is_some() && last_fetch(application).is_none(),
-            // In these two cases, a pending fetch or another reason may hide the one that was announced.
-            "repository-watch" => repository.is_some_and(|known| known.watch.failing.is_some()),
+            // In these two cases, a pending fetch or another reason may hide the problem that was announced.
+            "repository-watch" => repository.is_some_and(|repository| repository.watch.failing.is_some()),
             "held-commit" => {
                 self.held_commit(application.id).is_some()
-                    || repository.is_some_and(|known| known.wanted.contains_key(&BRANCH))
+                    || repository.is_some_and(|repository| repository.wanted.contains_key(&BRANCH))
             }
             // A dead router counts no errors.
             "requests" => {
@@ -47,8 +45,7 @@ impl State {
             }
             "log-drain" => {
                 let id = parts.next().and_then(|id| id.parse().ok());
-                let mut drains = self.log_drains(application.id).iter();
-                let drain = drains.find(|drain| Some(drain.id) == id);
+                let drain = self.log_drains(application.id).iter().find(|drain| Some(drain.id) == id);
                 drain.is_some_and(|drain| drain.nodes.iter().any(|node| is_silent(node, Role::Heart)))
             }
             _ => false,

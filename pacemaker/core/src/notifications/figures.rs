@@ -29,9 +29,9 @@ const DAY: Span = Span::seconds(24 * 3_600);
 pub struct Traffic {
     /// All requests.
     pub requests: u64,
-    /// Those that failed.
+    /// The requests that failed.
     pub errors: u64,
-    /// Their median duration, in microseconds.
+    /// The median duration of all requests, in microseconds.
     pub median_us: u64,
 }
 
@@ -65,33 +65,41 @@ impl Traffic {
 impl State {
     /// The alert about an application's requests, if they fail or are slow.
     pub fn traffic_alert(&self, id: ApplicationId, traffic: Traffic) -> Option<Alert> {
-        let (ConditionView { state, reason }, typed) = (traffic.trouble()?, self.typed(id));
+        let ConditionView { state, reason } = traffic.trouble()?;
+        let argument = self.application_argument(id);
         let (summary, advice) = if state == Condition::Slow {
-            ("requests are slow", format!("`pm top {typed}` shows its instances."))
+            ("requests are slow", format!("`pm top {argument}` shows its instances."))
         } else {
-            ("requests fail", format!("`pm logs {typed}` shows its output."))
+            ("requests fail", format!("`pm logs {argument}` shows its output."))
         };
-        let recent = self.watch_of(id).map(|watch| {
-            format!(" Release {} has just become current: `pm rollback {typed}` goes back.", watch.version)
+
+        let rollback_advice = self.watch_of(id).map(|watch| {
+            format!(" Release {} has just become current: `pm rollback {argument}` goes back.", watch.version)
         });
-        let text = format!("{reason}.\n{advice}{}", recent.unwrap_or_default());
+        let text = format!("{reason}.\n{advice}{}", rollback_advice.unwrap_or_default());
         Some(self.alert(id, "requests", summary, &text)?.outage_if(state != Condition::Slow))
     }
 
     /// The alerts about log drains that keep failing.
     pub fn log_drain_alerts(&self, reports: &NodeReports) -> Vec<Alert> {
-        let all = self.log_drains.by_application.iter();
-        let drains = all.flat_map(|(id, drains)| drains.iter().map(|drain| (*id, drain)));
-        let alerts = drains.filter_map(|(id, drain)| {
-            let view = self.log_drain_view(drain, reports);
-            let is_failing = view.status.failures >= DRAIN_FAILURES_THRESHOLD;
-            let reason = view.status.last_error.filter(|_| is_failing)?.message;
-            let (node, typed) = (self.describe_node(view.error_node?), self.typed(id));
-            let text = format!("On {node}: {reason}.\n`pm app log-drain list {typed}` shows what is waiting or lost.");
-            let summary = format!("the log drain to {} fails", drain.receiver);
-            self.alert(id, &format!("log-drain/{}", drain.id), &summary, &text)
-        });
-        alerts.collect()
+        let drains =
+            self.log_drains.by_application.iter().flat_map(|(id, drains)| drains.iter().map(|drain| (*id, drain)));
+        drains
+            .filter_map(|(id, drain)| {
+                let view = self.log_drain_view(drain, reports);
+                if view.status.failures < DRAIN_FAILURES_THRESHOLD {
+                    return None;
+                }
+
+                let reason = view.status.last_error?.message;
+                let node = self.describe_node(view.error_node?);
+                let argument = self.application_argument(id);
+                let text =
+                    format!("On {node}: {reason}.\n`pm app log-drain list {argument}` shows what is waiting or lost.");
+                let summary = format!("the log drain to {} fails", drain.receiver);
+                self.alert(id, &format!("log-drain/{}", drain.id), &summary, &text)
+            })
+            .collect()
     }
 }
 
@@ -102,22 +110,30 @@ pub fn forecast_cause(node: NodeId) -> String {
 
 /// The alert about a disk that will soon be full. `step` is the time between two points.
 ///
-/// The rate is the median of the changes from day to day. So neither a nightly backup that is deleted again nor one large
-/// upload looks like a trend.
+/// The rate is the median of the changes from day to day. So neither a nightly backup that is deleted again nor one
+/// large upload looks like a trend.
 pub fn disk_forecast(series: &NodeSeries, step: Span) -> Option<Alert> {
     let per_day = usize::try_from(DAY.0.checked_div(step.0)?).ok()?;
-    let free: Vec<Option<u64>> = series.points.iter().map(|point| point.cpu_milli.map(|_| point.disk_free)).collect();
-    let pairs = free.iter().zip(free.iter().skip(per_day));
-    let mut losses: Vec<u64> = pairs.filter_map(|(before, after)| Some((*before)?.saturating_sub((*after)?))).collect();
+    // A point without a processor figure has no measurements.
+    let free: Vec<Option<u64>> =
+        series.points.iter().map(|point| point.cpu_milli.is_some().then_some(point.disk_free)).collect();
+    let mut losses: Vec<u64> = free
+        .iter()
+        .zip(free.iter().skip(per_day))
+        .filter_map(|(before, after)| Some((*before)?.saturating_sub((*after)?)))
+        .collect();
+
     // With less than three days of figures, one step would be in most of the pairs.
     if losses.len() <= per_day.saturating_mul(2) {
         return None;
     }
+
     losses.sort_unstable();
-    let loss = *losses.get(losses.len() / 2)?;
-    // The low of a whole day, or a nightly backup would start and end the alert every day.
+    let daily_loss = *losses.get(losses.len() / 2)?;
+    // Takes the low of a whole day. Otherwise, a nightly backup would start and end the alert every day.
     let remaining = *free.iter().rev().flatten().take(per_day).min()?;
-    let days = remaining.checked_div(loss).filter(|days| *days <= FORECAST_DAYS)?;
+    let days = remaining.checked_div(daily_loss).filter(|days| *days <= FORECAST_DAYS)?;
+
     let when = match days {
         0 | 1 => "within two days".to_owned(),
         _ => format!("in {days} days"),
@@ -126,7 +142,7 @@ pub fn disk_forecast(series: &NodeSeries, step: Span) -> Option<Alert> {
     let text = format!(
         "It has {} free, and loses {} per day.\n`pm cluster disk` shows what takes the space.",
         ByteSize(remaining),
-        ByteSize(loss)
+        ByteSize(daily_loss)
     );
     Some(Alert::new(Scope::Cluster, forecast_cause(series.node), &title, &text))
 }

@@ -22,9 +22,12 @@ impl State {
             Renamed => (Some("the repository was renamed"), show),
             FailedDeployment => (Some("the last push was not deployed"), show),
         };
-        let typed = self.typed(id);
-        held.reason = reason.map_or(held.reason, str::to_owned);
-        held.next = Some(format!("`pm repository {verb} {typed}` {effect}"));
+
+        if let Some(reason) = reason {
+            held.reason = reason.to_owned();
+        }
+        let argument = self.application_argument(id);
+        held.next = Some(format!("`pm repository {verb} {argument}` {effect}"));
         Some(held)
     }
 
@@ -32,11 +35,12 @@ impl State {
     pub(super) fn held_alert(&self, application: &Application) -> Option<Alert> {
         let held = self.redacted_held_commit(application.id)?;
         let head = application.repository.as_ref()?.watch.head.as_ref();
-        let newest = application.versions.values().next_back();
-        let is_automatic = newest.is_some_and(|version| version.retreat.is_some());
+        let is_automatic =
+            application.versions.values().next_back().is_some_and(|newest| newest.auto_rollback_reason.is_some());
         let is_reported = self.failed_fetch(application).is_some();
+
         let (cause, event) = match held.cause {
-            // The time identifies the commit, so that the next one is announced too.
+            // The time identifies the commit, so that the next commit is announced too.
             FailedChecks | ForcePush => ("held-commit", Some(head?.seen)),
             Rollback if !is_automatic => ("held-commit", None),
             // The alert that follows after an hour has the same cause, and so is not sent.
@@ -44,6 +48,7 @@ impl State {
             Waiting | Rollback | RefusedToken | Renamed => return None,
             Unreadable | FailedDeployment => return None,
         };
+
         let alert = self.alert(application.id, cause, &held.reason, &held.next?)?;
         Some(Alert { event, ..alert })
     }

@@ -77,19 +77,26 @@ impl State {
     /// The channels that should be told about a problem, and have not been.
     pub fn unnotified(&self, alert: &Alert) -> BTreeSet<ChannelId> {
         let incidents = &self.notifications.incidents;
-        let known = incidents.get(&alert.notification.cause);
-        if known.is_none() && incidents.len() >= INCIDENTS_MAX {
+        let incident = incidents.get(&alert.notification.cause);
+        if incident.is_none() && incidents.len() >= INCIDENTS_MAX {
             return BTreeSet::new();
         }
-        let notified = known
-            .filter(|known| known.event >= alert.event && (known.is_outage || !alert.is_outage))
-            .map(|known| &known.told);
-        let unnotified = self.channels().filter(|(id, channel)| {
-            notified.is_none_or(|notified| !notified.contains(id))
-                && alert.event.is_none_or(|at| at >= channel.created)
-                && self.concerns(&channel.subscription, alert.place)
-        });
-        unnotified.map(|(id, _)| id).collect()
+
+        // A later event, or an outage after a milder problem, is reported again.
+        let is_covered = |incident: &&Incident| {
+            let has_become_outage = alert.is_outage && !incident.is_outage;
+            incident.event >= alert.event && !has_become_outage
+        };
+        let notified = incident.filter(is_covered).map(|incident| &incident.told);
+
+        self.channels()
+            .filter(|(id, channel)| {
+                notified.is_none_or(|notified| !notified.contains(id))
+                    && alert.event.is_none_or(|at| at >= channel.created)
+                    && self.concerns(&channel.subscription, alert.place)
+            })
+            .map(|(id, _)| id)
+            .collect()
     }
 }
 
@@ -99,18 +106,20 @@ impl Transition<'_> {
         if unnotified.is_empty() {
             return;
         }
+
         self.queue(&unnotified, &alert.notification);
+
         let Notification { cause, title, .. } = &alert.notification;
         let incidents = &mut self.state.notifications.incidents;
-        let before = incidents.remove(cause);
-        let is_outage = alert.is_outage || before.as_ref().is_some_and(|known| known.is_outage);
-        let before = before.map(|known| known.told);
+        let previous = incidents.remove(cause);
+        let is_outage = alert.is_outage || previous.as_ref().is_some_and(|incident| incident.is_outage);
+        let already_notified = previous.map(|incident| incident.told);
         let incident = Incident {
             place: alert.place,
             title: title.clone(),
             event: alert.event,
             is_outage,
-            told: before.into_iter().flatten().chain(unnotified).collect(),
+            told: already_notified.into_iter().flatten().chain(unnotified).collect(),
         };
         incidents.insert(cause.clone(), incident);
     }
@@ -120,11 +129,13 @@ impl Transition<'_> {
         let Some(mut incident) = self.state.notifications.incidents.remove(cause) else {
             return;
         };
+
         let state = &*self.state;
         incident.told.retain(|id| {
-            let concerns = |one: &Channel| state.concerns(&one.subscription, incident.place);
+            let concerns = |channel: &Channel| state.concerns(&channel.subscription, incident.place);
             state.has_scope(incident.place) && state.channel(*id).is_some_and(concerns)
         });
+
         let notification = Notification {
             cause: cause.to_owned(),
             is_over: true,
@@ -137,17 +148,22 @@ impl Transition<'_> {
 
     fn queue(&mut self, channels: &BTreeSet<ChannelId>, notification: &Notification) {
         let at = self.now();
-        let all = &mut self.state.notifications;
+        let notifications = &mut self.state.notifications;
+
         for id in channels {
-            let Some(channel) = all.channels.get_mut(id) else {
+            let Some(channel) = notifications.channels.get_mut(id) else {
                 continue;
             };
             if channel.outbox.len() >= OUTBOX_MAX {
                 channel.outbox.pop_front();
                 channel.dropped = channel.dropped.saturating_add(1);
             }
-            all.last_delivery = all.last_delivery.saturating_add(1);
-            channel.outbox.push_back(Delivery { number: all.last_delivery, at, notification: notification.clone() });
+            notifications.last_delivery = notifications.last_delivery.saturating_add(1);
+            channel.outbox.push_back(Delivery {
+                number: notifications.last_delivery,
+                at,
+                notification: notification.clone(),
+            });
         }
     }
 }

@@ -16,13 +16,18 @@ const INTERVAL: Span = Span::seconds(7 * 24 * 3_600);
 impl State {
     /// The reminder, if something is out of date and the last reminder is a week old.
     pub fn outdated_alert(&self, reports: &NodeReports, now: Timestamp) -> Option<Alert> {
-        let last = self.notifications.incidents.get(OUTDATED);
-        let is_recent = last.and_then(|incident| incident.event).is_some_and(|at| now.since(at) < INTERVAL);
+        let last_sent = self.notifications.incidents.get(OUTDATED).and_then(|incident| incident.event);
+        let is_recent = last_sent.is_some_and(|at| now.since(at) < INTERVAL);
         // A new leader has not heard from all nodes yet.
         if is_recent || now.since(reports.elected) < self.settings().node_ttl {
             return None;
         }
+
         let rows = self.outdated(reports, now);
+        if rows.is_empty() {
+            return None;
+        }
+
         let mut text = "`pm cluster status` has the whole list.".to_owned();
         for row in &rows {
             let line = format!("\n{}: {}. Run `{}`.", row.subject, row.reason, row.command);
@@ -31,7 +36,8 @@ impl State {
                 text.push_str(&line);
             }
         }
+
         let title = format!("Updates are due ({})", rows.len());
-        (!rows.is_empty()).then(|| Alert::new(Scope::Cluster, OUTDATED.to_owned(), &title, &text).at(now))
+        Some(Alert::new(Scope::Cluster, OUTDATED.to_owned(), &title, &text).at(now))
     }
 }

@@ -8,12 +8,12 @@
 //!   failure proves a lot.
 //! - A router that reaches no other machine, while others reach instances that it does not, is cut off itself. Nothing
 //!   is replaced because of it.
-//! - An instance whose queue of connections is full drops new ones, like a firewall. Its heart reports that, and it
-//!   stays: on another node, it would be just as slow.
+//! - An instance whose queue of connections is full drops new connections, like a firewall. Its heart reports that, and
+//!   the instance stays: on another node, it would be just as slow.
 //! - An instance is replaced if more than half of the routers cannot connect to it, and there is a node that most can
-//!   reach, or about which nothing is known. From then on it is worn: it stays until others serve in its place.
-//! - Its node is avoided for a while ([`NodeReports::avoided`]). So an instance does not move back and forth between two
-//!   unreachable nodes.
+//!   reach, or about which nothing is known. From then on it is failing: it stays until others serve in its place.
+//! - Its node is avoided for a while ([`NodeReports::avoided`]). So an instance does not move back and forth between
+//!   two unreachable nodes.
 //!
 //! As long as some router has not reported to this leader, the recorded results stay.
 
@@ -39,8 +39,8 @@ const ROUTERS_NAMED_MAX: usize = 5;
 const SUSPECTS_MAX: usize = 64;
 /// How many nodes routers also check for each suspect, as places for its replacement. One good node is enough.
 const FALLBACKS_MAX: usize = 4;
-/// How long a node gets new instances only if no other can run them, after most routers could not connect to one
-/// there. This gives a person enough time to find the cause.
+/// How long a node gets new instances only if no other node can run them, after most routers could not connect to an
+/// instance there. This gives a person enough time to find the cause.
 const AVOIDED_FOR: Span = Span::seconds(5 * 60);
 
 /// The weighed reports of routers about their connections to instances.
@@ -64,15 +64,15 @@ pub(crate) struct Reachability<'a> {
 }
 
 impl<'a> Reachability<'a> {
-    /// Weighs the reports. The result is empty if no router reports a failure, and no recorded one could have ended.
-    pub(crate) fn of(state: &'a State, reports: &'a NodeReports, is_any_known: bool) -> Self {
+    /// Weighs the reports. The result is empty if no router reports a failure, and no recorded failure could end.
+    pub(crate) fn of(state: &'a State, reports: &'a NodeReports, has_recorded_failures: bool) -> Self {
         let mut reach = Self::default();
-        if reports.telling.is_empty() && !is_any_known {
+        if reports.probing_routers.is_empty() && !has_recorded_failures {
             return reach;
         }
+
         reach.avoided = reports.avoided.keys().copied().collect();
-        let hearts = reports.hearts.values();
-        reach.overloaded = hearts.flat_map(|heart| &heart.report.overloaded).copied().collect();
+        reach.overloaded = reports.hearts.values().flat_map(|heart| &heart.report.overloaded).copied().collect();
         for router in state.live_routers() {
             let newest = reports.routers.get(&router.node.id);
             // A report to an earlier leadership of this pacemaker may be an hour old.
@@ -81,22 +81,23 @@ impl<'a> Reachability<'a> {
                 // A router of an earlier protocol version cannot report this.
                 Some(report) if !report.report.protocol.supports(Feature::Reachability) => {}
                 Some(report) => {
-                    let results = &report.report.reached;
-                    reach.routers.insert(router.node.id, results);
+                    reach.routers.insert(router.node.id, &report.report.reached);
                 }
             }
         }
         reach.silent = silent_hearts(reports);
+
         let is_cut_off = |router: &NodeId| reach.is_cut_off(state, *router);
         reach.cut_off = reach.routers.keys().copied().filter(is_cut_off).collect();
         for router in &reach.cut_off {
             reach.routers.remove(router);
         }
+
         for (router, results) in &reach.routers {
-            let failed = results.iter().filter(|(_, is_reached)| !**is_reached);
-            for (instance, _) in failed.filter(|(id, _)| !reach.overloaded.contains(id)) {
-                let complaints = reach.complaints.entry(*instance).or_default();
-                complaints.insert(*router);
+            for (instance, is_reached) in *results {
+                if !*is_reached && !reach.overloaded.contains(instance) {
+                    reach.complaints.entry(*instance).or_default().insert(*router);
+                }
             }
         }
         reach
@@ -116,17 +117,19 @@ impl<'a> Reachability<'a> {
         let Some(results) = self.routers.get(&router) else {
             return false;
         };
+
         let node_of = |id: &InstanceId| state.instances.get(id).map(|instance| instance.node);
-        let mut elsewhere = results
+        let mut remote_results = results
             .iter()
             .filter(|(instance, _)| !self.overloaded.contains(instance))
             .filter(|(instance, _)| node_of(instance).is_some_and(|node| node != router));
-        let nodes: BTreeSet<NodeId> = elsewhere.clone().filter_map(|(instance, _)| node_of(instance)).collect();
+        let nodes: BTreeSet<NodeId> = remote_results.clone().filter_map(|(instance, _)| node_of(instance)).collect();
         // With a single other machine, the fault may as well be there.
-        if nodes.len() < 2 || elsewhere.clone().any(|(_, is_reached)| *is_reached) {
+        if nodes.len() < 2 || remote_results.clone().any(|(_, is_reached)| *is_reached) {
             return false;
         }
-        elsewhere.any(|(instance, _)| {
+
+        remote_results.any(|(instance, _)| {
             self.routers
                 .iter()
                 .any(|(other, results)| Some(*other) != node_of(instance) && results.get(instance) == Some(&true))
@@ -138,6 +141,7 @@ impl<'a> Reachability<'a> {
         if !state.supports(Feature::Reachability) || state.is_asleep(instance) {
             return None;
         }
+
         // The reason for its removal is still relevant while its last requests finish.
         let is_leaving = instance.exposure == Exposure::Withdrawn && instance.seen.state == InstanceState::Running;
         if !is_routed(instance) && !is_leaving {
@@ -146,35 +150,39 @@ impl<'a> Reachability<'a> {
         if self.is_incomplete || is_leaving || self.silent.contains(&instance.node) {
             return instance.seen.unreachable.clone();
         }
+
         let complaints = self.complaints.get(&instance.id)?;
-        let was_replaced = || {
-            let known = instance.seen.unreachable.as_ref();
-            known.is_some_and(|known| known.is_replaced)
-        };
-        Some(Unreachable {
-            from: complaints.iter().take(ROUTERS_NAMED_MAX).copied().collect(),
-            is_replaced: self.is_unreachable(instance) && (was_replaced() || self.has_fallback(state, instance)),
-        })
+        let was_replaced = instance.seen.unreachable.as_ref().is_some_and(|recorded| recorded.is_replaced);
+        let is_replaced = self.is_unreachable(instance) && (was_replaced || self.has_fallback(state, instance));
+        Some(Unreachable { from: complaints.iter().take(ROUTERS_NAMED_MAX).copied().collect(), is_replaced })
     }
 
-    /// True if more than half of the informative routers cannot connect to it.
+    /// True if more than half of the informative routers cannot connect to an instance.
     fn is_unreachable(&self, instance: &Instance) -> bool {
-        let complaints = self.complaints.get(&instance.id);
-        let complaints = complaints.map_or(0, BTreeSet::len);
-        let local = self.routers.get(&instance.node);
-        let no_local_result = local.is_some_and(|results| results.get(&instance.id) != Some(&false));
-        let voters = self.routers.len().saturating_sub(usize::from(no_local_result));
+        let complaints = self.complaints.get(&instance.id).map_or(0, BTreeSet::len);
+        // The router on the instance's own machine only counts if it fails.
+        let local_abstains =
+            self.routers.get(&instance.node).is_some_and(|results| results.get(&instance.id) != Some(&false));
+        let voters = self.routers.len().saturating_sub(usize::from(local_abstains));
         complaints.saturating_mul(2) > voters
     }
 
-    /// True if at least half of the informative routers can connect to it, and fewer cannot, or if no router is
-    /// informative. A machine with network problems may not even receive the question.
+    /// True if at least half of the informative routers can connect to an instance, and fewer cannot, or if no router
+    /// is informative. A machine with network problems may not even receive the question.
     fn is_reached(&self, instance: &Instance) -> bool {
-        let others = self.routers.iter().filter(|(id, _)| **id != instance.node);
-        let results: Vec<Option<&bool>> = others.map(|(_, results)| results.get(&instance.id)).collect();
-        let count = |answer: bool| results.iter().filter(|results| **results == Some(&answer)).count();
-        let reaching = count(true);
-        results.is_empty() || (reaching.saturating_mul(2) >= results.len() && reaching > count(false))
+        let results: Vec<Option<&bool>> = self
+            .routers
+            .iter()
+            .filter(|(router, _)| **router != instance.node)
+            .map(|(_, results)| results.get(&instance.id))
+            .collect();
+        if results.is_empty() {
+            return true;
+        }
+
+        let count = |answer: bool| results.iter().filter(|result| **result == Some(&answer)).count();
+        let successes = count(true);
+        successes.saturating_mul(2) >= results.len() && successes > count(false)
     }
 
     /// True if a replacement could go to a node that requests reach.
@@ -195,19 +203,19 @@ impl NodeReports {
 
     /// Notes whether the newest report of a router contains any connection results.
     pub fn update_probing(&mut self, node: NodeId) {
-        let newest = self.routers.get(&node);
-        if newest.is_some_and(|report| !report.report.reached.is_empty()) {
-            self.telling.insert(node);
+        if self.routers.get(&node).is_some_and(|report| !report.report.reached.is_empty()) {
+            self.probing_routers.insert(node);
         } else {
-            self.telling.remove(&node);
+            self.probing_routers.remove(&node);
         }
     }
 
     /// Remembers the nodes with instances to which most routers cannot connect. Call this before each plan.
     pub fn remember_unreachable(&mut self, state: &State, now: Timestamp) {
-        if self.telling.is_empty() && self.avoided.is_empty() {
+        if self.probing_routers.is_empty() && self.avoided.is_empty() {
             return;
         }
+
         let reach = Reachability::of(state, self, false);
         let affected: BTreeSet<NodeId> = reach
             .suspects()
@@ -216,6 +224,7 @@ impl NodeReports {
             .filter(|instance| reach.is_unreachable(instance))
             .map(|instance| instance.node)
             .collect();
+
         self.avoided.extend(affected.into_iter().map(|node| (node, now)));
         self.avoided.retain(|node, at| {
             let node = state.nodes.get(node);
@@ -239,15 +248,16 @@ impl State {
         probes
     }
 
-    /// The routed instance that is to replace a moving one: the newest of its type.
+    /// The routed instance that is to replace a moving instance: the newest of its type.
     fn replacement_of(&self, moving: &Instance) -> Option<&Instance> {
         let version = self.applications.get(&moving.application)?.versions.get(&moving.version)?;
-        let newer = self.instances_of(version).filter(|other| other.id > moving.id);
-        newer.filter(|other| other.instance_type == moving.instance_type && is_routed(other)).last()
+        self.instances_of(version)
+            .filter(|other| other.id > moving.id && other.instance_type == moving.instance_type && is_routed(other))
+            .last()
     }
 
-    /// True if a moving instance must keep its requests, because too few routers have confirmed that they can connect to
-    /// its replacement. The ports of a new machine may be closed.
+    /// True if a moving instance must keep its requests, because too few routers have confirmed that they can connect
+    /// to its replacement. The ports of a new machine may be closed.
     pub(crate) fn waits_for_replacement(&self, instance: &Instance, node_reports: &NodeReports) -> bool {
         if !instance.is_moving {
             return false;
@@ -255,26 +265,30 @@ impl State {
         let Some(replacement) = self.replacement_of(instance) else {
             return false;
         };
-        let others = self.live_routers().filter(|router| router.node.id != replacement.node);
-        let reports = others.map(|router| Some(&node_reports.routers.get(&router.node.id)?.report));
-        // A router of the first protocol version cannot be asked.
-        let reports =
-            reports.filter(|report| report.is_none_or(|report| report.protocol.supports(Feature::Reachability)));
-        let results: Vec<bool> = reports
+
+        let results: Vec<bool> = self
+            .live_routers()
+            .filter(|router| router.node.id != replacement.node)
+            .map(|router| Some(&node_reports.routers.get(&router.node.id)?.report))
+            // A router of the first protocol version cannot be asked.
+            .filter(|report| report.is_none_or(|report| report.protocol.supports(Feature::Reachability)))
             .map(|report| report.is_some_and(|report| report.reached.get(&replacement.id) == Some(&true)))
             .collect();
         results.iter().filter(|is_reached| **is_reached).count().saturating_mul(2) < results.len()
     }
 
     fn suspect_probes(&self, reports: &NodeReports) -> BTreeMap<NodeId, BTreeSet<InstanceId>> {
-        if reports.telling.is_empty() {
+        if reports.probing_routers.is_empty() {
             return BTreeMap::new();
         }
+
         let reach = Reachability::of(self, reports, false);
         let is_live = |router: &&NodeId| reach.routers.contains_key(router) || reach.cut_off.contains(router);
-        let results = reports.telling.iter().filter(is_live);
-        let results = results.filter_map(|router| reports.routers.get(router));
-        let suspect_ids: BTreeSet<InstanceId> = results
+        let suspect_ids: BTreeSet<InstanceId> = reports
+            .probing_routers
+            .iter()
+            .filter(is_live)
+            .filter_map(|router| reports.routers.get(router))
             .flat_map(|report| &report.report.reached)
             .filter(|(_, is_reached)| !**is_reached)
             .map(|(instance, _)| *instance)
@@ -282,31 +296,35 @@ impl State {
             .filter(|instance| !reach.overloaded.contains(instance))
             .take(SUSPECTS_MAX)
             .collect();
-        let suspects = suspect_ids.iter().filter_map(|id| self.instances.get(id));
-        let refuges = suspects.flat_map(|instance| {
+        if suspect_ids.is_empty() {
+            return BTreeMap::new();
+        }
+
+        // These instances show whether requests reach the nodes to which a replacement could go.
+        let representatives = suspect_ids.iter().filter_map(|id| self.instances.get(id)).flat_map(|instance| {
             fallbacks(self, instance)
                 .filter(|node| !reach.avoided.contains(node))
                 .filter_map(|node| representative(self, node))
                 .take(FALLBACKS_MAX)
         });
         let to_probe: BTreeSet<InstanceId> =
-            refuges.map(|instance| instance.id).chain(suspect_ids.iter().copied()).collect();
-        if suspect_ids.is_empty() {
-            return BTreeMap::new();
-        }
-        let routers = reach.routers.keys().chain(&reach.cut_off);
-        routers.map(|router| (*router, to_probe.clone())).collect()
+            representatives.map(|instance| instance.id).chain(suspect_ids.iter().copied()).collect();
+
+        reach.routers.keys().chain(&reach.cut_off).map(|router| (*router, to_probe.clone())).collect()
     }
 }
 
-/// Nodes whose heart has not reported for a while although their router has.
+/// Nodes whose heart has not reported for a while although some router has.
 fn silent_hearts(reports: &NodeReports) -> BTreeSet<NodeId> {
-    let newest = reports.routers.values().map(|report| report.at).max();
-    let Some(newest) = newest else {
+    let Some(newest) = reports.routers.values().map(|report| report.at).max() else {
         return BTreeSet::new();
     };
-    let hearts = reports.hearts.iter();
-    hearts.filter(|(_, report)| newest.since(report.at) > HEART_SILENCE_MAX).map(|(node, _)| *node).collect()
+    reports
+        .hearts
+        .iter()
+        .filter(|(_, report)| newest.since(report.at) > HEART_SILENCE_MAX)
+        .map(|(node, _)| *node)
+        .collect()
 }
 
 /// True for an instance that routers send requests to.
@@ -316,8 +334,10 @@ fn is_routed(instance: &Instance) -> bool {
 
 /// Nodes that could run a replacement for an instance.
 fn fallbacks<'a>(state: &'a State, instance: &'a Instance) -> impl Iterator<Item = NodeId> + 'a {
-    let spec = state.type_of(instance).filter(|(_, spec)| !spec.exclusive);
-    spec.into_iter()
+    state
+        .type_of(instance)
+        .filter(|(_, spec)| !spec.exclusive)
+        .into_iter()
         .flat_map(|(_, spec)| state.feasible_nodes(spec))
         .map(|node| node.node.id)
         .filter(|node| *node != instance.node)
@@ -325,8 +345,10 @@ fn fallbacks<'a>(state: &'a State, instance: &'a Instance) -> impl Iterator<Item
 
 /// An instance that shows whether requests reach its node.
 fn representative(state: &State, node: NodeId) -> Option<&Instance> {
-    let instances = &state.nodes.get(&node)?.instances;
-    instances
+    state
+        .nodes
+        .get(&node)?
+        .instances
         .iter()
         .filter_map(|instance| state.instances.get(instance))
         .find(|instance| is_routed(instance) && !instance.is_overloaded())

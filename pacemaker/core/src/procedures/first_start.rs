@@ -28,9 +28,9 @@ use crate::records::procedures::{FirstStart, FirstStartStage, Procedure, Progres
 use crate::state::State;
 use crate::transition::Transition;
 
-/// The port of a program that reads PORT, but listens only on the loopback interface.
+/// The port that is given to a program that reads PORT, but listens only on the loopback interface.
 const ANY_PORT: u16 = 8080;
-/// The most further starts: one for the databases of the release commands, and the others for ports.
+/// The maximum number of further starts: one for the databases of the release commands, and the others for ports.
 const RETRIES_MAX: usize = 3;
 
 /// Records what the leader has found out about a deployment, and begins the remedy.
@@ -49,7 +49,7 @@ pub struct ContinueFirstStart {
 pub enum Remedy {
     /// The release starts again with another definition.
     Retry(Box<Define>),
-    /// The databases that it has created are kept.
+    /// The databases that the release has created are kept.
     Keep(KeepPaths),
 }
 
@@ -81,6 +81,7 @@ impl LogCommand for ContinueFirstStart {
             let Work::FirstStart(work) = &mut procedure.work else {
                 return Err(stale("the job is not a deployment"));
             };
+
             match (work.stage.clone(), &self.remedy) {
                 (FirstStartStage::Correcting(failure), None) => {
                     change.add_findings(self.job, &self.findings);
@@ -101,6 +102,7 @@ impl LogCommand for ContinueFirstStart {
                 _ => Err(stale("the deployment has already continued")),
             }
         })?;
+
         Ok(Outcome::Done)
     }
 }
@@ -130,18 +132,19 @@ impl ContinueFirstStart {
         let mut findings = self.findings.clone();
         match command.apply(change) {
             Ok(_) => {
-                findings.push(keeping(&command.paths, &command.instead_of));
+                findings.push(keeping_notice(&command.paths, &command.instead_of));
                 let cost = change.state.cost_of_keeping(command.application);
                 findings.extend(cost.map(PlanItem::notice));
             }
             Err(rejection) => findings.push(not_kept(&rejection.message)),
         }
+
         change.add_findings(self.job, &findings);
         Progress::Continued
     }
 }
 
-fn keeping(paths: &[KeptPath], instead_of: &[KeptPath]) -> PlanItem {
+fn keeping_notice(paths: &[KeptPath], instead_of: &[KeptPath]) -> PlanItem {
     PlanItem::notice(keep::describe_found(paths, instead_of))
 }
 
@@ -172,8 +175,7 @@ impl State {
     pub fn due_first_starts(&self) -> Vec<JobId> {
         let is_due =
             |work: &FirstStart| matches!(work.stage, FirstStartStage::Correcting(_) | FirstStartStage::Visiting);
-        let jobs = self.procedures.keys().copied();
-        jobs.filter(|job| self.first_start(*job).is_some_and(is_due)).collect()
+        self.procedures.keys().copied().filter(|job| self.first_start(*job).is_some_and(is_due)).collect()
     }
 
     /// The visit that a deployment waits for.
@@ -194,10 +196,12 @@ impl State {
             return None;
         };
         let (application, version) = self.release_of(job)?;
-        let (finding, remedy) = match self.corrected(application, version, failure) {
-            Ok(corrected) => corrected.unzip(),
+
+        let (finding, remedy) = match self.plan_retry(application, version, failure) {
+            Ok(retry) => retry.unzip(),
             Err(rejection) => (Some(not_corrected(&rejection)), None),
         };
+
         Some(ContinueFirstStart {
             job,
             findings: Vec::from_iter(finding),
@@ -206,7 +210,7 @@ impl State {
     }
 
     /// The definition that avoids a failure, and the notice about it. None if no change would help.
-    fn corrected(
+    fn plan_retry(
         &self,
         application: &Application,
         version: &Version,
@@ -214,58 +218,72 @@ impl State {
     ) -> Result<Option<(PlanItem, Define)>, Rejection> {
         let mut wanted = self.definition_of(application);
         wanted.code = Some(version.code());
-        let found = failure.fields.new_databases.iter().cloned().collect::<BTreeSet<_>>();
-        let paths = version.spec.unkept_among(&found);
+
+        let new_databases = failure.fields.new_databases.iter().cloned().collect::<BTreeSet<_>>();
+        let paths = version.spec.unkept_among(&new_databases);
         let notice = if !paths.is_empty() {
             wanted.keep.extend(paths.iter().cloned());
-            keeping(&paths, &[])
-        } else if let Some((name, port)) = self.own_port(application, version, failure) {
+            keeping_notice(&paths, &[])
+        } else if let Some((name, port)) = self.required_port(application, version, failure) {
             wanted.set(&name, "port", Some(&port.to_string()))?;
             let option = if name.as_str() == "web" { String::new() } else { format!(" --type {name}") };
             PlanItem::notice(format!(
-                "the application chooses its address itself, so it gets a network of its own, with port {port}; `pm set {}{option} --unset port` undoes this",
-                self.typed(application.id)
+                "the application chooses its address itself, so it gets a network of its own, with port {port}; \
+                 `pm set {}{option} --unset port` undoes this",
+                self.application_argument(application.id)
             ))
         } else {
             return Ok(None);
         };
-        let (workspace, operation) = (self.stub_of(application.workspace)?, Operation::Reuse(version.number));
+
+        let workspace = self.stub_of(application.workspace)?;
+        let operation = Operation::Reuse(version.number);
         let command = self.define(&workspace, &application.name, wanted, operation)?;
         Ok(Some((notice, command)))
     }
 
-    /// The type that has failed for its port, with the port that it insists on, or any port if it only needs a network.
-    fn own_port(
+    /// The type that failed because of its port, and the port that it insists on: any port if it only needs a network.
+    fn required_port(
         &self,
         application: &Application,
         version: &Version,
         failure: &JobFailure,
     ) -> Option<(InstanceTypeName, u16)> {
-        let mut types = version.types();
         // In its own network, nothing else can have taken the port.
-        if types.any(|spec| spec.sandbox.port.is_some() || spec.runtime.image().is_some()) {
+        if version.types().any(|spec| spec.sandbox.port.is_some() || spec.runtime.image().is_some()) {
             return None;
         }
-        let (id, fields) = (failure.instance?, &failure.fields);
-        let gone = || application.gone.iter().find(|gone| gone.id == id).map(|gone| &gone.instance_type);
-        let name = self.instances.get(&id).map(|instance| &instance.instance_type).or_else(gone)?;
-        let port = fields.other_port.or_else(|| fixed_port(&failure.output_tail));
-        Some((name.clone(), port.or_else(|| fields.is_on_loopback.then_some(ANY_PORT))?))
+
+        let id = failure.instance?;
+        let instance_type = match self.instances.get(&id) {
+            Some(instance) => &instance.instance_type,
+            None => &application.gone.iter().find(|gone| gone.id == id)?.instance_type,
+        };
+
+        let port = failure
+            .fields
+            .other_port
+            .or_else(|| fixed_port(&failure.output_tail))
+            .or_else(|| failure.fields.is_on_loopback.then_some(ANY_PORT))?;
+        Some((instance_type.clone(), port))
     }
 }
 
 impl Transition<'_> {
-    /// Makes a deployment that has just begun end with an observation of its release.
+    /// Adds a last step to a deployment that has just begun, in which its release is observed.
     pub(crate) fn observe_deployment(&mut self, outcome: &Outcome, observation: Option<&Observation>) {
         let (&Outcome::Job { job, .. }, Some(observation)) = (outcome, observation) else {
             return;
         };
+
         let is_first = self.state.release_of(job).is_some_and(|(application, version)| {
             application.current.is_none() && (observation.is_concluded || version.spec.has_current_plan())
         });
+
         if let Some(record) = self.job(job) {
             record.job.steps.push(waiting_step(StepName::Observe));
         }
+
         let work = Work::FirstStart(FirstStart {
             observation: observation.clone(),
             is_first,
@@ -278,12 +296,14 @@ impl Transition<'_> {
         &mut self,
         job: JobId,
         work: &mut FirstStart,
-        (failure, is_aborted): (Option<JobFailure>, bool),
+        failure: Option<JobFailure>,
+        is_aborted: bool,
     ) -> Result<Progress, Rejection> {
         let waiting = || Err(RejectionCode::Busy.with(""));
         let (Some(record), Some(_)) = (self.state.jobs.get(&job), self.state.release_of(job)) else {
             return Ok(Progress::Ended(None));
         };
+
         let failure = match &work.stage {
             FirstStartStage::Deploying => match (&record.job.failure, record.step()) {
                 (Some(failure), _) => Some(failure.clone()),
@@ -293,7 +313,7 @@ impl Transition<'_> {
             },
             FirstStartStage::Retrying => {
                 self.adopt_steps(job);
-                failure.filter(|_| !self.state.has_last_part_succeeded(job))
+                if self.state.has_last_part_succeeded(job) { None } else { failure }
             }
             FirstStartStage::Correcting(_) | FirstStartStage::Visiting if !is_aborted => {
                 return waiting();
@@ -303,39 +323,47 @@ impl Transition<'_> {
             FirstStartStage::Visiting => return Ok(Progress::Ended(None)),
             FirstStartStage::Keeping => {
                 // Keeping makes another release, whose number and URL are the result.
-                let release = self.state.release_of(job);
-                if let Some(current) = release.and_then(|(application, _)| application.current) {
+                if let Some(current) = self.state.release_of(job).and_then(|(application, _)| application.current) {
                     self.retarget(job, current);
                 }
-                let failure = failure.filter(|_| !self.state.has_last_part_succeeded(job));
+                let failure = if self.state.has_last_part_succeeded(job) { None } else { failure };
                 self.add_findings(job, &Vec::from_iter(failure.map(|failure| not_kept(&failure.message))));
                 return Ok(Progress::Ended(None));
             }
         };
+
         let Some(failure) = failure else {
             self.enter_step(job, StepName::Observe);
             work.stage = FirstStartStage::Visiting;
             return Ok(Progress::Continued);
         };
-        let has_retries = self.state.job(job).is_some_and(|job| job.parts.len() < RETRIES_MAX);
-        let may_help = failure.instance.is_some() || !failure.fields.new_databases.is_empty();
-        if !(work.is_first && has_retries && may_help) || is_aborted {
+
+        let has_retries_left = self.state.job(job).is_some_and(|job| job.parts.len() < RETRIES_MAX);
+        let correction_may_help = failure.instance.is_some() || !failure.fields.new_databases.is_empty();
+        let may_retry = work.is_first && has_retries_left && correction_may_help;
+        if !may_retry || is_aborted {
             return Ok(Progress::Ended(Some(failure)));
         }
+
         self.reopen(job);
         work.stage = FirstStartStage::Correcting(failure);
         Ok(Progress::Continued)
     }
 
-    /// Makes a job run again from its failed step. No reader has seen its end, because that was in the same command.
+    /// Resumes a job at its failed step. No reader has seen the job end, because it ended in this same command.
     fn reopen(&mut self, job: JobId) {
         let Some(job) = self.job(job).map(|record| &mut record.job) else {
             return;
         };
-        (job.state, job.failure, job.finished) = (JobState::Running, None, None);
+
+        job.state = JobState::Running;
+        job.failure = None;
+        job.finished = None;
+
         for step in job.steps.iter_mut().filter(|step| step.state != JobState::Succeeded) {
             if step.state == JobState::Failed {
-                (step.state, step.ended) = (JobState::Running, None);
+                step.state = JobState::Running;
+                step.ended = None;
             } else {
                 *step = waiting_step(step.name);
             }
@@ -344,8 +372,9 @@ impl Transition<'_> {
 
     /// Gives the unfinished steps of a job the results that they have had in its last part.
     fn adopt_steps(&mut self, job: JobId) {
-        let last = self.state.job(job).and_then(|job| self.state.job(*job.parts.last()?));
-        let results = last.map(|part| part.steps.clone()).unwrap_or_default();
+        let last_part = self.state.job(job).and_then(|job| self.state.job(*job.parts.last()?));
+        let results = last_part.map(|part| part.steps.clone()).unwrap_or_default();
+
         let steps = self.job(job).into_iter().flat_map(|record| &mut record.job.steps);
         for step in steps.filter(|step| step.name != StepName::Observe) {
             match results.iter().find(|result| result.name == step.name) {

@@ -9,6 +9,7 @@ use common::node::Role;
 use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
+use super::NewProcedure;
 use crate::instances::MoveProgress;
 use crate::instances::moving::MoveInstance;
 use crate::log_command::{AuditMessage, LogCommand};
@@ -19,7 +20,7 @@ use crate::records::procedures::{Progress, Rebalancing, Work};
 use crate::state::State;
 use crate::transition::Transition;
 
-/// Begins to spread the instances evenly. While that is in progress, it returns the same job.
+/// Begins to spread the instances evenly. If a rebalancing is already in progress, its job is returned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rebalance {
     /// The number of planned moves. The job stops there, so that it ends even if the cluster keeps changing.
@@ -29,7 +30,7 @@ pub struct Rebalance {
 /// Begins the next move of a rebalancing, or ends it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ContinueRebalancing {
-    /// Its job.
+    /// The job of the rebalancing.
     pub job: JobId,
     /// None if nothing is left to move.
     pub next: Option<InstanceMove>,
@@ -47,9 +48,16 @@ impl LogCommand for Rebalance {
         if let Some((job, _)) = change.state.rebalancing_job() {
             return Ok(Outcome::Job { job, application: target.application, version: target.version });
         }
+
         let work = Work::Rebalance(Rebalancing { left: self.moves, moving: None });
         let last_job = change.state.counters.job;
-        Ok(change.begin_procedure((JobKind::Move, &[StepName::Move]), target, work, last_job))
+        Ok(change.begin_procedure(NewProcedure {
+            kind: JobKind::Move,
+            steps: &[StepName::Move],
+            target,
+            work,
+            last_job,
+        }))
     }
 }
 
@@ -75,10 +83,13 @@ impl LogCommand for ContinueRebalancing {
             let Some(command) = self.command() else {
                 return Ok(Progress::Ended(None));
             };
+
             command.apply(change)?;
-            (work.left, work.moving) = (work.left.saturating_sub(1), self.next.clone());
+            work.left = work.left.saturating_sub(1);
+            work.moving = self.next.clone();
             Ok(Progress::Continued)
         })?;
+
         Ok(Outcome::Done)
     }
 }
@@ -99,12 +110,17 @@ impl State {
         work.moving.is_none().then_some(job)
     }
 
-    /// The command that continues it. None while a new leader lacks reports, without which nothing seems movable.
+    /// The command that continues the rebalancing. None while a new leader lacks reports, because without them no
+    /// instance seems movable.
     pub fn continue_rebalancing(&self, reports: &NodeReports) -> Option<ContinueRebalancing> {
         let job = self.due_rebalancing()?;
-        let mut hearts = self.nodes.values().filter(|node| node.has_role(Role::Heart) && node.takes_instances());
-        let is_informed = hearts.all(|node| reports.hearts.contains_key(&node.node.id));
-        is_informed.then(|| ContinueRebalancing { job, next: self.rebalancing(reports).into_iter().next() })
+        let has_all_reports = self
+            .nodes
+            .values()
+            .filter(|node| node.has_role(Role::Heart) && node.takes_instances())
+            .all(|node| reports.hearts.contains_key(&node.node.id));
+
+        has_all_reports.then(|| ContinueRebalancing { job, next: self.rebalancing(reports).into_iter().next() })
     }
 }
 
@@ -115,9 +131,11 @@ impl Transition<'_> {
         work: &mut Rebalancing,
         failure: Option<JobFailure>,
     ) -> Result<Progress, Rejection> {
-        if failure.is_some() || work.left == 0 && work.moving.is_none() {
+        let is_finished = work.left == 0 && work.moving.is_none();
+        if failure.is_some() || is_finished {
             return Ok(Progress::Ended(failure));
         }
+
         let progress = work.moving.as_ref().map(|moving| self.state.move_progress(moving.instance));
         let Some(moved) = work.moving.take_if(|_| progress != Some(MoveProgress::Moving)) else {
             return Err(RejectionCode::Busy.with(""));
@@ -127,10 +145,11 @@ impl Transition<'_> {
                 "the replacement of instance {} on node {} did not start, so it stays: `pm logs {}` shows the output",
                 moved.instance,
                 moved.to,
-                self.state.typed(moved.application)
+                self.state.application_argument(moved.application)
             );
             return Ok(Progress::Ended(Some(JobFailure::new(StepName::Move, "move_failed", message))));
         }
+
         let index = self.index();
         if let Some(record) = self.job(job) {
             record.generation = index;

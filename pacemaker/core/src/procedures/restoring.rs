@@ -3,6 +3,8 @@
 //! ```text
 //! Pending ─► BackingUp, or the archive is replayed ─► Restoring
 //! ```
+//! `obtain_backup` orders the backup from the source, and `order_restore` then loads it into the target. Each order is
+//! a part of the procedure's job, and `advance_restore` takes the next stage when that part has ended.
 
 use common::api::backups::BackupReason;
 use common::id::{ApplicationId, JobId, ServiceName};
@@ -11,6 +13,7 @@ use common::protocol::Feature;
 use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
+use super::NewProcedure;
 use crate::data::archives::recovery::OrderRecovery;
 use crate::data::backups::{BackupTask, OrderBackup};
 use crate::data::restores::side_copies::CopyBackup;
@@ -22,12 +25,12 @@ use crate::records::services::ServiceReference;
 use crate::state::State;
 use crate::transition::Transition;
 
-/// Gives a service the data that a service has now, or had at a time.
+/// Gives the target the data that the source has now, or had at an earlier time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RestoreData {
     /// The service that gets the data.
     pub target: ServiceReference,
-    /// The service that has it, which may be the same.
+    /// The service that has the data. It may be the target itself.
     pub source: ServiceReference,
     /// The time of the data; none for the present.
     pub to: Option<Timestamp>,
@@ -39,21 +42,29 @@ impl LogCommand for RestoreData {
     const NEEDS: Option<Feature> = Some(Feature::RestoreJobs);
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {
-        let (service, source) = (&self.target.service, state.typed(self.source.application));
+        let service = &self.target.service;
+        let source = state.application_argument(self.source.application);
         let mut text = match self.to {
             Some(to) if self.source == self.target => format!("restored `{service}` as of {to}"),
             Some(to) => format!("restored `{service}` from `{source}` as of {to}"),
             None => format!("cloned `{service}` from `{source}`"),
         };
-        text.extend(self.copy.iter().map(|name| format!(" as the copy `{name}`")));
+        if let Some(name) = &self.copy {
+            text.push_str(&format!(" as the copy `{name}`"));
+        }
+
         Some(AuditMessage::application(self.target.application, text))
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
-        let (id, last_job) = (self.target.application, change.state.counters.job);
+        let id = self.target.application;
+        let last_job = change.state.counters.job;
         self.check(change.state)?;
-        let version = change.state.find_application(id)?.current_or_newest();
-        let target = VersionTarget::new(id, version.map(|version| version.number).unwrap_or_default());
+
+        let application = change.state.find_application(id)?;
+        let version = application.current_or_newest().map(|version| version.number).unwrap_or_default();
+        let target = VersionTarget::new(id, version);
+
         let mut work = DataRestore {
             target: self.target.clone(),
             source: self.source.clone(),
@@ -61,37 +72,51 @@ impl LogCommand for RestoreData {
             copy: self.copy.clone(),
             stage: RestoreStage::Pending,
         };
-        // The request itself is refused for a time that the archive lacks.
+        // The first stage begins at once, so that the request itself is refused for a time that the archive lacks. If
+        // the source is only busy, the procedure stays pending and tries again.
         if let Err(rejection) = change.obtain_backup(&mut work)
             && rejection.code != RejectionCode::Busy
         {
             return Err(rejection);
         }
-        let steps = [StepName::BackUp, StepName::Restore];
-        Ok(change.begin_procedure((JobKind::Restore, &steps), target, Work::Restore(work), last_job))
+
+        Ok(change.begin_procedure(NewProcedure {
+            kind: JobKind::Restore,
+            steps: &[StepName::BackUp, StepName::Restore],
+            target,
+            work: Work::Restore(work),
+            last_job,
+        }))
     }
 }
 
 impl RestoreData {
     /// Refuses now what the restore would refuse after the backup has been made.
     fn check(&self, state: &State) -> Result<(), Rejection> {
-        let (target, source) = (&self.target, &self.source);
+        let target = &self.target;
+        let source = &self.source;
         let application = state.find_application(target.application)?;
+
         state.check_backed_up(application, &target.service)?;
         state.check_restorable(application, &target.service)?;
         state.check_same_kind(application, &target.service, source)?;
+
+        let is_same_service = source == target;
         match &self.copy {
-            Some(name) if source == target => copy_of(target, None, name).check_possible(state),
-            None if source != target || self.to.is_some() => Ok(()),
+            Some(name) if is_same_service => copy_command(target, None, name).check_possible(state),
             Some(_) => {
                 Err(RejectionCode::Invalid.with("a copy can only be made next to the service that has the data"))
             }
-            None => Err(RejectionCode::Invalid.with("a service cannot be cloned into itself")),
+            None if is_same_service && self.to.is_none() => {
+                Err(RejectionCode::Invalid.with("a service cannot be cloned into itself"))
+            }
+            None => Ok(()),
         }
     }
 }
 
-fn copy_of(service: &ServiceReference, backup: Option<u64>, name: &ServiceName) -> CopyBackup {
+/// The command that restores a backup as a copy next to the live data of a service.
+fn copy_command(service: &ServiceReference, backup: Option<u64>, name: &ServiceName) -> CopyBackup {
     CopyBackup { application: service.application, service: service.service.clone(), backup, name: name.clone() }
 }
 
@@ -105,13 +130,23 @@ impl State {
 impl Transition<'_> {
     /// Aborts the jobs that are about to replace data of an application, because they would overwrite a later restore.
     pub(super) fn abort_restores_into(&mut self, id: ApplicationId) {
-        let is_pending =
+        let replaces_data =
             |work: &Work| matches!(work, Work::Restore(work) if work.target.application == id && work.copy.is_none());
-        let pending = self.state.procedures.iter().filter(|(_, procedure)| is_pending(&procedure.work));
-        for job in Vec::from_iter(pending.map(|(job, _)| *job)) {
+        let restores: Vec<JobId> = self
+            .state
+            .procedures
+            .iter()
+            .filter(|(_, procedure)| replaces_data(&procedure.work))
+            .map(|(job, _)| *job)
+            .collect();
+
+        for job in restores {
+            // The abort fails only for a procedure that has already ended.
             self.abort_procedure(job).unwrap_or(Outcome::Done);
         }
     }
+
+    /// Begins the next stage of a restore, or ends it. `failure` is that of the previous stage, or an abort.
     pub(super) fn advance_restore(
         &mut self,
         job: JobId,
@@ -119,18 +154,19 @@ impl Transition<'_> {
         failure: Option<JobFailure>,
     ) -> Result<Progress, Rejection> {
         match work.stage {
-            // An abort that came too late has changed nothing.
+            // The data is restored, so the job has succeeded, even if an abort came too late to stop it.
             RestoreStage::Restoring if self.state.has_last_part_succeeded(job) => {
                 return Ok(Progress::Ended(None));
             }
             _ if failure.is_some() => return Ok(Progress::Ended(failure)),
             RestoreStage::Pending => self.obtain_backup(work)?,
-            RestoreStage::BackingUp => self.restore_obtained(job, work)?,
+            RestoreStage::BackingUp => self.order_restore(job, work)?,
             RestoreStage::Restoring => return Ok(Progress::Ended(None)),
         }
         Ok(Progress::Continued)
     }
 
+    /// Orders the backup from the source: a replay of its archive for an earlier time, or else a new backup.
     fn obtain_backup(&mut self, work: &mut DataRestore) -> Result<(), Rejection> {
         let ServiceReference { application, service } = work.source.clone();
         if let Some(to) = work.to {
@@ -143,33 +179,42 @@ impl Transition<'_> {
             let task = BackupTask::MakeFor(BackupReason::Clone);
             OrderBackup::new(application, service, task).apply(self)?;
         }
+
         work.stage = RestoreStage::BackingUp;
         Ok(())
     }
 
-    fn restore_obtained(&mut self, job: JobId, work: &mut DataRestore) -> Result<(), Rejection> {
-        let (source, target) = (&work.source, &work.target);
-        let known = self.state.jobs.get(&job).and_then(|record| record.story.as_ref()?.backup);
-        let backup = known.or_else(|| match work.to {
-            Some(to) => self.state.recovered(source.application, &source.service, to),
+    /// Orders that the obtained backup is loaded into the target, or into a copy next to it.
+    fn order_restore(&mut self, job: JobId, work: &mut DataRestore) -> Result<(), Rejection> {
+        let source = &work.source;
+        let target = &work.target;
+
+        // The job records its backup, and uses the same one if this stage must wait and is tried again.
+        let recorded_backup = self.state.jobs.get(&job).and_then(|record| record.story.as_ref()?.backup);
+        let backup = recorded_backup.or_else(|| match work.to {
+            Some(to) => self.state.recovered_backup(source.application, &source.service, to),
             None => self.state.backup_for(source.application, &source.service, BackupReason::Clone),
         });
         let backup = backup.ok_or_else(|| RejectionCode::Invalid.with("the new backup was deleted"))?;
         if let Some(record) = self.job(job) {
             record.story.get_or_insert_default().backup = Some(backup);
         }
+
         self.enter_step(job, StepName::Restore);
         self.state.wait_for_orders(target.application, &target.service)?;
-        match &work.copy {
-            Some(name) => copy_of(target, Some(backup), name).apply(self),
-            None => OrderBackup {
+
+        if let Some(name) = &work.copy {
+            copy_command(target, Some(backup), name).apply(self)?;
+        } else {
+            let order = OrderBackup {
                 application: target.application,
                 service: target.service.clone(),
                 task: BackupTask::Restore(Some(backup)),
                 of: (source != target).then(|| source.clone()),
-            }
-            .apply(self),
-        }?;
+            };
+            order.apply(self)?;
+        }
+
         work.stage = RestoreStage::Restoring;
         Ok(())
     }

@@ -22,7 +22,8 @@ const REQUEST_TTL: Span = Span::seconds(24 * 3_600);
 /// How long an approval can be used.
 const APPROVAL_TTL: Span = Span::seconds(3_600);
 
-/// Stores a request, unless it is already waiting. Its number, which is appended to its URL, and its times are set here.
+/// Stores a request, unless it is already waiting. The command sets the request's times and its number, which it
+/// also appends to the URL.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AskApproval {
     /// The request.
@@ -49,8 +50,7 @@ pub struct UseApproval {
 
 impl LogCommand for AskApproval {
     fn needs(&self) -> Option<Feature> {
-        let typed = self.request.proposed_approvers.as_ref();
-        Some(typed.map_or(Feature::Protection, |_| Feature::TypedChanges))
+        Some(if self.request.proposed_approvers.is_some() { Feature::TypedChanges } else { Feature::Protection })
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
@@ -59,14 +59,19 @@ impl LogCommand for AskApproval {
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
-        let (now, number) = (change.now(), change.index().0);
+        let now = change.now();
+        let number = change.index().0;
         if change.state.open_request(&self.request.fingerprint, now).is_some() {
             return Ok(Outcome::Done);
         }
+
         let mut request = ApprovalRequest::clone(&self.request);
         let view = &mut request.view;
         view.url.push_str(&number.to_string());
-        (view.number, view.created, view.expires) = (number, now, now.after(REQUEST_TTL));
+        view.number = number;
+        view.created = now;
+        view.expires = now.after(REQUEST_TTL);
+
         let requests = &mut change.state.approvals.requests;
         requests.retain(|request| now < request.view.expires);
         requests.push(request);
@@ -79,31 +84,34 @@ impl LogCommand for DecideApproval {
     const NEEDS: Option<Feature> = Some(Feature::Protection);
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {
-        let mut requests = state.approvals.requests.iter();
-        let ApprovalRequest { scope, view, .. } = requests.find(|request| request.view.number == self.number)?;
+        let ApprovalRequest { scope, view, .. } =
+            state.approvals.requests.iter().find(|request| request.view.number == self.number)?;
         let verb = if self.login.is_some() { "approved" } else { "rejected" };
         let text = format!("{verb} the request of `{}` to {}", view.by, view.action);
         Some(AuditMessage::new(*scope, text))
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
-        let (now, is_meant) = (change.now(), |request: &ApprovalRequest| request.view.number == self.number);
+        let now = change.now();
+        let has_number = |request: &ApprovalRequest| request.view.number == self.number;
         let Some(login) = &self.login else {
-            change.state.approvals.requests.retain(|request| !is_meant(request));
+            change.state.approvals.requests.retain(|request| !has_number(request));
             return Ok(Outcome::Done);
         };
+
         let (name, _) = login.authenticate(change.state, now)?;
         if !change.state.is_approver(&name) || matches!(login.proof, Proof::Invitation(_)) {
             return Err(RejectionCode::Invalid.with(format!("`{name}` is not an approver")));
         }
-        if !change.state.open_requests(now).any(is_meant) {
+        if !change.state.open_requests(now).any(has_number) {
             return Err(stale("this request has expired, or was rejected or carried out"));
         }
+
         // This uses up the code of the second factor, or the statement of the provider.
         login.apply(change)?;
-        let mut requests = change.state.approvals.requests.iter_mut();
-        if let Some(request) = requests.find(|request| is_meant(request)) {
-            (request.view.approved_by, request.view.expires) = (Some(name), now.after(APPROVAL_TTL));
+        if let Some(request) = change.state.approvals.requests.iter_mut().find(|request| has_number(request)) {
+            request.view.approved_by = Some(name);
+            request.view.expires = now.after(APPROVAL_TTL);
         }
         Ok(Outcome::Done)
     }
@@ -118,9 +126,12 @@ impl LogCommand for UseApproval {
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let now = change.now();
-        let mut requests = change.state.approvals.requests.iter_mut();
-        let request = requests.find(|request| request.allows(self, now));
-        request.ok_or_else(|| stale("the request is not approved"))?.used_by = Some(self.key.clone());
+        let requests = &mut change.state.approvals.requests;
+        let Some(request) = requests.iter_mut().find(|request| request.allows(self, now)) else {
+            return Err(stale("the request is not approved"));
+        };
+
+        request.used_by = Some(self.key.clone());
         Ok(Outcome::Done)
     }
 }
@@ -137,8 +148,7 @@ impl ApprovalRequest {
 impl State {
     /// The requests that wait for an approver, or for their repetition.
     pub fn open_requests(&self, now: Timestamp) -> impl Iterator<Item = &ApprovalRequest> {
-        let all = self.approvals.requests.iter();
-        all.filter(move |request| {
+        self.approvals.requests.iter().filter(move |request| {
             request.used_by.is_none() && now < request.view.expires && self.has_scope(request.scope)
         })
     }
@@ -146,13 +156,13 @@ impl State {
     /// True if an open request would make this user an approver.
     pub fn is_proposed_approver(&self, user: &UserName, now: Timestamp) -> bool {
         // Older pacemakers stored only the text, in words that never change.
-        let is_named = |detail: &String| {
-            let name = detail.strip_prefix("approvers: ");
-            name.is_some_and(|name| name.parse().ok().as_ref() == Some(user))
+        let names_user = |detail: &String| {
+            detail.strip_prefix("approvers: ").is_some_and(|name| name.parse().ok().as_ref() == Some(user))
         };
+
         self.open_requests(now).any(|request| match &request.proposed_approvers {
             Some(users) => users.contains(user),
-            None => request.view.details.iter().any(is_named),
+            None => request.view.details.iter().any(names_user),
         })
     }
 

@@ -18,17 +18,18 @@ fn percent_of(disk: DiskFill, percent: u64) -> u64 {
 impl Backups {
     /// The size that its next backup probably has.
     pub(super) fn last_size(&self) -> u64 {
-        let last = self.real_backups().next_back();
-        last.map_or(0, |backup| backup.content.size)
+        self.ordinary_backups().next_back().map_or(0, |backup| backup.content.size)
     }
 }
 
 impl State {
     /// The packages of all points.
     pub(crate) fn point_packages(&self) -> impl Iterator<Item = &PackageReference> {
-        let protections = self.applications.values().flat_map(|application| &application.protection);
-        let owned = protections.flat_map(|protection| protection.definitions.values());
-        owned.flat_map(|owned| owned.definition.packages())
+        self.applications
+            .values()
+            .flat_map(|application| &application.protection)
+            .flat_map(|protection| protection.definitions.values())
+            .flat_map(|stored| stored.definition.packages())
     }
 
     /// The bytes that are stored only for points. Equal backups are stored once.
@@ -38,10 +39,13 @@ impl State {
             .filter(|backup| backup.place == BackupLocation::Pacemakers && backup.by.as_deref() == Some(POINT_AUTHOR));
         let stored = backups.map(|backup| &backup.content).chain(self.point_packages());
         let mut sizes: BTreeMap<_, _> = stored.map(|content| (&content.digest, content.size)).collect();
+
+        // Packages that a release still uses would be stored anyway.
         let releases = self.protected().flat_map(|application| application.versions.values());
         for package in releases.flat_map(Version::packages) {
             sizes.remove(&package.digest);
         }
+
         sizes.into_values().fold(0, u64::saturating_add)
     }
 
@@ -50,15 +54,20 @@ impl State {
         let next_round = self.all_backups().map(|(_, _, backups)| backups.last_size());
         let reserve = next_round.fold(percent_of(disk, POINTS_LEAVE_FREE_PERCENT), u64::saturating_add);
         let budget = percent_of(disk, POINTS_DISK_PERCENT).saturating_sub(self.bytes_of_points());
+
         let room = budget.min(disk.free.saturating_sub(reserve));
         self.buckets.current.is_none().then_some(room)
     }
 
-    /// The reason why no point may keep the package of the current release, unless one does so already.
+    /// The reason why a new point cannot keep the package of the current release. None if there is room, or if a point
+    /// already keeps that package.
     pub(super) fn lacks_room_for_package(&self, application: &Application, disk: DiskFill) -> Option<String> {
-        let mut packages = application.current_version()?.own_packages();
-        let is_new = packages.any(|package| self.point_packages().all(|kept| kept != package));
+        let is_new = application
+            .current_version()?
+            .own_packages()
+            .any(|package| self.point_packages().all(|point_package| point_package != package));
         let budget = percent_of(disk, POINTS_DISK_PERCENT);
+
         (is_new && self.bytes_of_points() > budget)
             .then(|| format!("the points of the last week take more than their {} of disk space", ByteSize(budget)))
     }

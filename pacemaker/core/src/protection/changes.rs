@@ -9,13 +9,14 @@ use common::job::{JobKind, StepName};
 use super::plan::PointDepth;
 use crate::records::applications::Application;
 use crate::records::definitions::{Code, Definition};
+use crate::records::procedures::Return;
 use crate::records::users::Scope;
 use crate::state::State;
 
 /// The point that a change needs for one application.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NeededPoint {
-    /// The data that it must have.
+    /// The data that the point must have.
     pub depth: PointDepth,
     /// The change in a user's words; none if the definition does not show it.
     pub summary: Option<String>,
@@ -24,11 +25,10 @@ pub struct NeededPoint {
 /// True if other programs run with the data, or run at other times.
 fn runs_other_programs(before: &Definition, wanted: &Definition) -> bool {
     let content = |code: &Code| (code.id(), code.package.clone());
-    let mut types = wanted.types();
-    let mut crons = wanted.crons.iter();
+
     before.code.as_ref().map(content) != wanted.code.as_ref().map(content)
-        || types.any(|new| before.types().all(|old| (&old.name, &old.runtime) != (&new.name, &new.runtime)))
-        || crons.any(|(key, cron)| before.crons.get(key) != Some(cron))
+        || wanted.types().any(|new| before.types().all(|old| (&old.name, &old.runtime) != (&new.name, &new.runtime)))
+        || wanted.crons.iter().any(|(key, cron)| before.crons.get(key) != Some(cron))
 }
 
 fn summarize(before: &Definition, wanted: &Definition) -> Option<String> {
@@ -49,42 +49,56 @@ impl State {
             let Some(point) = old.and_then(|old| self.point_before(old, after, new)) else {
                 continue;
             };
+
             for id in after.protected_within_reach(new.id) {
                 if id == new.id {
                     points.insert(id, point.clone());
                 } else if point.depth == PointDepth::Exact {
-                    // Its point can only rewind the data, which would not undo the other application's setting.
+                    // The lender's point can only rewind the data, which would not undo a setting of the borrower.
                     let summary = Some(format!("changed `{}`, which uses its data", new.name));
                     points.entry(id).or_insert(NeededPoint { depth: PointDepth::Exact, summary });
                 }
             }
         }
+
         points
     }
 
     fn point_before(&self, old: &Application, after: &Self, new: &Application) -> Option<NeededPoint> {
-        let job = after.running_job(new).map(|record| &record.job);
-        let job =
-            job.filter(|job| Some(job.id) != old.job && ![JobKind::Stop, JobKind::Deregister].contains(&job.kind));
-        let canary = new.rules.trial.filter(|trial| old.rules.trial != Some(*trial));
-        let started = job.map(|job| job.version_number).or_else(|| canary.map(|trial| trial.version));
-        let started = started.and_then(|number| new.versions.get(&number));
+        let new_job = after
+            .running_job(new)
+            .map(|record| &record.job)
+            .filter(|job| Some(job.id) != old.job && ![JobKind::Stop, JobKind::Deregister].contains(&job.kind));
+        let new_canary = new.rules.trial.filter(|trial| old.rules.trial != Some(*trial));
+        let started_version = new_job
+            .map(|job| job.version_number)
+            .or_else(|| new_canary.map(|trial| trial.version))
+            .and_then(|number| new.versions.get(&number));
+
         let before = self.definition_of(old);
-        let wanted = started.into_iter().fold(after.definition_of(new), Definition::rolled_back);
-        let returned = after.return_of(new).filter(|_| old.procedure.is_none());
-        let replaces_data = returned.is_some_and(|(_, has_data)| has_data)
-            || after.transfers.contains_key(&new.id) && !self.transfers.contains_key(&new.id);
+        let mut wanted = after.definition_of(new);
+        if let Some(version) = started_version {
+            wanted = wanted.rolled_back(version);
+        }
+
+        let new_return = if old.procedure.is_none() { after.return_of(new) } else { None };
+        let begins_transfer = after.transfers.contains_key(&new.id) && !self.transfers.contains_key(&new.id);
+        let replaces_data = new_return.is_some_and(Return::restores_data) || begins_transfer;
         // A setting runs the release commands too, but on data that they have already migrated.
         let migrates = wanted.services.iter().any(|service| !before.services.contains(service))
-            && job.is_some_and(|job| job.steps.iter().any(|step| step.name == StepName::Release));
+            && new_job.is_some_and(|job| job.steps.iter().any(|step| step.name == StepName::Release));
+
         let depth = if replaces_data || migrates || runs_other_programs(&before, &wanted) {
             PointDepth::Exact
-        } else if started.is_some() {
+        } else if started_version.is_some() {
             PointDepth::Recent
+        } else if before != wanted {
+            PointDepth::Definition
         } else {
-            (before != wanted).then_some(PointDepth::Definition)?
+            return None;
         };
-        let summary = returned.map(|(number, _)| format!("returned to point {number}"));
+
+        let summary = new_return.map(|work| format!("returned to point {}", work.point));
         Some(NeededPoint { depth, summary: summary.or_else(|| summarize(&before, &wanted)) })
     }
 
@@ -95,17 +109,19 @@ impl State {
         let is_lost = |(name, value)| {
             workspace.secrets.contains(name) || workspace.variables.get(name).is_some_and(|old| Some(old) != value)
         };
+
         let variables = change.variables.iter().map(|(name, value)| (name, value.as_ref()));
-        let mut all = variables.chain(change.secrets.keys().map(|name| (name, None)));
-        let inside = self.protected().find(|application| application.workspace == workspace.id)?;
-        all.any(is_lost).then_some(inside.id)
+        let mut changed_values = variables.chain(change.secrets.keys().map(|name| (name, None)));
+        let protected = self.protected().find(|application| application.workspace == workspace.id)?;
+        changed_values.any(is_lost).then_some(protected.id)
     }
 
-    /// A protected application whose approvals are announced on a channel that is shared, or is an approver's.
+    /// A protected application whose approvals are announced on this channel, if it is shared or is an approver's.
     pub fn announced_on(&self, id: ChannelId) -> Option<ApplicationId> {
         let channel = &self.notifications.channels.get(&id)?.subscription;
-        let is_read = channel.user.as_ref().is_none_or(|user| self.is_approver(user));
-        let mut ids = self.protected().map(|application| application.id);
-        ids.find(|id| is_read && self.covers(channel.scope, Scope::Application(*id)))
+        let reaches_approver = channel.user.as_ref().is_none_or(|user| self.is_approver(user));
+        self.protected()
+            .map(|application| application.id)
+            .find(|id| reaches_approver && self.covers(channel.scope, Scope::Application(*id)))
     }
 }

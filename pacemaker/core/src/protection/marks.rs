@@ -19,13 +19,13 @@ use crate::state::State;
 use crate::text::truncate;
 use crate::transition::Transition;
 
-/// The points after which only a new backup makes another.
+/// Once there are this many points, another one is added only if it has a new backup.
 const MARKS_MAX: usize = 200;
-/// The operations that one point lists.
+/// The maximum number of operations that one point lists.
 const OPERATIONS_LISTED: usize = 10;
 const DAY: Span = Span::seconds(24 * 3_600);
 
-/// Records such a point, or else orders the backups that it lacks.
+/// Records a point of protocol version 5, or else orders the backups that it lacks.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MarkPoint {
     /// The protected application.
@@ -42,8 +42,10 @@ impl LogCommand for MarkPoint {
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
-        let (id, now) = (self.application, change.now());
+        let id = self.application;
+        let now = change.now();
         let plan = change.state.plan_mark(id, now);
+
         match &self.before {
             Some(before) if plan.gaps.is_empty() && plan.is_ready() => {
                 if let Some(application) = change.application(id) {
@@ -55,16 +57,19 @@ impl LogCommand for MarkPoint {
             }
             Some(_) | None => return Err(stale("the backups have changed in the meantime")),
         }
+
         Ok(Outcome::Done)
     }
 }
 
 impl State {
-    /// The point that [`MarkPoint`] would make now. With a gap, it makes none.
+    /// The point that [`MarkPoint`] would make now. If the plan has a gap, the command makes no point.
     pub fn plan_mark(&self, id: ApplicationId, now: Timestamp) -> PointPlan {
-        let application = self.applications.get(&id);
-        let mut plan =
-            application.map_or_else(PointPlan::default, |application| self.plan_data(application, None, now));
+        let Some(application) = self.applications.get(&id) else {
+            return PointPlan::default();
+        };
+
+        let mut plan = self.plan_data(application, None, now);
         for gap in &mut plan.gaps {
             gap.service = None;
         }
@@ -77,17 +82,20 @@ impl Application {
         let Some(protection) = &mut self.protection else {
             return;
         };
+
         let number = protection.next_number();
         let points = &mut protection.points;
         points.retain(|point| at.since(point.at) <= PROTECTED_PERIOD);
+
         let before = truncate(before, 2 * NAME_MAX_CHARACTERS);
         let is_full = points.len() >= MARKS_MAX;
-        // Without an archive or a new release, another point would restore the same.
-        let is_same = |last: &ReturnPoint| last.release == self.current && services.values().all(Option::is_some);
+        // Without an archive or a new release, another point would restore the same state as the last one.
+        let is_redundant = |last: &ReturnPoint| {
+            last.release == self.current && services.values().all(Option::is_some) && at.since(last.at) < RECENT_BACKUP
+        };
+
         match points.last_mut() {
-            Some(last)
-                if last.services == services && (is_full || is_same(last) && at.since(last.at) < RECENT_BACKUP) =>
-            {
+            Some(last) if last.services == services && (is_full || is_redundant(last)) => {
                 last.before.push(before);
                 last.before.dedup();
                 last.before.truncate(OPERATIONS_LISTED);
@@ -106,8 +114,10 @@ impl Application {
     /// True for the release of a day's first point, if that point has no definition of its own.
     pub(crate) fn is_kept_for_point(&self, release: VersionNumber) -> bool {
         let day = |point: &ReturnPoint| point.at.0.checked_div(DAY.0);
-        let all = self.protection.iter();
-        let days = all.flat_map(|protection| protection.points.chunk_by(|earlier, later| day(earlier) == day(later)));
-        days.filter_map(<[ReturnPoint]>::first).any(|first| first.release == Some(release) && !first.has_definition)
+        self.protection
+            .iter()
+            .flat_map(|protection| protection.points.chunk_by(|earlier, later| day(earlier) == day(later)))
+            .filter_map(<[ReturnPoint]>::first)
+            .any(|first| first.release == Some(release) && !first.has_definition)
     }
 }

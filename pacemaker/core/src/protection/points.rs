@@ -49,31 +49,38 @@ impl LogCommand for MakePoint {
                 change.back_up_for_point(self.request.application, &plan.to_back_up);
             }
         }
+
         Ok(Outcome::Done)
     }
 }
 
 impl MakePoint {
     fn note_waiting(&self, change: &mut Transition<'_>) {
-        let (id, now) = (&self.request.id, change.now());
+        let id = &self.request.id;
+        let now = change.now();
         let application = change.application(self.request.application);
         let Some(protection) = application.and_then(|application| application.protection.as_mut()) else {
             return;
         };
+
         let since = protection.waiting_since(id, now).unwrap_or(now);
         let waiting = &mut protection.waiting;
-        waiting.retain(|other| other.id != *id && other.is_alive(now));
+        waiting.retain(|request| request.id != *id && request.is_alive(now));
         waiting.push(WaitingRequest { id: id.clone(), since, seen: now });
         waiting.drain(..waiting.len().saturating_sub(WAITING_REQUESTS_MAX));
     }
 
     fn add_point(&self, change: &mut Transition<'_>, plan: PointPlan, before: &str) -> Result<(), Rejection> {
-        let (state, id, at) = (&*change.state, self.request.application, change.now());
+        let state = &*change.state;
+        let id = self.request.application;
+        let at = change.now();
         let application = state.find_application(id)?;
+
         let definition = OwnedDefinition::new(state.lasting_definition(application), application.borrowed.clone());
         let uncovered = state.services_without_backups(application);
         let backups =
             plan.services.iter().filter_map(|(service, number)| state.backup(id, service, Some((*number)?)).ok());
+
         let point = ReturnPoint {
             at,
             release: application.current,
@@ -85,18 +92,22 @@ impl MakePoint {
             before: vec![truncate(before, 2 * NAME_MAX_CHARACTERS)],
             ..ReturnPoint::default()
         };
+
         let protection = change.application(id).and_then(|application| application.protection.as_mut());
         let protection = protection.ok_or_else(|| stale("the protection has ended"))?;
+
         let number = protection.next_number();
         if protection.definition_at(number) != Some(&definition) {
             protection.definitions.insert(number, definition);
         }
+
         if let Some(accepted) = protection.accepted.as_mut()
             && !point.is_setting
         {
             *accepted = uncovered;
         }
-        protection.waiting.retain(|other| other.id != self.request.id);
+
+        protection.waiting.retain(|request| request.id != self.request.id);
         protection.last = number;
         protection.points.push(ReturnPoint { number, ..point });
         Ok(())
@@ -116,16 +127,21 @@ impl Transition<'_> {
         if !self.state.supports(Feature::WholePoints) {
             return;
         }
+
         let now = self.now();
         let application = self.state.applications.get_mut(&id);
         let Some(protection) = application.and_then(|application| application.protection.as_mut()) else {
             return;
         };
+
         protection.last = protection.next_number().saturating_sub(1);
         protection.points.retain(|point| now.since(point.at) <= PROTECTED_PERIOD);
         let Some(oldest) = protection.points.first().map(|point| point.number) else {
-            return protection.definitions.clear();
+            protection.definitions.clear();
+            return;
         };
+
+        // The oldest point may use the definition that an expired point has stored.
         if let Some((&needed, _)) = protection.definitions.range(..=oldest).next_back() {
             protection.definitions.retain(|number, _| *number >= needed);
         }

@@ -1,4 +1,4 @@
-//! How protection applies to each endpoint. One that is not listed here waits for an approver, and fails a test.
+//! How protection applies to each endpoint. An unlisted endpoint waits for an approver, and fails a test.
 
 use common::api::{self, Access, Endpoint};
 use common::rights::UserRole;
@@ -14,7 +14,7 @@ pub enum Policy {
     Defines,
     /// A trial on a copy of the state shows which point it needs. With a warning, it needs an approval too.
     Compared,
-    /// It needs an approval if it is about this.
+    /// It needs an approval if it is about this subject.
     Waits(Subject),
 }
 
@@ -23,21 +23,21 @@ pub enum Policy {
 pub enum Subject {
     /// A protected application, or its managed server.
     Application,
-    /// Fewer or rarer backups of one.
+    /// Fewer or rarer backups of a protected application.
     Schedule,
-    /// A workspace with one.
+    /// A workspace with a protected application.
     Workspace,
-    /// A variable or a secret that one gets from its workspace.
+    /// A variable or a secret that a protected application gets from its workspace.
     WorkspaceValue,
-    /// A channel that announces the approvals of one.
+    /// A channel that announces the approvals of a protected application.
     Channel,
-    /// A node with its data.
+    /// A node with the data of a protected application.
     Node,
     /// The account of an approver.
     Approver,
     /// Another bucket for backups, or another key.
     Bucket,
-    /// The cluster, whose every request of this kind could end a protection.
+    /// The cluster. Every request of this kind could end a protection.
     Cluster,
 }
 
@@ -142,19 +142,20 @@ const POLICIES: &[(Policy, &[(&str, &str)])] = &[
 impl Policy {
     /// The policy of an endpoint; none if it must be listed, but is not.
     pub fn declared(method: &str, path: &str, access: Access) -> Option<Self> {
-        let listed = Self::listed().find(|(_, endpoint)| *endpoint == (method, path));
-        listed.map(|(policy, _)| policy).or_else(|| {
-            if matches!(access, Access::Public | Access::Peer | Access::Renewal) {
-                // No token is used there.
-                Some(Self::Free)
-            } else if matches!(access, Access::Node | Access::Roles(_)) {
-                // An administrator who acts as a node has its power.
-                Some(Self::Waits(Subject::Cluster))
-            } else {
-                // What only administrators may read can be a key.
-                (method == "GET" && !matches!(access, Access::User(UserRole::Admin))).then_some(Self::Free)
-            }
-        })
+        if let Some((policy, _)) = Self::listed().find(|(_, endpoint)| *endpoint == (method, path)) {
+            return Some(policy);
+        }
+
+        if matches!(access, Access::Public | Access::Peer | Access::Renewal) {
+            // These endpoints use no token.
+            Some(Self::Free)
+        } else if matches!(access, Access::Node | Access::Roles(_)) {
+            // An administrator who acts as a node has the power of that node.
+            Some(Self::Waits(Subject::Cluster))
+        } else {
+            // Reading is free, unless only administrators may read the response: it could contain a key.
+            (method == "GET" && !matches!(access, Access::User(UserRole::Admin))).then_some(Self::Free)
+        }
     }
 
     /// The listed endpoints, each with its policy, method and path.

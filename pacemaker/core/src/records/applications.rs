@@ -73,9 +73,9 @@ pub struct Application {
     /// The running job. There is at most one.
     #[serialize_always]
     pub job: Option<JobId>,
-    /// The running job that consists of others, if nothing else may change the application meanwhile.
+    /// The running job that consists of other jobs, if nothing else may change the application meanwhile.
     pub procedure: Option<JobId>,
-    /// The running one-off commands, which are jobs next to that one.
+    /// The running one-off commands, whose jobs run next to the job in `job`.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub runs: BTreeSet<JobId>,
     /// The present switchover.
@@ -118,8 +118,8 @@ pub struct Application {
     /// True once a version that writes to them has run.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_files: bool,
-    /// Directories whose node was removed with the only copy, and that node. What uses them does not run until each
-    /// was restored or given up.
+    /// Directories whose only copy was on a node that has been removed, each with that node. Nothing that uses them
+    /// runs until each has been restored or given up.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub lost: BTreeMap<ServiceName, LostDirectory>,
     /// The settings for the first version. After that, each version has its own, and the current one's are valid.
@@ -160,11 +160,11 @@ pub struct Application {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub borrowed: BTreeMap<ServiceName, ServiceReference>,
     /// Services that are being removed.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub going: Vec<ServiceSpec>,
+    #[serde(rename = "going", default, skip_serializing_if = "Vec::is_empty")]
+    pub services_being_removed: Vec<ServiceSpec>,
     /// Services that stay on the server of an offer, although it excludes their workspace now.
-    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    pub staying: BTreeSet<ServiceName>,
+    #[serde(rename = "staying", default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub exempt_services: BTreeSet<ServiceName>,
     /// Hostnames in addition to those of its manifest, and the type that answers each.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub domains: BTreeMap<HostPattern, InstanceTypeName>,
@@ -201,7 +201,7 @@ pub struct Application {
     /// The ways in which its previews differ from it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub previews: Previews,
-    /// The definition that a preview last got from its original. Differences from it are its own.
+    /// The definition that a preview last got from its original. Any difference is the preview's own change.
     pub followed: Option<Box<Definition>>,
     /// The comparison of pages that its job includes.
     pub page_check: Option<PageCheck>,
@@ -276,7 +276,7 @@ pub struct Version {
     #[serde(default)]
     #[serialize_always]
     pub repeats: Option<VersionNumber>,
-    /// The cluster's hostname when it was created, while that is a former one. The code may accept no other `Host`.
+    /// The cluster's hostname when it was created, if that has changed since. The code may accept no other `Host`.
     pub former_hostname: Option<String>,
     /// The checked manifest.
     pub spec: Box<VersionSpec>,
@@ -319,7 +319,8 @@ pub struct Version {
     /// The commit that it was built from.
     pub revision: Option<Revision>,
     /// Why the platform rolled it back, if it did.
-    pub retreat: Option<String>,
+    #[serde(rename = "retreat")]
+    pub auto_rollback_reason: Option<String>,
     /// True until it has been current. It may have failed, been aborted, or only been deployed for a test.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_untried: bool,
@@ -356,8 +357,7 @@ impl Application {
 
     /// One of its points to return to.
     pub(crate) fn point(&self, number: u64) -> Option<&ReturnPoint> {
-        let mut points = self.protection.as_ref()?.points.iter();
-        points.find(|point| point.number == number)
+        self.protection.as_ref()?.points.iter().find(|point| point.number == number)
     }
 
     /// The definition that one of its points owns.
@@ -425,8 +425,8 @@ impl Application {
             attached: Vec::new(),
             detached: BTreeMap::new(),
             borrowed: BTreeMap::new(),
-            going: Vec::new(),
-            staying: BTreeSet::new(),
+            services_being_removed: Vec::new(),
+            exempt_services: BTreeSet::new(),
             domains: BTreeMap::new(),
             origins: Vec::new(),
             keep: Vec::new(),
@@ -448,7 +448,7 @@ impl Application {
 
     /// Adds an origin, or marks it as the newest.
     pub(crate) fn record_origin(&mut self, origin: &Origin) {
-        self.origins.retain(|known| known != origin);
+        self.origins.retain(|recorded| recorded != origin);
         self.origins.push(origin.clone());
         let surplus = self.origins.len().saturating_sub(ORIGINS_MAX);
         self.origins.drain(..surplus);
@@ -456,9 +456,10 @@ impl Application {
 
     /// The contents of its backups and archived logs.
     pub(crate) fn backup_contents(&self) -> impl Iterator<Item = &PackageReference> {
-        let services = self.backups.values();
-        let all = services.flat_map(|backups| backups.kept.iter().chain(backups.archive.files()));
-        all.map(|backup| &backup.content)
+        self.backups
+            .values()
+            .flat_map(|backups| backups.kept.iter().chain(backups.archive.files()))
+            .map(|backup| &backup.content)
     }
 
     /// The version that hostnames lead to.
@@ -468,8 +469,7 @@ impl Application {
 
     /// The services that the current version uses.
     pub(crate) fn current_services(&self) -> impl Iterator<Item = &ServiceSpec> {
-        let current = self.current_version().into_iter();
-        current.flat_map(|version| &version.spec.services)
+        self.current_version().into_iter().flat_map(|version| &version.spec.services)
     }
 
     /// The instance types of the current version.
@@ -492,6 +492,7 @@ impl Application {
             let services = &version.spec.services;
             Some((version.repeats.unwrap_or(number), &version.settings, services, &version.overrides))
         };
+
         let to = content(switch.to);
         to.is_some() && switch.from.and_then(content) == to
     }
@@ -516,13 +517,12 @@ impl Version {
 
     /// Its source and its built package, which may be the same.
     pub(crate) fn own_packages(&self) -> impl Iterator<Item = &PackageReference> {
-        let all = std::iter::once(&self.source).chain(&self.package);
-        all.filter(|package| !package.is_empty())
+        std::iter::once(&self.source).chain(&self.package).filter(|package| !package.is_empty())
     }
 
     /// True if it uses a database whose server can change at any time, so its processes must reach it by name.
     pub(crate) fn has_failover(&self) -> bool {
-        self.credentials.iter().flat_map(BTreeMap::values).any(|one| fails_over(one.reveal()))
+        self.credentials.iter().flat_map(BTreeMap::values).any(|credentials| fails_over(credentials.reveal()))
     }
 
     /// The path of its package for its processes, if it has a sandbox.

@@ -73,7 +73,7 @@ pub struct Backup {
     /// Where the bytes are.
     #[serde(default)]
     pub place: BackupLocation,
-    /// Who requested it. None if a schedule did.
+    /// The user or token that requested it. None if a schedule did.
     pub by: Option<String>,
     /// The size of the service's data when the backup was made, if known. A restore needs as much space.
     pub restored_size: Option<u64>,
@@ -101,7 +101,7 @@ pub struct BackupReadInfo {
 }
 
 impl BackupReadInfo {
-    /// The record of data from this time, which was not read by a backup.
+    /// The record of data from this time, if no backup has read that data.
     pub fn dated(began: Timestamp) -> Box<Self> {
         Box::new(Self { began, consistency: None })
     }
@@ -187,7 +187,7 @@ pub enum BackupLocation {
     Archive,
 }
 
-/// The buckets that have backups, and the one for new backups. A replaced bucket is remembered as long as it has some.
+/// The buckets that have backups, and the bucket for new backups. A replaced bucket is remembered until it is empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Buckets {
     /// The number of the last bucket.

@@ -25,7 +25,7 @@ pub struct Certificates {
     /// When the authority signed the first certificate of each generated hostname, for the last week.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub first_signed: BTreeMap<String, Timestamp>,
-    /// The cluster's own authority while another one signs. Browsers that trust it will still do so when it signs
+    /// The cluster's own authority while another authority signs. Browsers will still trust it when it signs
     /// again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub former_own: Option<OwnAuthority>,
@@ -127,9 +127,9 @@ pub struct KnownCertificate {
 /// Who provided a certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Origin {
-    /// An administrator, who also provides the next one.
+    /// An administrator, who also provides the next certificate.
     Administrator,
-    /// The authority, which is asked again before it expires.
+    /// The authority, which is asked again before the certificate expires.
     Authority,
 }
 
@@ -138,7 +138,7 @@ pub enum Origin {
 pub struct CertificateFailure {
     /// The reason, for people.
     pub why: String,
-    /// How many times in a row an authority has refused it.
+    /// How many times in a row an authority has refused the hostname.
     pub count: u32,
     /// When the next attempt is due.
     pub again: Timestamp,
@@ -156,8 +156,7 @@ const CLUSTER: &str = "the cluster";
 impl KnownCertificate {
     /// True if the cluster itself signed it.
     pub(crate) fn is_cluster_signed(&self) -> bool {
-        let signer = self.signer.as_ref();
-        signer.is_some_and(|signer| signer.starts_with(CLUSTER))
+        self.signer.as_ref().is_some_and(|signer| signer.starts_with(CLUSTER))
     }
 }
 
@@ -177,7 +176,7 @@ impl Certificates {
         *self == Self::default()
     }
 
-    /// The cluster's own authority, whether or not another one signs.
+    /// The cluster's own authority, whether or not another authority signs.
     pub fn own_authority(&self) -> Option<&OwnAuthority> {
         match &self.authority {
             Some(Authority::Own(own)) => Some(own),
@@ -188,48 +187,60 @@ impl Certificates {
     /// The certificate that the present authority signed for exactly this name.
     pub fn signed_for(&self, name: &str) -> Option<&KnownCertificate> {
         let signer = self.authority.as_ref()?.name();
-        self.known.values().rfind(|one| one.signer.as_ref() == Some(&signer) && one.names.contains(name))
+        self.known
+            .values()
+            .rfind(|certificate| certificate.signer.as_ref() == Some(&signer) && certificate.names.contains(name))
     }
 
     /// The certificates that routers need, each with the names that it serves.
     pub fn in_use(&self) -> Vec<(BTreeSet<String>, &KnownCertificate)> {
         let by_name = self.by_name();
-        let all = self.known.values();
-        let all = all.map(|known| (by_name.names_of(known), known));
-        all.filter(|(names, _)| !names.is_empty()).collect()
+        self.known
+            .values()
+            .map(|certificate| (by_name.names_of(certificate), certificate))
+            .filter(|(names, _)| !names.is_empty())
+            .collect()
     }
 
     /// The best certificate of each hostname.
     pub(crate) fn by_name(&self) -> ByName<'_> {
         let signer = self.authority.as_ref().map(Authority::name);
-        let mut all: BTreeMap<&str, RankedCertificate<'_>> = BTreeMap::new();
-        for known in self.known.values() {
+        let mut best_by_name: BTreeMap<&str, RankedCertificate<'_>> = BTreeMap::new();
+
+        for certificate in self.known.values() {
             // A certificate of the former authority serves until the present one has signed another.
-            let has_old_signer = signer.is_some() && known.signer.is_some() && known.signer != signer;
-            let ranked = RankedCertificate { known, has_old_signer };
-            for name in &known.names {
-                let best = all.entry(name).or_insert(ranked);
+            let has_old_signer = signer.is_some() && certificate.signer.is_some() && certificate.signer != signer;
+            let ranked = RankedCertificate { certificate, has_old_signer };
+            for name in &certificate.names {
+                let best = best_by_name.entry(name).or_insert(ranked);
                 if best.rank() < ranked.rank() {
                     *best = ranked;
                 }
             }
         }
-        ByName(all)
+
+        ByName(best_by_name)
     }
 }
 
 /// A certificate that competes with others for the same name.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RankedCertificate<'state> {
-    pub(crate) known: &'state KnownCertificate,
+    pub(crate) certificate: &'state KnownCertificate,
     /// True if another authority has replaced its signer.
     pub(crate) has_old_signer: bool,
 }
 
+/// The rank of a certificate. For each name, the highest is served. The signer outweighs the time of expiry.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct CertificateRank {
+    has_current_signer: bool,
+    until: Timestamp,
+}
+
 impl RankedCertificate<'_> {
-    /// The rank of a certificate. For each name, the highest is served.
-    fn rank(&self) -> (bool, Timestamp) {
-        (!self.has_old_signer, self.known.until)
+    fn rank(&self) -> CertificateRank {
+        CertificateRank { has_current_signer: !self.has_old_signer, until: self.certificate.until }
     }
 }
 
@@ -241,17 +252,19 @@ impl<'state> ByName<'state> {
     /// Returns the certificate that covers a hostname or wildcard and expires last.
     pub(crate) fn of(&self, name: &str) -> Option<RankedCertificate<'state>> {
         let wildcard = name.split_once('.').map(|(_, parent)| format!("*.{parent}"));
-        let names = [Some(name), wildcard.as_deref()].into_iter().flatten();
-        let found = names.filter_map(|name| self.0.get(name).copied());
-        found.max_by_key(RankedCertificate::rank)
+        [Some(name), wildcard.as_deref()]
+            .into_iter()
+            .flatten()
+            .filter_map(|name| self.0.get(name).copied())
+            .max_by_key(RankedCertificate::rank)
     }
 
-    /// The names that routers serve with this certificate. One for the name itself takes precedence over one for its
-    /// wildcard.
-    fn names_of(&self, known: &KnownCertificate) -> BTreeSet<String> {
+    /// The names that routers serve with this certificate. A certificate for the name itself takes precedence over a
+    /// certificate for its wildcard.
+    fn names_of(&self, certificate: &KnownCertificate) -> BTreeSet<String> {
         let served = |name: &String| self.0.get(name.as_str());
-        let is_best = |name: &&String| served(name).is_some_and(|best| std::ptr::eq(best.known, known));
-        known.names.iter().filter(is_best).cloned().collect()
+        let is_best = |name: &&String| served(name).is_some_and(|best| std::ptr::eq(best.certificate, certificate));
+        certificate.names.iter().filter(is_best).cloned().collect()
     }
 }
 

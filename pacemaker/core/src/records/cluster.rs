@@ -100,10 +100,10 @@ pub struct ClusterBackups {
     pub failure: Option<(Timestamp, String)>,
     /// The backups, oldest first.
     pub kept: Vec<ClusterBackup>,
-    /// The backups that followed changes since the last of those.
+    /// The backups that followed changes since the last backup in `kept`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub recent: Option<RecentBackups>,
-    /// The time before which the schedule rests, because the cluster was restored and its data may not be back yet.
+    /// The time before which the schedule is paused, because a restored cluster may not have its data back yet.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub paused_until: Option<Timestamp>,
     /// True if the services are backed up first for the last order.
@@ -130,7 +130,7 @@ pub struct RecentBackups {
 pub struct LockedKey {
     /// The salt for deriving a key from the passphrase.
     pub salt: String,
-    /// The key, sealed with the derived one.
+    /// The key, sealed with the key that is derived from the passphrase.
     pub key: Sealed,
 }
 
@@ -153,15 +153,16 @@ pub struct ClusterBackup {
 }
 
 impl ClusterBackups {
-    /// The scheduled and ordered backups, and then the recent ones.
+    /// The scheduled and ordered backups, and then the recent backups.
     pub fn all(&self) -> impl DoubleEndedIterator<Item = &ClusterBackup> {
         self.kept.iter().chain(self.recent.iter().flat_map(|recent| &recent.kept))
     }
 
-    /// True if the backup that is due includes the services. Only an order can leave them to its author, and not
-    /// after a failure, which it would hide.
+    /// True if the backup that is due includes the services. Only an ordered backup can leave them to its author, and
+    /// not after a failure while there is a schedule, because that would hide the failure.
     pub const fn includes_services(&self) -> bool {
-        self.order.is_none() || self.has_services || self.every.is_some() && self.failure.is_some()
+        let is_schedule_failing = self.every.is_some() && self.failure.is_some();
+        self.order.is_none() || self.has_services || is_schedule_failing
     }
 
     /// True if no backup was ever ordered.

@@ -5,8 +5,8 @@
 //! (asked for) Waiting ─Claim─► Running        Failed, TimedOut, Lost with retries left ─► Backoff ─Claim─► Running
 //! (slot not run) Skipped, Missed: a record without a request
 //! ```
-//! All times are the wall clock of the leader that decided. It may be set forward and back. So fired slots are kept as
-//! spans, and `considered` only says where the next search begins.
+//! All times are the wall clock of the leader that decided. That clock may be set forward and back, so fired slots are
+//! kept as spans, and `considered` only says where the next search begins.
 
 mod decision;
 mod index;
@@ -30,7 +30,7 @@ pub(crate) use self::shortages::Shortages;
 /// A cron of an application. It outlives the versions that define it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct CronRecord {
-    /// Its policy in the current version. None if that has no such cron.
+    /// Its policy in the current version. None if that version has no such cron.
     pub policy: Option<CronPolicy>,
     /// True while it is suspended.
     pub suspended: bool,
@@ -73,9 +73,9 @@ impl From<&CronSpec> for CronPolicy {
 /// A span of slots, from a first to a last.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct SlotSpan {
-    /// The first.
+    /// The first slot.
     pub first: Timestamp,
-    /// The last.
+    /// The last slot.
     pub last: Timestamp,
 }
 
@@ -87,7 +87,7 @@ impl CronRecord {
         record
     }
 
-    /// Begins with the first slot from now on, by the log's time until a leader has examined it.
+    /// Begins with the first slot from now on, by the log's time until a leader has examined the cron.
     pub(crate) fn begin(&mut self, now: Timestamp) {
         self.considered = now;
         self.is_unseen = true;
@@ -95,7 +95,9 @@ impl CronRecord {
 
     /// True if its slots are decided up to a time far ahead of the wall clock.
     pub fn is_ahead_of(&self, wall: Timestamp) -> bool {
-        self.considered > wall.after(CRON_CLOCK_SLACK) || self.is_unseen && self.considered > wall
+        let is_far_ahead = self.considered > wall.after(CRON_CLOCK_SLACK);
+        let is_log_time_ahead = self.is_unseen && self.considered > wall;
+        is_far_ahead || is_log_time_ahead
     }
 
     /// The end of the span of fired slots that contains this slot.
@@ -114,29 +116,31 @@ impl CronRecord {
     /// two of them are joined.
     pub(crate) fn fire(&mut self, slot: Timestamp) {
         let index = self.fired.partition_point(|span| span.last < slot);
-        let before = index.checked_sub(1).and_then(|before| self.fired.get_mut(before));
-        match before.filter(|span| span.last == self.considered) {
+        let previous = index.checked_sub(1).and_then(|previous| self.fired.get_mut(previous));
+        match previous.filter(|span| span.last == self.considered) {
             Some(span) => span.last = slot,
             None => self.fired.insert(index, SlotSpan { first: slot, last: slot }),
         }
+
         self.considered = slot;
         self.is_unseen = false;
+
         while self.fired.len() > CRON_FIRED_SPANS {
             self.join_nearest();
         }
     }
 
-    /// Joins the two spans with the smallest gap. So the fewest unfired slots are treated as fired, and never those
+    /// Joins the two spans with the smallest gap. This treats the fewest unfired slots as fired, and never the slots
     /// between now and a time at which the clock was ahead.
     fn join_nearest(&mut self) {
         let gap = |pair: &[SlotSpan]| match pair {
-            [one, next] => next.first.since(one.last),
+            [span, next] => next.first.since(span.last),
             _ => Span(u64::MAX),
         };
-        let gaps = self.fired.windows(2).map(gap).enumerate();
-        let Some((index, _)) = gaps.min_by_key(|(_, gap)| *gap) else {
+        let Some((index, _)) = self.fired.windows(2).map(gap).enumerate().min_by_key(|(_, gap)| *gap) else {
             return;
         };
+
         let next = self.fired.remove(index.saturating_add(1));
         if let Some(span) = self.fired.get_mut(index) {
             span.last = next.last;
@@ -144,7 +148,7 @@ impl CronRecord {
     }
 
     /// True if no run may begin, because of the manifest's policy or too many active runs.
-    pub fn is_taken(&self, wall: Timestamp) -> bool {
+    pub fn blocks_new_run(&self, wall: Timestamp) -> bool {
         let Some(policy) = self.policy else {
             return true;
         };
@@ -157,11 +161,10 @@ impl CronRecord {
 
     /// True while no run may begin because the request of a lost run may still be running.
     pub(crate) fn waits_for_lost(&self, wall: Timestamp) -> bool {
-        let policy = self.policy.filter(|policy| policy.overlap != Overlap::Allow);
-        policy.is_some_and(|policy| self.may_still_run(wall, policy))
+        self.policy.is_some_and(|policy| policy.overlap != Overlap::Allow && self.may_still_run(wall, policy))
     }
 
-    /// True while the request of a lost run may still be running. If that time is further ahead than a timeout, it
+    /// True while the request of a lost run may still be running. If `lost_until` is further ahead than a timeout, it
     /// came from a clock that has been set back since, and means nothing.
     fn may_still_run(&self, wall: Timestamp, policy: CronPolicy) -> bool {
         let farthest = wall.after(policy.timeout).after(CRON_CLOCK_SLACK);
@@ -173,6 +176,7 @@ impl CronRecord {
         if self.runs.len() <= share {
             return None;
         }
+
         // If many runs are active, the newest record still says which slots did not run.
         let newest = self.runs.last();
         self.runs.iter().find(|run| !self.live.contains(run) && Some(*run) != newest).copied()

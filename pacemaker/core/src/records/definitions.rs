@@ -61,10 +61,12 @@ pub struct Definition {
 impl Definition {
     /// The packages and toolchains of its code.
     pub(crate) fn packages(&self) -> impl Iterator<Item = &PackageReference> {
-        let all = self.code.iter();
-        let toolchains = all.clone().flat_map(|code| code.spec.toolchains());
-        all.flat_map(|code| code.package.iter().chain([&code.source]))
-            .chain(toolchains.map(|toolchain| &toolchain.package))
+        let toolchains = self.code.iter().flat_map(|code| code.spec.toolchains()).map(|toolchain| &toolchain.package);
+
+        self.code
+            .iter()
+            .flat_map(|code| code.package.iter().chain([&code.source]))
+            .chain(toolchains)
             .filter(|package| !package.is_empty())
     }
 }

@@ -11,13 +11,13 @@ use serde::{Deserialize, Serialize};
 pub enum PageCheck {
     /// The types that overlap are compared, and the current pages of the others are requested.
     BeforeSwitch,
-    /// The pages of these exclusive types worked. Their new instances get no visitors until theirs do.
+    /// The pages of these exclusive types worked. Their new instances get no visitors until their pages work too.
     AfterHandover(BTreeSet<InstanceTypeName>),
     /// No page has broken.
     Passed,
 }
 
-/// A release whose error rate is compared with that of the one that it has replaced.
+/// A release whose error rate is compared with that of the release that it has replaced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReleaseWatch {
     /// The new release.

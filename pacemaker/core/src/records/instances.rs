@@ -44,7 +44,7 @@ pub struct Instance {
     /// When it last left the table.
     pub left_at: Timestamp,
     /// When every live router had acknowledged that it left the table, if requests were still running. The drain limit
-    /// begins here, because until then a router may have sent new ones.
+    /// begins here, because until then a router may have sent new requests.
     #[serde(default)]
     pub draining_since: Option<Timestamp>,
     /// True if no process is wanted and none can exist: its heart has confirmed this, or has been cut off for so long
@@ -61,15 +61,14 @@ pub struct Instance {
 impl Instance {
     /// True if it should run, but its node's load does not show yet what it needs.
     pub fn is_starting(&self) -> bool {
-        self.wants_process()
-            && match self.seen.state {
-                InstanceState::Allocated | InstanceState::Registered | InstanceState::Starting => true,
-                InstanceState::Running
-                | InstanceState::Stopping
-                | InstanceState::Stopped
-                | InstanceState::Failed
-                | InstanceState::Lost => false,
-            }
+        match self.seen.state {
+            InstanceState::Allocated | InstanceState::Registered | InstanceState::Starting => self.wants_process(),
+            InstanceState::Running
+            | InstanceState::Stopping
+            | InstanceState::Stopped
+            | InstanceState::Failed
+            | InstanceState::Lost => false,
+        }
     }
 
     /// True if it runs, but is too slow for its load.

@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 pub struct ClusterNetwork {
     /// Whether the ports of instances are closed. None until the administrator of an upgraded cluster has decided.
     pub is_closed: Option<bool>,
-    /// The networks that reach them anyway.
+    /// The networks that reach the ports of instances anyway.
     pub allowed: Vec<Network>,
     /// The address records, if the cluster manages them.
     pub records: Option<AddressRecords>,
@@ -59,7 +59,7 @@ impl ClusterNetwork {
 pub struct AddressRecords {
     /// The wildcard.
     pub name: String,
-    /// The addresses that the cluster has added, and may remove. It never touches others.
+    /// The addresses that the cluster has added, and may remove. It never touches other addresses.
     pub published: BTreeSet<IpAddr>,
     /// The reason why the last change failed.
     pub failure: Option<String>,

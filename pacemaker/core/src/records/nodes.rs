@@ -18,7 +18,7 @@ pub struct NodeRecord {
     pub registered: Timestamp,
     /// Its reporting roles that have been silent for longer than the TTL.
     pub silent: BTreeSet<Role>,
-    /// The last report of its heart before that was last marked as silent, if the leader of that time had one.
+    /// The last report of its heart before the heart was last marked as silent, if the leader of that time had one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub silent_since: Option<Timestamp>,
     /// The last change to its assignment.
@@ -58,7 +58,7 @@ pub struct NodeRecord {
     /// The TCP ports of applications on which its router listens.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub tcp_ports: Vec<u16>,
-    /// True if the cluster is isolated, but its heart cannot do that. It gets no new processes of applications.
+    /// True if the cluster is isolated, but its heart cannot isolate. It gets no new application processes.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub lacks_isolation: bool,
 }

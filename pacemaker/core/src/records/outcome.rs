@@ -36,7 +36,7 @@ pub enum Outcome {
     /// Decisions about crons were applied.
     CronsDecided {
         /// The attempt that each `Fire` or `Claim` begins, by position. None for every other decision, and for stale
-        /// ones, which must not send a request.
+        /// decisions, which must not send a request.
         grants: Vec<Option<CronGrant>>,
     },
     /// A run of a cron waits for the leader.
@@ -63,8 +63,8 @@ pub struct Rejection {
     pub code: RejectionCode,
     /// What was refused, why, and what to do.
     pub message: String,
-    /// The application that caused the refusal. The message does not name it, because the user may have no role for
-    /// it.
+    /// The application that caused the refusal. The message does not name that application, because the user may have
+    /// no role for it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub other: Option<ApplicationId>,
 }
@@ -125,7 +125,8 @@ pub enum RejectionCode {
     /// The login is not valid.
     LoginRefused,
     /// Some pacemakers do not support this yet, because their program is older.
-    ReleaseNotInForce,
+    #[serde(rename = "release_not_in_force")]
+    ProtocolNotActive,
     /// The node has the only copy of some data.
     OnlyCopy,
     /// The data of a service is missing, because its machine was removed.
@@ -146,7 +147,8 @@ pub(crate) fn stale(message: impl Into<String>) -> Rejection {
     RejectionCode::Stale.with(message)
 }
 
-/// Fails as busy, so that a transfer, an update or a procedure continues after a later command.
+/// Fails as busy unless the condition holds, so that a transfer, an update or a procedure continues after a later
+/// command.
 pub(crate) fn wait_until(condition: bool) -> Result<(), Rejection> {
-    condition.then_some(()).ok_or_else(|| RejectionCode::Busy.with(""))
+    if condition { Ok(()) } else { Err(RejectionCode::Busy.with("")) }
 }

@@ -41,7 +41,7 @@ pub(crate) struct FirstStart {
     pub(crate) stage: FirstStartStage,
 }
 
-/// The stages of such a deployment.
+/// The stages of a deployment that observes its start.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) enum FirstStartStage {
     /// The job runs its own steps, like any deployment.
@@ -52,7 +52,7 @@ pub(crate) enum FirstStartStage {
     Retrying,
     /// The leader loads the first page, and looks for new databases.
     Visiting,
-    /// A second release keeps them.
+    /// A second release keeps the new databases.
     Keeping,
 }
 
@@ -83,12 +83,14 @@ pub(crate) struct DataRestore {
     pub(crate) stage: RestoreStage,
 }
 
-/// The stages of such a restore.
+/// The stages of a restore whose backup is made first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum RestoreStage {
     /// Other work on the source must end first.
     Pending,
+    /// The source is backed up, or its archive is replayed.
     BackingUp,
+    /// The backup is loaded into the target, or into a copy.
     Restoring,
 }
 
@@ -101,14 +103,14 @@ pub(crate) struct Return {
     /// The definition that comes back if the return fails.
     pub(crate) before: Definition,
     pub(crate) wanted: Definition,
-    /// The present origins of the attached services that had another at the point.
+    /// The present origins of the attached services that had another origin at the point.
     pub(crate) lenders_before: Lenders,
     /// Their origins at the point.
     pub(crate) wanted_lenders: Lenders,
     /// The backup of each service; none until its archive has been replayed.
     pub(crate) sources: BTreeMap<ServiceName, Option<u64>>,
     pub(crate) stage: ReturnStage,
-    /// The failure that it is going back for.
+    /// The failure that has made the return go back.
     pub(crate) cause: Option<JobFailure>,
 }
 
@@ -117,7 +119,7 @@ pub(crate) struct Return {
 pub(crate) enum ReturnStage {
     /// The release of the point starts on the present data.
     Defining,
-    /// It becomes current while the application is stopped, because it cannot start on that data.
+    /// The release becomes current while the application is stopped, because it cannot start on the present data.
     DefiningStopped,
     /// Archives are replayed, and other releases stop.
     Recovering,

@@ -20,7 +20,7 @@ use crate::records::users::Scope;
 pub struct Protection {
     /// When it began.
     pub since: Timestamp,
-    /// Oldest first. Those that are older than a week are dropped at the application's next change.
+    /// Oldest first. Points that are older than a week are dropped at the application's next change.
     pub points: Vec<ReturnPoint>,
     /// The number of the last point, which may have been dropped.
     #[serde(default, skip_serializing_if = "is_default")]
@@ -28,7 +28,7 @@ pub struct Protection {
     /// The definitions of the points, each under the number of the first point that has it.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) definitions: BTreeMap<u64, OwnedDefinition>,
-    /// The services without backups that a person has accepted. None if it began before protocol version 6.
+    /// The services without backups that a person has accepted. None if the protection began before protocol version 6.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) accepted: Option<BTreeSet<ServiceName>>,
     /// The requests that wait for the backups of their points.
@@ -48,8 +48,7 @@ impl Protection {
 
     /// When a request that is being repeated was first sent.
     pub(crate) fn waiting_since(&self, id: &Digest, now: Timestamp) -> Option<Timestamp> {
-        let mut all = self.waiting.iter();
-        Some(all.find(|request| request.id == *id && request.is_alive(now))?.since)
+        Some(self.waiting.iter().find(|request| request.id == *id && request.is_alive(now))?.since)
     }
 }
 
@@ -57,7 +56,7 @@ impl Protection {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct OwnedDefinition {
     pub(crate) definition: Definition,
-    /// A definition has only the names of attached services, which may be used again for other services.
+    /// The origins of attached services. A definition has only their names, which may be reused for other services.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) lenders: Lenders,
     /// Its size as JSON.
@@ -87,10 +86,10 @@ impl WaitingRequest {
     }
 }
 
-/// The approvers of the cluster, and their work.
+/// The approvers of the cluster, and the requests that wait for them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Approvals {
-    /// They count only while an application is protected.
+    /// The approvers. They count only while an application is protected.
     pub approvers: BTreeSet<UserName>,
     /// Oldest first.
     pub requests: Vec<ApprovalRequest>,

@@ -1,4 +1,4 @@
-//! Standbys: that of a managed PostgreSQL, and the asynchronous one of files.
+//! The records of the standby of a managed PostgreSQL server, and of the asynchronous standby of files.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -40,7 +40,7 @@ pub enum StandbyPhase {
 impl Replication {
     /// The standby, if it may be promoted.
     pub fn successor(&self) -> Option<NodeId> {
-        self.standby.filter(|_| self.phase == StandbyPhase::InSync)
+        if self.phase == StandbyPhase::InSync { self.standby } else { None }
     }
 
     /// The nodes that run a server besides the primary.
@@ -52,11 +52,11 @@ impl Replication {
 /// The copy of an application's directories on another node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FileStandby {
-    /// True while it should have one.
+    /// True while the application should have a standby.
     pub is_wanted: bool,
     /// The copy that receives the changes.
     pub target: Option<NodeCopy>,
-    /// The last complete copy, and the time before which it has all writes. It is the target, unless that is new.
+    /// The last complete copy, and the time before which it has all writes. It is `target`, unless the target is new.
     pub complete: Option<(NodeCopy, Timestamp)>,
     /// Why the last round failed.
     pub trouble: Option<String>,

@@ -43,14 +43,14 @@ pub struct Repository {
     pub watch: Watch,
 }
 
-/// The cluster's own looks at a repository.
+/// The state of the cluster's own looks at a repository, in which it checks for new commits.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Watch {
-    /// True if it looks for new commits at intervals.
+    /// True if the cluster looks for new commits at intervals.
     pub polls: bool,
     /// True if a commit is deployed only after its checks have passed.
     pub waits_for_checks: bool,
-    /// The forge at which it has created the webhook.
+    /// The forge at which the cluster has created the webhook.
     pub hook_forge: Option<Forge>,
     /// The URL of that webhook. The cluster's address may have changed since.
     #[serde(default)]
@@ -59,7 +59,7 @@ pub struct Watch {
     pub is_asked: bool,
     /// The last request or fetch. A look that began before it is out of date.
     pub changed: Generation,
-    /// The newest commit that it has seen.
+    /// The newest commit that the cluster has seen.
     pub head: Option<Head>,
     /// Since when and why the looks fail.
     pub failing: Option<(Timestamp, String)>,
@@ -116,7 +116,7 @@ pub struct PendingFetch {
     pub is_closed: bool,
     /// The service that sent the request, and gets the result.
     pub forge: Option<Forge>,
-    /// The commit whose checks have passed; the newest one if none.
+    /// The commit whose checks have passed; none for the newest commit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub commit: Option<String>,
 }
@@ -132,7 +132,7 @@ pub struct FetchRecord {
     pub fetched: Fetched,
     /// Why it was not deployed.
     pub failure: Option<String>,
-    /// The same with its code and fields.
+    /// The failure with its code and fields.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<FetchError>,
 }

@@ -20,13 +20,13 @@ pub struct ApplicationRules {
     pub maintenance: Option<Maintenance>,
     /// The page for each status of the router's errors.
     pub error_pages: BTreeMap<u16, Digest>,
-    /// The HTML of those pages, and of the one for maintenance.
+    /// The HTML of the error pages and of the maintenance page.
     pub pages: BTreeMap<Digest, String>,
     /// The target of each domain that only redirects.
     pub redirects: BTreeMap<HostPattern, HostPattern>,
     /// The release that has a share of the visitors.
     pub trial: Option<Canary>,
-    /// The last such release, if the platform rolled it back and the current one is still the same.
+    /// The last canary release, if the platform rolled it back and the current release has not changed since.
     pub failed_trial: Option<FailedCanary>,
 }
 

@@ -42,7 +42,7 @@ pub struct ServiceReference {
     pub service: ServiceName,
 }
 
-/// The origins of the services that an application uses of others, by its own names for them.
+/// The origins of the services that an application borrows from other applications, by its own names for them.
 pub type Lenders = BTreeMap<ServiceName, ServiceReference>;
 
 /// The valid password of a service.
@@ -52,7 +52,7 @@ pub struct Rotation {
     pub number: u32,
     /// The first version that uses it.
     pub since: VersionNumber,
-    /// Passwords before this one are revoked.
+    /// Passwords with a lower number than this are revoked.
     pub retired: u32,
 }
 
@@ -63,7 +63,7 @@ pub struct Move {
     pub from: NodeId,
     /// The node that gets the files.
     pub to: NodeId,
-    /// True once they have arrived. The move ends when the application runs.
+    /// True once the files have arrived. The move ends when the application runs.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_arrived: bool,
     /// The number of the standby's copy on the target, which the files start from.

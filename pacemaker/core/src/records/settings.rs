@@ -37,8 +37,8 @@ impl Value {
 pub type Imported = BTreeMap<String, Option<Digest>>;
 
 /// The key of a setting: `NAME` or `TYPE/NAME`.
-pub fn setting_key(of: Option<&InstanceTypeName>, name: &VariableName) -> String {
-    of.map_or_else(|| name.to_string(), |of| format!("{of}/{name}"))
+pub fn setting_key(instance_type: Option<&InstanceTypeName>, name: &VariableName) -> String {
+    instance_type.map_or_else(|| name.to_string(), |instance_type| format!("{instance_type}/{name}"))
 }
 
 /// A registry from which the applications of a workspace pull images.
@@ -55,12 +55,15 @@ pub struct Registry {
 /// Refuses more settings than an application may have.
 pub(crate) fn check_settings(settings: &Settings<Value>) -> Result<(), Rejection> {
     let count = settings.iter().count();
-    let bytes = settings.iter().map(|(_, _, value)| match value {
-        Value::Plain(text) => text.len(),
-        // A sealed text has two digits for each byte, plus a constant.
-        Value::Secret(Sealed(text)) => text.len().div_ceil(2),
-    });
-    let bytes = bytes.fold(0, usize::saturating_add);
+    let bytes = settings
+        .iter()
+        .map(|setting| match setting.value {
+            Value::Plain(text) => text.len(),
+            // A sealed text has two digits for each byte, plus a constant.
+            Value::Secret(Sealed(text)) => text.len().div_ceil(2),
+        })
+        .fold(0, usize::saturating_add);
+
     if count > SETTINGS_MAX || bytes > VALUES_MAX_BYTES {
         return Err(RejectionCode::LimitExceeded.with(format!(
             "an application can have at most {SETTINGS_MAX} settings, with {VALUES_MAX_BYTES} bytes in total"

@@ -21,7 +21,7 @@ pub struct Update {
 pub enum UpdateStage {
     /// The new version is built and installed, while the old one runs.
     Preparing,
-    /// No further crons fire, and those that run end, as do one-off commands.
+    /// No further crons fire, and the update waits for running crons and one-off commands to end.
     Waiting,
     /// All processes stop.
     Stopping,
@@ -31,7 +31,7 @@ pub enum UpdateStage {
     Migrating,
     /// The new version starts, and is checked.
     Starting,
-    /// It has failed, and its processes stop.
+    /// The new version has failed, and its processes stop.
     Reverting,
     /// The set is being restored.
     Restoring,

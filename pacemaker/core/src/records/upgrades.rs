@@ -23,7 +23,7 @@ pub struct Upgrade {
     pub is_rolling: bool,
     /// Known after the step `Check`.
     pub versions: MajorVersions,
-    /// The number of the service's last backup before this upgrade ordered one.
+    /// The number of the service's last backup before this upgrade ordered a backup.
     pub last_backup: u64,
     /// Why the switch failed. It is reported when the server runs again.
     pub failure: Option<String>,
@@ -42,7 +42,8 @@ pub enum UpgradeStep {
     Switch,
     /// Wait until the server responds.
     Start,
-    /// Wait for a release of the server with the toolchain. An upgrade with this step has it between `BackUp` and `Check`.
+    /// Wait for a release of the server with the toolchain. If an upgrade has this step, it comes between `BackUp` and
+    /// `Check`.
     Fetch,
     /// Start the standby with this release, switch over, and do the same with the old primary.
     Roll(VersionNumber),
@@ -51,9 +52,9 @@ pub enum UpgradeStep {
 /// The major versions before and after an upgrade.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MajorVersions {
-    /// Before.
+    /// The version before the upgrade.
     pub from: u32,
-    /// After.
+    /// The version after the upgrade.
     pub to: u32,
 }
 

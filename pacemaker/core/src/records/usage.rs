@@ -25,7 +25,7 @@ impl UsageLedger {
 /// The usage of an application in a month.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UsageRecord {
-    /// Its workspace, whose stub another may get later.
+    /// Its workspace, whose stub another workspace may get later.
     pub workspace: WorkspaceId,
     /// Its names, and the resources.
     pub usage: ApplicationUsage,

@@ -52,7 +52,7 @@ pub struct Users {
     /// The SSH keys of users, by the SHA-256 of the token that their sessions get.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub ssh_keys: BTreeMap<String, SshKey>,
-    /// The number of times that a user or a role was removed. Each ends sessions at applications.
+    /// The number of times that a user or a role was removed. Each removal ends sessions at applications.
     #[serde(default, skip_serializing_if = "common::rules::is_default")]
     pub revocations: u64,
     /// The user behind each of the latest revocations, oldest first.
@@ -91,7 +91,7 @@ pub struct SecondFactor {
     pub key: Sealed,
     /// The time step of that code. Only codes of later steps are accepted, so each works once.
     pub step: u64,
-    /// The digests of the unused recovery codes. In a login, that of the code which replaced the app.
+    /// The digests of the unused recovery codes. In a login, the digest of the code that was used instead of the app.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub recovery: Vec<Secret>,
 }
@@ -146,7 +146,7 @@ pub struct SshKey {
     pub name: String,
     /// The SHA-256 of the public key, as `ssh-keygen -l` prints it.
     pub fingerprint: String,
-    /// When it was added, by the wall clock. The token depends on it, so a key that is added again gets another one.
+    /// When it was added, by the wall clock. The token depends on it, so a key that is added again gets another token.
     pub created: Timestamp,
     /// The last recorded use.
     pub last_used: Option<Timestamp>,

@@ -1,16 +1,16 @@
 //! Changing settings: this creates a release, or prepares the first deployment.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use common::id::{ApplicationId, ApplicationName, InstanceTypeName, WorkspaceStub};
+use common::id::{ApplicationId, ApplicationName, InstanceTypeName, WorkspaceId, WorkspaceStub};
 use common::job::JobKind;
 use common::protocol::Feature;
-use common::settings::{SETTINGS_MAX, Settings, VariableName};
+use common::settings::{SETTINGS_MAX, SettingRef, Settings, VariableName};
 use serde::{Deserialize, Serialize};
 
 use super::required::missing_settings;
 use crate::applications::check_idle;
-use crate::jobs::{switching_steps, with_release};
+use crate::jobs::{switching_steps, with_release_commands};
 use crate::limits::APPLICATIONS_MAX;
 use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::{Application, Version};
@@ -44,37 +44,32 @@ impl LogCommand for ChangeSettings {
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let state = &*change.state;
         let workspace = state.find_workspace(&self.workspace)?.id;
-        let known = state.application_by_name(workspace, &self.application);
-        let mut settings = known.map_or_else(Settings::default, |known| known.settings().clone());
+        let existing = state.application_by_name(workspace, &self.application);
+
+        let mut settings = existing.map_or_else(Settings::default, |application| application.settings().clone());
         self.apply_to(&mut settings);
         check_settings(&settings)?;
-        let Some(application) = known else {
-            if state.applications.len() >= APPLICATIONS_MAX {
-                return Err(RejectionCode::LimitExceeded
-                    .with(format!("the cluster has {APPLICATIONS_MAX} applications, which is the limit")));
-            }
-            let mut application = Application::new(&state.counters, workspace, self.application.clone());
-            application.settings = settings;
-            if !application.settings.is_empty() {
-                change.add_application(application);
-            }
-            return Ok(Outcome::Done);
+
+        let Some(application) = existing else {
+            return self.create_application(change, workspace, settings);
         };
         let id = application.id;
-        // Only compose projects have imports. Those of an older `pm` have no record.
-        let is_tracked = state.supports(Feature::Deployments)
-            && application
-                .current_or_newest()
-                .is_some_and(|version| !version.imported.is_empty() || version.spec.images().next().is_some());
+        // Only compose projects have imports. The imports of an older `pm` have no record.
+        let may_have_imports = application
+            .current_or_newest()
+            .is_some_and(|version| !version.imported.is_empty() || version.spec.images().next().is_some());
+        let tracks_imports = state.supports(Feature::Deployments) && may_have_imports;
+
         if settings == *application.settings() {
             let latest = application.current_or_newest().map(|version| version.number);
-            if is_tracked && let Some(version) = latest.and_then(|number| change.version(id, number)) {
-                self.take_over(version);
+            if tracks_imports && let Some(version) = latest.and_then(|number| change.version(id, number)) {
+                self.exclude_from_imports(version);
             }
             return Ok(Outcome::Done);
         }
+
         let Some(version) = application.current_version() else {
-            // The first version to become current will have them.
+            // The first version to become current will have the settings.
             check_idle(application)?;
             let is_bare = application.is_blank() && application.repository.is_none();
             if is_bare && settings.is_empty() {
@@ -82,38 +77,67 @@ impl LogCommand for ChangeSettings {
             } else if let Some(application) = change.application(id) {
                 for version in application.versions.values_mut() {
                     version.settings = settings.clone();
-                    if is_tracked {
-                        self.take_over(version);
+                    if tracks_imports {
+                        self.exclude_from_imports(version);
                     }
                 }
                 application.settings = settings;
             }
             return Ok(Outcome::Done);
         };
+
         self.check_release(state, version, &settings)?;
-        let mut version =
-            Version { settings, is_released: false, change: Some(self.describe()), retreat: None, ..version.clone() };
-        if is_tracked {
-            self.take_over(&mut version);
+        let mut version = Version {
+            settings,
+            is_released: false,
+            change: Some(self.describe()),
+            auto_rollback_reason: None,
+            ..version.clone()
+        };
+        if tracks_imports {
+            self.exclude_from_imports(&mut version);
         }
-        let steps = with_release(&version, &switching_steps());
+
+        let steps = with_release_commands(&version, &switching_steps());
         let outcome = change.redeploy(id, &version, JobKind::Promote, &steps)?;
-        self.record_names(change, &outcome);
+        self.record_changed_variables(change, &outcome);
         Ok(outcome)
     }
 }
 
-/// Refuses to take the value from a setting that a version requires.
+/// Refuses a change that leaves a required setting of a version without its value.
 fn check_still_set(version: &Version, settings: &Settings<Value>) -> Result<(), Rejection> {
-    let is_shared = |name: &str| version.workspace_secrets.keys().any(|one| one.as_str() == name);
-    let [before, after] = [&version.settings, settings].map(|one| missing_settings(&version.spec, one, &is_shared));
-    after
-        .difference(&before)
-        .next()
-        .map_or(Ok(()), |name| Err(RejectionCode::Invalid.with(format!("the application requires a value for {name}"))))
+    let is_workspace_secret = |name: &str| version.workspace_secrets.keys().any(|secret| secret.as_str() == name);
+    let missing_before = missing_settings(&version.spec, &version.settings, &is_workspace_secret);
+    let missing_after = missing_settings(&version.spec, settings, &is_workspace_secret);
+
+    if let Some(name) = missing_after.difference(&missing_before).next() {
+        return Err(RejectionCode::Invalid.with(format!("the application requires a value for {name}")));
+    }
+    Ok(())
 }
 
 impl ChangeSettings {
+    /// Creates an application that has only settings, for its first deployment. Without settings, nothing is created.
+    fn create_application(
+        &self,
+        change: &mut Transition<'_>,
+        workspace: WorkspaceId,
+        settings: Settings<Value>,
+    ) -> Result<Outcome, Rejection> {
+        if change.state.applications.len() >= APPLICATIONS_MAX {
+            return Err(RejectionCode::LimitExceeded
+                .with(format!("the cluster has {APPLICATIONS_MAX} applications, which is the limit")));
+        }
+
+        let mut application = Application::new(&change.state.counters, workspace, self.application.clone());
+        application.settings = settings;
+        if !application.settings.is_empty() {
+            change.add_application(application);
+        }
+        Ok(Outcome::Done)
+    }
+
     /// Refuses new `settings` that do not fit a release.
     pub(crate) fn check_release(
         &self,
@@ -129,21 +153,25 @@ impl ChangeSettings {
     }
 
     /// Stores the names of the variables with the release that changes them.
-    fn record_names(&self, change: &mut Transition<'_>, outcome: &Outcome) {
+    fn record_changed_variables(&self, change: &mut Transition<'_>, outcome: &Outcome) {
         if let Outcome::Job { application, version, .. } = *outcome
             && change.state.supports(Feature::TypedChanges)
             && let Some(version) = change.version(application, version)
         {
-            let all = self.changes.iter().flat_map(|(_, changes)| changes);
-            version.changed_variables = all.map(|(name, value)| (name.clone(), value.is_some())).collect();
+            version.changed_variables = self
+                .changes
+                .iter()
+                .flat_map(|(_, changes)| changes)
+                .map(|(name, value)| (name.clone(), value.is_some()))
+                .collect();
         }
     }
 
     /// Keeps later deployments from importing these settings again.
-    fn take_over(&self, version: &mut Version) {
-        for (of, changes) in &self.changes {
+    fn exclude_from_imports(&self, version: &mut Version) {
+        for (instance_type, changes) in &self.changes {
             for name in changes.keys() {
-                let key = setting_key(of.as_ref(), name);
+                let key = setting_key(instance_type.as_ref(), name);
                 if version.imported.len() < SETTINGS_MAX || version.imported.contains_key(&key) {
                     version.imported.insert(key, None);
                 }
@@ -154,14 +182,14 @@ impl ChangeSettings {
     /// Refuses settings that no process would see.
     fn check_types(&self, version: &Version) -> Result<(), Rejection> {
         for (instance_type, changes) in &self.changes {
-            let sets = changes.values().any(Option::is_some);
-            let missing = instance_type.as_ref();
-            let missing = missing.filter(|name| sets && version.instance_type(name).is_none());
-            if let Some(name) = missing {
-                let known = version.quantities.keys().map(InstanceTypeName::as_str);
-                let known: Vec<&str> = known.collect();
+            let sets_value = changes.values().any(Option::is_some);
+            if let Some(name) = instance_type
+                && sets_value
+                && version.instance_type(name).is_none()
+            {
+                let types: Vec<&str> = version.quantities.keys().map(InstanceTypeName::as_str).collect();
                 return Err(RejectionCode::InstanceTypeNotFound
-                    .with(format!("there is no instance type `{name}`; the application has {}", known.join(", "))));
+                    .with(format!("there is no instance type `{name}`; the application has {}", types.join(", "))));
             }
         }
         Ok(())
@@ -180,47 +208,60 @@ impl ChangeSettings {
                 };
             }
         }
+
         settings.types.retain(|_, target| !target.is_empty());
     }
 
     /// Describes the changes without their values: "set `A`, `B`; unset `C`".
     fn describe(&self) -> String {
-        let names = |is_set: bool| {
-            let each = self.changes.iter().flat_map(|(instance_type, changes)| {
-                let wanted = changes.iter().filter(move |(_, value)| value.is_some() == is_set);
-                wanted.map(move |(name, _)| match instance_type {
+        let mut set_names = Vec::new();
+        let mut unset_names = Vec::new();
+        for (instance_type, changes) in &self.changes {
+            for (name, value) in changes {
+                let quoted_name = match instance_type {
                     Some(instance_type) => format!("`{name}` of `{instance_type}`"),
                     None => format!("`{name}`"),
-                })
-            });
-            each.collect::<Vec<String>>().join(", ")
-        };
-        let parts = [("set", names(true)), ("unset", names(false))];
-        let parts = parts.iter().filter(|(_, names)| !names.is_empty());
-        let text: Vec<String> = parts.map(|(what, names)| format!("{what} {names}")).collect();
-        truncate_message(&text.join("; "))
+                };
+                if value.is_some() {
+                    set_names.push(quoted_name);
+                } else {
+                    unset_names.push(quoted_name);
+                }
+            }
+        }
+
+        let parts: Vec<String> = [("set", set_names), ("unset", unset_names)]
+            .iter()
+            .filter(|(_, names)| !names.is_empty())
+            .map(|(verb, names)| format!("{verb} {}", names.join(", ")))
+            .collect();
+        truncate_message(&parts.join("; "))
     }
 }
 
 impl Application {
-    /// The settings of the current version, or those for the first one.
+    /// The settings of the current version, or else the settings for the first version.
     pub fn settings(&self) -> &Settings<Value> {
         self.current_version().map_or(&self.settings, |version| &version.settings)
     }
 }
 
 impl State {
-    /// The command that gives an application of the same name in another workspace the settings that it lacks; none if
-    /// it has them all.
+    /// The command that copies an application's settings to the application of the same name in another workspace, as
+    /// far as that application lacks them. None if it lacks no setting.
     pub fn settings_to_copy(&self, source: ApplicationId, workspace: &WorkspaceStub) -> Option<ChangeSettings> {
         let source = self.applications.get(&source)?;
-        let existing = self.deployed_to(workspace, &source.name).map(Application::settings);
+        let target = self.deployed_to(workspace, &source.name);
+        let target_names: BTreeSet<&VariableName> =
+            target.into_iter().flat_map(|target| target.settings().iter()).map(|setting| setting.name).collect();
+
         let mut changes: BTreeMap<Option<InstanceTypeName>, SettingChanges> = BTreeMap::new();
-        for (instance_type, name, value) in source.settings().iter() {
-            if !existing.is_some_and(|existing| existing.iter().any(|(_, known, _)| known == name)) {
+        for SettingRef { instance_type, name, value } in source.settings().iter() {
+            if !target_names.contains(name) {
                 changes.entry(instance_type.cloned()).or_default().insert(name.clone(), Some(value.clone()));
             }
         }
+
         (!changes.is_empty()).then(|| ChangeSettings {
             workspace: workspace.clone(),
             application: source.name.clone(),
@@ -236,6 +277,6 @@ impl Transition<'_> {
         let counters = &mut self.state.counters;
         counters.application = counters.application.max(id.0);
         self.state.applications.insert(id, application);
-        self.application(id);
+        self.touch_application(id);
     }
 }

@@ -12,7 +12,7 @@ use crate::state::State;
 
 impl State {
     /// The settings that override a variable that a service sets in a version, each with that service. Without a
-    /// version, this is about the first one, as far as its services are known.
+    /// version, the result is for the first version, as far as its services are known.
     pub fn overrides<'a>(
         &self,
         application: &Application,
@@ -20,11 +20,13 @@ impl State {
         settings: impl IntoIterator<Item = &'a VariableName>,
     ) -> BTreeMap<VariableName, ServiceName> {
         let provided = self.service_variables(application, version);
-        let overriding = settings.into_iter().filter_map(|setting| {
-            let service = provided.get(setting.as_str())?;
-            Some((setting.clone(), (*service).clone()))
-        });
-        overriding.collect()
+        settings
+            .into_iter()
+            .filter_map(|setting| {
+                let service = provided.get(setting.as_str())?;
+                Some((setting.clone(), (*service).clone()))
+            })
+            .collect()
     }
 
     /// The variables that services set, each with its service.
@@ -35,17 +37,18 @@ impl State {
     ) -> BTreeMap<String, &'a ServiceName> {
         let services = version.map_or(&application.attached, |version| &version.spec.services);
         let types = version.map_or(&[][..], |version| &version.spec.instance_types);
+
         let mut provided: BTreeMap<String, &ServiceName> = BTreeMap::new();
         for service in services {
             let kind = self.kind_of(application.id, service);
             let defaults = kind.iter().flat_map(|kind| default_variables(kind.as_str()));
             // The manifest's own variables take precedence, then the first service of each kind.
-            for variable in defaults.filter(|name| !types.iter().any(|one| one.env.contains_key(*name))) {
+            for variable in defaults.filter(|name| !types.iter().any(|spec| spec.env.contains_key(*name))) {
                 provided.entry(variable.to_owned()).or_insert(&service.name);
             }
-            let custom = service.env.keys();
-            provided.extend(custom.map(|variable| (variable.to_string(), &service.name)));
+            provided.extend(service.env.keys().map(|variable| (variable.to_string(), &service.name)));
         }
+
         provided
     }
 }

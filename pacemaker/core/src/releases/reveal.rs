@@ -8,7 +8,7 @@ use common::protocol::Feature;
 use common::settings::VariableName;
 use serde::{Deserialize, Serialize};
 
-use super::add_to;
+use super::apply_settings;
 use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::Application;
 use crate::records::outcome::{Outcome, Rejection};
@@ -52,27 +52,36 @@ pub struct SealedVariables {
 }
 
 impl Application {
-    /// The variables among which `name` is: those of a type, or else those of the application or the first type with it.
-    pub fn variables_with(&self, name: &VariableName, of: Option<&InstanceTypeName>) -> Option<SealedVariables> {
+    /// The set of variables that contains `name`. If a type is given, only its variables are searched. Otherwise the
+    /// application's variables come first, and then those of each type.
+    pub fn variables_with(
+        &self,
+        name: &VariableName,
+        instance_type: Option<&InstanceTypeName>,
+    ) -> Option<SealedVariables> {
         let version = self.current_or_newest();
         let types = version.iter().flat_map(|version| version.quantities.keys());
         let mut owners: Vec<_> = types.chain(self.settings().types.keys()).map(Some).collect();
         owners.insert(0, None);
-        owners.retain(|owner| of.is_none() || *owner == of);
-        let mut candidates = owners.into_iter().map(|owner| self.sealed_variables(owner));
-        candidates.find(|variables| variables.env.contains_key(name.as_str()))
+        owners.retain(|owner| instance_type.is_none() || *owner == instance_type);
+
+        owners
+            .into_iter()
+            .map(|owner| self.sealed_variables(owner))
+            .find(|variables| variables.env.contains_key(name.as_str()))
     }
 
-    fn sealed_variables(&self, of: Option<&InstanceTypeName>) -> SealedVariables {
-        let mut variables = SealedVariables { instance_type: of.cloned(), ..SealedVariables::default() };
+    fn sealed_variables(&self, instance_type: Option<&InstanceTypeName>) -> SealedVariables {
+        let mut variables = SealedVariables { instance_type: instance_type.cloned(), ..SealedVariables::default() };
         let Some(version) = self.current_or_newest() else {
-            variables.secrets = add_to(&mut variables.env, self.settings(), of);
+            variables.secrets = apply_settings(&mut variables.env, self.settings(), instance_type);
             return variables;
         };
-        if let Some(spec) = of.and_then(|name| version.instance_type(name)) {
+
+        if let Some(spec) = instance_type.and_then(|name| version.instance_type(name)) {
             variables.env.clone_from(&spec.env);
         }
-        variables.secrets = version.add_variables(&mut variables.env, of);
+        variables.secrets = version.add_variables(&mut variables.env, instance_type);
         variables.services = version.service_credentials();
         variables
     }

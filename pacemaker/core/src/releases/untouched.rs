@@ -21,63 +21,84 @@ impl State {
         if !self.supports(Feature::UntouchedTypes) || is_restart || !next.has_surroundings_of(current) {
             return BTreeSet::new();
         }
+
         let types = &next.spec.instance_types;
-        let mut same: BTreeSet<_> =
+        let mut untouched: BTreeSet<_> =
             types.iter().filter(|spec| next.runs_like(current, spec)).map(|spec| spec.name.clone()).collect();
+
         // A release that changes nothing was made to replace the processes.
-        if same.len() == types.len() && next.overrides == current.overrides {
-            same.clear();
+        if untouched.len() == types.len() && next.overrides == current.overrides {
+            untouched.clear();
         }
+
         // A migration runs once in each release.
         for spec in types {
-            let image = spec.runtime.image();
-            if image.is_some_and(|image| image.container.ready == Readiness::Completed) {
-                same.remove(&spec.name);
+            if spec.runtime.image().is_some_and(|image| image.container.ready == Readiness::Completed) {
+                untouched.remove(&spec.name);
             }
         }
-        let troubled = self.instances_of(current).filter(|one| one.seen.restarts > 0);
-        for instance in self.instances_of(next).chain(troubled) {
-            same.remove(&instance.instance_type);
+
+        let restarted = self.instances_of(current).filter(|instance| instance.seen.restarts > 0);
+        for instance in self.instances_of(next).chain(restarted) {
+            untouched.remove(&instance.instance_type);
         }
-        same
+
+        untouched
+    }
+
+    /// The untouched types of a version that the running job will promote. None without such a job, and in a safe
+    /// update.
+    fn untouched_at_promotion(&self, target: VersionTarget) -> Option<BTreeSet<InstanceTypeName>> {
+        let application = self.applications.get(&target.application)?;
+        let will_promote = self.running_job(application)?.job.steps.iter().any(|step| step.name == StepName::Promote);
+        if !will_promote || application.update.is_some() {
+            return None;
+        }
+
+        Some(self.untouched_types(application.current_version()?, application.versions.get(&target.version)?))
     }
 }
 
 impl Version {
     /// True if both have the same services and files. Credentials count as equal until they are known.
     fn has_surroundings_of(&self, other: &Self) -> bool {
-        let (own, others) = (&self.spec, &other.spec);
-        let has_services =
-            own.services.len() == others.services.len() && own.services.iter().all(|one| others.services.contains(one));
-        has_services
-            && (&own.home, &own.keep, own.logs) == (&others.home, &others.keep, others.logs)
+        let spec = &self.spec;
+        let other_spec = &other.spec;
+        let has_same_services = spec.services.len() == other_spec.services.len()
+            && spec.services.iter().all(|service| other_spec.services.contains(service));
+
+        has_same_services
+            && (&spec.home, &spec.keep, spec.logs) == (&other_spec.home, &other_spec.keep, other_spec.logs)
             && (self.has_sandbox, &self.former_hostname) == (other.has_sandbox, &other.former_hostname)
             && (self.credentials.is_none() || self.credentials == other.credentials)
     }
 
+    /// True if a type's processes have the same code, definition and variables in both versions.
     fn runs_like(&self, other: &Self, spec: &InstanceTypeSpec) -> bool {
         let process = |version: &Self, spec: &InstanceTypeSpec| {
             let mut env = spec.env.clone();
-            let of = spec.static_files.as_ref().map_or(&spec.name, |files| &files.of);
-            super::add_to(&mut env, &version.settings, Some(of));
+            let settings_type = spec.static_files.as_ref().map_or(&spec.name, |files| &files.of);
+            super::apply_settings(&mut env, &version.settings, Some(settings_type));
             if let Some(used) = version.used_names(spec) {
                 env.retain(|name, _| used.contains(name));
             }
             InstanceTypeSpec { quantity: 0, scale: None, env, ..spec.clone() }
         };
+
         // The digest of an image says what runs, whatever else its package contains.
-        let has_image = spec
+        let has_same_image = spec
             .runtime
             .image()
             .is_some_and(|image| !image.source.is_built() && (image.files.is_empty() || self.source == other.source));
-        (has_image || self.package == other.package)
+
+        (has_same_image || self.package == other.package)
             && self.workspace_secrets == other.workspace_secrets
             && other.instance_type(&spec.name).is_some_and(|before| process(other, before) == process(self, spec))
     }
 }
 
 impl Application {
-    /// True for a type of the current version whose instances the next one is about to take over.
+    /// True for a type of the current version whose instances the next version is about to take over.
     pub(crate) fn passes_on(&self, version: &Version, spec: &InstanceTypeSpec) -> bool {
         let next = self.exclusive_owner.and_then(|number| self.versions.get(&number));
         self.current == Some(version.number) && next.is_some_and(|next| next.untouched.contains(&spec.name))
@@ -85,18 +106,10 @@ impl Application {
 }
 
 impl Transition<'_> {
-    /// Decides which types of a version get no instances. One that only starts next to the current one needs them all.
+    /// Decides which types of a version get no instances. A version that only starts next to the current version needs
+    /// instances of all types.
     pub(crate) fn mark_untouched(&mut self, target: VersionTarget) {
-        let state = &*self.state;
-        let untouched = state.applications.get(&target.application).and_then(|application| {
-            state
-                .running_job(application)?
-                .job
-                .steps
-                .iter()
-                .find(|step| step.name == StepName::Promote && application.update.is_none())?;
-            Some(state.untouched_types(application.current_version()?, application.versions.get(&target.version)?))
-        });
+        let untouched = self.state.untouched_at_promotion(target);
         if let Some(version) = self.version(target.application, target.version) {
             version.untouched = untouched.unwrap_or_default();
         }
@@ -107,20 +120,27 @@ impl Transition<'_> {
         let types = self.version(id, to).map(|version| std::mem::take(&mut version.untouched)).unwrap_or_default();
         let index = self.index();
         let mut moved = self.version(id, from).map(|version| version.instances.clone()).unwrap_or_default();
-        moved.retain(|one| self.state.instances.get(one).is_some_and(|one| types.contains(&one.instance_type)));
+        moved.retain(|instance| {
+            self.state.instances.get(instance).is_some_and(|instance| types.contains(&instance.instance_type))
+        });
+
         let mut origins = BTreeMap::new();
         if let Some(version) = self.version(id, from) {
             version.untouched = types;
-            version.instances.retain(|one| !moved.contains(one));
-            origins.extend(moved.iter().map(|one| (*one, version.adopted.remove(one).unwrap_or(from))));
+            version.instances.retain(|instance| !moved.contains(instance));
+            for instance in &moved {
+                origins.insert(*instance, version.adopted.remove(instance).unwrap_or(from));
+            }
         }
         if let Some(version) = self.version(id, to) {
             version.instances.extend(&moved);
             version.adopted.extend(origins);
         }
-        for one in moved {
-            if let Some(instance) = self.instance(one) {
-                (instance.version, instance.generation) = (to, index);
+
+        for instance_id in moved {
+            if let Some(instance) = self.instance(instance_id) {
+                instance.version = to;
+                instance.generation = index;
             }
         }
     }

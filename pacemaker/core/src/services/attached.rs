@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::check_service;
-use super::renewal::current;
+use super::renewal::idle_current_version;
 use crate::applications::check_idle;
 use crate::limits::APPLICATIONS_MAX;
 use crate::log_command::{AuditMessage, LogCommand};
@@ -33,7 +33,7 @@ pub struct AddService {
 }
 
 impl AddService {
-    /// The service with further extensions. If the application has it already, nothing else about it changes.
+    /// The service with further extensions. If the application already has the service, only its extensions change.
     ///
     /// # Errors
     /// If an extension is not allowed, or the service cannot get extensions this way.
@@ -42,20 +42,22 @@ impl AddService {
         if !state.supports(Feature::AddedExtensions) {
             return refuse("adding extensions needs `pm cluster upgrade` first".to_owned());
         }
+
         let name = &self.service.name;
-        let find = |all: &[ServiceSpec]| all.iter().find(|spec| spec.name == *name).cloned();
+        let find = |services: &[ServiceSpec]| services.iter().find(|spec| spec.name == *name).cloned();
         let application = state.deployed_to(&self.workspace, &self.application);
-        let attached = application.and_then(|known| find(&known.attached));
-        let live = application.and_then(|known| find(&known.current_version()?.spec.services));
+        let attached = application.and_then(|application| find(&application.attached));
+        let live = application.and_then(|application| find(&application.current_version()?.spec.services));
         if live.is_some() && attached.is_none() {
             return refuse(format!("`{name}` gets its extensions from the manifest"));
         }
+
         let mut service = live.or(attached).unwrap_or_else(|| self.service.clone());
-        let offer = state.offers.get(&service.plugin);
-        let plugin = offer.map_or(&service.plugin, |offer| &offer.plugin);
+        let plugin = state.offers.get(&service.plugin).map_or(&service.plugin, |offer| &offer.plugin);
         if server(plugin.as_str()).is_none_or(|kind| kind.shared != POSTGRES) {
             return refuse(format!("`{name}` is not a PostgreSQL of this application"));
         }
+
         for extension in added {
             if !EXTENSIONS.contains(&extension.as_str()) {
                 let allowed = EXTENSIONS.join(", ");
@@ -65,13 +67,14 @@ impl AddService {
                 service.extensions.push(extension.clone());
             }
         }
+
         Ok(service)
     }
 }
 
 impl LogCommand for AddService {
     fn needs(&self) -> Option<Feature> {
-        Some(self.service.version.map_or(Feature::Services, |_| Feature::Toolchains))
+        Some(if self.service.version.is_some() { Feature::Toolchains } else { Feature::Services })
     }
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {
@@ -91,20 +94,24 @@ impl LogCommand for AddService {
             return Err(RejectionCode::WorkspaceNotFound.with(reason));
         };
         let workspace = workspace.id;
-        let known = state.application_by_name(workspace, &self.application);
-        if let Some(known) = known.filter(|known| known.current.is_some()) {
+        let existing = state.application_by_name(workspace, &self.application);
+
+        if let Some(application) = existing
+            && application.current.is_some()
+        {
             let attach = AttachService {
-                application: known.id,
+                application: application.id,
                 name: service.name.clone(),
                 service: Some(service.clone()),
                 of: None,
             };
             // An extension that the server lacks must not make later deployments fail too.
             let undo = DefinitionUndo {
-                services: known.attached.clone(),
-                keep: known.keep.clone(),
-                followed: known.followed.clone(),
+                services: application.attached.clone(),
+                keep: application.keep.clone(),
+                followed: application.followed.clone(),
             };
+
             let outcome = attach.apply(change)?;
             if let Outcome::Job { job, .. } = outcome
                 && !service.extensions.is_empty()
@@ -115,22 +122,26 @@ impl LogCommand for AddService {
             }
             return Ok(outcome);
         }
-        check_name(&service.name)?;
-        state.check_service(&self.workspace, known, service)?;
-        if let Some(known) = known {
-            check_idle(known)?;
-            known.check_names(std::slice::from_ref(service))?;
-            let id = known.id;
+
+        check_service_name(&service.name)?;
+        state.check_service(&self.workspace, existing, service)?;
+
+        if let Some(existing) = existing {
+            check_idle(existing)?;
+            existing.check_names(std::slice::from_ref(service))?;
+            let id = existing.id;
             if let Some(application) = change.application(id) {
-                application.attached.retain(|one| one.name != service.name);
+                application.attached.retain(|attached| attached.name != service.name);
                 application.attached.push(service.clone());
             }
             return Ok(Outcome::Done);
         }
+
         if state.applications.len() >= APPLICATIONS_MAX {
             let reason = format!("the cluster has {APPLICATIONS_MAX} applications, which is the limit");
             return Err(RejectionCode::LimitExceeded.with(reason));
         }
+
         let mut application = Application::new(&state.counters, workspace, self.application.clone());
         application.attached.push(service.clone());
         change.add_application(application);
@@ -147,7 +158,7 @@ pub struct AttachService {
     pub name: ServiceName,
     /// The service. None detaches it, and keeps its data.
     pub service: Option<ServiceSpec>,
-    /// The service of another application, if it is not this one's own.
+    /// The service of another application, if the service is borrowed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub of: Option<ServiceReference>,
 }
@@ -165,27 +176,32 @@ impl LogCommand for AttachService {
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let application = change.state.find_application(self.application)?;
-        let version = current(application)?.clone();
+        let version = idle_current_version(application)?.clone();
         let (version, summary) = match &self.service {
             Some(service) => self.attach(change.state, application, version, service)?,
             None => self.detach(application, version)?,
         };
+
         let outcome = change.begin_renewal(self.application, version, summary)?;
         if let Some(application) = change.application(self.application) {
-            application.attached.retain(|one| one.name != self.name);
+            application.attached.retain(|attached| attached.name != self.name);
             application.attached.extend(self.service.clone());
             if self.service.is_none() {
-                // If its release fails, the current version still has the service.
-                let by = VersionNumber(application.last_version);
-                application.detached.insert(self.name.clone(), by);
+                // If the new release fails, the current version still has the service.
+                let detaching_version = VersionNumber(application.last_version);
+                application.detached.insert(self.name.clone(), detaching_version);
             }
-            // The origin is known as long as a version may have the service.
-            let origin = self.of.clone().map(|origin| (self.name.clone(), origin));
-            application.borrowed.extend(origin);
+
+            // Detaching keeps the origin, which must be known as long as a version may have the service.
+            if let Some(origin) = &self.of {
+                application.borrowed.insert(self.name.clone(), origin.clone());
+            }
         }
+
         if self.of.is_some() {
             change.state.borrowers.insert(self.application);
         }
+
         Ok(outcome)
     }
 }
@@ -200,71 +216,79 @@ impl AttachService {
         service: &ServiceSpec,
     ) -> Result<(Version, String), Rejection> {
         let name = &self.name;
-        check_name(name)?;
-        let mut services = version.spec.services.iter_mut();
-        if let Some(live) = services.find(|live| live.name == *name) {
+        check_service_name(name)?;
+
+        if let Some(live) = version.spec.services.iter_mut().find(|live| live.name == *name) {
             if state.supports(Feature::AddedExtensions) && !service.extensions.is_empty() {
                 live.extensions.clone_from(&service.extensions);
                 return Ok((version, format!("with extensions for `{name}`")));
             }
             let reason = format!(
-                "`{}` already has a service `{name}`: choose another name for this one (with `pm service attach`, `--named` is its name in the application that it belongs to)",
+                "`{}` already has a service `{name}`: choose another name for this one (with `pm service attach`, \
+                 `--named` is its name in the application that it belongs to)",
                 application.name
             );
             return Err(RejectionCode::Invalid.with(reason));
         }
+
         version.spec.services.push(service.clone());
         // An empty database needs its tables, so release commands run again.
         version.is_released = false;
+
         application.check_names(&version.spec.services)?;
         match &self.of {
             Some(origin) => state.check_origin(application, origin)?,
             None => state.check_services(&state.stub_of(application.workspace)?, &version.spec)?,
         }
+
         Ok((version, format!("with the service `{name}`")))
     }
 
     /// Returns the version without the service, and a description of the change.
     fn detach(&self, application: &Application, mut version: Version) -> Result<(Version, String), Rejection> {
         let name = &self.name;
-        let exists = version.spec.services.iter().any(|one| one.name == *name);
+        let exists = version.spec.services.iter().any(|service| service.name == *name);
         // Versions that were deployed before the service was detached had it by command.
         let deployed = version.repeats.unwrap_or(version.number);
-        let detached = application.detached.get(name);
-        let was_attached = exists && detached.is_some_and(|by| deployed < *by);
-        if !was_attached && application.attached.iter().all(|one| one.name != *name) {
-            let reason = match exists {
-                true => "its manifest contains it: remove it there, and deploy",
-                false => "it has no service with this name",
+        let was_attached = exists && application.detached.get(name).is_some_and(|detached_in| deployed < *detached_in);
+
+        if !was_attached && application.attached.iter().all(|service| service.name != *name) {
+            let reason = if exists {
+                "its manifest contains it: remove it there, and deploy"
+            } else {
+                "it has no service with this name"
             };
             let reason = format!("could not detach `{name}` from `{}`: {reason}", application.name);
             return Err(RejectionCode::Invalid.with(reason));
         }
-        version.spec.services.retain(|one| one.name != *name);
+
+        version.spec.services.retain(|service| service.name != *name);
         Ok((version, format!("without the service `{name}`")))
     }
 }
 
 impl Application {
-    /// True if the application has no version, and no service for its first one.
+    /// True if the application has no version, and no service for its first version.
     pub(crate) fn is_blank(&self) -> bool {
         self.versions.is_empty() && self.attached.is_empty() && self.overrides.is_empty() && self.domains.is_empty()
     }
 
-    /// Refuses a service whose name still has the data of another.
+    /// Refuses a service whose name still has the data of another service.
     pub(crate) fn check_names(&self, services: &[ServiceSpec]) -> Result<(), Rejection> {
         for service in services {
-            let (name, plugin) = (&service.name, &service.plugin);
-            if self.going.iter().any(|one| one.name == *name) {
+            let name = &service.name;
+            let plugin = &service.plugin;
+            if self.services_being_removed.iter().any(|removed| removed.name == *name) {
                 let reason = format!("`{name}` is still being deleted: try again in a moment");
                 return Err(RejectionCode::Busy.with(reason));
             }
-            let mut before = self.services.iter();
-            let other = |one: &&ServiceSpec| one.name == *name && one.plugin != *plugin && one.has_data();
-            if let Some(before) = before.find(other) {
+
+            let has_other_data = |old: &&ServiceSpec| old.name == *name && old.plugin != *plugin && old.has_data();
+            if let Some(old) = self.services.iter().find(has_other_data) {
                 let reason = format!(
-                    "`{name}` was a `{}`, whose data is kept: choose another name, or delete that first (`pm service delete {} {name}`)",
-                    before.plugin, self.name
+                    "`{name}` was a `{}`, whose data is kept: choose another name, or delete that first \
+                     (`pm service delete {} {name}`)",
+                    old.plugin, self.name
                 );
                 return Err(RejectionCode::Invalid.with(reason));
             }
@@ -276,34 +300,38 @@ impl Application {
     fn uses(&self, name: &ServiceName) -> bool {
         let warm = self.warm.map(|warm| warm.version);
         let incoming = self.switch.map(|switch| switch.to);
-        let numbers = [self.current, warm, incoming].into_iter().flatten();
-        let versions = numbers.filter_map(|number| self.versions.get(&number));
-        let mut services = versions.flat_map(|version| &version.spec.services);
-        services.any(|one| one.name == *name && one.plugin.as_str() == ATTACHED)
+
+        [self.current, warm, incoming]
+            .into_iter()
+            .flatten()
+            .filter_map(|number| self.versions.get(&number))
+            .flat_map(|version| &version.spec.services)
+            .any(|service| service.name == *name && service.plugin.as_str() == ATTACHED)
     }
 }
 
 impl State {
     /// Refuses a service for which the other application itself has no credentials.
     fn check_origin(&self, application: &Application, origin: &ServiceReference) -> Result<(), Rejection> {
-        let other = self.find_application(origin.application)?;
-        check_service(other, &origin.service)?;
+        let owner = self.find_application(origin.application)?;
+        check_service(owner, &origin.service)?;
+
         let refuse = |reason: &str| {
-            let reason = format!("`{}` of `{}` {reason}", origin.service, other.name);
+            let reason = format!("`{}` of `{}` {reason}", origin.service, owner.name);
             Err(RejectionCode::Invalid.with(reason))
         };
-        if other.id == application.id {
+        if owner.id == application.id {
             return refuse("already belongs to this application");
         }
         if self.owner_credentials(origin).is_none() {
             return refuse("is not used by the current release of its application");
         }
-        let mut services = other.services.iter();
-        match services.find(|one| one.name == origin.service) {
+
+        match owner.services.iter().find(|service| service.name == origin.service) {
             Some(service) if service.is_directory() => {
                 refuse("is a directory, which is only on the machine of its application")
             }
-            Some(service) if self.shared_directory(other, service).is_some() => {
+            Some(service) if self.shared_directory(owner, service).is_some() => {
                 refuse("is a directory, which only the user of its application may open")
             }
             Some(service) if service.plugin.as_str() == ATTACHED => {
@@ -322,22 +350,24 @@ impl State {
 
     /// The credentials of a service in all versions of an application.
     pub fn all_credentials(&self, application: ApplicationId, service: &ServiceSpec) -> Vec<Hidden<Value>> {
-        let versions = self.versions_of(application);
-        let credentials = versions.filter_map(|version| {
-            let credentials = version.credentials.as_ref()?.get(service.name.as_str())?;
-            let provider = credentials.reveal().get("provider")?.as_str()?;
-            (provider == service.plugin.as_str()).then(|| credentials.clone())
-        });
-        credentials.collect()
+        self.versions_of(application)
+            .filter_map(|version| {
+                let credentials = version.credentials.as_ref()?.get(service.name.as_str())?;
+                let provider = credentials.reveal().get("provider")?.as_str()?;
+                (provider == service.plugin.as_str()).then(|| credentials.clone())
+            })
+            .collect()
     }
 
-    /// Other applications that use services of this one, each with the service.
+    /// The applications that borrow services of an application, each with the service that it borrows.
     pub(crate) fn borrowers(&self, id: ApplicationId) -> impl Iterator<Item = (&Application, &ServiceReference)> {
-        let applications = self.borrowers.iter();
-        let applications = applications.filter_map(|id| self.applications.get(id));
-        let all = applications.flat_map(|one| one.borrowed.iter().map(move |each| (one, each)));
-        let all = all.filter(move |(one, (name, origin))| origin.application == id && one.uses(name));
-        all.map(|(one, (_, origin))| (one, origin))
+        self.borrowers.iter().filter_map(|borrower| self.applications.get(borrower)).flat_map(move |borrower| {
+            borrower
+                .borrowed
+                .iter()
+                .filter(move |(name, origin)| origin.application == id && borrower.uses(name))
+                .map(move |(_, origin)| (borrower, origin))
+        })
     }
 
     /// Refuses to delete services that other applications use.
@@ -346,21 +376,23 @@ impl State {
         application: &Application,
         service: Option<&ServiceName>,
     ) -> Result<(), Rejection> {
-        let mut borrowers = self.borrowers(application.id);
-        let found = borrowers.find(|(_, origin)| service.is_none_or(|one| *one == origin.service));
-        let Some((other, origin)) = found else {
+        let Some((borrower, origin)) =
+            self.borrowers(application.id).find(|(_, origin)| service.is_none_or(|name| *name == origin.service))
+        else {
             return Ok(());
         };
+
         let reason = format!(
-            "another application uses `{}` of `{}`: detach it there first (`pm service detach`), and note that the previous release runs for a while longer",
+            "another application uses `{}` of `{}`: detach it there first (`pm service detach`), and note that the \
+             previous release runs for a while longer",
             origin.service, application.name
         );
-        Err(RejectionCode::Busy.with(reason).because_of(other.id))
+        Err(RejectionCode::Busy.with(reason).because_of(borrower.id))
     }
 }
 
 /// Refuses `.` and `..`, which have another meaning as the name of a directory.
-pub(crate) fn check_name(name: &ServiceName) -> Result<(), Rejection> {
+pub(crate) fn check_service_name(name: &ServiceName) -> Result<(), Rejection> {
     match name.as_str() {
         "." | ".." => {
             let reason = format!("a service cannot be called `{name}`: choose a name that contains letters");

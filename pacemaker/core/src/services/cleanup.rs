@@ -34,7 +34,7 @@ pub struct ServiceCleanup {
 /// The kinds of cleanups.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum CleanupKind {
-    /// Revoke all passwords before this one.
+    /// Revoke all passwords with a lower number than this.
     Retire(u32),
     /// Remove the service with its data.
     Remove,
@@ -70,31 +70,37 @@ impl DeleteService {
     pub fn check<'a>(&self, state: &'a State) -> Result<&'a Application, Rejection> {
         let application = state.find_application(self.application)?;
         check_idle(application)?;
-        let is_target = |one: &ServiceSpec| one.name == self.service;
+
+        let is_target = |service: &ServiceSpec| service.name == self.service;
         if !application.attached.iter().any(is_target) {
             check_service(application, &self.service)?;
         }
         state.check_unborrowed(application, Some(&self.service))?;
+
         let warm = application.warm.map(|warm| warm.version);
         let is_in_use = |version: &&Version| {
-            let mut services = version.spec.services.iter();
-            let mut instances = state.instances_of(version);
-            let is_known = [application.current, warm].contains(&Some(version.number));
-            services.any(|one| one.name == self.service)
-                && (is_known || instances.any(|one| !has_no_process(one.seen.state)))
+            let has_service = version.spec.services.iter().any(|service| service.name == self.service);
+            let is_current_or_warm = [application.current, warm].contains(&Some(version.number));
+            let has_process = || state.instances_of(version).any(|instance| !has_no_process(instance.seen.state));
+            has_service && (is_current_or_warm || has_process())
         };
         let is_current = |version: &&Version| application.current == Some(version.number);
+
         if let Some(version) = application.versions.values().filter(is_in_use).max_by_key(is_current) {
-            let (number, typed) = (version.number, state.typed(application.id));
+            let number = version.number;
+            let argument = state.application_argument(application.id);
             let advice = if is_current(&version) {
                 "deploy a release without it first, or use `pm service detach`".to_owned()
             } else {
-                format!("it runs for a while longer, or until `pm release stop {typed} {number}`")
+                format!("it runs for a while longer, or until `pm release stop {argument} {number}`")
             };
-            let (name, service) = (&application.name, &self.service);
+
+            let name = &application.name;
+            let service = &self.service;
             let reason = format!("release {number} of `{name}` uses `{service}`: {advice}");
             return Err(RejectionCode::Busy.with(reason));
         }
+
         Ok(application)
     }
 }
@@ -109,30 +115,33 @@ impl LogCommand for DeleteService {
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let application = self.check(change.state)?;
-        let mut services = application.services.iter();
-        let has_directory = services.any(|one| one.name == self.service && one.is_directory());
+        let has_directory =
+            application.services.iter().any(|service| service.name == self.service && service.is_directory());
         change.keep_final_backups(self.application, |name| *name == self.service);
+
         if let Some(application) = change.application(self.application) {
-            let (removed, remaining) =
-                std::mem::take(&mut application.services).into_iter().partition(|one| one.name == self.service);
+            let (removed, remaining): (Vec<ServiceSpec>, Vec<ServiceSpec>) =
+                std::mem::take(&mut application.services).into_iter().partition(|service| service.name == self.service);
             application.services = remaining;
-            application.attached.retain(|one| one.name != self.service);
-            application.going.extend::<Vec<ServiceSpec>>(removed);
+            application.attached.retain(|service| service.name != self.service);
+            application.services_being_removed.extend(removed);
             application.backups.remove(&self.service);
             application.remove_from_points(&self.service, |_| true);
+
             for version in application.versions.values_mut() {
-                let mut services = version.spec.services.iter();
-                if services.any(|one| one.name == self.service) {
+                if version.spec.services.iter().any(|service| service.name == self.service) {
                     // A rollback to this version creates a new service.
                     version.credentials = None;
                 }
             }
+
             // The application only existed for its first deployment.
             let has_settings = !application.settings().is_empty();
             if application.is_blank() && !has_settings && application.repository.is_none() {
                 change.remove_application_record(self.application);
             }
         }
+
         if has_directory {
             // No server has to do anything, and a new service with this name gets another directory.
             change.forget_service(self.application, &self.service);
@@ -155,23 +164,25 @@ impl LogCommand for RecordCleanup {
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         change.state.find_application(self.application)?;
+
         match self.task {
             CleanupKind::Remove => change.forget_service(self.application, &self.service),
             CleanupKind::Discard(order) => {
-                let application = change.application(self.application);
-                let backups = application.and_then(|one| one.backups.get_mut(&self.service));
-                if let Some(backups) = backups {
+                if let Some(application) = change.application(self.application)
+                    && let Some(backups) = application.backups.get_mut(&self.service)
+                {
                     backups.discarded.remove(&order);
                 }
             }
             CleanupKind::Retire(number) => {
-                let application = change.application(self.application);
-                let rotation = application.and_then(|one| one.rotations.get_mut(&self.service));
-                if let Some(rotation) = rotation {
+                if let Some(application) = change.application(self.application)
+                    && let Some(rotation) = application.rotations.get_mut(&self.service)
+                {
                     rotation.retired = number;
                 }
             }
         }
+
         Ok(Outcome::Done)
     }
 }
@@ -182,16 +193,19 @@ impl Transition<'_> {
         let Some(application) = self.application(id) else {
             return;
         };
-        let mut removing = application.going.iter();
-        let has_directory = removing.any(|one| one.name == *service && one.is_directory());
+
+        let has_directory =
+            application.services_being_removed.iter().any(|removed| removed.name == *service && removed.is_directory());
         let directory = has_directory.then(|| application.directory(service));
-        application.going.retain(|one| one.name != *service);
-        application.staying.remove(service);
+        application.services_being_removed.retain(|removed| removed.name != *service);
+        application.exempt_services.remove(service);
         application.lost.remove(service);
+
         // Old passwords must not work for the next service with this name.
         let rotation = application.rotations.entry(service.clone()).or_default();
         let number = rotation.number.saturating_add(1);
         *rotation = Rotation { number, since: VersionNumber(0), retired: number };
+
         let has_directories = application.directory_names().next().is_some();
         if let Some((node, directory)) = application.data_node.zip(directory) {
             self.delete_directory(node, id, directory);
@@ -206,8 +220,7 @@ impl Transition<'_> {
         let index = self.index();
         if let Some(node) = self.node(node) {
             node.deleted_directories.push((id, directory));
-            let count = node.deleted_directories.len();
-            let surplus = count.saturating_sub(DELETED_APPLICATIONS_MAX);
+            let surplus = node.deleted_directories.len().saturating_sub(DELETED_APPLICATIONS_MAX);
             node.deleted_directories.drain(..surplus);
             node.assignment_generation = index;
         }
@@ -215,22 +228,31 @@ impl Transition<'_> {
 }
 
 impl State {
-    /// The cleanups for applications that have changed since `since`, and for those whose services they use.
+    /// The cleanups for applications that have changed since `since`, and for the applications that they borrow from.
     pub fn cleanups(&self, since: Generation) -> Vec<ServiceCleanup> {
         let next = Generation(since.0.saturating_add(1));
-        let changed = self.changed_applications.range((next, ApplicationId(0))..);
-        let changed: Vec<&Application> = changed.filter_map(|(_, id)| self.applications.get(id)).collect();
-        let borrowed = changed.iter().flat_map(|one| one.borrowed.values());
-        let origins = borrowed.map(|origin| origin.application);
-        let all: BTreeSet<ApplicationId> = changed.iter().map(|one| one.id).chain(origins).collect();
-        let all = all.iter().filter_map(|id| self.applications.get(id));
-        all.flat_map(|one| self.cleanups_of(one)).collect()
+        let changed: Vec<&Application> = self
+            .changed_applications
+            .range((next, ApplicationId(0))..)
+            .filter_map(|(_, id)| self.applications.get(id))
+            .collect();
+        let lenders =
+            changed.iter().flat_map(|application| application.borrowed.values()).map(|origin| origin.application);
+        let affected: BTreeSet<ApplicationId> =
+            changed.iter().map(|application| application.id).chain(lenders).collect();
+
+        affected
+            .iter()
+            .filter_map(|id| self.applications.get(id))
+            .flat_map(|application| self.cleanups_of(application))
+            .collect()
     }
 
     /// True while a cleanup is still needed.
     pub fn wants_cleanup(&self, cleanup: &ServiceCleanup) -> bool {
         let application = self.applications.get(&cleanup.application);
-        let is_target = |one: &ServiceCleanup| one.service.name == cleanup.service.name && one.task == cleanup.task;
+        let is_target =
+            |wanted: &ServiceCleanup| wanted.service.name == cleanup.service.name && wanted.task == cleanup.task;
         application.is_some_and(|application| self.cleanups_of(application).iter().any(is_target))
     }
 
@@ -241,14 +263,17 @@ impl State {
             service: service.clone(),
             task,
         };
-        let removing = application.going.iter();
-        let mut cleanups: Vec<ServiceCleanup> = removing.map(|service| cleanup(service, CleanupKind::Remove)).collect();
+
+        let mut cleanups: Vec<ServiceCleanup> =
+            application.services_being_removed.iter().map(|service| cleanup(service, CleanupKind::Remove)).collect();
         for (name, rotation) in &application.rotations {
-            let service = application.services.iter().find(|one| one.name == *name);
-            if let Some(service) = service.filter(|_| self.can_revoke(application, *rotation)) {
+            if let Some(service) = application.services.iter().find(|service| service.name == *name)
+                && self.can_revoke(application, *rotation)
+            {
                 cleanups.push(cleanup(service, CleanupKind::Retire(rotation.number)));
             }
         }
+
         cleanups
     }
 
@@ -257,12 +282,13 @@ impl State {
         let is_rolled_out = application.job.is_none()
             && rotation.retired < rotation.number
             && application.current >= Some(rotation.since);
-        let earlier = application.versions.range(..rotation.since);
-        let mut earlier = earlier.flat_map(|(_, version)| self.instances_of(version));
+        let mut earlier_instances =
+            application.versions.range(..rotation.since).flat_map(|(_, version)| self.instances_of(version));
+
         is_rolled_out
-            && earlier.all(|instance| has_no_process(instance.seen.state))
-            && self
-                .borrowers(application.id)
-                .all(|(other, _)| other.job.is_none() && other.warm.is_none() && !self.is_outdated(other.id))
+            && earlier_instances.all(|instance| has_no_process(instance.seen.state))
+            && self.borrowers(application.id).all(|(borrower, _)| {
+                borrower.job.is_none() && borrower.warm.is_none() && !self.is_outdated(borrower.id)
+            })
     }
 }

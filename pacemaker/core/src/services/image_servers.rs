@@ -19,7 +19,7 @@ impl State {
     /// The managed server of a service, if it runs from an image.
     pub fn image_server(&self, id: ApplicationId, service: &ServiceName) -> Option<&Application> {
         let kind = self.kind_by_name(self.applications.get(&id)?, service)?;
-        self.server_of(id, service).filter(|_| runs_in_image(kind.as_str()))
+        if runs_in_image(kind.as_str()) { self.server_of(id, service) } else { None }
     }
 
     /// The server and the instance beside which the shell of a service runs. None unless the server runs from an image.
@@ -34,22 +34,25 @@ impl State {
         let Some(server) = self.image_server(id, service) else {
             return Ok(None);
         };
-        let versions = server.versions.values();
-        let mut instances = versions.flat_map(|version| self.instances_of(version));
-        let running = instances.find(|one| one.seen.state == InstanceState::Running);
+
+        let running = server
+            .versions
+            .values()
+            .flat_map(|version| self.instances_of(version))
+            .find(|instance| instance.seen.state == InstanceState::Running);
         let reason = match (self.server_state(id, service), running) {
             (ServerState::Waiting(reason) | ServerState::Failed(reason), _) => reason,
             (_, Some(instance)) => return Ok(Some((server.id, instance.id))),
             (_, None) => "its server is not running".to_owned(),
         };
+
         let reason = format!("the shell of `{service}` is unavailable: {reason}");
         Err(RejectionCode::VersionState.with(reason))
     }
 
     /// True while an application, or one of its servers, starts again after a restore.
     pub(crate) fn is_resuming(&self, application: &Application) -> bool {
-        let servers = application.servers.values();
-        let mut servers = servers.filter_map(|id| self.applications.get(id));
+        let mut servers = application.servers.values().filter_map(|id| self.applications.get(id));
         application.is_resuming || servers.any(|server| server.is_resuming)
     }
 }
@@ -62,7 +65,7 @@ impl Transition<'_> {
     }
 }
 
-/// Changes the version of a server so that it runs an image. Its build pulls that.
+/// Changes the version of a server so that it runs an image. The version's build pulls the image.
 pub(super) fn use_image(spec: &mut VersionSpec, image: &ImageSpec) -> Result<(), NameError> {
     spec.prepare = Some(PrepareSpec::default());
     for instance_type in &mut spec.instance_types {

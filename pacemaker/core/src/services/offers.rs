@@ -39,10 +39,8 @@ pub struct ChangeOffer {
 
 impl LogCommand for ChangeOffer {
     fn needs(&self) -> Option<Feature> {
-        match self.offer.as_ref().and_then(|offer| offer.storage.as_ref()) {
-            Some(_) => Some(Feature::SharedStorage),
-            None => Some(Feature::Offers),
-        }
+        let has_storage = self.offer.as_ref().is_some_and(|offer| offer.storage.is_some());
+        Some(if has_storage { Feature::SharedStorage } else { Feature::Offers })
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
@@ -56,6 +54,7 @@ impl LogCommand for ChangeOffer {
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let name = &self.name;
         let users = change.state.users_of(name);
+
         let Some(offer) = &self.offer else {
             if let Some(user) = users.first() {
                 let count = users.len();
@@ -67,35 +66,43 @@ impl LogCommand for ChangeOffer {
             change.state.offers.remove(name);
             return Ok(Outcome::Done);
         };
-        if serverless().any(|free| free == name.as_str()) {
+
+        if serverless().any(|plugin| plugin == name.as_str()) {
             let reason = format!("`{name}` needs no offer: choose another name");
             return Err(RejectionCode::Invalid.with(reason));
         }
+
         let plugin = offer.plugin.as_str();
-        let known = KINDS.iter().map(|kind| kind.plugin);
-        let known: Vec<&str> = known.filter(|kind| !runs_in_image(kind)).collect();
-        if !known.contains(&plugin) && offer.storage.is_none() {
-            let known = known.join(", ");
-            let reason = format!("`{plugin}` is not a kind of service that can be offered: choose one of {known}");
+        let kinds: Vec<&str> = KINDS.iter().map(|kind| kind.plugin).filter(|kind| !runs_in_image(kind)).collect();
+        if !kinds.contains(&plugin) && offer.storage.is_none() {
+            let kinds = kinds.join(", ");
+            let reason = format!("`{plugin}` is not a kind of service that can be offered: choose one of {kinds}");
             return Err(RejectionCode::Invalid.with(reason));
         }
+
         let before = change.state.offers.get(name);
         if before.is_some_and(|before| before.plugin != offer.plugin) && !users.is_empty() {
             let reason =
                 format!("applications already use `{name}` with another plugin: create an offer with another name");
             return Err(RejectionCode::Busy.with(reason));
         }
-        offer.check_storage(before.filter(|_| !users.is_empty() && !self.is_moved))?;
-        let elsewhere = before
-            .filter(|before| (&before.hostname, before.port) != (&offer.hostname, offer.port) && !users.is_empty());
-        if let Some(before) = elsewhere.filter(|_| !self.is_moved) {
-            // Their next versions would get empty databases.
+
+        // Applications have their data where the offer was until now, unless that data has been moved.
+        let has_data_in_place = !users.is_empty() && !self.is_moved;
+        offer.check_storage(if has_data_in_place { before } else { None })?;
+        if let Some(before) = before
+            && has_data_in_place
+            && (&before.hostname, before.port) != (&offer.hostname, offer.port)
+        {
+            // The next versions of these applications would get empty databases.
             let reason = format!(
-                "applications have their data at {}:{}. Offer the other server under another name, or move the data there first and add --moved",
+                "applications have their data at {}:{}. Offer the other server under another name, or move the data \
+                 there first and add --moved",
                 before.hostname, before.port
             );
             return Err(RejectionCode::Busy.with(reason));
         }
+
         if plugin != PROGRAM && offer.storage.is_none() {
             check_text("a hostname", &offer.hostname)?;
             check_text("a username", &offer.username)?;
@@ -104,6 +111,7 @@ impl LogCommand for ChangeOffer {
             let reason = format!("the cluster has {OFFERS_MAX} offers, which is the limit");
             return Err(RejectionCode::LimitExceeded.with(reason));
         }
+
         change.keep_on_server(name, offer);
         change.state.offers.insert(name.clone(), offer.clone());
         Ok(Outcome::Done)
@@ -114,19 +122,23 @@ impl Transition<'_> {
     /// Keeps existing services on their server if the offer excludes their workspace from now on.
     fn keep_on_server(&mut self, name: &PluginName, offer: &Offer) {
         let state = &*self.state;
-        let applications = state.applications.values().filter(|application| {
-            let workspace = state.workspaces.get(&application.workspace);
-            workspace.is_some_and(|workspace| !offer.is_for(&workspace.stub))
-        });
-        let staying = applications.flat_map(|application| {
-            let services = application.services.iter().chain(&application.going);
-            let hosted = services.filter(move |service| state.uses_offer(name, application, service));
-            hosted.map(|service| (application.id, service.name.clone()))
-        });
-        let staying: Vec<(ApplicationId, ServiceName)> = staying.collect();
+        let mut staying: Vec<(ApplicationId, ServiceName)> = Vec::new();
+        for application in state.applications.values() {
+            let is_excluded =
+                state.workspaces.get(&application.workspace).is_some_and(|workspace| !offer.is_for(&workspace.stub));
+            if !is_excluded {
+                continue;
+            }
+            for service in application.services.iter().chain(&application.services_being_removed) {
+                if state.uses_offer(name, application, service) {
+                    staying.push((application.id, service.name.clone()));
+                }
+            }
+        }
+
         for (application, service) in staying {
             if let Some(application) = self.application(application) {
-                application.staying.insert(service);
+                application.exempt_services.insert(service);
             }
         }
     }
@@ -136,16 +148,17 @@ impl State {
     /// Refuses a version with a service that is not offered in its workspace.
     pub(crate) fn check_services(&self, workspace: &WorkspaceStub, spec: &VersionSpec) -> Result<(), Rejection> {
         let application = self.deployed_to(workspace, &spec.application);
-        let mut services = spec.services.iter();
-        services.try_for_each(|service| self.check_service(workspace, application, service))
+        spec.services.iter().try_for_each(|service| self.check_service(workspace, application, service))
     }
 
     /// Completes a short name such as `postgres`, unless an offer has that name.
     pub fn full_plugin_name(&self, plugin: PluginName) -> PluginName {
-        let mut names = service::names();
-        let full = names.find(|name| name.strip_prefix("paasmaker.service.") == Some(plugin.as_str()));
-        let full = full.filter(|_| !self.offers.contains_key(&plugin));
-        full.and_then(|name| PluginName::parse(name).ok()).unwrap_or(plugin)
+        if self.offers.contains_key(&plugin) {
+            return plugin;
+        }
+
+        let full_name = service::names().find(|name| name.strip_prefix("paasmaker.service.") == Some(plugin.as_str()));
+        full_name.and_then(|name| PluginName::parse(name).ok()).unwrap_or(plugin)
     }
 
     /// Refuses a service that is not offered in its workspace.
@@ -159,67 +172,81 @@ impl State {
         service: &ServiceSpec,
     ) -> Result<(), Rejection> {
         let plugin = &service.plugin;
-        if serverless().any(|free| free == plugin.as_str()) {
+        if serverless().any(|name| name == plugin.as_str()) {
             return Ok(());
         }
-        let stays = application.is_some_and(|one| one.staying.contains(&service.name));
+
+        let stays = application.is_some_and(|application| application.exempt_services.contains(&service.name));
         let is_allowed = |offer: &Offer| stays || offer.is_for(workspace);
         if self.offers.get(plugin).is_some_and(is_allowed) {
             return Ok(());
         }
+
         // A manifest cannot request another application's data. Only `pm service attach` can add it.
-        let is_attached = application.is_some_and(|one| one.borrowed.contains_key(&service.name));
+        let is_attached = application.is_some_and(|application| application.borrowed.contains_key(&service.name));
         if plugin.as_str() == ATTACHED && is_attached {
             return Ok(());
         }
+
         // The node of an existing server may be temporarily down.
-        let has_server = application.is_some_and(|one| one.servers.contains_key(&service.name));
-        let managed = server(plugin.as_str());
-        if managed.is_some_and(|managed| has_server || self.can_run(managed)) {
+        let has_server = application.is_some_and(|application| application.servers.contains_key(&service.name));
+        if server(plugin.as_str()).is_some_and(|managed| has_server || self.can_run(managed)) {
             return Ok(());
         }
-        let offers = self.offers.iter();
-        let offers = offers.filter(|(_, offer)| offer.is_for(workspace));
-        let mut names: Vec<&str> = serverless().collect();
-        names.extend(offers.map(|(name, _)| name.as_str()));
-        let possible = servers().filter(|server| self.can_run(server));
-        names.extend(possible.flat_map(|server| [server.shared, server.managed]));
-        names.sort_unstable();
-        names.dedup();
-        let next = match managed {
-            Some(Server { title, .. }) if runs_in_image(plugin.as_str()) => format!(
-                "{title} needs a node that can run images (`pm node show`), and this version of `pm` on all pacemakers (`pm cluster status`)"
-            ),
-            Some(Server { title, runtime, .. }) => {
-                let command = common::software::add_command(&[runtime]).unwrap_or_default();
-                let offer = match managed.is_some_and(|managed| managed.shared == plugin.as_str()) {
-                    true => format!(
-                        "ask an administrator to offer it (`pm service offer add {plugin} --host HOST --user USER`), or "
-                    ),
-                    false => String::new(),
-                };
-                format!("{offer}install {title} with {command}, so that the cluster can run a server itself")
-            }
-            None => format!(
-                "choose one of {}. Other servers can run as an image with `public: false`, or an administrator can offer them with a program (`pm service offer add --help`)",
-                names.join(", ")
-            ),
-        };
+
+        let advice = self.advice_for_unoffered(workspace, plugin);
         Err(RejectionCode::NotOffered.with(format!(
-            "service `{}` requires `{plugin}`, which is not offered in workspace `{workspace}`: {next}",
+            "service `{}` requires `{plugin}`, which is not offered in workspace `{workspace}`: {advice}",
             service.name
         )))
     }
 
+    /// What a user can do about a plugin that is not offered in a workspace.
+    fn advice_for_unoffered(&self, workspace: &WorkspaceStub, plugin: &PluginName) -> String {
+        let mut names: Vec<&str> = serverless().collect();
+        names.extend(self.offers.iter().filter(|(_, offer)| offer.is_for(workspace)).map(|(name, _)| name.as_str()));
+        let runnable_servers = servers().filter(|server| self.can_run(server));
+        names.extend(runnable_servers.flat_map(|server| [server.shared, server.managed]));
+        names.sort_unstable();
+        names.dedup();
+
+        let managed = server(plugin.as_str());
+        match managed {
+            Some(Server { title, .. }) if runs_in_image(plugin.as_str()) => format!(
+                "{title} needs a node that can run images (`pm node show`), and this version of `pm` on all \
+                 pacemakers (`pm cluster status`)"
+            ),
+            Some(Server { title, runtime, .. }) => {
+                let command = common::software::add_command(&[runtime]).unwrap_or_default();
+                let offer = if managed.is_some_and(|managed| managed.shared == plugin.as_str()) {
+                    format!(
+                        "ask an administrator to offer it (`pm service offer add {plugin} --host HOST --user \
+                         USER`), or "
+                    )
+                } else {
+                    String::new()
+                };
+                format!("{offer}install {title} with {command}, so that the cluster can run a server itself")
+            }
+            None => format!(
+                "choose one of {}. Other servers can run as an image with `public: false`, or an administrator can \
+                 offer them with a program (`pm service offer add --help`)",
+                names.join(", ")
+            ),
+        }
+    }
+
     /// True if a service may be on the server of an offer: it is already there, or the offer includes its workspace.
     pub(super) fn may_have(&self, application: ApplicationId, service: &ServiceName, offer: &Offer) -> bool {
-        let application = self.applications.get(&application);
-        offer.workspaces.is_empty()
-            || application.is_some_and(|application| {
-                let workspace = self.workspaces.get(&application.workspace);
-                application.staying.contains(service)
-                    || workspace.is_some_and(|workspace| offer.is_for(&workspace.stub))
-            })
+        if offer.workspaces.is_empty() {
+            return true;
+        }
+        let Some(application) = self.applications.get(&application) else {
+            return false;
+        };
+
+        application.exempt_services.contains(service)
+            || self.workspaces.get(&application.workspace).is_some_and(|workspace| offer.is_for(&workspace.stub))
     }
 
     /// True for a service that is on the server of an offer.
@@ -227,38 +254,37 @@ impl State {
         service.plugin == *offer && matches!(self.source_of(application.id, service), Source::Offered(_))
     }
 
-    /// The applications with a service from an offer. Those whose deletion waits for its server are left out, because
-    /// that may be gone for good.
+    /// The applications with a service from an offer. An application whose deletion waits for the offer's server is
+    /// left out, because that server may be gone for good.
     fn users_of(&self, offer: &PluginName) -> Vec<String> {
         let has_service = |application: &&Application| {
             let uses_offer = |service: &ServiceSpec| self.uses_offer(offer, application, service);
-            let versions = application.versions.values();
-            let mut wanted = versions.flat_map(|version| &version.spec.services);
+            let mut services_of_versions = application.versions.values().flat_map(|version| &version.spec.services);
             let is_removing = self.running_job(application).is_some_and(|record| {
                 let needs_server = matches!(record.step(), Some(StepName::BackUp | StepName::Services));
                 record.job.kind == JobKind::Delete && needs_server
             });
-            !is_removing && (application.services.iter().any(uses_offer) || wanted.any(uses_offer))
+            !is_removing && (application.services.iter().any(uses_offer) || services_of_versions.any(uses_offer))
         };
-        let users = self.applications.values().filter(has_service);
-        users.map(|application| application.name.to_string()).collect()
+
+        self.applications.values().filter(has_service).map(|application| application.name.to_string()).collect()
     }
 
-    /// What is offered.
+    /// All offers, by name.
     pub fn offers(&self) -> &Offers {
         &self.offers
     }
 
     /// The offers as the API shows them.
     pub fn offer_views(&self) -> Vec<OfferView> {
-        let offers = self.offers.iter();
         let view = |(name, offer): (&PluginName, &Offer)| {
-            let applications = self.applications.values();
-            let services = applications.flat_map(|application| {
-                let services = application.services.iter();
-                services.filter(move |service| self.uses_offer(name, application, service))
-            });
-            let services = services.count();
+            let services = self
+                .applications
+                .values()
+                .flat_map(|application| {
+                    application.services.iter().filter(move |service| self.uses_offer(name, application, service))
+                })
+                .count();
             OfferView {
                 name: name.clone(),
                 plugin: offer.plugin.clone(),
@@ -269,6 +295,7 @@ impl State {
                 services: u64::try_from(services).unwrap_or(u64::MAX),
             }
         };
-        offers.map(view).collect()
+
+        self.offers.iter().map(view).collect()
     }
 }

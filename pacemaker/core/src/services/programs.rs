@@ -12,20 +12,27 @@ use crate::state::State;
 impl State {
     /// One sentence for each server that cannot start again, with the commands that help.
     pub fn problems_of_programs(&self, reports: &NodeReports) -> Vec<String> {
-        let all = reports.hearts.iter().flat_map(|(node, heart)| {
-            let missing = heart.report.missing_programs.iter();
-            missing.filter_map(|missing| self.describe_missing(*node, missing))
-        });
-        all.collect()
+        reports
+            .hearts
+            .iter()
+            .flat_map(|(node, heart)| {
+                heart.report.missing_programs.iter().filter_map(|missing| self.describe_missing(*node, missing))
+            })
+            .collect()
     }
 
     fn describe_missing(&self, node: NodeId, missing: &MissingProgram) -> Option<String> {
         let server = self.applications.get(&missing.server)?;
-        let server = (server.data_node == Some(node)).then_some(server)?;
+        if server.data_node != Some(node) {
+            return None;
+        }
+
         let runtime = &server.current_version()?.spec.instance_types.first()?.runtime;
         let kind = servers().find(|kind| kind.runtime == runtime.plugin.as_str())?;
         let data = self.stored_data(server, &server.services.first()?.name)?;
-        let (title, package) = (kind.title, kind.package);
+
+        let title = kind.title;
+        let package = kind.package;
         let flag = workspace_flag(&data.workspace);
         let (needed, help) = match missing.major {
             Some(major) if self.has_toolchains() && major >= FIRST_COMPLETE_VERSION => (
@@ -38,14 +45,17 @@ impl State {
             Some(major) => (
                 format!("{title} {major}"),
                 format!(
-                    "`apt-get install {package}-{major}` there. To switch to a newer version, then run `pm service upgrade {} {}{flag}`",
+                    "`apt-get install {package}-{major}` there. To switch to a newer version, then run \
+                     `pm service upgrade {} {}{flag}`",
                     data.application, data.service
                 ),
             ),
             None => (title.to_owned(), format!("`apt-get install {package}` there")),
         };
+
         Some(format!(
-            "The server of {} cannot start again, because {needed} is no longer installed on {}. Before the next reboot, run {help}.",
+            "The server of {} cannot start again, because {needed} is no longer installed on {}. \
+             Before the next reboot, run {help}.",
             describe_data(&data),
             self.describe_node(node)
         ))

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeSet;
 
-use common::application::InstanceTypeSpec;
 use common::application::image::Capability;
+use common::application::{InstanceTypeSpec, ServiceSpec};
 use common::assignment::ServiceCredentials;
 use common::credentials::FORWARDED;
 use common::id::{ApplicationId, Generation, ServiceName, VersionNumber};
@@ -19,16 +19,16 @@ use serde_json::{Value, json};
 use super::check_service;
 use super::{ServerState, Source};
 use crate::applications::check_idle;
-use crate::jobs::{switching_steps, with_release};
+use crate::jobs::{switching_steps, with_release_commands};
 use crate::log_command::{AuditMessage, LogCommand};
-use crate::nodes::has_ability;
+use crate::nodes::has_capability;
 use crate::records::applications::{Application, Version};
 use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::state::State;
 use crate::transition::Transition;
 
-/// Changes the password of a service for a user, or updates the addresses of servers that have moved, as the leader
-/// has found.
+/// Changes the password of a service at a user's request, or updates the addresses of servers that the leader has
+/// found to have moved.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RenewServices {
     /// The application.
@@ -50,14 +50,15 @@ impl LogCommand for RenewServices {
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let application = change.state.find_application(self.application)?;
-        let version = current(application)?;
+        let version = idle_current_version(application)?;
         if let Some(service) = &self.rotate {
             change.state.check_password(application, version, service)?;
         }
-        if let Some(credentials) = change
-            .state
-            .updated_credentials(application, version)
-            .filter(|_| self.rotate.is_none() && !application.needs_release)
+
+        // Processes that reach their databases by name need no release for new addresses.
+        if self.rotate.is_none()
+            && !application.needs_release
+            && let Some(credentials) = change.state.updated_credentials(application, version)
         {
             let number = version.number;
             if let Some(version) = change.version(self.application, number) {
@@ -65,17 +66,20 @@ impl LogCommand for RenewServices {
             }
             return Ok(Outcome::Done);
         }
+
         let summary = match &self.rotate {
             Some(service) => format!("another password for `{service}`"),
             None if change.state.needs_failover(self.application, version) => "its database has a standby".to_owned(),
             None => "its services are elsewhere".to_owned(),
         };
         let outcome = change.begin_renewal(self.application, version.clone(), summary)?;
+
         // A version that is kept for a rollback has the old password, or the old addresses of its services.
         change.stop_warm(self.application);
         if let Some(application) = change.application(self.application) {
             application.needs_release = false;
         }
+
         if let Some(service) = &self.rotate
             && let Some(application) = change.application(self.application)
         {
@@ -89,6 +93,7 @@ impl LogCommand for RenewServices {
             }
             rotation.since = since;
         }
+
         Ok(outcome)
     }
 }
@@ -101,10 +106,10 @@ impl Transition<'_> {
         version: Version,
         summary: String,
     ) -> Result<Outcome, Rejection> {
-        let version = Version { credentials: None, change: Some(summary), retreat: None, ..version };
-        let first = (!version.spec.services.is_empty()).then_some(StepName::Services);
-        let others = with_release(&version, &switching_steps());
-        let steps: Vec<StepName> = first.into_iter().chain(others).collect();
+        let version = Version { credentials: None, change: Some(summary), auto_rollback_reason: None, ..version };
+        let services_step = (!version.spec.services.is_empty()).then_some(StepName::Services);
+        let other_steps = with_release_commands(&version, &switching_steps());
+        let steps: Vec<StepName> = services_step.into_iter().chain(other_steps).collect();
         self.redeploy(id, &version, JobKind::Promote, &steps)
     }
 }
@@ -118,20 +123,22 @@ impl State {
         service: &ServiceName,
     ) -> Result<(), Rejection> {
         check_service(application, service)?;
-        let mut services = version.spec.services.iter();
+
         let refuse = |reason: &str| {
             let reason = format!("the password of `{service}` cannot be changed: {reason}");
             Err(RejectionCode::Invalid.with(reason))
         };
-        let Some(spec) = services.find(|one| one.name == *service) else {
+        let Some(spec) = version.spec.services.iter().find(|spec| spec.name == *service) else {
             return refuse("the current release does not use it");
         };
+
         let rotation = application.rotations.get(service).copied().unwrap_or_default();
         if rotation.retired < rotation.number && Some(rotation.since) <= application.current {
             return refuse("the previous one is still valid until no process uses it: try again in a moment");
         }
+
         match self.source_of(application.id, spec) {
-            Source::Free => refuse("the cluster did not create it"),
+            Source::Serverless => refuse("the cluster did not create it"),
             Source::Borrowed(_) => refuse("it belongs to another application"),
             Source::Offered(offer) if offer.plugin.as_str() == PROGRAM => {
                 refuse("an administrator's program creates it")
@@ -143,35 +150,41 @@ impl State {
         }
     }
 
-    /// The credentials of a version with the present addresses of its managed servers, if its processes need no release
-    /// for that, because they reach their databases by name. Backups and exports still need the addresses.
+    /// The credentials of a version with the present addresses of its managed servers. None unless its processes reach
+    /// their databases by name, and so need no release when a server moves. Backups and exports still need the
+    /// addresses.
     pub(crate) fn updated_credentials(
         &self,
         application: &Application,
         version: &Version,
     ) -> Option<ServiceCredentials> {
-        let has_network =
-            |node| self.nodes.get(&node).is_some_and(|one| has_ability(&one.node.description, Capability::Network));
-        let mut types = version.types();
+        let has_network = |node| {
+            self.nodes.get(&node).is_some_and(|record| has_capability(&record.node.description, Capability::Network))
+        };
         let is_confined = self.confinement(application, version).network
             && self.instances_of(version).all(|instance| instance.confinement.network);
-        let uses_names = (version.has_failover() || is_confined || types.all(InstanceTypeSpec::wants_network))
+        let wants_names = version.has_failover() || is_confined || version.types().all(InstanceTypeSpec::wants_network);
+        let uses_names = wants_names
             && !self.needs_failover(application.id, version)
             && self.instances_of(version).all(|instance| has_network(instance.node));
-        let mut all = version.credentials.clone().filter(|_| uses_names && application.borrowed.is_empty())?;
-        self.add_current_addresses(application.id, &mut all)?;
-        Some(all)
+        if !uses_names || !application.borrowed.is_empty() {
+            return None;
+        }
+
+        let mut credentials = version.credentials.clone()?;
+        self.add_current_addresses(application.id, &mut credentials)?;
+        Some(credentials)
     }
 
     /// Points credentials to where their managed servers run now. None if they are malformed.
-    pub(crate) fn add_current_addresses(&self, id: ApplicationId, all: &mut ServiceCredentials) -> Option<()> {
-        for (name, credentials) in all {
+    pub(crate) fn add_current_addresses(&self, id: ApplicationId, services: &mut ServiceCredentials) -> Option<()> {
+        for (name, credentials) in services {
             if let Ok(name) = ServiceName::parse(name)
                 && let ServerState::Running { address, port } = self.server_state(id, &name)
             {
-                let mut known = credentials.reveal().as_object()?.clone();
-                known.insert(FORWARDED.to_owned(), json!({ "hostname": address, "port": port }));
-                *credentials = Hidden::new(Value::Object(known));
+                let mut fields = credentials.reveal().as_object()?.clone();
+                fields.insert(FORWARDED.to_owned(), json!({ "hostname": address, "port": port }));
+                *credentials = Hidden::new(Value::Object(fields));
             }
         }
         Some(())
@@ -179,62 +192,79 @@ impl State {
 
     /// True if a database has got a standby since this version received its credentials.
     fn needs_failover(&self, id: ApplicationId, version: &Version) -> bool {
-        let mut all = version.credentials.iter().flatten();
-        all.any(|(name, known)| {
-            !fails_over(known.reveal()) && ServiceName::parse(name).is_ok_and(|name| self.wants_standby(id, &name))
+        version.credentials.iter().flatten().any(|(name, credentials)| {
+            !fails_over(credentials.reveal())
+                && ServiceName::parse(name).is_ok_and(|name| self.wants_standby(id, &name))
         })
     }
 
-    /// Applications that may have an outdated address or password of a service: those that have changed since
-    /// `since`, and those that share services with them.
-    pub fn maybe_outdated(&self, since: Generation) -> BTreeSet<ApplicationId> {
+    /// The applications that have an outdated address or password of a service. Only the applications that have
+    /// changed since `since` are checked, and the applications that share services with them.
+    pub fn outdated_since(&self, since: Generation) -> BTreeSet<ApplicationId> {
         let next = Generation(since.0.saturating_add(1));
-        let changed = self.changed_applications.range((next, ApplicationId(0))..);
-        let changed = changed.filter_map(|(_, id)| self.applications.get(id));
         // The server has changed, or the application that uses it is ready for a release.
-        let owners = changed.map(|one| {
-            let serves = one.serves.as_ref();
-            serves.map_or(one.id, |serves| serves.application)
-        });
-        let mut affected: BTreeSet<ApplicationId> = owners.collect();
-        let borrowers = affected.iter().flat_map(|id| self.borrowers(*id));
-        let borrowers: Vec<ApplicationId> = borrowers.map(|(one, _)| one.id).collect();
+        let mut affected: BTreeSet<ApplicationId> = self
+            .changed_applications
+            .range((next, ApplicationId(0))..)
+            .filter_map(|(_, id)| self.applications.get(id))
+            .map(|application| application.serves.as_ref().map_or(application.id, |serves| serves.application))
+            .collect();
+
+        let borrowers: Vec<ApplicationId> =
+            affected.iter().flat_map(|id| self.borrowers(*id)).map(|(borrower, _)| borrower.id).collect();
         affected.extend(borrowers);
+
         affected.retain(|id| self.is_outdated(*id));
         affected
     }
 
     /// True for an application whose current version has an outdated address or password.
     pub fn is_outdated(&self, id: ApplicationId) -> bool {
-        // A release would only wait for the restore, and keep the application busy.
-        let application = self.applications.get(&id).filter(|one| !self.is_missing_data(one));
-        let version = application.and_then(Application::current_version);
-        let Some(credentials) = version.and_then(|version| version.credentials.as_ref()) else {
+        let Some(application) = self.applications.get(&id) else {
             return false;
         };
-        if application.is_some_and(|one| one.needs_release)
-            || version.is_some_and(|version| self.needs_failover(id, version))
-        {
-            return true;
+        // A release would only wait for the restore, and keep the application busy.
+        if self.is_missing_data(application) {
+            return false;
         }
-        let services = version.into_iter().flat_map(|version| &version.spec.services);
-        let mut services = services.map(|service| (service, credentials.get(service.name.as_str())));
-        services.any(|(service, known)| match self.source_of(id, service) {
+        let Some(version) = application.current_version() else {
+            return false;
+        };
+        let Some(credentials) = &version.credentials else {
+            return false;
+        };
+
+        application.needs_release
+            || self.needs_failover(id, version)
+            || version.spec.services.iter().any(|service| self.has_outdated_credentials(id, service, credentials))
+    }
+
+    /// True if a version's credentials for a service differ from those of its owner, or from its server's address.
+    fn has_outdated_credentials(
+        &self,
+        id: ApplicationId,
+        service: &ServiceSpec,
+        credentials: &ServiceCredentials,
+    ) -> bool {
+        let stored = credentials.get(service.name.as_str());
+
+        match self.source_of(id, service) {
             Source::Borrowed(origin) => {
-                let is = self.owner_credentials(&origin).map(without_provider);
-                is.is_some() && is != known.map(without_provider)
+                let present = self.owner_credentials(&origin).map(without_provider);
+                present.is_some() && present != stored.map(without_provider)
             }
             Source::Own(_) => {
                 let ServerState::Running { address, port } = self.server_state(id, &service.name) else {
                     return false;
                 };
-                let known = known.map(|known| known.reveal().get(FORWARDED).unwrap_or_else(|| known.reveal()));
-                let known = |key: &str| known.and_then(|known| known.get(key));
-                known("hostname").and_then(Value::as_str) != Some(&address.to_string())
-                    || known("port").and_then(Value::as_u64) != Some(u64::from(port))
+
+                let fields = stored.map(|stored| stored.reveal().get(FORWARDED).unwrap_or_else(|| stored.reveal()));
+                let field = |key: &str| fields.and_then(|fields| fields.get(key));
+                field("hostname").and_then(Value::as_str) != Some(&address.to_string())
+                    || field("port").and_then(Value::as_u64) != Some(u64::from(port))
             }
-            Source::Free | Source::Offered(_) | Source::Gone => false,
-        })
+            Source::Serverless | Source::Offered(_) | Source::Gone => false,
+        }
     }
 }
 
@@ -247,7 +277,8 @@ fn without_provider(credentials: &Hidden<Value>) -> Value {
     credentials
 }
 
-pub(crate) fn current(application: &Application) -> Result<&Version, Rejection> {
+/// The current version of an application, which must be idle.
+pub(crate) fn idle_current_version(application: &Application) -> Result<&Version, Rejection> {
     check_idle(application)?;
     application.current_version().ok_or_else(|| {
         let reason = format!("`{}` has no current release: deploy one", application.name);

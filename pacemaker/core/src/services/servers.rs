@@ -45,14 +45,14 @@ use crate::transition::Transition;
 
 /// The only instance type of a server.
 const INSTANCE_TYPE: &str = "server";
-/// The directory with its data.
+/// The directory with a server's data.
 const DATA: &str = "data";
 /// The variable with the password of the account that creates other accounts.
 const PASSWORD: &str = "SERVER_PASSWORD";
-/// How long it may take until it listens. After a power cut, it reads its log again, and must not be stopped
+/// How long a server may take until it listens. After a power cut, it reads its log again, and must not be stopped
 /// meanwhile.
 const START_TIMEOUT: Span = Span::seconds(3_600);
-/// How long it may take to stop.
+/// How long a server may take to stop.
 const GRACE: Span = Span::seconds(60);
 /// The number of names to try. Nobody has more applications whose names differ only in a number.
 const NAMES_MAX: u32 = 100;
@@ -61,7 +61,7 @@ const NAMES_MAX: u32 = 100;
 #[derive(Clone, Debug, PartialEq)]
 pub enum Source {
     /// It needs no server.
-    Free,
+    Serverless,
     /// A server that an administrator offers.
     Offered(Offer),
     /// A managed server.
@@ -102,7 +102,7 @@ pub struct MakeServer {
     pub plugin: PluginName,
     /// The password of the account that creates other accounts.
     pub password: Sealed,
-    /// Its image, if it runs from one. It is in the log, so that every pacemaker derives the same release.
+    /// The server's image, if it has one. The image is in the log, so that every pacemaker derives the same release.
     pub image: Option<Box<ImageSpec>>,
     /// Its toolchain, if it does not run the node's program.
     pub tool: Option<Box<ToolSpec>>,
@@ -130,24 +130,26 @@ impl LogCommand for MakeServer {
         None
     }
 
-    /// Repeating it changes nothing, unless the server could not be started.
+    /// Repeating the command changes nothing, unless the server could not be started.
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let state = &*change.state;
         let owner = state.find_application(self.application)?;
-        let known = state.server_of(self.application, &self.service);
-        if known.is_some_and(|known| known.job.is_some() || known.current.is_some()) {
+        let existing = state.server_of(self.application, &self.service);
+        if existing.is_some_and(|existing| existing.job.is_some() || existing.current.is_some()) {
             return Ok(Outcome::Done);
         }
+
         let Some(server) = server(self.plugin.as_str()) else {
             let reason = format!("the cluster cannot run a server for `{}`", self.plugin);
             return Err(RejectionCode::Invalid.with(reason));
         };
-        if known.is_none() && state.applications.len() >= APPLICATIONS_MAX {
+        if existing.is_none() && state.applications.len() >= APPLICATIONS_MAX {
             let reason = format!("the cluster has {APPLICATIONS_MAX} applications, which is the limit");
             return Err(RejectionCode::LimitExceeded.with(reason));
         }
-        let name = match known {
-            Some(known) => known.name.clone(),
+
+        let name = match existing {
+            Some(existing) => existing.name.clone(),
             None => state.name_for_server(owner, &self.service)?,
         };
         let invalid = |error: NameError| RejectionCode::Invalid.with(error.to_string());
@@ -158,9 +160,11 @@ impl LogCommand for MakeServer {
         if let Some(tool) = &self.tool {
             spec.set_tools(std::slice::from_ref(tool));
         }
+
         check_offered(state, &spec)?;
         state.check_instances(1)?;
-        let mut application = known.cloned().unwrap_or_else(|| Application {
+
+        let mut application = existing.cloned().unwrap_or_else(|| Application {
             serves: Some(ServiceReference { application: self.application, service: self.service.clone() }),
             ..Application::new(&state.counters, owner.workspace, name)
         });
@@ -169,6 +173,7 @@ impl LogCommand for MakeServer {
             application.settings.all.insert(name, password);
         }
         application.server_major = self.tool.as_ref().and_then(|tool| tool.wanted.parse().ok());
+
         let id = application.id;
         let outcome = change.deploy_server(application, spec)?;
         if let Some(owner) = change.application(self.application) {
@@ -186,6 +191,7 @@ impl Transition<'_> {
             // The update starts the servers itself, one at a time.
             steps.retain(|step| [StepName::Services, StepName::Prepare].contains(step));
         }
+
         let no_package = PackageReference::empty();
         let deploy = Deploy {
             workspace: self.state.stub_of(server.workspace)?,
@@ -201,6 +207,7 @@ impl Transition<'_> {
             secrets: std::collections::BTreeMap::new(),
             backs_up: false,
         };
+
         let (mut server, mut version) = deploy.draft(server, no_package, None, self);
         self.state.bind_to_files(&mut server, &mut version)?;
         let target = self.add_version(server, version, BTreeSet::new());
@@ -216,18 +223,19 @@ impl LogCommand for RemoveServer {
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
-        let server = change.state.server_of(self.application, &self.service);
-        let Some((id, job)) = server.map(|server| (server.id, server.job)) else {
+        let Some(server) = change.state.server_of(self.application, &self.service) else {
             return Ok(Outcome::Done);
         };
-        let job = job.and_then(|job| change.state.jobs.get(&job));
-        match job.map(|record| (record.job.id, record.job.kind)) {
-            Some((_, JobKind::Delete)) => return Ok(Outcome::Done),
-            Some((job, _)) => {
-                AbortJob { job }.apply(change)?;
+        let id = server.id;
+
+        if let Some(running) = server.job.and_then(|job| change.state.job(job)) {
+            if running.kind == JobKind::Delete {
+                return Ok(Outcome::Done);
             }
-            None => {}
+            let abort = AbortJob { job: running.id };
+            abort.apply(change)?;
         }
+
         check_busy(change.state.find_application(id)?)?;
         DeleteApplication { application: id }.begin(change, None)
     }
@@ -237,18 +245,18 @@ impl State {
     /// The source of a service. A service with a managed server keeps it, whatever is offered later.
     pub fn source_of(&self, application: ApplicationId, service: &ServiceSpec) -> Source {
         let plugin = &service.plugin;
-        if serverless().any(|free| free == plugin.as_str()) {
-            return Source::Free;
+        if serverless().any(|name| name == plugin.as_str()) {
+            return Source::Serverless;
         }
         if plugin.as_str() == ATTACHED {
-            let application = self.applications.get(&application);
-            let origin = application.and_then(|one| one.borrowed.get(&service.name));
+            let origin = self.applications.get(&application).and_then(|borrower| borrower.borrowed.get(&service.name));
             return origin.cloned().map_or(Source::Gone, Source::Borrowed);
         }
+
         let managed = server(plugin.as_str());
         let has_server = self.server_of(application, &service.name).is_some();
-        let offer = self.offers.get(plugin);
-        match (managed, offer.filter(|one| self.may_have(application, &service.name, one))) {
+        let offer = self.offers.get(plugin).filter(|offer| self.may_have(application, &service.name, offer));
+        match (managed, offer) {
             (Some(managed), None) => Source::Own(managed),
             (Some(managed), Some(_)) if has_server => Source::Own(managed),
             (_, Some(offer)) => Source::Offered(offer.clone()),
@@ -259,15 +267,14 @@ impl State {
     /// The kind of a service, whatever its source: every Redis is a `paasmaker.service.redis`.
     pub fn kind_of(&self, application: ApplicationId, service: &ServiceSpec) -> Option<PluginName> {
         match self.source_of(application, service) {
-            Source::Free => Some(service.plugin.clone()),
+            Source::Serverless => Some(service.plugin.clone()),
             Source::Own(kind) => PluginName::parse(kind.shared).ok(),
             Source::Offered(offer) => Some(offer.plugin),
             Source::Borrowed(origin) => {
                 let owner = self.applications.get(&origin.application)?;
-                let mut services = owner.services.iter();
-                let service = services.find(|one| one.name == origin.service)?;
+                let service = owner.services.iter().find(|owned| owned.name == origin.service)?;
                 // An attached service cannot be attached again from there.
-                (service.plugin.as_str() != ATTACHED).then(|| self.kind_of(owner.id, service)).flatten()
+                if service.plugin.as_str() == ATTACHED { None } else { self.kind_of(owner.id, service) }
             }
             Source::Gone => None,
         }
@@ -281,28 +288,27 @@ impl State {
         if let Some(reason) = self.unusable_reason(application, service) {
             return ServerState::Waiting(format!("its data is missing: {reason}"));
         }
+
         let name = &server.name;
-        let versions = server.versions.values();
         let mut failure = None;
-        for instance in versions.flat_map(|version| self.instances_of(version)) {
-            let summary = self.node_summary(instance.node);
+        for instance in server.versions.values().flat_map(|version| self.instances_of(version)) {
+            let is_on_data_node = Some(instance.node) == server.data_node;
             let is_up = match &server.replication {
-                None => {
-                    instance.seen.state == InstanceState::Running
-                        && (instance.assigned || Some(instance.node) == server.data_node)
-                }
-                // The leader watches such a server itself, so a silent agent means nothing.
+                None => instance.seen.state == InstanceState::Running && (instance.assigned || is_on_data_node),
+                // The leader itself watches a server with a standby, so a silent agent means nothing.
                 Some(_) => {
-                    Some(instance.node) == server.data_node
-                        && matches!(instance.seen.state, InstanceState::Running | InstanceState::Lost)
+                    is_on_data_node && matches!(instance.seen.state, InstanceState::Running | InstanceState::Lost)
                 }
             };
-            if is_up && let Some((summary, port)) = summary.zip(instance.seen.port) {
-                let address = summary.address;
-                return ServerState::Running { address, port };
+            if is_up
+                && let Some(summary) = self.node_summary(instance.node)
+                && let Some(port) = instance.seen.port
+            {
+                return ServerState::Running { address: summary.address, port };
             }
             failure = failure.or(instance.seen.failure.as_ref());
         }
+
         if server.job.is_none() && server.current.is_none() {
             let jobs = self.jobs(Some(server.id), None, 1);
             let failure = jobs.first().and_then(|job| job.failure.as_ref());
@@ -311,14 +317,15 @@ impl State {
                 "its server could not be started: {reason} (`pm logs {name}` has its output)"
             ));
         }
-        let record = self.running_job(server);
-        let download = record.filter(|record| record.step() == Some(StepName::Prepare));
+
+        let download = self.running_job(server).filter(|record| record.step() == Some(StepName::Prepare));
         ServerState::Waiting(match failure {
             Some(failure) => {
                 format!("its server is not running: {} (`pm logs {name}` has its output)", failure.message)
             }
             None if let Some(job) = download.map(|record| record.job.id) => format!(
-                "the programs of its server `{name}` are being downloaded, which can take minutes: `pm job follow {job}` shows the progress"
+                "the programs of its server `{name}` are being downloaded, which can take minutes: \
+                 `pm job follow {job}` shows the progress"
             ),
             None => format!("its server `{name}` is starting"),
         })
@@ -329,13 +336,12 @@ impl State {
         if Tool::of_runtime(server.runtime).is_some() && self.has_toolchains() {
             return true;
         }
+
         let is_supported = !runs_in_image(server.shared) || self.supports(Feature::MongoDb);
-        let mut nodes = self.nodes.values();
         is_supported
-            && nodes.any(|node| {
+            && self.nodes.values().any(|node| {
                 let runtimes = &node.node.description.runtimes;
-                let mut names = runtimes.keys();
-                node.takes_instances() && names.any(|name| name.as_str() == server.runtime)
+                node.takes_instances() && runtimes.keys().any(|name| name.as_str() == server.runtime)
             })
     }
 
@@ -346,27 +352,33 @@ impl State {
     }
 
     pub(crate) fn stub_of(&self, workspace: WorkspaceId) -> Result<WorkspaceStub, Rejection> {
-        let workspace = self.workspaces.get(&workspace);
-        workspace.map(|one| one.stub.clone()).ok_or_else(|| {
+        self.workspaces.get(&workspace).map(|workspace| workspace.stub.clone()).ok_or_else(|| {
             let reason = "the workspace of the application does not exist";
             RejectionCode::WorkspaceNotFound.with(reason)
         })
     }
 
-    /// `db.shop`, or with a number if that is taken.
+    /// A free name for the server of a service, such as `db.shop`, or `db-2.shop` if that name is taken.
     fn name_for_server(&self, owner: &Application, service: &ServiceName) -> Result<ApplicationName, Rejection> {
-        let label: String =
-            service.as_str().chars().map(|one| if one.is_ascii_alphanumeric() { one } else { '-' }).take(32).collect();
+        let label: String = service
+            .as_str()
+            .chars()
+            .map(|character| if character.is_ascii_alphanumeric() { character } else { '-' })
+            .take(32)
+            .collect();
         let label = match label.trim_matches('-') {
             "" => DATA,
             label => label,
         };
-        let free = |workspace: WorkspaceId, name: &ApplicationName| self.application_by_name(workspace, name).is_none();
-        let first = [format!("{label}.{}", owner.name)];
-        let others = (2..NAMES_MAX).map(|number| format!("{label}-{number}.{}", owner.name));
-        let names = first.into_iter().chain(others);
-        let mut names = names.filter_map(|name| ApplicationName::parse(&name).ok());
-        names.find(|name| free(owner.workspace, name)).ok_or_else(|| {
+
+        let plain_name = format!("{label}.{}", owner.name);
+        let numbered_names = (2..NAMES_MAX).map(|number| format!("{label}-{number}.{}", owner.name));
+        let free_name = std::iter::once(plain_name)
+            .chain(numbered_names)
+            .filter_map(|name| ApplicationName::parse(&name).ok())
+            .find(|name| self.application_by_name(owner.workspace, name).is_none());
+
+        free_name.ok_or_else(|| {
             let reason =
                 format!("could not name the server of `{service}`: `{label}.{}` is taken or too long", owner.name);
             RejectionCode::Invalid.with(reason)
@@ -381,10 +393,10 @@ impl Application {
             return Ok(());
         };
         Err(RejectionCode::Invalid.with(format!(
-                "`{}` is the managed server of the service `{}`, and can only change together with it: `pm service list` shows its application",
-                self.name, serves.service
-            ),
-        ))
+            "`{}` is the managed server of the service `{}`, and can only change together with it: \
+             `pm service list` shows its application",
+            self.name, serves.service
+        )))
     }
 }
 

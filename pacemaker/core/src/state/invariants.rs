@@ -35,6 +35,7 @@ impl State {
     /// Checks that both ends of every reference agree.
     fn link_violations(&self) -> Vec<String> {
         let mut violations = Vec::new();
+
         for instance in self.instances.values() {
             let id = instance.id;
             let node = self.nodes.get(&instance.node);
@@ -52,17 +53,20 @@ impl State {
                 violations.push(format!("instance {id} has no package"));
             }
         }
+
         for digest in self.referenced_packages() {
             if !self.packages.contains_key(&digest) {
                 violations.push(format!("package {digest} is needed, but not in the store"));
             }
         }
+
         for (number, key) in self.needed_objects() {
             let recorded = self.buckets.objects.get(&number);
-            if self.supports(Feature::BucketObjects) && !recorded.is_some_and(|all| all.contains(key)) {
+            if self.supports(Feature::BucketObjects) && !recorded.is_some_and(|keys| keys.contains(key)) {
                 violations.push(format!("backup {key} of bucket {number} is not recorded"));
             }
         }
+
         let listed: BTreeSet<_> = self
             .nodes
             .values()
@@ -74,6 +78,7 @@ impl State {
                 violations.push(format!("instance {id} is listed, but does not exist"));
             }
         }
+
         for node in self.nodes.values() {
             for job in &node.builds {
                 let builder = self.jobs.get(job).and_then(|record| record.builder);
@@ -82,12 +87,14 @@ impl State {
                 }
             }
         }
+
         violations
     }
 
     fn instance_violations(&self) -> Vec<String> {
         let mut violations = Vec::new();
         let mut ports: BTreeMap<(NodeId, u16), u32> = BTreeMap::new();
+
         for instance in self.instances.values() {
             if let Some(port) = instance.seen.port {
                 let count = ports.entry((instance.node, port)).or_default();
@@ -103,16 +110,19 @@ impl State {
                 violations.push(format!("instance {} is unassigned, but should run", instance.id));
             }
         }
+
         for ((node, port), count) in ports {
             if count > 1 {
                 violations.push(format!("{count} instances share port {port} of node {node}"));
             }
         }
+
         violations
     }
 
     fn job_violations(&self) -> Vec<String> {
         let mut violations = Vec::new();
+
         for record in self.jobs.values() {
             let job = &record.job;
             let owner = self.applications.get(&job.application);
@@ -130,19 +140,22 @@ impl State {
             if (job.state == JobState::Failed) != job.failure.is_some() {
                 violations.push(format!("job {} has failed without a reason", job.id));
             }
-            let mut is_past = false;
+
+            let mut has_unfinished_step = false;
             for step in &job.steps {
-                if is_past && step.state == JobState::Succeeded {
+                if has_unfinished_step && step.state == JobState::Succeeded {
                     violations.push(format!("job {} has skipped a step", job.id));
                 }
-                is_past |= step.state != JobState::Succeeded;
+                has_unfinished_step |= step.state != JobState::Succeeded;
             }
         }
+
         violations
     }
 
     fn application_violations(&self) -> Vec<String> {
         let mut violations = Vec::new();
+
         for application in self.applications.values() {
             let id = application.id;
             let warm = application.warm.map(|warm| warm.version);
@@ -152,6 +165,7 @@ impl State {
                     violations.push(format!("application {id} refers to release {number}, which does not exist"));
                 }
             }
+
             if let Some(job) = application.busy_with()
                 && self.jobs.get(&job).is_none_or(|record| record.job.state.is_final())
             {
@@ -163,6 +177,7 @@ impl State {
             if warm.is_some() && warm == application.current {
                 violations.push(format!("application {id} keeps its current release warm"));
             }
+
             for (name, versions) in self.exclusive_runners(application) {
                 // Types that have just become exclusive, because they keep a path, are still stopping.
                 if versions.len() > 1 && application.carry_over.stopping.is_empty() {
@@ -172,6 +187,7 @@ impl State {
                 }
             }
         }
+
         violations
     }
 
@@ -189,12 +205,14 @@ impl State {
                 }
             }
         }
+
         runners
     }
 
     /// Checks that derived data equals what would be computed from scratch.
     fn derived_violations(&self) -> Vec<String> {
         let mut violations = Vec::new();
+
         for application in self.applications.values() {
             let fresh: BTreeMap<String, Route> = self.routes_of(application);
             let cached = self.table.get(&application.id).cloned().unwrap_or_default();
@@ -205,17 +223,16 @@ impl State {
                 ));
             }
         }
+
         let claims: BTreeMap<String, ApplicationId> = self
             .applications
             .values()
-            .flat_map(|application| {
-                let names = self.claims_of(application);
-                names.into_iter().map(|name| (name, application.id))
-            })
+            .flat_map(|application| self.claims_of(application).into_iter().map(|name| (name, application.id)))
             .collect();
         if claims != self.claims {
             violations.push("the claims differ from those of the kept releases".to_owned());
         }
+
         violations
     }
 
@@ -235,17 +252,20 @@ impl State {
             .filter(|(changed, _)| is_touched(changed))
             .collect();
         let routes: BTreeSet<_> = self.route_changes.iter().map(|(id, changed)| (*changed, *id)).collect();
+
         let mut violations = Vec::new();
-        for (id, summary) in &self.briefs {
+        for (id, summary) in &self.node_summaries {
             if self.nodes.get(id).map(NodeSummary::from) != Some(*summary) {
                 violations.push(format!("the cached data of node {id} is outdated"));
             }
         }
+
         for node in self.nodes.values() {
             if node.starting.is_some_and(|cached| cached != self.count_starting_on(node)) {
                 violations.push(format!("node {} has the wrong number of starting instances", node.node.id));
             }
         }
+
         for (name, is_valid) in [
             ("applications", applications == self.changed_applications),
             ("nodes", nodes == self.changed_nodes),
@@ -255,11 +275,13 @@ impl State {
                 violations.push(format!("the order of the changes to {name} is wrong"));
             }
         }
+
         violations
     }
 
     fn limit_violations(&self) -> Vec<String> {
         let mut violations = Vec::new();
+
         let newest = self
             .instances
             .values()
@@ -272,19 +294,21 @@ impl State {
         if newest > self.applied {
             violations.push(format!("generation {newest} is newer than the log"));
         }
+
         for application in self.applications.values() {
             if application.versions.len() > VERSIONS_PER_APPLICATION_MAX {
                 violations.push(format!("application {} keeps too many releases", application.id));
             }
-            let jobs = self.jobs.values().map(|record| &record.job);
-            let jobs = jobs.filter(|job| job.application == application.id);
-            // Jobs are pruned when one begins, and several may have ended since.
-            let pruned = jobs.clone().next_back().map(|job| job.created);
-            let finished = jobs.filter(|job| job.state.is_final() && job.finished < pruned);
-            if finished.count() > JOBS_PER_APPLICATION_MAX {
+
+            let jobs = self.jobs.values().map(|record| &record.job).filter(|job| job.application == application.id);
+            // Jobs are pruned when a job begins, and several may have ended since.
+            let last_pruned = jobs.clone().next_back().map(|job| job.created);
+            if jobs.filter(|job| job.state.is_final() && job.finished < last_pruned).count() > JOBS_PER_APPLICATION_MAX
+            {
                 violations.push(format!("application {} keeps too many jobs", application.id));
             }
         }
+
         if self.once.len() > ONCE_KEYS_MAX || self.once.len() != self.once_order.len() {
             violations.push("too many idempotency keys are kept".to_owned());
         }

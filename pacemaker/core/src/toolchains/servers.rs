@@ -1,7 +1,7 @@
 //! The toolchains of managed PostgreSQL servers, and of the clients that work on their data.
 //!
-//! A server's release has a toolchain for each major version of which it has data. The server runs the one that matches
-//! its live data, or the node's program if there is none. So its build changes only with a new release.
+//! A server's release has a toolchain for each major version of which it has data. The server runs the toolchain that
+//! matches its live data, or the node's program if there is none. So its build changes only with a new release.
 
 use common::application::image::Capability;
 use common::application::{ServiceSpec, VersionSpec};
@@ -44,8 +44,7 @@ impl Application {
     /// The tool that a release of a managed server has for the live data.
     pub(crate) fn live_tool<'a>(&self, version: &'a Version) -> Option<&'a ToolSpec> {
         let major = self.server_major?;
-        let mut tools = version.spec.tools().into_iter();
-        tools.find(|tool| major_of(tool) == Some(major))
+        version.spec.tools().into_iter().find(|tool| major_of(tool) == Some(major))
     }
 
     /// The major version that an upgrade fetches; none if it uses the node's programs.
@@ -58,7 +57,8 @@ impl Application {
         requested.or_else(|| self.live_toolchain().and(default))
     }
 
-    /// The release of a managed server with the newest toolchain of a major version, and those that its data needs.
+    /// The release of a managed server with the newest toolchain of a major version, and with the toolchains that its
+    /// data needs.
     pub(crate) fn spec_with(&self, extensions: &[String], major: u32) -> Result<VersionSpec, Rejection> {
         let invalid = |reason: String| RejectionCode::Invalid.with(reason);
         let version = self.current_version().ok_or_else(|| invalid(format!("`{}` has never run", self.name)))?;
@@ -67,15 +67,29 @@ impl Application {
                 "no toolchain has the extension `{ROUTING}`: upgrade with the node's programs, without `--to`"
             ))
         })?;
+
         // The database keeps an extension that its manifest no longer names.
         if self.live_toolchain().is_some_and(|live| live.name == tools::POSTGIS) {
             tools::POSTGIS.clone_into(&mut added.name);
         }
-        let old_data = self.old_data.iter().filter_map(|old| old.kept).map(|kept| kept.from);
-        let needed: Vec<u32> = old_data.chain(self.server_major).filter(|other| *other != major).collect();
-        let kept =
-            version.spec.tools().into_iter().filter(|tool| major_of(tool).is_some_and(|other| needed.contains(&other)));
-        let tools: Vec<ToolSpec> = kept.cloned().chain([added]).collect();
+
+        let needed_majors: Vec<u32> = self
+            .old_data
+            .iter()
+            .filter_map(|old| old.kept)
+            .map(|upgrade| upgrade.from)
+            .chain(self.server_major)
+            .filter(|needed| *needed != major)
+            .collect();
+        let tools: Vec<ToolSpec> = version
+            .spec
+            .tools()
+            .into_iter()
+            .filter(|tool| major_of(tool).is_some_and(|major| needed_majors.contains(&major)))
+            .cloned()
+            .chain([added])
+            .collect();
+
         let mut spec = (*version.spec).clone();
         spec.set_tools(&tools);
         Ok(spec)
@@ -91,17 +105,20 @@ impl State {
         service: &ServiceSpec,
     ) -> Option<&'static str> {
         let (major, kind) = service.version.zip(server(service.plugin.as_str()))?;
+
         let owner = self.application_by_name(self.workspace_by_stub(workspace)?.id, name);
         let original = owner.and_then(|owner| self.preview_source(owner));
-        let mut owners = owner.into_iter().chain(original);
-        if let Some(server) = owners.find_map(|owner| self.server_of(owner.id, &service.name)) {
+        if let Some(server) =
+            owner.into_iter().chain(original).find_map(|owner| self.server_of(owner.id, &service.name))
+        {
             let reason = "The service has the version of an existing server, which only `pm service upgrade` changes.";
             return (server.current.is_some() && server.server_major != Some(major)).then_some(reason);
         }
-        let offer = self.offers.get(&service.plugin);
-        if offer.is_some_and(|offer| offer.is_for(workspace)) {
+
+        if self.offers.get(&service.plugin).is_some_and(|offer| offer.is_for(workspace)) {
             return Some("The service would be on a shared server, whose version cannot be chosen.");
         }
+
         let installed = self.newest_installed(kind.runtime, ANY).unwrap_or_default();
         (!self.has_toolchains() && installed.first() != Some(&major))
             .then_some("Without toolchains, a server gets the newest PostgreSQL of the nodes.")
@@ -114,16 +131,17 @@ impl State {
             // A preview gets the programs of its original.
             return request(&service.extensions, major_of(server.live_tool(server.current_version()?)?)?);
         }
+
         let kind = server(service.plugin.as_str()).filter(|kind| kind.shared == POSTGRES)?;
         let tool = Tool::of_runtime(kind.runtime)?;
-        let installed = self.newest_installed(kind.runtime, ANY);
-        let is_suitable = installed.is_some_and(|version| {
+        let is_suitable = self.newest_installed(kind.runtime, ANY).is_some_and(|version| {
             !tool.has_ended(&version, now) && service.version.is_none_or(|major| version.first() == Some(&major))
         });
-        let is_plain = service.extensions.is_empty();
-        if !self.has_toolchains() || is_suitable && is_plain && self.has_capability(Capability::OwnTools) {
+        let uses_installed = is_suitable && service.extensions.is_empty() && self.has_capability(Capability::OwnTools);
+        if !self.has_toolchains() || uses_installed {
             return None;
         }
+
         Some(ToolSpec {
             is_optional: service.version.is_none() || is_suitable,
             ..request(&service.extensions, service.version.or_else(current_major)?)?
@@ -137,14 +155,22 @@ impl State {
         service: &ServiceName,
         major: u32,
     ) -> Option<(ToolSpec, Vec<NodeId>)> {
-        let versions = self.server_of(application, service)?.versions.values().rev();
-        let mut tools = versions.flat_map(|version| version.spec.tools());
-        let tool = tools.find(|tool| {
-            tool.toolchain.as_ref().is_some_and(|found| range::numbers(&found.version).first() == Some(&major))
-        })?;
-        let nodes =
-            self.nodes.values().filter(|node| node.takes_commands() && runs_tools(&node.node.description, [tool]));
-        Some((tool.clone(), nodes.map(|node| node.node.id).collect()))
+        let has_major = |toolchain: &Toolchain| range::numbers(&toolchain.version).first() == Some(&major);
+        let tool = self
+            .server_of(application, service)?
+            .versions
+            .values()
+            .rev()
+            .flat_map(|version| version.spec.tools())
+            .find(|tool| tool.toolchain.as_ref().is_some_and(has_major))?;
+
+        let nodes = self
+            .nodes
+            .values()
+            .filter(|node| node.takes_commands() && runs_tools(&node.node.description, [tool]))
+            .map(|node| node.node.id)
+            .collect();
+        Some((tool.clone(), nodes))
     }
 
     /// Gives the client of an application's services the programs that match each managed server.
@@ -153,6 +179,7 @@ impl State {
             let Some(toolchain) = self.toolchain_of_service(application, name) else {
                 continue;
             };
+
             if let Some(mut fields) = credentials.reveal().as_object().cloned() {
                 fields.insert(PROGRAMS_CREDENTIAL.to_owned(), format!("{}/bin", toolchain.directory()).into());
                 *credentials = Hidden::new(fields.into());

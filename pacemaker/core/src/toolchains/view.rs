@@ -13,11 +13,16 @@ fn view(name: &str, wanted: &str, version: &str) -> ToolView {
 impl Application {
     /// The toolchains of a release; for a managed server, only the toolchain of its live data.
     pub(crate) fn toolchain_views(&self, version: &Version) -> Vec<ToolView> {
-        let fetched = version.spec.tools().into_iter().filter_map(|tool| {
-            let toolchain = tool.toolchain.as_ref()?;
-            Some(view(&tool.name, &tool.wanted, &toolchain.version))
-        });
-        let mut views: Vec<ToolView> = fetched.collect();
+        let mut views: Vec<ToolView> = version
+            .spec
+            .tools()
+            .into_iter()
+            .filter_map(|tool| {
+                let toolchain = tool.toolchain.as_ref()?;
+                Some(view(&tool.name, &tool.wanted, &toolchain.version))
+            })
+            .collect();
+
         if self.serves.is_some() {
             let live = self.live_toolchain();
             views.retain(|view| live.is_some_and(|live| live.version == view.version));
@@ -27,20 +32,26 @@ impl Application {
 }
 
 impl State {
-    /// The toolchains of a release, and for the current one also the nodes' programs. The caller adds what depends on
-    /// the time and on reports.
+    /// The toolchains of a release, and for the current release also the nodes' programs. The caller adds what depends
+    /// on the time and on reports.
     pub(crate) fn tool_views(&self, application: &Application, version: &Version) -> Vec<ToolView> {
         let mut views = application.toolchain_views(version);
-        if application.serves.is_none() && application.current == Some(version.number) {
-            for runtime in version.spec.runtimes().filter(|runtime| !runtime.has_own_language()) {
-                let installed = Tool::of_runtime(runtime.plugin.as_str()).zip(self.installed_version(runtime));
-                let installed = installed.map(|(tool, found)| ToolView {
-                    is_installed: true,
-                    ..view(tool.name, &runtime.version, &range::dotted(&found))
-                });
-                views.extend(installed.filter(|view| !views.contains(view)));
+        if application.serves.is_some() || application.current != Some(version.number) {
+            return views;
+        }
+
+        for runtime in version.spec.runtimes().filter(|runtime| !runtime.has_own_language()) {
+            if let Some(tool) = Tool::of_runtime(runtime.plugin.as_str())
+                && let Some(numbers) = self.installed_version(runtime)
+            {
+                let installed =
+                    ToolView { is_installed: true, ..view(tool.name, &runtime.version, &range::dotted(&numbers)) };
+                if !views.contains(&installed) {
+                    views.push(installed);
+                }
             }
         }
+
         views
     }
 
@@ -48,8 +59,11 @@ impl State {
     pub(crate) fn uses_installed_tools(&self, application: &Application) -> bool {
         self.tool_baseline(application).is_some_and(|version| {
             let has_commands = version.spec.prepare.iter().any(|prepare| !prepare.scripts.is_empty());
-            let mut plugins = version.spec.runtimes().map(|runtime| runtime.plugin.as_str());
-            let has_program = plugins.any(|plugin| plugin == SHELL || Tool::of_runtime(plugin).is_some());
+            let has_program = version
+                .spec
+                .runtimes()
+                .map(|runtime| runtime.plugin.as_str())
+                .any(|plugin| plugin == SHELL || Tool::of_runtime(plugin).is_some());
             version.spec.tools().is_empty() && (has_commands || has_program)
         })
     }

@@ -22,12 +22,15 @@ impl Transition<'_> {
                 self.settle(application);
             }
         }
+
         self.settle_data_jobs();
         self.advance_transfers();
         self.advance_procedures();
         self.mark_used_packages();
+
         self.finish_applications();
         self.finish_nodes();
+
         let index = self.ctx.index;
         for (id, before) in std::mem::take(&mut self.jobs) {
             if let Some(record) = self.state.jobs.get_mut(&id)
@@ -45,6 +48,7 @@ impl Transition<'_> {
         if !state.supports(Feature::PackageCleanup) {
             return;
         }
+
         for application in self.rewritten.iter().filter_map(|id| state.applications.get(id)) {
             let packages = application.versions.values().flat_map(Version::packages);
             for package in packages.chain(application.backup_contents()) {
@@ -62,17 +66,19 @@ impl Transition<'_> {
         for (id, before) in &self.instances {
             let before = before.as_ref();
             let after = self.state.instances.get(id).map(InstanceBefore::of);
-            let backend = |side: Option<&InstanceBefore>| side.and_then(|side| side.backend);
+            let backend = |instance: Option<&InstanceBefore>| instance.and_then(|instance| instance.backend);
             if backend(before) != backend(after.as_ref())
-                && let Some(side) = after.as_ref().or(before)
+                && let Some(instance) = after.as_ref().or(before)
             {
-                rerouted.insert(side.application);
+                rerouted.insert(instance.application);
             }
         }
+
         for id in rerouted {
             self.finish_routes(id);
             self.renew_peers(id);
         }
+
         for id in std::mem::take(&mut self.applications) {
             if let Some(application) = self.state.applications.get_mut(&id) {
                 let changed = std::mem::replace(&mut application.changed, index);
@@ -84,27 +90,29 @@ impl Transition<'_> {
 
     fn finish_routes(&mut self, id: ApplicationId) {
         let Some(application) = self.state.applications.get(&id) else {
-            return self.forget_routes(id);
+            self.forget_routes(id);
+            return;
         };
+
         let routes = self.state.routes_of(application);
         let before = self.state.table.get(&id);
-        if before.is_none_or(BTreeMap::is_empty) && routes.is_empty() {
+        let stays_empty = before.is_none_or(BTreeMap::is_empty) && routes.is_empty();
+        if stays_empty || before == Some(&routes) {
             return;
         }
-        if before != Some(&routes) {
-            let index = self.ctx.index;
-            // Routers get the key for passwords and cookies with the certificates, even if there are none.
-            if self.state.certificates.generation == Generation(0) && routes.values().any(Route::has_rules) {
-                self.state.certificates.generation = index;
-            }
-            self.state.table.insert(id, routes);
-            self.state.routes_generation = index;
-            let changed = self.state.route_changes.insert(id, index);
-            if let Some(changed) = changed {
-                self.state.changed_routes.remove(&(changed, id));
-            }
-            self.state.changed_routes.insert((index, id));
+
+        let index = self.ctx.index;
+        // Routers get the key for passwords and cookies with the certificates, even if there are no certificates.
+        if self.state.certificates.generation == Generation(0) && routes.values().any(Route::has_rules) {
+            self.state.certificates.generation = index;
         }
+
+        self.state.table.insert(id, routes);
+        self.state.routes_generation = index;
+        if let Some(previous_change) = self.state.route_changes.insert(id, index) {
+            self.state.changed_routes.remove(&(previous_change, id));
+        }
+        self.state.changed_routes.insert((index, id));
     }
 
     /// Removes the routes of a deleted application.
@@ -119,15 +127,17 @@ impl Transition<'_> {
         }
     }
 
+    /// Updates the numbers of starting instances, for an instance that was starting on `before` and now is on `after`.
     fn count_starting(&mut self, before: Option<NodeId>, after: Option<NodeId>) {
-        let mut change = |node: Option<NodeId>, change: fn(u64, u64) -> u64| {
+        let mut adjust = |node: Option<NodeId>, operation: fn(u64, u64) -> u64| {
             let node = node.and_then(|node| self.state.nodes.get_mut(&node));
             if let Some(starting) = node.and_then(|node| node.starting.as_mut()) {
-                *starting = change(*starting, 1);
+                *starting = operation(*starting, 1);
             }
         };
-        change(before, u64::saturating_sub);
-        change(after, u64::saturating_add);
+
+        adjust(before, u64::saturating_sub);
+        adjust(after, u64::saturating_add);
     }
 
     /// Updates an assignment if its instances' goals, its builds or the node itself have changed.
@@ -136,16 +146,18 @@ impl Transition<'_> {
         let mut reassigned: BTreeSet<NodeId> = BTreeSet::new();
         for (id, before) in std::mem::take(&mut self.instances) {
             let after = self.state.instances.get(&id).map(InstanceBefore::of);
-            let assigned = |side: &Option<InstanceBefore>| side.as_ref()?.assigned;
+            let assigned = |instance: &Option<InstanceBefore>| instance.as_ref()?.assigned;
             if assigned(&before) != assigned(&after) {
                 let nodes = assigned(&before).into_iter().chain(assigned(&after));
                 reassigned.extend(nodes.map(|(node, _)| node));
             }
-            let starting = |side: &Option<InstanceBefore>| side.as_ref()?.starting;
+
+            let starting = |instance: &Option<InstanceBefore>| instance.as_ref()?.starting;
             if starting(&before) != starting(&after) {
                 self.count_starting(starting(&before), starting(&after));
             }
         }
+
         let mut uncounted = Vec::new();
         for (id, before) in std::mem::take(&mut self.nodes) {
             if let Some(before) = &before {
@@ -154,6 +166,7 @@ impl Transition<'_> {
             let Some(node) = self.state.nodes.get_mut(&id) else {
                 continue;
             };
+
             let has_other_builds = before.is_none_or(|before| before.builds != node.builds);
             if has_other_builds || reassigned.contains(&id) {
                 node.assignment_generation = index;
@@ -167,6 +180,7 @@ impl Transition<'_> {
             }
             self.state.changed_nodes.insert((index, id));
         }
+
         for id in uncounted {
             let count = self.state.nodes.get(&id).map(|node| self.state.count_starting_on(node));
             if let Some(node) = self.state.nodes.get_mut(&id) {

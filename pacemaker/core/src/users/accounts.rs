@@ -21,21 +21,22 @@ use crate::text::check_text;
 use crate::transition::Transition;
 
 impl Users {
-    /// True if nobody has ever logged in. Then it is not serialized, so that older programs can read the rest.
+    /// True if nobody has ever logged in. The record is then not serialized, so that older programs can read the rest
+    /// of the state.
     pub(crate) fn is_empty(&self) -> bool {
         *self == Self::default()
     }
 }
 
-/// Invites a user, or invites a user again who has lost the password. The old password stays valid until a new one is
-/// chosen.
+/// Invites a user, or invites a user again who has lost the password. The old password stays valid until a new
+/// password is chosen.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InviteUser {
     /// The user.
     pub person: UserName,
     /// SHA-256 of the invitation's secret.
     pub hash: Digest,
-    /// How long it is valid.
+    /// How long the invitation is valid.
     pub ttl: Span,
     /// An initial role.
     pub grant: Option<Grant>,
@@ -52,12 +53,15 @@ impl LogCommand for InviteUser {
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
-        let (now, by) = (change.now(), change.by.clone());
-        let known = change.state.people.persons.get(&self.person).cloned();
-        if known.is_none() {
+        let now = change.now();
+        let by = change.by.clone();
+
+        let existing = change.state.people.persons.get(&self.person).cloned();
+        if existing.is_none() {
             change.state.check_new_user(&self.person)?;
         }
-        let mut user = known.unwrap_or_else(|| User::new(now, by));
+
+        let mut user = existing.unwrap_or_else(|| User::new(now, by));
         user.invitation = Some(Invitation { hash: self.hash.clone(), expires: now.after(self.ttl) });
         if let Some(grant) = self.grant {
             change.state.add_grant(&mut user.grants, grant)?;
@@ -66,8 +70,8 @@ impl LogCommand for InviteUser {
                 change.state.check_administrators_without(&administrator)?;
             }
         }
-        let users = &mut change.state.people.persons;
-        users.insert(self.person.clone(), user);
+
+        change.state.people.persons.insert(self.person.clone(), user);
         Ok(Outcome::Done)
     }
 }
@@ -94,26 +98,32 @@ impl LogCommand for RemoveUser {
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let state = &mut *change.state;
         let name = &self.person;
-        let user = state.people.persons.get(name);
-        let user = user.ok_or_else(|| no_user(name))?;
+        let user = state.people.persons.get(name).ok_or_else(|| no_user(name))?;
         state.check_administrators_without(&Administrator::User(name))?;
-        // No token may gain rights by this.
+
+        // A token that stays is no longer limited by its owner's rights. It must not gain rights that way, so it stays
+        // only if the user has its role.
         let rights = Rights { grants: state.grants_of(user), within: None };
-        let owned = state.tokens.iter().filter(|(_, token)| {
-            let is_own = token.owner.as_ref() == Some(name);
-            self.keeps_tokens && is_own && state.allows(&rights, token.role, token.scope)
-        });
-        let owned_hashes: BTreeSet<String> = owned.map(|(hash, _)| hash.clone()).collect();
+        let kept_hashes: BTreeSet<String> = state
+            .tokens
+            .iter()
+            .filter(|(_, token)| {
+                let is_owned = token.owner.as_ref() == Some(name);
+                self.keeps_tokens && is_owned && state.allows(&rights, token.role, token.scope)
+            })
+            .map(|(hash, _)| hash.clone())
+            .collect();
+
         state.people.persons.remove(name);
-        let sessions = &mut state.people.sessions;
-        sessions.retain(|_, session| session.person != *name);
+        state.people.sessions.retain(|_, session| session.person != *name);
         state.people.ssh_keys.retain(|_, key| key.person != *name);
-        state.tokens.retain(|hash, token| token.owner.as_ref() != Some(name) || owned_hashes.contains(hash));
+        state.tokens.retain(|hash, token| token.owner.as_ref() != Some(name) || kept_hashes.contains(hash));
         for token in state.tokens.values_mut() {
             if token.owner.as_ref() == Some(name) {
                 token.owner = None;
             }
         }
+
         change.end_application_sessions(&Grantee::Person(name.clone()));
         Ok(Outcome::Done)
     }
@@ -128,7 +138,7 @@ pub enum Grantee {
     Group(String),
 }
 
-/// Gives a role for a scope, which replaces the previous one, or removes it.
+/// Gives a role for a scope, which replaces the previous role for that scope, or removes the role.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SetRole {
     /// The user or the group.
@@ -145,15 +155,12 @@ impl LogCommand for SetRole {
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         let users = &state.people;
         let (grantee, grants) = match &self.of {
-            Grantee::Person(name) => {
-                let user = users.persons.get(name);
-                (format!("`{name}`"), user.map(|user| &user.grants))
-            }
+            Grantee::Person(name) => (format!("`{name}`"), users.persons.get(name).map(|user| &user.grants)),
             Grantee::Group(name) => (format!("the group `{name}`"), users.groups.get(name)),
         };
-        let mut grants = grants.into_iter().flatten();
-        let before = grants.find(|grant| grant.scope == self.scope);
+        let before = grants.into_iter().flatten().find(|grant| grant.scope == self.scope);
         let scope = state.describe_scope(self.scope);
+
         Some(AuditMessage::access(match (self.role, before) {
             (Some(role), Some(before)) => {
                 format!("gave {grantee} the role `{role}`{scope} instead of `{}`", before.role)
@@ -169,16 +176,15 @@ impl LogCommand for SetRole {
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let state = &mut *change.state;
         let scope = self.scope;
+
         let mut grants = match &self.of {
-            Grantee::Person(name) => {
-                let user = state.people.persons.get(name);
-                user.ok_or_else(|| no_user(name))?.grants.clone()
-            }
+            Grantee::Person(name) => state.people.persons.get(name).ok_or_else(|| no_user(name))?.grants.clone(),
             Grantee::Group(name) => {
                 check_text("a group's name", name)?;
                 state.people.groups.get(name).cloned().unwrap_or_default()
             }
         };
+
         match self.role {
             Some(role) => state.add_grant(&mut grants, Grant { role, scope })?,
             None if grants.iter().any(|grant| grant.scope == scope) => {
@@ -188,6 +194,7 @@ impl LogCommand for SetRole {
                 return Err(RejectionCode::Invalid.with("there is no role to remove"));
             }
         }
+
         match &self.of {
             Grantee::Person(name) => {
                 if !grants.contains(&Grant::ALL) {
@@ -209,6 +216,7 @@ impl LogCommand for SetRole {
                 groups.insert(name.clone(), grants);
             }
         }
+
         if self.role.is_none() {
             change.end_application_sessions(&self.of);
         }
@@ -244,8 +252,7 @@ impl LogCommand for SetProvider {
 impl User {
     /// True while an invitation is valid.
     pub(super) fn is_invited(&self, now: Timestamp) -> bool {
-        let invitation = self.invitation.as_ref();
-        invitation.is_some_and(|invitation| now < invitation.expires)
+        self.invitation.as_ref().is_some_and(|invitation| now < invitation.expires)
     }
 
     /// A user without any role yet.
@@ -267,8 +274,7 @@ impl State {
 
     /// The roles of a user, including those of groups.
     pub fn grants_of(&self, user: &User) -> Vec<Grant> {
-        let groups = user.groups.iter();
-        let group_grants = groups.filter_map(|group| self.people.groups.get(group)).flatten();
+        let group_grants = user.groups.iter().filter_map(|group| self.people.groups.get(group)).flatten();
         let mut grants = Vec::new();
         for grant in user.grants.iter().chain(group_grants) {
             if !grants.contains(grant) {
@@ -280,14 +286,14 @@ impl State {
 
     /// Refuses a user beyond the limit, and a name that would be ambiguous in the audit log.
     pub(super) fn check_new_user(&self, name: &UserName) -> Result<(), Rejection> {
-        let mut tokens = self.tokens.values();
-        let is_taken = tokens.any(|token| token.name.eq_ignore_ascii_case(name.as_str()));
+        let is_taken = self.tokens.values().any(|token| token.name.eq_ignore_ascii_case(name.as_str()));
         if is_taken || name.as_str() == ADMINISTRATOR {
             return Err(RejectionCode::Invalid.with(format!(
-                    "a token is already called `{name}`, so the audit log would be ambiguous: revoke it first, or choose another name"
-                ),
-            ));
+                "a token is already called `{name}`, so the audit log would be ambiguous: \
+                 revoke it first, or choose another name"
+            )));
         }
+
         if self.people.persons.len() >= USERS_MAX {
             return Err(RejectionCode::LimitExceeded
                 .with(format!("the cluster has {USERS_MAX} users, which is the limit: remove some")));
@@ -295,9 +301,9 @@ impl State {
         Ok(())
     }
 
-    /// Adds a role. There is one for each scope, and none for deleted scopes.
+    /// Adds a role. It replaces the role for the same scope, and the roles for deleted scopes are dropped.
     fn add_grant(&self, grants: &mut Vec<Grant>, grant: Grant) -> Result<(), Rejection> {
-        grants.retain(|one| one.scope != grant.scope && self.has_scope(one.scope));
+        grants.retain(|existing| existing.scope != grant.scope && self.has_scope(existing.scope));
         if grants.len() >= GRANTS_MAX {
             return Err(RejectionCode::LimitExceeded.with(format!(
                 "a user or a group can have at most {GRANTS_MAX} roles: give one for a whole workspace instead"

@@ -28,6 +28,7 @@ impl State {
         });
         let users =
             self.people.persons.iter().filter(|(_, user)| user.password.is_some() && user.grants.contains(&Grant::ALL));
+
         first
             .into_iter()
             .chain(tokens.map(|token| Administrator::Token(token.id)))
@@ -36,18 +37,20 @@ impl State {
 
     /// True while the cluster's first token is valid.
     pub(super) fn has_first_token(&self) -> bool {
-        let mut tokens = self.cluster.iter().flat_map(|cluster| cluster.tokens.values());
-        tokens.any(|role| *role == TokenRole::Administrator)
+        self.cluster.iter().flat_map(|cluster| cluster.tokens.values()).any(|role| *role == TokenRole::Administrator)
     }
 
     /// Refuses to remove the last administrator.
-    pub(super) fn check_administrators_without(&self, one: &Administrator<'_>) -> Result<(), Rejection> {
+    pub(super) fn check_administrators_without(&self, removed: &Administrator<'_>) -> Result<(), Rejection> {
         // Removing someone who is not an administrator changes nothing.
-        if !self.administrators().any(|other| other == *one) || self.administrators().any(|other| other != *one) {
+        let is_administrator = self.administrators().any(|administrator| administrator == *removed);
+        if !is_administrator || self.administrators().any(|administrator| administrator != *removed) {
             return Ok(());
         }
-        Err(RejectionCode::Busy.with("this would remove the last administrator: first create a token with the role `admin` that does not expire, or give \
-             the role to a user with a password",
+
+        Err(RejectionCode::Busy.with(
+            "this would remove the last administrator: first create a token with the role `admin` that does not \
+             expire, or give the role to a user with a password",
         ))
     }
 }

@@ -8,20 +8,16 @@ use crate::records::users::{Change, Scope};
 use crate::state::State;
 
 impl Change {
-    /// The role that is required to see it.
+    /// The role that is required to see the change.
     fn role(&self) -> UserRole {
-        match self.is_private {
-            true => UserRole::Admin,
-            false => UserRole::Viewer,
-        }
+        if self.is_private { UserRole::Admin } else { UserRole::Viewer }
     }
 }
 
 impl State {
     /// True if a deleted application was in a workspace, as far as that is remembered.
     pub(crate) fn was_in(&self, application: ApplicationId, workspace: WorkspaceId) -> bool {
-        let mut changes = self.changes.iter().rev();
-        let last = changes.find(|change| change.place == Scope::Application(application));
+        let last = self.changes.iter().rev().find(|change| change.place == Scope::Application(application));
         last.is_some_and(|change| change.within == Some(workspace))
     }
 
@@ -32,21 +28,26 @@ impl State {
         limit: usize,
         is_visible: impl Fn(&Self, UserRole, Scope) -> bool,
     ) -> Vec<ChangeView> {
-        let wanted = filter.application.map(Scope::Application);
-        let found = self.changes.iter().rev().filter(|change| {
-            filter.before.is_none_or(|before| change.index < before)
-                && wanted.is_none_or(|wanted| change.place == wanted)
-                && is_visible(self, change.role(), change.place)
-        });
-        let views = found.take(limit).map(|change| ChangeView {
-            id: change.index,
-            at: change.at,
-            by: change.by.name.clone(),
-            address: change.by.address,
-            workspace: change.workspace.clone(),
-            application: change.application.clone(),
-            text: change.text.clone(),
-        });
-        views.collect()
+        let scope = filter.application.map(Scope::Application);
+
+        self.changes
+            .iter()
+            .rev()
+            .filter(|change| {
+                filter.before.is_none_or(|before| change.index < before)
+                    && scope.is_none_or(|scope| change.place == scope)
+                    && is_visible(self, change.role(), change.place)
+            })
+            .take(limit)
+            .map(|change| ChangeView {
+                id: change.index,
+                at: change.at,
+                by: change.by.name.clone(),
+                address: change.by.address,
+                workspace: change.workspace.clone(),
+                application: change.application.clone(),
+                text: change.text.clone(),
+            })
+            .collect()
     }
 }

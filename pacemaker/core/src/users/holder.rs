@@ -1,4 +1,4 @@
-//! Who presents a secret.
+//! Finds the user or program that a secret belongs to.
 
 use common::id::TokenId;
 use common::time::Timestamp;
@@ -23,7 +23,7 @@ pub struct Holder {
     pub is_login: bool,
     /// What the holder may do.
     pub rights: Rights,
-    /// When it expires, by the wall clock.
+    /// When the secret expires, by the wall clock.
     pub expires: Option<Timestamp>,
     /// The last recorded use.
     pub last_used: Option<Timestamp>,
@@ -47,16 +47,19 @@ impl State {
                 last_used: token.last_used,
             });
         }
+
         if let Some(session) = self.people.sessions.get(hash) {
             return Some(Holder {
                 expires: Some(session.expires),
                 last_used: session.last_used,
-                ..self.user(&session.person, session.id)?
+                ..self.logged_in_user(&session.person, session.id)?
             });
         }
+
         if let Some(key) = self.people.ssh_keys.get(hash) {
-            return Some(Holder { last_used: key.last_used, ..self.user(&key.person, key.id)? });
+            return Some(Holder { last_used: key.last_used, ..self.logged_in_user(&key.person, key.id)? });
         }
+
         (self.token_role(hash)? == TokenRole::Administrator).then(|| Holder {
             token: None,
             name: ADMINISTRATOR.to_owned(),
@@ -69,7 +72,7 @@ impl State {
     }
 
     /// A user who has logged in, with all of the user's rights.
-    fn user(&self, name: &UserName, login: TokenId) -> Option<Holder> {
+    fn logged_in_user(&self, name: &UserName, login: TokenId) -> Option<Holder> {
         Some(Holder {
             token: Some(login),
             name: name.to_string(),

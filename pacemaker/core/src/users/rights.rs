@@ -26,23 +26,24 @@ impl Rights {
         Self { grants: vec![grant], within: None }
     }
 
-    /// True if they include the role anywhere.
+    /// True if the rights include the role anywhere.
     pub fn has_in_any_scope(&self, role: UserRole) -> bool {
         self.all(|grants| grants.iter().any(|grant| grant.role >= role))
     }
 
-    /// True if they allow the holder to see everything in the cluster.
+    /// True if the rights allow the holder to see everything in the cluster.
     pub fn can_see_all(&self) -> bool {
         self.all(|grants| grants.iter().any(|grant| grant.scope == Scope::Cluster))
     }
 
-    /// True if nothing has been removed since: they still contain all of `before`.
+    /// True if the rights still contain all grants of `before`, so that nothing has been removed since.
     pub fn includes(&self, before: &Self) -> bool {
-        let has_all = |now: &[Grant], before: &[Grant]| before.iter().all(|one| now.contains(one));
+        let has_all = |now: &[Grant], before: &[Grant]| before.iter().all(|grant| now.contains(grant));
         has_all(&self.grants, &before.grants)
             && has_all(self.within.as_deref().unwrap_or_default(), before.within.as_deref().unwrap_or_default())
     }
 
+    /// True if a condition holds for the holder's grants, and also for those of the token's owner.
     fn all(&self, holds: impl Fn(&[Grant]) -> bool) -> bool {
         holds(&self.grants) && self.within.as_deref().is_none_or(holds)
     }
@@ -54,13 +55,16 @@ impl State {
         // Roles for an application also apply to its previews.
         let original = match scope {
             Scope::Application(id) if self.supports(Feature::Previews) => {
-                self.applications.get(&id).and_then(|one| self.preview_source(one))
+                self.applications.get(&id).and_then(|application| self.preview_source(application))
             }
             Scope::Application(_) | Scope::Workspace(_) | Scope::Cluster => None,
         };
+
         let covers = |granted| {
-            self.covers(granted, scope) || original.is_some_and(|one| self.covers(granted, Scope::Application(one.id)))
+            self.covers(granted, scope)
+                || original.is_some_and(|original| self.covers(granted, Scope::Application(original.id)))
         };
+
         rights.all(|grants| grants.iter().any(|grant| grant.role >= role && covers(grant.scope)))
     }
 
@@ -75,14 +79,17 @@ impl State {
 
     /// The roles of a user or a token, for the audit log.
     pub(super) fn describe_grants(&self, grants: &[Grant]) -> String {
-        let parts = grants.iter().map(|grant| {
-            let scope = self.describe_scope(grant.scope);
-            format!("the role `{}`{scope}", grant.role)
-        });
-        let all: Vec<String> = parts.collect();
-        if all.is_empty() {
+        let descriptions: Vec<String> = grants
+            .iter()
+            .map(|grant| {
+                let scope = self.describe_scope(grant.scope);
+                format!("the role `{}`{scope}", grant.role)
+            })
+            .collect();
+
+        if descriptions.is_empty() {
             return "no role".to_owned();
         }
-        all.join(" and ")
+        descriptions.join(" and ")
     }
 }

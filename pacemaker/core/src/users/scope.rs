@@ -1,6 +1,6 @@
 //! The scopes of roles, and the scope that each thing belongs to.
 
-use common::id::{ApplicationName, InstanceId, JobId, RunId, WorkspaceStub};
+use common::id::{ApplicationName, InstanceId, JobId, RunId, WorkspaceId, WorkspaceStub};
 
 use crate::records::users::Scope;
 use crate::state::State;
@@ -26,7 +26,7 @@ impl State {
         Some(Scope::Workspace(self.workspace_by_stub(stub)?.id))
     }
 
-    /// The scope of a deployment: the existing application, or the workspace of a new one.
+    /// The scope of a deployment: the existing application, or the workspace of a new application.
     pub fn deployment_scope(&self, stub: &WorkspaceStub, name: &ApplicationName) -> Option<Scope> {
         let workspace = self.workspace_by_stub(stub)?.id;
         let application = self.application_by_name(workspace, name);
@@ -39,15 +39,16 @@ impl State {
         Some(if id == common::job::CLUSTER { Scope::Cluster } else { Scope::Application(id) })
     }
 
-    /// The scope of an instance, including a removed one that has left a log.
+    /// The scope of an instance, including a removed instance that has left a log.
     pub fn instance_scope(&self, instance: InstanceId) -> Option<Scope> {
-        let placed = self.instances.get(&instance).map(|placed| placed.application);
-        let application = placed.or_else(|| {
-            let mut applications = self.applications.values();
-            let past_owner = applications.find(|one| one.gone.iter().any(|gone| gone.id == instance));
-            past_owner.map(|application| application.id)
-        });
-        application.map(Scope::Application)
+        if let Some(placed) = self.instances.get(&instance) {
+            return Some(Scope::Application(placed.application));
+        }
+
+        self.applications
+            .values()
+            .find(|application| application.gone.iter().any(|gone| gone.id == instance))
+            .map(|application| Scope::Application(application.id))
     }
 
     /// The scope of a cron's run.
@@ -69,18 +70,15 @@ impl State {
 
     /// The names of a scope: its workspace and its application.
     pub fn scope_names(&self, target: Scope) -> (Option<WorkspaceStub>, Option<ApplicationName>) {
-        let (workspace, application) = match target {
-            Scope::Cluster => return (None, None),
-            Scope::Workspace(workspace) => (Some(workspace), None),
-            Scope::Application(id) => {
-                let application = self.applications.get(&id);
-                (
-                    application.map(|application| application.workspace),
-                    application.map(|application| application.name.clone()),
-                )
-            }
-        };
-        let workspace = workspace.and_then(|id| self.workspaces.get(&id));
-        (workspace.map(|workspace| workspace.stub.clone()), application)
+        let stub_of = |id: WorkspaceId| self.workspaces.get(&id).map(|workspace| workspace.stub.clone());
+
+        match target {
+            Scope::Cluster => (None, None),
+            Scope::Workspace(id) => (stub_of(id), None),
+            Scope::Application(id) => match self.applications.get(&id) {
+                Some(application) => (stub_of(application.workspace), Some(application.name.clone())),
+                None => (None, None),
+            },
+        }
     }
 }

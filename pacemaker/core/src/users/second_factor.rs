@@ -32,25 +32,26 @@ impl LogCommand for SetSecondFactor {
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
-        let setting = self.factor.as_ref().map_or("off", |_| "on");
+        let setting = if self.factor.is_some() { "on" } else { "off" };
         Some(AuditMessage::access(format!("turned {setting} two-factor authentication for `{}`", self.person)))
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let users = &mut change.state.people;
-        let mut sessions = users.sessions.values();
-        if !sessions.any(|one| one.id == self.session && one.person == self.person) {
+        if !users.sessions.values().any(|session| session.id == self.session && session.person == self.person) {
             return Err(stale("the session has just ended"));
         }
-        let user = users.persons.get_mut(&self.person);
-        let user = user.filter(|user| user.password.as_ref() == Some(&self.password));
-        let user = user.ok_or_else(|| stale("the password has just been changed"))?;
+        let user = users
+            .persons
+            .get_mut(&self.person)
+            .filter(|user| user.password.as_ref() == Some(&self.password))
+            .ok_or_else(|| stale("the password has just been changed"))?;
+
         user.second_factor.clone_from(&self.factor);
         if self.factor.is_some() {
-            // Both would give access without a code.
+            // An invitation and the user's other sessions would give access without a code.
             user.invitation = None;
-            let sessions = &mut users.sessions;
-            sessions.retain(|_, one| one.person != self.person || one.id == self.session);
+            users.sessions.retain(|_, session| session.person != self.person || session.id == self.session);
         }
         Ok(Outcome::Done)
     }
@@ -68,13 +69,14 @@ impl User {
         let Some(factor) = &mut self.second_factor else {
             return Ok(());
         };
-        let used = code.and_then(|code| code.recovery.first());
-        if let Some(position) = factor.recovery.iter().position(|one| Some(one) == used) {
+
+        let recovery_code = code.and_then(|code| code.recovery.first());
+        if let Some(position) = factor.recovery.iter().position(|unused| Some(unused) == recovery_code) {
             factor.recovery.remove(position);
             return Ok(());
         }
-        let unused = code.filter(|code| code.key == factor.key && code.step > factor.step);
-        let code = unused.ok_or_else(|| {
+
+        let code = code.filter(|code| code.key == factor.key && code.step > factor.step).ok_or_else(|| {
             RejectionCode::LoginRefused.with("the code is missing or was already used: log in again with the next one")
         })?;
         factor.step = code.step;

@@ -19,7 +19,7 @@ use crate::records::users::{SecondFactor, Session, User};
 use crate::state::State;
 use crate::transition::Transition;
 
-/// How long used statements of the provider are remembered, which is longer than pacemakers accept them.
+/// How long used statements of the provider are remembered. This is longer than pacemakers accept a statement.
 const USED_CLAIMS_KEPT: Span = Span::seconds(20 * 60);
 /// The number of groups that a refusal lists.
 const GROUPS_NAMED: usize = 5;
@@ -83,12 +83,14 @@ impl LogCommand for LogIn {
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
-        let (now, index) = (change.now(), change.index());
+        let now = change.now();
+        let index = change.index();
         let state = &mut *change.state;
         let hash = self.hash.as_str();
         if state.holder(hash).is_some() || state.token_role(hash).is_some() {
             return Err(refused("a token already has this secret: create another one"));
         }
+
         let (name, mut user) = self.authenticate(state, now)?;
         match &self.proof {
             Proof::Provider(claims) => {
@@ -111,20 +113,22 @@ impl LogCommand for LogIn {
                 // This is the way back for a user who has lost the device.
                 user.second_factor = None;
                 if user.last_login.is_some() {
-                    // An intruder may have added one.
+                    // An intruder may have added an SSH key.
                     state.people.ssh_keys.retain(|_, key| key.person != name);
                 }
             }
             Proof::Password(_) => user.use_code(self.code.as_ref())?,
         }
+
         if let Some(password) = &self.password {
             user.password = Some(password.clone());
             user.invitation = None;
-            let sessions = &mut state.people.sessions;
-            sessions.retain(|_, session| session.person != name);
+            state.people.sessions.retain(|_, session| session.person != name);
         }
+
         user.last_login = Some(now);
         state.people.persons.insert(name.clone(), user);
+
         state.evict_sessions(&name, now);
         let session = Session {
             id: TokenId(index.0),
@@ -142,17 +146,16 @@ impl LogCommand for LogIn {
 impl LogIn {
     /// Returns the user if the proof is still valid.
     pub(crate) fn authenticate(&self, state: &State, now: Timestamp) -> Result<(UserName, User), Rejection> {
-        let users = &state.people.persons;
-        let by_name = users.get(&self.person);
-        let found = match &self.proof {
+        let by_name = state.people.persons.get(&self.person);
+        let authenticated = match &self.proof {
             Proof::Password(checked) => by_name.filter(|user| user.password.as_ref() == Some(checked)),
             Proof::Invitation(hash) => by_name.filter(|user| {
-                let invitation = user.invitation.as_ref();
-                user.is_invited(now) && invitation.is_some_and(|one| one.hash == *hash)
+                user.is_invited(now) && user.invitation.as_ref().is_some_and(|invitation| invitation.hash == *hash)
             }),
             Proof::Provider(claims) => return self.user_from_claims(state, claims, now),
         };
-        let user = found.ok_or_else(|| refused("this login is not valid any more: log in again"))?;
+
+        let user = authenticated.ok_or_else(|| refused("this login is not valid any more: log in again"))?;
         Ok((self.person.clone(), user.clone()))
     }
 
@@ -161,15 +164,17 @@ impl LogIn {
         if users.said.contains_key(&claims.said) {
             return Err(refused("this response of the provider has already been used: log in again"));
         }
-        let mut accounts = users.persons.iter();
-        let is_known = |user: &User| user.subject.as_ref() == Some(&claims.subject);
-        if let Some((name, user)) = accounts.find(|(_, user)| is_known(user)) {
+
+        let has_subject = |user: &User| user.subject.as_ref() == Some(&claims.subject);
+        if let Some((name, user)) = users.persons.iter().find(|(_, user)| has_subject(user)) {
             return Ok((name.clone(), user.clone()));
         }
+
         match users.persons.get(&self.person) {
             // Otherwise, someone could take a colleague's name, and get the roles that are meant for the colleague.
             None if !claims.is_verified && self.person.as_str().contains('@') => Err(refused(format!(
-                "the provider has not verified the address `{}`. If only its administrators can change addresses, use `pm user provider … --trust-addresses`",
+                "the provider has not verified the address `{}`. If only its administrators can change addresses, use \
+                 `pm user provider … --trust-addresses`",
                 self.person
             ))),
             None => {
@@ -179,7 +184,8 @@ impl LogIn {
             // An invitation to an e-mail address is for its verified owner.
             Some(user) if claims.is_verified && user.is_invited(now) => Ok((self.person.clone(), user.clone())),
             Some(_) => Err(refused(format!(
-                "`{0}` already exists, and logs in another way: ask an administrator to invite `{0}` again (`pm user invite {0}`), or to remove that user",
+                "`{0}` already exists, and logs in another way: ask an administrator to invite `{0}` again \
+                 (`pm user invite {0}`), or to remove that user",
                 self.person
             ))),
         }
@@ -201,8 +207,7 @@ impl LogCommand for LogOut {
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
-        let sessions = &mut change.state.people.sessions;
-        sessions.retain(|_, session| session.id != self.session);
+        change.state.people.sessions.retain(|_, session| session.id != self.session);
         Ok(Outcome::Done)
     }
 }
@@ -212,25 +217,26 @@ fn refused(reason: impl Into<String>) -> Rejection {
 }
 
 fn without_roles(name: &UserName, groups: &BTreeSet<String>) -> Rejection {
-    let listed = groups.iter().take(GROUPS_NAMED);
-    let listed: Vec<String> = listed.map(|group| format!("`{group}`")).collect();
-    let detail = match listed.is_empty() {
-        true => "the provider lists no groups".to_owned(),
-        false => format!("none of the groups that the provider lists has a role ({})", listed.join(", ")),
+    let listed: Vec<String> = groups.iter().take(GROUPS_NAMED).map(|group| format!("`{group}`")).collect();
+    let detail = if listed.is_empty() {
+        "the provider lists no groups".to_owned()
+    } else {
+        format!("none of the groups that the provider lists has a role ({})", listed.join(", "))
     };
     refused(format!("`{name}` has no role here, and {detail}: ask an administrator for one (`pm user role`)"))
 }
 
 impl State {
-    /// Removes expired sessions, and if there are still too many, the one that was not used for the longest time.
+    /// Removes expired sessions. If the user still has too many, also removes the least recently used session.
     fn evict_sessions(&mut self, name: &UserName, now: Timestamp) {
         let sessions = &mut self.people.sessions;
         sessions.retain(|_, session| now < session.expires);
-        let user_sessions = sessions.iter().filter(|(_, session)| session.person == *name);
-        let user_sessions: Vec<_> = user_sessions.collect();
+
+        let user_sessions: Vec<_> = sessions.iter().filter(|(_, session)| session.person == *name).collect();
         if user_sessions.len() < SESSIONS_PER_USER_MAX {
             return;
         }
+
         let oldest = user_sessions.iter().min_by_key(|(_, session)| session.last_used);
         if let Some(hash) = oldest.map(|(hash, _)| (*hash).clone()) {
             sessions.remove(&hash);

@@ -1,7 +1,7 @@
 //! The SSH keys of users, and the databases to which they may forward a port.
 //!
-//! Each key has a token, which pacemakers derive and give to its sessions. The state only has the token's hash, as for
-//! any other. So a session needs no entry in the log, and loses its rights together with its key.
+//! Each key has a token, which pacemakers derive and give to the key's sessions. The state only has the token's hash,
+//! as for any other token. So a session needs no entry in the log, and loses its rights together with its key.
 
 use common::digest::Digest;
 use common::id::{ApplicationName, ServiceName, TokenId, WorkspaceStub};
@@ -41,7 +41,8 @@ impl LogCommand for AddSshKey {
     const NEEDS: Option<Feature> = Some(Feature::SshKeys);
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
-        let (fingerprint, user) = (&self.fingerprint, &self.person);
+        let fingerprint = &self.fingerprint;
+        let user = &self.person;
         let text = format!("added the SSH key {fingerprint} to `{user}`");
         Some(AuditMessage::access(text))
     }
@@ -51,6 +52,7 @@ impl LogCommand for AddSshKey {
         if !change.state.people.persons.contains_key(&self.person) {
             return Err(no_user(&self.person));
         }
+
         match change.state.ssh_key(&self.fingerprint) {
             Some(key) if key.person == self.person => return Ok(Outcome::Done),
             Some(_) => {
@@ -59,14 +61,15 @@ impl LogCommand for AddSshKey {
             }
             None => {}
         }
+
         let id = TokenId(change.index().0);
         let keys = &mut change.state.people.ssh_keys;
-        let user_keys = keys.values().filter(|key| key.person == self.person);
-        if user_keys.count() >= SSH_KEYS_PER_USER_MAX {
+        if keys.values().filter(|key| key.person == self.person).count() >= SSH_KEYS_PER_USER_MAX {
             let reason =
                 format!("`{}` has {SSH_KEYS_PER_USER_MAX} SSH keys, which is the limit: remove some", self.person);
             return Err(RejectionCode::LimitExceeded.with(reason));
         }
+
         let key = SshKey {
             id,
             person: self.person.clone(),
@@ -91,16 +94,15 @@ impl LogCommand for RemoveSshKey {
     const NEEDS: Option<Feature> = Some(Feature::SshKeys);
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {
-        let mut keys = state.people.ssh_keys.values();
-        let key = keys.find(|key| key.id == self.key)?;
-        let (fingerprint, user) = (&key.fingerprint, &key.person);
+        let key = state.people.ssh_keys.values().find(|key| key.id == self.key)?;
+        let fingerprint = &key.fingerprint;
+        let user = &key.person;
         let text = format!("removed the SSH key {fingerprint} of `{user}`");
         Some(AuditMessage::access(text))
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
-        let keys = &mut change.state.people.ssh_keys;
-        keys.retain(|_, key| key.id != self.key);
+        change.state.people.ssh_keys.retain(|_, key| key.id != self.key);
         Ok(Outcome::Done)
     }
 }
@@ -108,47 +110,52 @@ impl LogCommand for RemoveSshKey {
 impl State {
     /// The key with this fingerprint.
     pub fn ssh_key(&self, fingerprint: &str) -> Option<&SshKey> {
-        let mut keys = self.people.ssh_keys.values();
-        keys.find(|key| key.fingerprint == fingerprint)
+        self.people.ssh_keys.values().find(|key| key.fingerprint == fingerprint)
     }
 
-    /// The service that `ssh -L` names as `SERVICE.APP` or `SERVICE.APP.WORKSPACE`, among those that a user may open.
-    /// If several workspaces have it, the short form means the default workspace.
+    /// The service that `ssh -L` names as `SERVICE.APP` or `SERVICE.APP.WORKSPACE`, among the services that a user may
+    /// open. If several workspaces have such a service, the short form means the default workspace.
     pub fn forwarded_service(
         &self,
         host: &str,
         rights: &Rights,
     ) -> Option<(&WorkspaceStub, &ApplicationName, &ServiceName)> {
-        let mut found = Vec::new();
+        let mut candidates = Vec::new();
         for application in self.applications.values() {
             let scope = Scope::Application(application.id);
             if !self.allows(rights, UserRole::Developer, scope) {
                 continue;
             }
+
             let stub = &self.workspaces.get(&application.workspace)?.stub;
             for service in &application.services {
                 let short = format!("{}.{}", service.name, application.name);
                 let names = [format!("{short}.{stub}"), short];
                 if names.iter().any(|name| name.eq_ignore_ascii_case(host)) {
-                    found.push((stub, &application.name, &service.name));
+                    candidates.push((stub, &application.name, &service.name));
                 }
             }
         }
-        if found.len() > 1 {
-            found.retain(|(stub, ..)| stub.as_str() == DEFAULT_WORKSPACE);
+
+        if candidates.len() > 1 {
+            candidates.retain(|(stub, ..)| stub.as_str() == DEFAULT_WORKSPACE);
         }
-        found.pop()
+        candidates.pop()
     }
 
-    /// The workspace of a user's SSH sessions: the only one that the user has a role in, or else the default one.
+    /// The workspace of a user's SSH sessions: the only workspace in which the user has a role, or else the default.
     pub fn session_workspace(&self, rights: &Rights) -> Option<WorkspaceStub> {
-        let grants = rights.grants.iter();
-        let mut granted = grants.map(|grant| self.scope_names(grant.scope).0);
-        let first = granted.next().flatten();
-        let only = first.filter(|first| granted.all(|other| other.as_ref() == Some(first)));
-        only.or_else(|| {
-            let all = self.workspaces.values().map(|workspace| &workspace.stub);
-            all.min_by_key(|stub| stub.as_str() != DEFAULT_WORKSPACE).cloned()
-        })
+        let mut granted = rights.grants.iter().map(|grant| self.scope_names(grant.scope).0);
+        if let Some(first) = granted.next().flatten()
+            && granted.all(|other| other.as_ref() == Some(&first))
+        {
+            return Some(first);
+        }
+
+        self.workspaces
+            .values()
+            .map(|workspace| &workspace.stub)
+            .min_by_key(|stub| stub.as_str() != DEFAULT_WORKSPACE)
+            .cloned()
     }
 }

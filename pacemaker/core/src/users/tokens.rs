@@ -22,7 +22,7 @@ use crate::transition::Transition;
 /// The ID that stands for the cluster's first tokens.
 const FIRST: TokenId = TokenId(0);
 
-/// The name of their bearer.
+/// The name of the bearer of the cluster's first tokens.
 pub const ADMINISTRATOR: &str = "administrator";
 
 impl AccessToken {
@@ -31,7 +31,7 @@ impl AccessToken {
     }
 }
 
-/// Creates a token: an administrator for anything, or a user for a program.
+/// Creates a token. An administrator can create a token for anything, and a user can create one for a program.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CreateToken {
     /// The name of the token.
@@ -68,10 +68,12 @@ impl LogCommand for CreateToken {
                 RejectionCode::Invalid.with(format!("the name `{}` is reserved: choose another one", self.name))
             );
         }
+
         let hash = self.hash.as_str();
         if change.state.holder(hash).is_some() || change.state.token_role(hash).is_some() {
             return Err(RejectionCode::Invalid.with("a token already has this secret: use another secret"));
         }
+
         if change.state.tokens.values().any(|token| token.name == self.name) {
             return Err(RejectionCode::Invalid
                 .with(format!("a token is already called `{}`: revoke it first, or choose another name", self.name)));
@@ -83,6 +85,7 @@ impl LogCommand for CreateToken {
                 self.name
             )));
         }
+
         if let Some(owner) = &self.owner {
             check_user_token(change.state, owner, &self.name)?;
         }
@@ -90,6 +93,7 @@ impl LogCommand for CreateToken {
             return Err(RejectionCode::LimitExceeded
                 .with(format!("the cluster has {TOKENS_MAX} tokens, which is the limit: revoke some")));
         }
+
         let token = AccessToken {
             id: TokenId(change.index().0),
             name: self.name.clone(),
@@ -114,8 +118,8 @@ fn check_user_token(state: &State, owner: &UserName, name: &str) -> Result<(), R
     if name.contains('@') {
         return Err(RejectionCode::Invalid.with("a token's name cannot contain `@`, because it would look like a user"));
     }
-    let tokens = state.tokens.values();
-    let count = tokens.filter(|token| token.owner.as_ref() == Some(owner)).count();
+
+    let count = state.tokens.values().filter(|token| token.owner.as_ref() == Some(owner)).count();
     if count >= TOKENS_PER_USER_MAX {
         return Err(RejectionCode::LimitExceeded
             .with(format!("`{owner}` has {TOKENS_PER_USER_MAX} tokens, which is the limit: revoke some")));
@@ -134,8 +138,7 @@ impl LogCommand for RevokeToken {
     const NEEDS: Option<Feature> = Some(Feature::Users);
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {
-        let mut tokens = state.tokens.values();
-        let token = tokens.find(|token| token.id == self.token);
+        let token = state.tokens.values().find(|token| token.id == self.token);
         let (name, grant) = token.map_or((ADMINISTRATOR, Grant::ALL), |token| (token.name.as_str(), token.grant()));
         let roles = state.describe_grants(&[grant]);
         let text = format!("revoked the token `{name}`, which had {roles}");
@@ -152,10 +155,13 @@ impl LogCommand for RevokeToken {
             return Err(RejectionCode::TokenNotFound
                 .with(format!("there is no token {}: `pm user token list` lists them", self.token)));
         }
-        state.check_administrators_without(&match self.token {
+
+        let administrator = match self.token {
             FIRST => Administrator::First,
             id => Administrator::Token(id),
-        })?;
+        };
+        state.check_administrators_without(&administrator)?;
+
         state.tokens.retain(|_, token| token.id != self.token);
         if self.token == FIRST
             && let Some(cluster) = &mut state.cluster
@@ -182,21 +188,28 @@ impl LogCommand for RecordTokenUse {
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let now = change.now();
-        let mut tokens = change.state.tokens.values_mut();
-        if let Some(token) = tokens.find(|token| token.id == self.token) {
+        if let Some(token) = change.state.tokens.values_mut().find(|token| token.id == self.token) {
             token.last_used = Some(now);
             return Ok(Outcome::Done);
         }
-        let mut sessions = change.state.people.sessions.values_mut();
-        if let Some(session) = sessions.find(|session| session.id == self.token) {
+
+        if let Some(session) = change.state.people.sessions.values_mut().find(|session| session.id == self.token) {
             session.last_used = Some(now);
         }
-        let mut keys = change.state.people.ssh_keys.values_mut();
-        if let Some(key) = keys.find(|key| key.id == self.token) {
+        if let Some(key) = change.state.people.ssh_keys.values_mut().find(|key| key.id == self.token) {
             key.last_used = Some(now);
         }
         Ok(Outcome::Done)
     }
+}
+
+/// The tokens of a cluster.
+#[derive(Clone, Debug)]
+pub struct TokenList {
+    /// All tokens, in the order of their IDs.
+    pub tokens: Vec<AccessToken>,
+    /// True if the cluster's first token is still valid.
+    pub has_first_token: bool,
 }
 
 impl State {
@@ -205,7 +218,7 @@ impl State {
         self.tokens.get(hash)
     }
 
-    /// True for the token of `pm up --restore`. Only root on a pacemaker's machine can create one, because no user or
+    /// True for the token of `pm up --restore`. Only root on a pacemaker's machine can create it, because no user or
     /// token can have the name of a node.
     pub fn is_restore_token(&self, id: TokenId) -> bool {
         self.tokens.values().any(|token| {
@@ -217,9 +230,9 @@ impl State {
     }
 
     /// All tokens, and whether the cluster's first token is still valid.
-    pub fn access_tokens(&self) -> (Vec<AccessToken>, bool) {
+    pub fn access_tokens(&self) -> TokenList {
         let mut tokens: Vec<AccessToken> = self.tokens.values().cloned().collect();
         tokens.sort_by_key(|token| token.id);
-        (tokens, self.has_first_token())
+        TokenList { tokens, has_first_token: self.has_first_token() }
     }
 }

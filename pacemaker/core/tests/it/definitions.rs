@@ -35,7 +35,7 @@ use common::workspace::PREVIEW_OF;
 use pacemaker_core::command::{
     Command, CreateWorkspace, Outcome, RecordBackup, RecordLoaded, RecordServices, RegisterNode, Rejection,
 };
-use pacemaker_core::data::DueBackup;
+use pacemaker_core::data::DueOrder;
 use pacemaker_core::definition::Baseline;
 use pacemaker_core::records::applications::Application;
 use pacemaker_core::records::backups::orders::OrderStage;
@@ -80,7 +80,7 @@ instances:
     )
 }
 
-/// A manifest whose types `web` and `worker` run images. The setting `TAG` chooses that of the worker.
+/// A manifest whose types `web` and `worker` run images. The setting `TAG` chooses the worker's image.
 fn image_manifest(web_tag: u64) -> String {
     format!(
         "manifest: {{format: 1}}
@@ -133,24 +133,32 @@ fn definition(world: &World, workspace: &str) -> Definition {
 }
 
 /// The instance and process ID of each live process of a type in the current release.
-fn processes(world: &World, workspace: &str, of: &str) -> BTreeSet<(InstanceId, u32)> {
+fn processes(world: &World, workspace: &str, instance_type: &str) -> BTreeSet<(InstanceId, u32)> {
     let current = application(world, workspace).current_version().unwrap();
-    let all = world.hearts.values().flat_map(|heart| heart.processes.values());
-    all.filter(|one| {
-        one.is_alive && one.assigned.instance_type.as_str() == of && current.instances.contains(&one.assigned.id)
-    })
-    .map(|one| (one.assigned.id, one.pid))
-    .collect()
+    world
+        .hearts
+        .values()
+        .flat_map(|heart| heart.processes.values())
+        .filter(|process| {
+            process.is_alive
+                && process.assigned.instance_type.as_str() == instance_type
+                && current.instances.contains(&process.assigned.id)
+        })
+        .map(|process| (process.assigned.id, process.pid))
+        .collect()
 }
 
 /// Applies a command, and returns the comparison of the API's response. A refusal must leave no trace.
 fn submit(world: &mut World, command: &Command) -> Result<(Outcome, Vec<Difference>), Rejection> {
     points::make_points_before(world, command);
-    let (before, mut baselines) = (world.state.clone(), Vec::new());
+    let before = world.state.clone();
+    let mut baselines = Vec::new();
     Baseline::record(&mut baselines, &before, command);
+
     let result = world.apply(command);
     assert!(result.is_ok() || world.state == before, "{result:?} left a trace");
-    let comparison = baselines.iter().flat_map(|one| one.compare(&world.state, &world.reports));
+
+    let comparison = baselines.iter().flat_map(|baseline| baseline.compare(&world.state, &world.reports));
     Ok((result?, comparison.collect()))
 }
 
@@ -203,7 +211,7 @@ fn serve_until(world: &mut World, condition: impl Fn(&World) -> bool) {
 /// One step of the cluster and of its providers.
 fn serve(world: &mut World) {
     first_start::answer_searches(world, Some(&[]));
-    for due in world.state.wanted_backups() {
+    for due in world.state.pending_orders() {
         advance_order(world, due);
     }
     for work in world.state.service_work(Generation(0)) {
@@ -214,7 +222,7 @@ fn serve(world: &mut World) {
 }
 
 /// A restore loads its data first, and replaces the live data when its set is ready.
-fn advance_order(world: &mut World, due: DueBackup) {
+fn advance_order(world: &mut World, due: DueOrder) {
     if due.order.replaces_data() && due.order.stage.is_none() {
         world.apply(&Command::RecordLoaded(RecordLoaded::of(&due))).unwrap();
     } else if due.order.stage != Some(OrderStage::Loaded) {
@@ -222,22 +230,31 @@ fn advance_order(world: &mut World, due: DueBackup) {
     }
 }
 
-fn end_order(world: &mut World, due: DueBackup, failure: Option<&str>) {
+fn end_order(world: &mut World, due: DueOrder, failure: Option<&str>) {
     let service = (due.application, due.service.clone());
     let rows = world.rows.get(&service).cloned().unwrap_or_default();
     let content = world.upload(&format!("backup of {rows:?}"));
     world.backed_up_rows.insert(content.digest.clone(), rows);
-    let source = due.order.source().filter(|_| due.order.replaces_data() && failure.is_none());
-    let location = source.map_or(BackupLocation::Pacemakers, |source| {
+
+    let location = if let Some(source) = due.order.source()
+        && due.order.replaces_data()
+        && failure.is_none()
+    {
         let restored = world.backed_up_rows[&source.content.digest].clone();
         world.rows.insert(service, restored);
         BackupLocation::Beside { order: due.order.order, is_part: false }
-    });
+    } else {
+        BackupLocation::Pacemakers
+    };
+
     let record = RecordBackup {
         application: due.application,
         service: due.service,
         order: due.order.order,
-        outcome: failure.map_or(Ok(Some((content, location))), |reason| Err(reason.to_owned())),
+        outcome: match failure {
+            Some(reason) => Err(reason.to_owned()),
+            None => Ok(Some((content, location))),
+        },
         restored_size: None,
         reading: (!due.order.replaces_data()).then(|| *BackupReadInfo::dated(world.now)),
     };

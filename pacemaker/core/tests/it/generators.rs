@@ -164,15 +164,15 @@ pub(crate) enum Op {
     },
     /// The last pacemaker has been upgraded.
     Adopt,
-    /// A heart does what it was told, up to a point.
+    /// A heart follows its assignment, as far as `progress` allows.
     HeartFollows {
         node: u8,
         progress: u8,
     },
-    /// A heart says anything about anything.
+    /// A heart reports arbitrary states for arbitrary instances.
     HeartBabbles {
         node: u8,
-        instances: Vec<(u8, InstanceState, Option<u16>)>,
+        instances: Vec<RandomReport>,
         assignment: u8,
     },
     RouterFollows {
@@ -186,13 +186,13 @@ pub(crate) enum Op {
     Elect,
     /// The leader's plan is carried out.
     Act,
-    /// A plan of long ago is carried out.
+    /// An earlier plan is carried out.
     ActLate(u8),
-    /// A leader whose clock is so many minutes ahead decides about crons.
+    /// A leader whose clock is this many minutes ahead decides about crons.
     DecideCrons(u8),
-    /// What was decided long ago is committed.
+    /// Earlier decisions about crons are committed.
     DecideCronsLate(u8),
-    /// Whoever makes requests says anything about them.
+    /// A pacemaker reports arbitrary results for its cron requests.
     ReportCrons(u8),
     RunCron(u8),
     SuspendCron(u8),
@@ -204,6 +204,14 @@ pub(crate) enum Op {
         number: u8,
         is_added: bool,
     },
+}
+
+/// What a heart claims about one instance, true or not.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct RandomReport {
+    pub(crate) instance: u8,
+    pub(crate) state: InstanceState,
+    pub(crate) port: Option<u16>,
 }
 
 /// Which version of which application.
@@ -233,6 +241,7 @@ impl Shape {
             let tick = CronSpec { overlap, retries: 1, missed: MissedPolicy::Once, ..cron("tick", "* * * * *") };
             web.crons = vec![tick, cron("tock", "*/3 * * * *")];
         }
+
         let mut types = vec![web];
         if self.has_exclusive {
             types.push(exclusive_type("single", 1));
@@ -240,12 +249,13 @@ impl Shape {
         if self.has_standalone {
             types.push(standalone_type("work", quantity.min(2)));
         }
+
         let spec = version_spec(&format!("app{application}"), types);
         if self.has_prepare { with_prepare(spec) } else { spec }
     }
 }
 
-/// Runs of things that happen, with enough that leads somewhere.
+/// Sequences of operations, weighted so that enough of them make progress.
 pub(crate) fn ops(count: usize) -> impl Strategy<Value = Vec<Op>> {
     proptest::collection::vec(op(), 1..count)
 }
@@ -331,7 +341,7 @@ fn overlap() -> impl Strategy<Value = Overlap> {
     prop_oneof![Just(Overlap::Allow), Just(Overlap::Forbid), Just(Overlap::Replace)]
 }
 
-fn random_report() -> impl Strategy<Value = (u8, InstanceState, Option<u16>)> {
+fn random_report() -> impl Strategy<Value = RandomReport> {
     let states = prop_oneof![
         Just(InstanceState::Allocated),
         Just(InstanceState::Registered),
@@ -344,5 +354,5 @@ fn random_report() -> impl Strategy<Value = (u8, InstanceState, Option<u16>)> {
     ];
     // Few ports, so that they are claimed twice.
     let ports = proptest::option::of(20_000..20_004_u16);
-    (any::<u8>(), states, ports)
+    (any::<u8>(), states, ports).prop_map(|(instance, state, port)| RandomReport { instance, state, port })
 }

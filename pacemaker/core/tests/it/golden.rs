@@ -1,6 +1,6 @@
 //! Snapshots of past releases: each must still load, for ever.
 //!
-//! `GOLDEN_WRITE=1` writes this release's anew; do so only before it is released.
+//! `GOLDEN_WRITE=1` writes this release's snapshot again; do so only before the release is published.
 
 mod protocols;
 
@@ -20,9 +20,9 @@ use pacemaker_core::{State, plan};
 use crate::crons::world::{CronWorld, DAY, HOUR, MINUTE, SECOND, START, cron, with_crons};
 use pacemaker_core::records::crons::RunPhase;
 
-/// The first release's form, of a cluster with everything in it.
+/// A snapshot in the first release's format, of a cluster with everything in it.
 const FORM_1: &[u8] = include_bytes!("golden/state-1.msgpack");
-/// The same form with web crons: suspended, waiting, running, backing off, ended, missed.
+/// The same format with web crons: suspended, waiting, running, backing off, ended, missed.
 const FORM_1_WITH_CRONS: &[u8] = include_bytes!("golden/state-1-crons.msgpack");
 
 #[test]
@@ -35,10 +35,12 @@ fn snapshot_in_the_first_format_still_loads() {
     assert_eq!(state.applications().len(), 3);
     assert!(!state.routes().routes.is_empty());
     assert!(!state.jobs(None, None, 100).is_empty());
+
     let reports = NodeReports { elected: Timestamp(u64::MAX), ..NodeReports::default() };
     assert!(plan(&state, &reports, Timestamp(u64::MAX)).len() < 256);
-    let again = rmp_serde::to_vec_named(&state).unwrap();
-    assert_eq!(rmp_serde::from_slice::<State>(&again).unwrap(), state);
+
+    let encoded = rmp_serde::to_vec_named(&state).unwrap();
+    assert_eq!(rmp_serde::from_slice::<State>(&encoded).unwrap(), state);
 }
 
 #[test]
@@ -50,23 +52,26 @@ fn snapshot_with_crons_still_loads_and_they_keep_firing() {
     assert_eq!(state.invariants(), Vec::<String>::new());
     let application = *state.applications().keys().next().unwrap();
     let runs = state.cron_runs(application, None, None, 1_000);
-    for found in [
+    for expected in [
         CronRunState::Waiting,
         CronRunState::Running,
         CronRunState::Backoff,
         CronRunState::Succeeded,
         CronRunState::Missed,
     ] {
-        assert!(runs.iter().any(|run| run.state == found), "{found:?}");
+        assert!(runs.iter().any(|run| run.state == expected), "{expected:?}");
     }
+
     let record = &state.applications()[&application];
     assert!(record.cron_key.is_some());
     assert!(record.crons.values().any(|cron| cron.suspended));
+
     let wall = Timestamp(START + 7 * DAY);
     let decisions = CronPlanner::default().plan(&state, wall, NodeId(9), &BTreeSet::new());
     assert!(!decisions.is_empty());
-    let again = rmp_serde::to_vec_named(&state).unwrap();
-    assert_eq!(rmp_serde::from_slice::<State>(&again).unwrap(), state);
+
+    let encoded = rmp_serde::to_vec_named(&state).unwrap();
+    assert_eq!(rmp_serde::from_slice::<State>(&encoded).unwrap(), state);
 }
 
 #[test]
@@ -80,7 +85,7 @@ fn snapshot_from_a_newer_pm_version_is_rejected_with_the_reason() {
     assert!(error.to_string().contains(&FormatError { found }.to_string()), "{error}");
 }
 
-/// Crons in the midst of their life.
+/// A state with cron runs in many different phases.
 fn sample_state() -> State {
     let mut world = CronWorld::new(1);
     let mut tick = cron("tick", "*/5 * * * *");
@@ -92,14 +97,16 @@ fn sample_state() -> State {
     slow.timeout = Span::seconds(3_600);
     let crons = vec![tick, slow, cron("rest", "@daily"), cron("hand", "@yearly")];
     let application = world.deploy(&with_crons("hello", crons));
-    world.failures = 2;
+
+    world.fails_one_in = 2;
     world.run_for(HOUR);
     world.suspend(application, "rest");
     world.sleep_for(3 * HOUR);
     world.duration = (HOUR, HOUR);
     world.run_for(30 * MINUTE);
+
     world.duration = (SECOND, SECOND);
-    world.failures = 1;
+    world.fails_one_in = 1;
     while !world.phases(application, "tick").iter().any(|phase| matches!(phase, RunPhase::Backoff { .. })) {
         world.run_for(SECOND / 2);
     }

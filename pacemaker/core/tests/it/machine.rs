@@ -1,4 +1,4 @@
-//! Interprets a run of [`Op`]s: the core with whatever is said to it, true or not.
+//! Interprets a sequence of [`Op`]s as commands and reports for the core. The reports need not be true.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,18 +20,18 @@ use pacemaker_core::crons::CronPlanner;
 use pacemaker_core::node_reports::{NodeReport, NodeReports};
 use pacemaker_core::{State, plan};
 
-use crate::generators::{CLUSTER_HOSTNAME, Op, Shape, Target, node, package};
+use crate::generators::{CLUSTER_HOSTNAME, Op, RandomReport, Shape, Target, node, package};
 use crate::world::SETTINGS;
 use pacemaker_core::records::applications::VersionTarget;
 use pacemaker_core::records::crons::{CronReport, CronResult};
 
-/// The core and what was said to it.
+/// The core, with the commands and reports that it has received.
 #[derive(Clone, Debug)]
 pub(crate) struct Machine {
     pub(crate) state: State,
     pub(crate) reports: NodeReports,
     pub(crate) now: Timestamp,
-    /// Every command, also those refused.
+    /// Every command, including refused commands.
     pub(crate) log: Vec<(Command, ApplyContext)>,
     plans: Vec<(Generation, Vec<Action>)>,
     /// What leaders have decided about crons.
@@ -50,6 +50,7 @@ impl Machine {
             decided: Vec::new(),
         };
         machine.reports.elected = machine.now;
+
         let setup = [
             Command::InitializeCluster(InitializeCluster {
                 closes_ports: false,
@@ -87,8 +88,7 @@ impl Machine {
         plan(&self.state, &self.reports, self.now)
     }
 
-    /// What an operation proposes; none when it only changes what is heard.
-    #[expect(clippy::too_many_lines, reason = "a table with one entry per operation")]
+    /// The command of an operation; none if the operation only changes the reports or the time, or lacks a target.
     pub(crate) fn command(&mut self, op: &Op) -> Option<Command> {
         match op {
             Op::Register { node: number, is_heart, is_router } => Some(registration(*number, *is_heart, *is_router)),
@@ -151,9 +151,10 @@ impl Machine {
     fn domain(&self, application: u8, number: u8, is_added: bool) -> Option<Command> {
         let application = self.application(application)?;
         let name = HostPattern::parse(&format!("host{number}.example.com")).unwrap();
-        Some(match is_added {
-            true => Command::AddDomain(AddDomain { application, name, instance_type: None, redirect_to: None }),
-            false => Command::RemoveDomain(RemoveDomain { application, name }),
+        Some(if is_added {
+            Command::AddDomain(AddDomain { application, name, instance_type: None, redirect_to: None })
+        } else {
+            Command::RemoveDomain(RemoveDomain { application, name })
         })
     }
 
@@ -176,7 +177,7 @@ impl Machine {
         Some(Command::Act(Act { computed_at, actions }))
     }
 
-    /// What changes only what the leader has heard, and the time.
+    /// Performs the operations that change only the leader's reports or the time.
     fn observe(&mut self, op: &Op) {
         match op {
             Op::HeartFollows { node, progress } => self.follow_goals(*node, *progress),
@@ -311,7 +312,7 @@ impl Machine {
             .builds
             .iter()
             .map(|build| BuildReport {
-                is_release: false,
+                is_release_command: false,
                 job: build.job,
                 state: build_state(build.job, progress),
                 tools: Vec::new(),
@@ -332,6 +333,7 @@ impl Machine {
             (InstanceGoal::Registered, InstanceState::Running | InstanceState::Stopping) => InstanceState::Stopped,
             (InstanceGoal::Registered, _) => InstanceState::Registered,
         };
+
         let port = 20_000 + u16::try_from(assigned.id.0 % 1_000).unwrap();
         InstanceReport {
             id: assigned.id,
@@ -345,13 +347,13 @@ impl Machine {
         }
     }
 
-    fn random_report(&mut self, number: u8, states: &[(u8, InstanceState, Option<u16>)], assignment: u8) {
+    fn random_report(&mut self, number: u8, states: &[RandomReport], assignment: u8) {
         let node = self.node(number);
-        let known: Vec<InstanceId> = self.state.instances().keys().copied().collect();
+        let ids: Vec<InstanceId> = self.state.instances().keys().copied().collect();
         let instances = states
             .iter()
-            .filter_map(|(instance, state, port)| {
-                let id = *known.get(usize::from(*instance) % known.len().max(1))?;
+            .filter_map(|RandomReport { instance, state, port }| {
+                let id = *ids.get(usize::from(*instance) % ids.len().max(1))?;
                 Some(InstanceReport {
                     id,
                     state: *state,
@@ -364,6 +366,7 @@ impl Machine {
                 })
             })
             .collect();
+
         let newest = self.state.applied().0;
         let applied = newest.saturating_sub(u64::from(assignment % 8));
         self.report_heart(node, Generation(applied), instances, Vec::new());
@@ -389,14 +392,16 @@ impl Machine {
     }
 
     fn report_router(&mut self, number: u8, routes: Generation, in_flight: Option<u8>) {
-        let known: Vec<InstanceId> = self.state.instances().keys().copied().collect();
+        let ids: Vec<InstanceId> = self.state.instances().keys().copied().collect();
         let busy = in_flight
-            .and_then(|instance| known.get(usize::from(instance) % known.len().max(1)))
+            .and_then(|instance| ids.get(usize::from(instance) % ids.len().max(1)))
             .map(|instance| (*instance, 1));
-        // It gets to every other instance.
+
+        // The router reaches every second instance.
         let is_reached =
             |(position, instance): (usize, &InstanceId)| (*instance, (position + usize::from(number)) % 2 == 0);
-        let reached = known.iter().enumerate().map(is_reached);
+        let reached = ids.iter().enumerate().map(is_reached);
+
         let report = RouterReport {
             routes,
             in_flight: busy.into_iter().collect(),
@@ -416,7 +421,7 @@ const PLAIN: Shape =
 fn registration(number: u64, is_heart: bool, is_router: bool) -> Command {
     let roles: Vec<Role> = [(Role::Heart, is_heart), (Role::Router, is_router)]
         .into_iter()
-        .filter_map(|(role, is_there)| is_there.then_some(role))
+        .filter_map(|(role, has_role)| has_role.then_some(role))
         .collect();
     let description = node(number, &roles);
     Command::RegisterNode(RegisterNode { description })
@@ -439,7 +444,7 @@ fn deployment(application: u8, quantity: u32, shape: Shape, promote: bool) -> Co
     })
 }
 
-/// One of three.
+/// One of three pacemakers.
 fn pacemaker(number: u8) -> NodeId {
     NodeId(u64::from(number % 3) + 1)
 }

@@ -1,4 +1,4 @@
-//! A seeded generator of the simulation's own, so that a seed means the same for ever.
+//! The simulation's own seeded generator, so that a seed always gives the same sequence.
 
 /// SplitMix64 (Steele, Lea, Flood, 2014): one word of state, passes BigCrush.
 #[derive(Clone, Debug)]
@@ -26,7 +26,7 @@ impl Random {
         low + self.below(high - low + 1)
     }
 
-    /// True once in so many.
+    /// True once in `count` calls, on average.
     pub(crate) fn one_in(&mut self, count: u64) -> bool {
         self.below(count) == 0
     }

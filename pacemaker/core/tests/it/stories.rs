@@ -1,4 +1,4 @@
-//! What a user would tell of the core: one story per test, on a modelled cluster without faults.
+//! The core from a user's point of view: one story per test, on a modelled cluster without faults.
 
 mod approvals;
 mod archives;

@@ -1,9 +1,8 @@
 //! A modelled cluster around the core: hearts with processes, routers with requests, a leader.
 //!
-//! Time is a number that [`World::step`] advances. Everything that happens by chance comes from
-//! the world's seed. The model knows what the core cannot: which processes are really alive, why
-//! the others died, and what each router's clients see; so it can tell whether a change by the
-//! platform ever lost a request.
+//! Time is a number that [`World::step`] advances. Everything that happens by chance comes from the world's seed.
+//! The model knows what the core cannot: which processes are really alive, why the other processes died, and what
+//! each router's clients see. So it can tell whether a change by the platform ever lost a request.
 
 mod crons;
 mod heart;
@@ -35,7 +34,7 @@ use crate::random::Random;
 use pacemaker_core::records::applications::VersionTarget;
 use pacemaker_core::records::cluster::ClusterSettings;
 
-/// How far one step goes.
+/// The milliseconds by which one step advances the time.
 pub(crate) const STEP: u64 = 20;
 pub(crate) const SETTINGS: ClusterSettings = ClusterSettings {
     watch_window: Span(2_000),
@@ -53,7 +52,7 @@ pub(crate) struct Proposal {
     pub(crate) due: Timestamp,
     pub(crate) computed_at: Generation,
     pub(crate) actions: Vec<Action>,
-    /// A leader that has been deposed proposed it.
+    /// True if a deposed leader has proposed the plan.
     pub(crate) is_late: bool,
 }
 
@@ -66,7 +65,7 @@ pub(crate) struct World {
     pub(crate) crons: Crons,
     pub(crate) hearts: BTreeMap<NodeId, Heart>,
     pub(crate) routers: BTreeMap<NodeId, Router>,
-    /// How versions behave that are not simply good.
+    /// The behaviour of each version. A version without an entry is good.
     pub(crate) behaviours: BTreeMap<(ApplicationId, VersionNumber), Behaviour>,
     /// Reports on their way to the leader.
     pub(crate) pending_reports: Vec<(Timestamp, Report)>,
@@ -75,9 +74,9 @@ pub(crate) struct World {
     pub(crate) commit_delay: u64,
     /// How long a report takes at most.
     pub(crate) report_delay: u64,
-    /// One report in so many arrives twice, the second time late; zero for none.
+    /// One report in this many arrives twice, the second time late. Zero means no duplicates.
     pub(crate) duplicates: u64,
-    /// One plan in so many is applied again, long after; zero for none.
+    /// One plan in this many is applied again, much later. Zero means no stale plans.
     pub(crate) stale_plans: u64,
     /// Plans that a deposed leader will still propose.
     pub(crate) late_plans: Vec<Proposal>,
@@ -93,14 +92,14 @@ pub(crate) struct World {
 }
 
 impl World {
-    /// A cluster of so many nodes that are heart and router at once.
+    /// A cluster with the given number of nodes, each of which is both a heart and a router.
     pub(crate) fn new(seed: u64, nodes: u64) -> Self {
         let mut world = Self::with_first_protocol(seed, nodes);
         world.adopt_protocol();
         world
     }
 
-    /// The same, in which some pacemaker still has the first release.
+    /// Like `new`, but some pacemaker still has the first protocol version.
     pub(crate) fn with_first_protocol(seed: u64, nodes: u64) -> Self {
         let mut world = Self {
             state: State::default(),
@@ -126,6 +125,7 @@ impl World {
             index: 0,
             packages: 0,
         };
+
         world
             .apply(&Command::InitializeCluster(InitializeCluster {
                 closes_ports: true,
@@ -138,13 +138,14 @@ impl World {
                 founder: None,
             }))
             .unwrap();
+
         for number in 1..=nodes {
             world.add_node(number, &[Role::Heart, Role::Router]);
         }
         world
     }
 
-    /// The last pacemaker has been upgraded.
+    /// Adopts the current protocol version, as happens once the last pacemaker has been upgraded.
     pub(crate) fn adopt_protocol(&mut self) {
         let protocol = ProtocolVersion::CURRENT;
         self.apply(&Command::AdoptProtocol(AdoptProtocol { protocol })).unwrap();
@@ -155,12 +156,14 @@ impl World {
         let Ok(Outcome::Node(id)) = self.apply(&Command::RegisterNode(RegisterNode { description })) else {
             panic!("a node can register");
         };
+
         if roles.contains(&Role::Heart) {
             self.hearts.insert(id, Heart::new(id, self.now));
         }
         if roles.contains(&Role::Router) {
             self.routers.insert(id, Router::new(id));
         }
+
         id
     }
 
@@ -180,10 +183,10 @@ impl World {
         result
     }
 
-    /// Tells what happens, when `SIMULATION_TRACE` asks for it.
-    pub(crate) fn trace(&self, what: impl Fn() -> String) {
+    /// Prints an event if `SIMULATION_TRACE` has turned tracing on.
+    pub(crate) fn trace(&self, describe: impl Fn() -> String) {
         if self.is_traced {
-            println!("{} {}", self.now.0, what());
+            println!("{} {}", self.now.0, describe());
         }
     }
 
@@ -193,7 +196,7 @@ impl World {
         package
     }
 
-    /// Deploys with a source of its own; the version behaves as told.
+    /// Deploys a version with a new source package. Its instances have the given behaviour.
     pub(crate) fn deploy(
         &mut self,
         spec: &VersionSpec,
@@ -216,6 +219,7 @@ impl World {
             secrets: BTreeMap::new(),
             backs_up: false,
         }))?;
+
         let Outcome::Job { job, application, version } = outcome else {
             panic!("a deployment makes a job, not {outcome:?}");
         };
@@ -223,7 +227,7 @@ impl World {
         Ok((job, VersionTarget { application, version }))
     }
 
-    /// One step of everything.
+    /// Advances the time, and lets every part of the cluster take one step.
     pub(crate) fn step(&mut self) {
         self.now = self.now.after(Span(STEP));
         self.step_hearts();
@@ -233,7 +237,7 @@ impl World {
         self.run_crons();
     }
 
-    /// The leader's loop: carry out what is due, plan again until nothing is wished.
+    /// The leader's loop: applies the proposals that are due, then plans again until the plan is empty.
     pub(crate) fn run_leader(&mut self) {
         let now = self.now;
         let (due, later): (Vec<_>, Vec<_>) = std::mem::take(&mut self.proposals)
@@ -244,10 +248,12 @@ impl World {
         for proposal in due {
             self.apply(&Command::Act(Act { computed_at: proposal.computed_at, actions: proposal.actions })).unwrap();
         }
+
         for _ in 0..100 {
             if !self.proposals.is_empty() {
                 return;
             }
+
             self.pass_page_checks();
             self.reports.remember_unreachable(&self.state, self.now);
             let actions = self.planner.plan(&self.state, &self.reports, self.now);
@@ -256,6 +262,7 @@ impl World {
             if actions.is_empty() {
                 return;
             }
+
             let computed_at = self.state.applied();
             if self.stale_plans > 0 && self.random.one_in(self.stale_plans) {
                 self.late_plans.push(Proposal {
@@ -265,15 +272,18 @@ impl World {
                     is_late: true,
                 });
             }
+
             if self.commit_delay > 0 {
                 let due = self.now.after(Span(self.random.below(self.commit_delay)));
                 self.proposals.push(Proposal { due, computed_at, actions, is_late: false });
                 return;
             }
+
             let outcome = self.apply(&Command::Act(Act { computed_at, actions: actions.clone() })).unwrap();
             let rejected = Vec::new();
             assert_eq!(outcome, Outcome::Acted { rejected }, "a plan applies at once: {actions:#?}");
         }
+
         panic!("the plan never ends: {:#?}", plan(&self.state, &self.reports, self.now));
     }
 
@@ -290,24 +300,26 @@ impl World {
         }
     }
 
-    /// A new leader knows nothing of what was heard.
+    /// Elects a new leader, which knows none of the earlier reports.
     pub(crate) fn elect(&mut self) {
         self.planner = Planner::default();
         self.reports = NodeReports { elected: self.now, ..NodeReports::default() };
     }
 
-    /// Every pacemaker is lost for good, and a copy of the state that one of them had before goes on.
+    /// Loses every pacemaker for good, and continues from an earlier copy of the state.
     pub(crate) fn recover_from(&mut self, copy: State) {
         self.state = copy;
         self.index += 1_000_000_000;
         self.state.supersede(Generation(self.index), Span(0));
         let violations = self.state.invariants();
         assert!(violations.is_empty(), "{violations:#?}");
+
         self.pending_reports.clear();
         self.proposals.clear();
         self.late_plans.clear();
-        // What the lost state had stopped, this one takes for running until hearts say otherwise; and what
-        // only the lost one knew ends before the routers hear of it.
+
+        // Instances that the lost state had stopped are running according to the copy, until hearts report otherwise.
+        // Instances that only the lost state knew end before the routers hear of it. So lost requests are excused.
         self.stopped_by_platform.clear();
         for router in self.routers.values_mut() {
             router.is_excused = true;
@@ -315,6 +327,7 @@ impl World {
                 request.is_excused = true;
             }
         }
+
         self.elect();
     }
 
@@ -323,6 +336,7 @@ impl World {
             let due = self.now.after(Span(self.random.below(1_000)));
             self.pending_reports.push((due, report.clone()));
         }
+
         let due = self.now.after(Span(self.random.below(self.report_delay + 1)));
         self.pending_reports.push((due, report));
     }
@@ -337,31 +351,32 @@ impl World {
         }
     }
 
-    /// What the shell does with a report: the newest of the newest incarnation counts.
+    /// Stores a report as the shell does: only the newest report of the newest incarnation counts.
     fn receive(&mut self, report: Report) {
         let at = self.now;
         if let Some(heart) = report.heart {
             let order = (heart.incarnation, heart.sequence);
-            let known = self.reports.hearts.get(&report.node);
-            if known.is_none_or(|known| (known.report.incarnation, known.report.sequence) < order) {
+            let previous = self.reports.hearts.get(&report.node);
+            if previous.is_none_or(|previous| (previous.report.incarnation, previous.report.sequence) < order) {
                 let node_report = NodeReport { at, report: heart };
                 self.reports.hearts.insert(report.node, node_report);
             }
         }
+
         if let Some(router) = report.router {
             let order = (router.incarnation, router.sequence);
-            let known = self.reports.routers.get(&report.node);
-            if known.is_none_or(|known| (known.report.incarnation, known.report.sequence) < order) {
+            let previous = self.reports.routers.get(&report.node);
+            if previous.is_none_or(|previous| (previous.report.incarnation, previous.report.sequence) < order) {
                 let node_report = NodeReport { at, report: router };
                 self.reports.record_router(report.node, node_report);
             }
         }
     }
 
-    /// Steps until a level is reached; at most so many milliseconds.
-    pub(crate) fn eventually(&mut self, what: &str, timeout: u64, level: impl Fn(&Self) -> bool) {
+    /// Steps until a condition holds, and fails after `timeout` milliseconds.
+    pub(crate) fn eventually(&mut self, what: &str, timeout: u64, condition: impl Fn(&Self) -> bool) {
         let end = self.now.after(Span(timeout));
-        while !level(self) {
+        while !condition(self) {
             assert!(
                 self.now < end,
                 "not in {timeout} ms: {what}\njobs {:#?}\ninstances {:#?}\nplan {:#?}",
@@ -384,7 +399,7 @@ impl World {
         self.state.job(job).expect("the job is kept")
     }
 
-    /// Runs until a job has ended, and gives it.
+    /// Runs until a job has ended, and returns it.
     pub(crate) fn finish(&mut self, job: JobId) -> Job {
         self.eventually("the job ends", 60_000, |world| world.job(job).state.is_final());
         self.job(job).clone()

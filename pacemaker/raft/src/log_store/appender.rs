@@ -1,4 +1,4 @@
-//! Writes batches at the end of the log, and answers those that wait for them.
+//! Writes batches at the end of the log, and answers the requests that wait for them.
 
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -12,8 +12,8 @@ use super::write::Write;
 use crate::peer::StoredLogId;
 use crate::types;
 
-/// One frame in this many says what is committed. This only saves time at a restart, because the leader soon tells the
-/// rest.
+/// One frame in this many says what is committed. This only saves time at a restart, because the leader soon reports
+/// the later commits.
 pub(crate) const COMMITTED_EVERY: u32 = 32;
 
 /// How long to wait for another write before sealing the end of the log. While writes follow each other, the next
@@ -25,12 +25,12 @@ pub(super) struct Appender {
     journal: Journal,
     tail: Arc<Mutex<Tail>>,
     flush_seconds: Histogram,
-    /// Frames since the last one that said what is committed.
+    /// Frames since the last frame that said what is committed.
     since_commit: u32,
     /// True while nothing follows the last frame.
     is_unsealed: bool,
     /// When the last write ended.
-    written: Option<Instant>,
+    last_write: Option<Instant>,
     /// False while the disk has no room for the next write.
     has_space: bool,
     /// The first error. After it, nothing more is written: what is on disk is unknown, every waiting request gets the
@@ -46,25 +46,27 @@ impl Appender {
             flush_seconds,
             since_commit: 0,
             is_unsealed: false,
-            written: None,
+            last_write: None,
             has_space: true,
             failed: None,
         }
     }
 
-    /// Writes the batch, and answers those that wait for it. If the disk has no room for it yet, returns false and
+    /// Writes the batch, and answers the requests in it. If the disk has no room for the batch yet, returns false and
     /// leaves the batch as it was, or fails for good if `is_last`.
     pub(super) fn write(&mut self, batch: &mut Vec<Write>, is_last: bool) -> bool {
         let started = Instant::now();
         if self.failed.is_none() {
             match self.commit(batch) {
                 Ok(WriteResult::Done) => {
-                    if !std::mem::replace(&mut self.has_space, true) {
+                    if !self.has_space {
+                        self.has_space = true;
                         tracing::info!("the disk has room for the log again");
                     }
                 }
                 Ok(WriteResult::NoRoom(error)) if !is_last => {
-                    if std::mem::take(&mut self.has_space) {
+                    if self.has_space {
+                        self.has_space = false;
                         tracing::error!(%error, "the disk has no room for the log: waiting until it has");
                         self.seal();
                     }
@@ -74,7 +76,8 @@ impl Appender {
             }
             self.flush_seconds.observe(started.elapsed().as_secs_f64());
         }
-        self.written = Some(Instant::now());
+
+        self.last_write = Some(Instant::now());
         self.acknowledge(batch.drain(..));
         if let Err(error) = self.journal.remove_obsolete() {
             tracing::warn!(%error, "could not remove an old segment of the log");
@@ -84,8 +87,12 @@ impl Appender {
     }
 
     /// Seals the log if nothing was written for long enough. Otherwise, returns how much longer to wait.
-    pub(super) fn rest(&mut self) -> Option<Duration> {
-        let idle = self.written.filter(|_| self.is_unsealed)?.elapsed();
+    pub(super) fn seal_if_idle(&mut self) -> Option<Duration> {
+        if !self.is_unsealed {
+            return None;
+        }
+
+        let idle = self.last_write?.elapsed();
         let remaining = SEAL_AFTER.saturating_sub(idle);
         if remaining.is_zero() {
             self.seal();
@@ -105,7 +112,7 @@ impl Appender {
         }
     }
 
-    /// Records what is committed. Otherwise, a restart would have to hear it from the leader.
+    /// Records what is committed. Otherwise, a restart would have to learn that from the leader.
     pub(super) fn close(&mut self) {
         let has_committed = self.tail().is_ok_and(|tail| tail.is_commit_new());
         if self.failed.is_none() && has_committed {
@@ -113,7 +120,10 @@ impl Appender {
             match self.commit(&[]) {
                 Ok(WriteResult::Done) => self.is_unsealed = true,
                 Ok(WriteResult::NoRoom(error)) => {
-                    tracing::warn!(%error, "the disk has no room to record what is committed: the next start will take longer");
+                    tracing::warn!(
+                        %error,
+                        "the disk has no room to record what is committed: the next start will take longer"
+                    );
                 }
                 Err(error) => self.fail(&error),
             }
@@ -131,22 +141,22 @@ impl Appender {
     }
 
     fn commit(&mut self, batch: &[Write]) -> io::Result<WriteResult> {
-        let last = batch.iter().rev().find_map(|write| match write {
+        let last_append = batch.iter().rev().find_map(|write| match write {
             Write::Append { write, .. } => Some(*write),
             Write::Vote { .. } | Write::Truncate { .. } | Write::Purge { .. } => None,
         });
         let is_due = self.since_commit + 1 >= COMMITTED_EVERY;
-        let committed = if is_due { self.tail()?.commit_within(last) } else { None };
-        let record = committed.map(|committed| types::encode(&StoredLogId::from(committed)));
-        let record = record.transpose()?;
-        let written = self.journal.write(batch, record.as_deref())?;
-        if matches!(written, WriteResult::Done) {
+        let committed = if is_due { self.tail()?.commit_within(last_append) } else { None };
+        let record = committed.map(|committed| types::encode(&StoredLogId::from(committed))).transpose()?;
+
+        let result = self.journal.write(batch, record.as_deref())?;
+        if matches!(result, WriteResult::Done) {
             self.since_commit = if is_due { 0 } else { self.since_commit + 1 };
             if let Some(committed) = committed {
                 self.tail()?.commit_is_written(committed);
             }
         }
-        Ok(written)
+        Ok(result)
     }
 
     fn acknowledge(&self, batch: impl Iterator<Item = Write>) {

@@ -27,9 +27,10 @@ impl Disk {
     /// Reads entries that are no longer in memory.
     pub(super) fn read(&self, range: Range<u64>) -> io::Result<Vec<Entry>> {
         let end = range.end;
-        let found: Vec<(u64, EntryLocation)> = self.locations().in_range(range).collect();
-        let mut entries = Vec::with_capacity(found.len());
-        for (index, location) in found {
+        let locations: Vec<(u64, EntryLocation)> = self.locations().in_range(range).collect();
+
+        let mut entries = Vec::with_capacity(locations.len());
+        for (index, location) in locations {
             match self.entry(location) {
                 Ok((entry, _)) => entries.push(entry),
                 // The entry was purged meanwhile, with its segment and everything before it.
@@ -37,6 +38,7 @@ impl Disk {
                 Err(error) => return Err(error),
             }
         }
+
         // There must be no gap, and the end must not be missing.
         let first = entries.first().map_or(end, |entry| entry.log_id.index());
         if first + entries.len() as u64 != end {

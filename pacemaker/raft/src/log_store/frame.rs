@@ -20,13 +20,13 @@
 //!   any data beyond the length in the header, proves that the frame was complete.
 //! - To have such a proof for the last frame, too, an empty frame, the *seal*, is written behind it if nothing else
 //!   follows soon. The seal is not flushed and does not use up a number: the next frame takes its place.
-//! - A disk writes sectors of [`SECTOR`] bytes completely or not at all, and no header spans two of them. So the
-//!   header of a torn frame is either complete, or still what was there before: zeros, or the seal. If it is complete,
-//!   another sector of the frame was not written, and reads as zeros.
+//! - A disk writes sectors of [`SECTOR`] bytes completely or not at all, and no header spans two sectors. So the
+//!   header of a torn frame is either complete, or still what was there before: zeros, or the seal. If the header is
+//!   complete, another sector of the frame was not written, and reads as zeros.
 //!
-//! One case remains: a power cut destroys the seal, or the process ends before it writes one, and afterwards a bit
+//! One case remains: a power cut destroys the seal, or the process ends before it writes the seal, and afterwards a bit
 //! flips in the very last frame. If that frame is longer than a sector, and has a sector of zeros in its own data, it
-//! is mistaken for a torn one.
+//! is mistaken for a torn frame.
 //!
 //! The salt is random and never leaves the log, so nobody can craft an entry whose bytes are mistaken for a frame
 //! behind a torn one.
@@ -66,14 +66,16 @@ fn start_at(at: usize) -> usize {
 pub(super) fn finish(salt: u64, number: u64, bytes: &mut Vec<u8>, start: usize) {
     let length = bytes.len() - start - HEADER_BYTES;
     bytes.resize(start + length_of(length), 0);
+
     let (header, payload) = bytes[start..].split_at_mut(HEADER_BYTES);
-    let check = crc32c::crc32c(&payload[..length]);
+    let payload_check = crc32c::crc32c(&payload[..length]);
     let length = u32::try_from(length).expect("a frame is far shorter");
     header[0..8].copy_from_slice(&number.to_le_bytes());
     header[8..12].copy_from_slice(&length.to_le_bytes());
-    header[12..16].copy_from_slice(&check.to_le_bytes());
-    let check = header_checksum(salt, &header[..CHECKED_BYTES]);
-    header[16..20].copy_from_slice(&check.to_le_bytes());
+    header[12..16].copy_from_slice(&payload_check.to_le_bytes());
+
+    let header_check = header_checksum(salt, &header[..CHECKED_BYTES]);
+    header[16..20].copy_from_slice(&header_check.to_le_bytes());
     header[20..24].fill(0);
 }
 
@@ -99,16 +101,17 @@ struct Header {
 
 fn read_header(salt: u64, bytes: &[u8], at: usize) -> Option<Header> {
     let header = bytes.get(at..at.checked_add(HEADER_BYTES)?)?;
-    let number = |range: Range<usize>| u32::from_le_bytes(header[range].try_into().expect("four bytes"));
-    if number(16..20) != header_checksum(salt, &header[..CHECKED_BYTES]) || number(20..24) != 0 {
+    let read_u32 = |range: Range<usize>| u32::from_le_bytes(header[range].try_into().expect("four bytes"));
+    if read_u32(16..20) != header_checksum(salt, &header[..CHECKED_BYTES]) || read_u32(20..24) != 0 {
         return None;
     }
+
     let start = at + HEADER_BYTES;
-    let end = start.checked_add(usize::try_from(number(8..12)).ok()?)?;
+    let end = start.checked_add(usize::try_from(read_u32(8..12)).ok()?)?;
     Some(Header {
         number: u64::from_le_bytes(header[0..8].try_into().expect("eight bytes")),
         payload: start..end,
-        check: number(12..16),
+        check: read_u32(12..16),
     })
 }
 
@@ -124,7 +127,7 @@ fn read_at(salt: u64, bytes: &[u8], at: usize) -> Option<Frame> {
 pub(super) struct SegmentScan {
     /// The complete frames from its beginning, without seals.
     pub(super) frames: Vec<Frame>,
-    /// Where the next frame goes: behind the last one, in place of its seal.
+    /// Where the next frame goes: behind the last frame, in place of its seal.
     pub(super) end: usize,
     /// True if nothing but a seal follows from `end` on.
     pub(super) is_clean: bool,
@@ -136,23 +139,28 @@ pub(super) struct SegmentScan {
 pub(super) fn scan(salt: u64, bytes: &[u8], mut next: Option<u64>) -> SegmentScan {
     let mut frames = Vec::new();
     let mut end = 0;
-    let mut seal = 0;
+    let mut seal_length = 0;
     while let Some(frame) = read_at(salt, bytes, end)
         && next.is_none_or(|next| next == frame.number)
     {
         let length = length_of(frame.payload.len());
         if frame.payload.is_empty() {
-            seal = length;
+            seal_length = length;
             break;
         }
         end = start_at(end + length);
         next = Some(frame.number + 1);
         frames.push(frame);
     }
-    let rest = bytes.get(end + seal..).unwrap_or_default();
-    let is_clean = is_zero(rest);
-    let is_damaged = !is_clean
-        && (seal == 0 && is_corrupt(salt, bytes, end, next) || has_later_frame(salt, bytes, end + seal, next));
+
+    let behind_seal = end + seal_length;
+    let is_clean = is_zero(bytes.get(behind_seal..).unwrap_or_default());
+    let is_damaged = if is_clean {
+        false
+    } else {
+        let is_end_corrupt = seal_length == 0 && is_corrupt(salt, bytes, end, next);
+        is_end_corrupt || has_later_frame(salt, bytes, behind_seal, next)
+    };
     SegmentScan { frames, end, is_clean, is_damaged }
 }
 
@@ -174,12 +182,8 @@ fn is_corrupt(salt: u64, bytes: &[u8], at: usize, next: Option<u64>) -> bool {
 
 /// True if a sector between `at` and `end` was not written, other than the one with the header.
 fn has_missing_sector(bytes: &[u8], at: usize, end: usize) -> bool {
-    let second = (at / SECTOR + 1) * SECTOR;
-    let mut sectors = (second..end).step_by(SECTOR);
-    sectors.any(|start| {
-        let part = bytes.get(start..end.min(start + SECTOR));
-        part.is_none_or(is_zero)
-    })
+    let second_sector = (at / SECTOR + 1) * SECTOR;
+    (second_sector..end).step_by(SECTOR).any(|start| bytes.get(start..end.min(start + SECTOR)).is_none_or(is_zero))
 }
 
 fn is_zero(bytes: &[u8]) -> bool {
@@ -192,8 +196,9 @@ fn has_later_frame(salt: u64, bytes: &[u8], from: usize, next: Option<u64>) -> b
         Some(next) => next..next.saturating_add(AHEAD_MAX),
         None => 0..u64::MAX,
     };
-    let mut starts = (from..bytes.len()).step_by(ALIGNMENT);
-    starts.any(|start| read_at(salt, bytes, start).is_some_and(|frame| numbers.contains(&frame.number)))
+    (from..bytes.len())
+        .step_by(ALIGNMENT)
+        .any(|start| read_at(salt, bytes, start).is_some_and(|frame| numbers.contains(&frame.number)))
 }
 
 #[cfg(test)]
@@ -242,9 +247,11 @@ mod tests {
     fn flipped_bit_is_detected_as_corruption_or_loses_no_frame() {
         let good = segment(&[b"one", b"two", b"three"]);
         let sealed = scan(SALT, &good, Some(5)).end;
+
         for bit in 0..(sealed + HEADER_BYTES) * 8 {
             let mut bad = good.clone();
             bad[bit / 8] ^= 1 << (bit % 8);
+
             let scanned = scan(SALT, &bad, Some(5));
             let is_complete = scanned.frames.len() == 3;
             // The padding of a frame has no meaning.
@@ -257,6 +264,7 @@ mod tests {
     fn run_of_broken_frames_up_to_the_end_is_detected_as_corruption() {
         let payload = [7; 300];
         let good = segment(&[payload.as_slice(); 20]);
+
         for from in (0..3_000).step_by(8) {
             let mut bad = good.clone();
             for byte in bad.iter_mut().skip(from).step_by(64) {
@@ -276,6 +284,7 @@ mod tests {
             let from = scan(SALT, &short, Some(5)).end;
             let last = from + length_of(2_000);
             let sectors: Vec<usize> = (from / SECTOR..=(last - 1) / SECTOR).collect();
+
             for mask in 0..1_u32 << sectors.len() {
                 // The seal behind the frame was not written yet.
                 let mut bytes = complete.clone();
@@ -287,6 +296,7 @@ mod tests {
                         bytes[sector].copy_from_slice(previous);
                     }
                 }
+
                 let scanned = scan(SALT, &bytes, Some(5));
                 let is_complete = bytes[..last] == complete[..last];
                 assert_eq!(scanned.frames.len(), 2 + usize::from(is_complete));
@@ -299,6 +309,7 @@ mod tests {
     fn flipped_bit_in_the_last_frame_is_detected_even_without_a_seal() {
         let complete = segment(&[b"first", &[7; 1_500]]);
         let end = scan(SALT, &complete, Some(5)).end;
+
         for bit in 0..end * 8 {
             let mut bytes = complete.clone();
             bytes[end..].fill(0);

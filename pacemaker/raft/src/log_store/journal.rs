@@ -22,7 +22,7 @@ const FRAME_KEPT_BYTES: usize = 1024 * 1024;
 pub(crate) struct Lengths {
     /// The first segment, in bytes. Most logs stay short for a long time.
     pub(crate) first: u64,
-    /// All others. A segment is longer if a single frame needs more than this.
+    /// All other segments. A segment is longer if a single frame needs more than this.
     pub(crate) others: u64,
 }
 
@@ -38,9 +38,9 @@ pub(super) struct Journal {
     pub(super) next: u64,
     /// The segment that is being written.
     pub(super) segment: u64,
-    /// Its length.
+    /// The length of that segment.
     pub(super) length: u64,
-    /// Where the next frame goes in it; zero if the segment is still empty.
+    /// Where the next frame goes in that segment; zero if the segment is still empty.
     pub(super) offset: u64,
     /// The buffer in which a frame is assembled. Kept to reuse its memory.
     pub(super) frame: Vec<u8>,
@@ -49,10 +49,10 @@ pub(super) struct Journal {
 /// The result of writing a batch.
 #[derive(Debug)]
 pub(super) enum WriteResult {
-    /// It is on disk.
+    /// The batch is on disk.
     Done,
-    /// It needs another segment, for which the disk has no room at the moment. Existing segments have their room
-    /// reserved.
+    /// The batch needs another segment, for which the disk has no room at the moment. Existing segments have their
+    /// room reserved.
     NoRoom(io::Error),
 }
 
@@ -60,8 +60,8 @@ pub(super) enum WriteResult {
 type EntryRange = (u64, Range<usize>);
 
 impl Journal {
-    /// Writes a batch. After [`WriteResult::Done`], all of it is on disk. After [`WriteResult::NoRoom`], nothing has happened.
-    /// After an error, nothing more may be written.
+    /// Writes a batch. After [`WriteResult::Done`], all of it is on disk. After [`WriteResult::NoRoom`], nothing has
+    /// happened. After an error, nothing more may be written.
     pub(super) fn write(&mut self, batch: &[Write], committed: Option<&[u8]>) -> io::Result<WriteResult> {
         let mut frame = std::mem::take(&mut self.frame);
         // Leaves room at the front for the summary that begins a segment.
@@ -73,15 +73,17 @@ impl Journal {
             // An empty frame would be a seal.
             return Ok(WriteResult::Done);
         }
+
         self.disk.locations().check(batch)?;
-        let longest = frame::length_of(frame.len() - HEADER_BYTES) as u64;
-        let end_with_seal = |offset: u64| frame::start_from(offset + longest) + HEADER_BYTES as u64;
+        let max_length = frame::length_of(frame.len() - HEADER_BYTES) as u64;
+        let end_with_seal = |offset: u64| frame::start_from(offset + max_length) + HEADER_BYTES as u64;
         if end_with_seal(self.offset) > self.length {
             match self.rotate(end_with_seal(0)) {
                 Err(error) if is_full(&error) => return Ok(WriteResult::NoRoom(error)),
-                turned => turned?,
+                result => result?,
             }
         }
+
         let start = if self.offset == 0 {
             self.put_summary(&mut frame);
             0
@@ -91,17 +93,19 @@ impl Journal {
         frame::finish(self.salt, self.next, &mut frame, start);
         let segments = self.disk.segments();
         segments.commit(self.segment, self.offset, &frame[start..])?;
+
         self.record_written(batch, committed, &ranges, start);
         self.offset = frame::start_from(self.offset + (frame.len() - start) as u64);
         self.next += 1;
         if self.offset * 2 > self.length {
             segments.prepare(self.lengths.others);
         }
-        let remaining = self.length.saturating_sub(self.offset);
-        self.disk.set_remaining(remaining);
+
+        self.disk.set_remaining(self.length.saturating_sub(self.offset));
         if frame.capacity() <= FRAME_KEPT_BYTES {
             self.frame = frame;
         }
+
         Ok(WriteResult::Done)
     }
 
@@ -109,8 +113,7 @@ impl Journal {
     pub(super) fn seal(&self) -> io::Result<()> {
         let mut seal = vec![0; HEADER_BYTES];
         frame::finish(self.salt, self.next, &mut seal, 0);
-        let segments = self.disk.segments();
-        segments.write(self.segment, self.offset, &seal)
+        self.disk.segments().write(self.segment, self.offset, &seal)
     }
 
     /// Starts the next segment.
@@ -120,7 +123,7 @@ impl Journal {
         self.segment += 1;
         self.length = length;
         self.offset = 0;
-        self.disk.locations().segments.push_back((self.segment, None));
+        self.disk.locations().add_segment(self.segment);
         Ok(())
     }
 
@@ -136,6 +139,7 @@ impl Journal {
         if let Some(committed) = committed {
             self.summary.committed = committed.to_vec();
         }
+
         let mut ranges = ranges.iter();
         let mut locations = self.disk.locations();
         for write in batch {

@@ -17,16 +17,29 @@ pub(super) struct EntryLocation {
 /// The locations of all entries.
 #[derive(Debug, Default)]
 pub(super) struct EntryLocations {
-    /// The index of the first entry. If there is none, that of the next one, as far as it is known.
+    /// The index of the first entry. If there are no entries, the index of the next entry, as far as it is known.
     pub(super) first: u64,
     /// The locations from `first` on, without gaps.
     pub(super) locations: VecDeque<EntryLocation>,
-    /// All segments, oldest first, each with the highest index of any entry that was ever written there.
-    pub(super) segments: VecDeque<(u64, Option<u64>)>,
+    /// All segments, oldest first.
+    pub(super) segments: VecDeque<SegmentUsage>,
+}
+
+/// How far the entries in a segment reach.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct SegmentUsage {
+    number: u64,
+    /// The highest index of any entry that was ever written into the segment.
+    highest_index: Option<u64>,
 }
 
 impl EntryLocations {
-    /// Adds an entry at the end, in place of those from its index on. Returns false if that would leave a gap.
+    /// Adds an empty segment at the end.
+    pub(super) fn add_segment(&mut self, number: u64) {
+        self.segments.push_back(SegmentUsage { number, highest_index: None });
+    }
+
+    /// Adds an entry at the end, in place of the entries from its index on. Returns false if that would leave a gap.
     pub(super) fn put(&mut self, index: u64, location: EntryLocation) -> bool {
         if self.locations.is_empty() || index < self.first {
             self.locations.clear();
@@ -36,9 +49,10 @@ impl EntryLocations {
         if index != self.first + self.locations.len() as u64 {
             return false;
         }
+
         self.locations.push_back(location);
-        if let Some((_, highest)) = self.segments.back_mut() {
-            *highest = (*highest).max(Some(index));
+        if let Some(segment) = self.segments.back_mut() {
+            segment.highest_index = segment.highest_index.max(Some(index));
         }
         true
     }
@@ -59,11 +73,11 @@ impl EntryLocations {
         }
     }
 
-    /// The oldest segment, if nothing in it is needed. It is replaced by the summary at the beginning of the next one.
+    /// The oldest segment, if nothing in it is needed. The summary that begins the next segment replaces it.
     pub(super) fn obsolete(&self) -> Option<u64> {
-        let (number, highest) = *self.segments.front()?;
-        let is_obsolete = highest.is_none_or(|highest| highest < self.first);
-        (self.segments.len() > 1 && is_obsolete).then_some(number)
+        let oldest = *self.segments.front()?;
+        let is_obsolete = oldest.highest_index.is_none_or(|highest| highest < self.first);
+        (self.segments.len() > 1 && is_obsolete).then_some(oldest.number)
     }
 
     /// Fails if the entries of a batch would leave a gap in the log.
@@ -74,6 +88,7 @@ impl EntryLocations {
             0 => ANYWHERE,
             count => self.first + count,
         };
+
         for write in batch {
             match write {
                 Write::Append { records, .. } => {
@@ -90,16 +105,17 @@ impl EntryLocations {
                 Write::Truncate { .. } | Write::Purge { .. } | Write::Vote { .. } => {}
             }
         }
+
         Ok(())
     }
 
     /// The locations of the entries in a range, each with the index of its entry.
     pub(super) fn in_range(&self, range: Range<u64>) -> impl Iterator<Item = (u64, EntryLocation)> {
-        let at = |index: u64| {
-            let at = usize::try_from(index.saturating_sub(self.first)).unwrap_or(usize::MAX);
-            at.min(self.locations.len())
+        let position_of = |index: u64| {
+            usize::try_from(index.saturating_sub(self.first)).unwrap_or(usize::MAX).min(self.locations.len())
         };
-        let (start, end) = (at(range.start), at(range.end));
+        let start = position_of(range.start);
+        let end = position_of(range.end);
         let locations = self.locations.range(start..end.max(start)).copied();
         (self.first + start as u64..).zip(locations)
     }

@@ -114,8 +114,8 @@ pub(super) fn put_committed(out: &mut Vec<u8>, id: &[u8]) {
     put_bytes(out, id);
 }
 
-/// Reads the records of a complete payload. If one cannot be read, another version of `pm` wrote it, or another
-/// program.
+/// Reads the records of a complete payload. If a record cannot be read, another version of `pm` or another
+/// program wrote it.
 pub(super) fn read(payload: &[u8], mut visit: impl FnMut(Record<'_>) -> io::Result<()>) -> io::Result<()> {
     let mut rest = UnreadBytes(payload);
     while !rest.0.is_empty() {
@@ -138,7 +138,7 @@ pub(super) fn read(payload: &[u8], mut visit: impl FnMut(Record<'_>) -> io::Resu
             TRUNCATE => Record::Truncate(rest.number(|rest| rest.try_get_u64_le())?),
             PURGE => Record::Purge { to: rest.number(|rest| rest.try_get_u64_le())?, id: rest.bytes()? },
             COMMITTED => Record::Committed(rest.bytes()?),
-            other => return Err(damaged(UnknownRecord(other))),
+            record_type => return Err(damaged(UnknownRecord(record_type))),
         };
         visit(record)?;
     }
@@ -155,8 +155,8 @@ impl<'a> UnreadBytes<'a> {
 
     fn bytes(&mut self) -> io::Result<&'a [u8]> {
         let length = self.number(|rest| rest.try_get_u32_le())?;
-        let split = self.0.split_at_checked(usize::try_from(length).map_err(damaged)?);
-        let (bytes, rest) = split.ok_or_else(|| damaged("a record is cut off"))?;
+        let length = usize::try_from(length).map_err(damaged)?;
+        let (bytes, rest) = self.0.split_at_checked(length).ok_or_else(|| damaged("a record is cut off"))?;
         self.0 = rest;
         Ok(bytes)
     }
@@ -196,8 +196,9 @@ mod tests {
 
         assert_eq!(count, expected.len());
         assert_eq!(&payload[range], b"entry");
+
         for end in 1..payload.len() {
-            // Cut anywhere, it gives complete records or an error, but never a panic.
+            // Cut anywhere, the payload gives complete records or an error, but never a panic.
             read(&payload[..end], |_| Ok(())).unwrap_or_default();
         }
         assert!(read(&payload[..20], |_| Ok(())).is_err());

@@ -18,42 +18,45 @@ use crate::types::{self, LogId, damaged};
 /// Why the log could not be opened.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum OpenError {
-    /// Another process has it open.
+    /// Another process has the log open.
     #[error("the log {} is in use by another process: only one can use a data directory", path.display())]
     Busy {
         /// Its directory.
         path: PathBuf,
     },
-    /// Its content cannot be right.
-    #[error("the log {} is damaged, so this pacemaker cannot vote: if others vote, remove its node from the cluster and let the machine join again; otherwise, restore the data directory from a backup", path.display())]
+    /// The log's content cannot be right.
+    #[error("the log {} is damaged, so this pacemaker cannot vote: if others vote, remove its node from the cluster \
+         and let the machine join again; otherwise, restore the data directory from a backup", path.display())]
     Damaged {
         /// Its directory.
         path: PathBuf,
         /// What was found.
         source: io::Error,
     },
-    /// It is intact, but has records that this version of `pm` does not know.
-    #[error("the log {} was written by a newer version of pm, and this version cannot read it: install the newer pm again, and keep the data directory as it is", path.display())]
+    /// The log is intact, but has records that this version of `pm` does not know.
+    #[error("the log {} was written by a newer version of pm, and this version cannot read it: \
+         install the newer pm again, and keep the data directory as it is", path.display())]
     Newer {
         /// Its directory.
         path: PathBuf,
         /// The part that this version does not know.
         source: io::Error,
     },
-    /// Another version of `pm` wrote it.
-    #[error("the log {} has format `{found}`, but this version of pm reads format `{FORMAT_VERSION}`: start the version that wrote it", path.display())]
+    /// Another version of `pm` wrote the log.
+    #[error("the log {} has format `{found}`, but this version of pm reads format `{FORMAT_VERSION}`: \
+         start the version that wrote it", path.display())]
     Format {
         /// Its directory.
         path: PathBuf,
         /// The format that it has.
         found: String,
     },
-    /// It could not be read or written.
+    /// The log could not be read or written.
     #[error("could not open the log {}", path.display())]
     Io {
         /// Its directory.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         source: io::Error,
     },
 }
@@ -78,22 +81,22 @@ pub(super) fn open_segments(
     salt: u64,
     lengths: Lengths,
 ) -> Result<OpenedLog, OpenError> {
-    let failed = |source: io::Error| {
+    let open_error = |source: io::Error| {
         let path = path.to_owned();
-        // A disk that fails says nothing about the log, so nobody may be told to remove the log.
+        // A disk that fails says nothing about the log, so the error must not advise removing the log.
         match source.kind() {
             _ if is_from_newer_version(&source) => OpenError::Newer { path, source },
             io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof => OpenError::Damaged { path, source },
             _ => OpenError::Io { path, source },
         }
     };
-    Replay::run(segments.as_ref(), salt).and_then(|replay| replay.open(segments, salt, lengths)).map_err(failed)
+
+    Replay::run(segments.as_ref(), salt).and_then(|replay| replay.open(segments, salt, lengths)).map_err(open_error)
 }
 
 /// True if a record has the right checksum, but this version cannot decode it.
 fn is_from_newer_version(error: &io::Error) -> bool {
-    let cause = error.get_ref();
-    cause.is_some_and(|cause| cause.is::<rmp_serde::decode::Error>() || cause.is::<UnknownRecord>())
+    error.get_ref().is_some_and(|cause| cause.is::<rmp_serde::decode::Error>() || cause.is::<UnknownRecord>())
 }
 
 /// The log as read from its segments, one after the other.
@@ -114,7 +117,7 @@ struct LastSegment {
     bytes: Vec<u8>,
     /// Where its frames end.
     end: usize,
-    /// True if nothing but a seal follows them.
+    /// True if nothing but a seal follows its frames.
     is_clean: bool,
 }
 
@@ -124,20 +127,22 @@ impl Replay {
         let Some(last) = numbers.last().copied() else {
             return Err(damaged("it has no segments"));
         };
+
         let mut replay = Self::default();
         for (position, number) in numbers.iter().enumerate() {
             if *number != numbers[0] + position as u64 {
                 return Err(damaged(format!("a segment before {number} is missing")));
             }
             let bytes = segments.read(*number)?;
-            let scanned = replay.segment(*number, salt, &bytes)?;
-            // The next segment is created only after everything in this one was flushed, so nothing in it can be torn.
+            let scanned = replay.replay_segment(*number, salt, &bytes)?;
+            // The next segment is created only after this segment was flushed, so nothing in this segment can be torn.
             if *number != last && !scanned.is_clean {
                 let end = scanned.end;
                 return Err(damaged(format!("segment {number} is damaged at byte {end}")));
             }
             replay.last = LastSegment { number: *number, bytes, end: scanned.end, is_clean: scanned.is_clean };
         }
+
         if replay.next.is_none() && (numbers[0] != 1 || replay.last.bytes.len() < HEADER_BYTES) {
             return Err(damaged("its beginning is missing"));
         }
@@ -145,13 +150,14 @@ impl Replay {
     }
 
     /// Replays one segment.
-    fn segment(&mut self, number: u64, salt: u64, bytes: &[u8]) -> io::Result<SegmentScan> {
+    fn replay_segment(&mut self, number: u64, salt: u64, bytes: &[u8]) -> io::Result<SegmentScan> {
         let scanned = frame::scan(salt, bytes, self.next);
         if scanned.is_damaged {
             let end = scanned.end;
             return Err(damaged(format!("segment {number} is damaged at byte {end}")));
         }
-        self.locations.segments.push_back((number, None));
+
+        self.locations.add_segment(number);
         for (position, frame) in scanned.frames.iter().enumerate() {
             let location = |range: Range<usize>| -> io::Result<EntryLocation> {
                 Ok(EntryLocation {
@@ -166,14 +172,17 @@ impl Replay {
                 if is_summary != std::mem::take(&mut is_first) {
                     return Err(damaged(format!("segment {number} does not have its summary at the beginning")));
                 }
+
                 match record {
                     Record::Summary { length, .. } if length != bytes.len() as u64 => {
                         Err(damaged(format!("segment {number} does not have its original length")))
                     }
-                    Record::Entry { index, range: at } => {
-                        let is_next = self.locations.put(index, location(at)?);
-                        let gap_error = || damaged(format!("entries before {index} are missing"));
-                        is_next.then_some(()).ok_or_else(gap_error)
+                    Record::Entry { index, range } => {
+                        let is_next = self.locations.put(index, location(range)?);
+                        if !is_next {
+                            return Err(damaged(format!("entries before {index} are missing")));
+                        }
+                        Ok(())
                     }
                     record => self.apply(record),
                 }
@@ -218,6 +227,7 @@ impl Replay {
         if !self.locations.locations.is_empty() && self.locations.first != first {
             return Err(damaged(format!("entry {first} is missing")));
         }
+
         let mut tail = Tail::default();
         if !self.summary.vote.is_empty() {
             tail.vote = Some(types::decode::<StoredVote>(&self.summary.vote)?.into());
@@ -229,6 +239,7 @@ impl Replay {
             let committed = types::decode::<StoredLogId>(&self.summary.committed)?.into();
             tail.load_commit(Some(committed));
         }
+
         let disk = Disk::new(segments, self.locations);
         let locations: Vec<EntryLocation> = disk.locations().locations.iter().copied().collect();
         for (index, location) in (first..).zip(locations) {
@@ -239,6 +250,7 @@ impl Replay {
             }
             tail.load(entry, bytes);
         }
+
         let disk = Arc::new(disk);
         let LastSegment { number, mut bytes, end, is_clean } = self.last;
         let journal = Journal {
@@ -252,17 +264,19 @@ impl Replay {
             offset: end as u64,
             frame: Vec::new(),
         };
-        // What was read here may never have been flushed. Either the process was killed before that, or a flush has
-        // failed, after which the system considers its cached data written.
-        if !is_clean {
+
+        // The last segment is written again, because what was read may never have been flushed. Either the process was
+        // killed before the flush, or a flush has failed, after which the system considers its cached data written.
+        if is_clean {
+            bytes.truncate(end);
+        } else {
             // Nothing torn may ever be mistaken for a part of what replaces it.
             bytes[end..].fill(0);
-        } else {
-            bytes.truncate(end);
         }
         disk.segments().write(number, 0, &bytes)?;
         journal.seal()?;
         disk.segments().flush(number)?;
+
         disk.set_remaining(journal.length.saturating_sub(journal.offset));
         Ok(OpenedLog { journal, disk, tail })
     }

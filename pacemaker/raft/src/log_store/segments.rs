@@ -65,7 +65,7 @@ pub(crate) trait Segments: fmt::Debug + Send + Sync {
         self.write(number, offset, bytes)?;
         self.flush(number)
     }
-    /// Removes a segment. Afterwards, the removal of earlier ones is durable, too.
+    /// Removes a segment. Afterwards, the removal of earlier segments is durable, too.
     fn remove(&self, number: u64) -> io::Result<()>;
 }
 
@@ -75,7 +75,7 @@ pub(super) struct Directory {
     path: PathBuf,
     open: Mutex<BTreeMap<u64, Arc<File>>>,
     spare: Mutex<Option<SpareSegment>>,
-    /// Locked while this is open.
+    /// Locked while the directory is open.
     _lock: File,
 }
 
@@ -88,7 +88,7 @@ struct SpareSegment {
 }
 
 impl SpareSegment {
-    /// True if it exists, or will soon.
+    /// True if the segment exists, or will soon.
     fn is_available(&self, path: &Path) -> bool {
         let is_pending = |creation: &JoinHandle<_>| !creation.is_finished();
         self.creation.as_ref().is_some_and(is_pending) || path.exists()
@@ -99,28 +99,30 @@ impl Directory {
     /// Opens the directory at `path`, or creates one with a first segment of `length` bytes. Also returns the salt of
     /// the log. Blocks.
     pub(super) fn open(path: &Path, length: u64) -> Result<(Self, u64), OpenError> {
-        let fail = |source| OpenError::Io { path: path.to_owned(), source };
+        let io_error = |source| OpenError::Io { path: path.to_owned(), source };
         // Without the lock, two processes that start at once could both create the log.
-        let lock = File::create(path.with_extension("lock")).map_err(fail)?;
+        let lock = File::create(path.with_extension("lock")).map_err(io_error)?;
         take_lock(path, &lock)?;
-        if !path.try_exists().map_err(fail)? {
-            create(path, length).map_err(fail)?;
+        if !path.try_exists().map_err(io_error)? {
+            create(path, length).map_err(io_error)?;
         }
-        let spare = prepare(path).map_err(fail)?;
-        let broken = |source| OpenError::Damaged { path: path.to_owned(), source };
+        let spare = prepare(path).map_err(io_error)?;
+
+        let damage_error = |source| OpenError::Damaged { path: path.to_owned(), source };
         let text = match fs::read_to_string(path.join(FORMAT)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                return Err(broken(damaged("the file with its format is missing")));
+                return Err(damage_error(damaged("the file with its format is missing")));
             }
-            Err(error) if error.kind() == io::ErrorKind::InvalidData => return Err(broken(error)),
-            text => text.map_err(fail)?,
+            Err(error) if error.kind() == io::ErrorKind::InvalidData => return Err(damage_error(error)),
+            text => text.map_err(io_error)?,
         };
         let Some((version, salt)) = read_format(&text) else {
-            return Err(broken(damaged("the file with its format is damaged")));
+            return Err(damage_error(damaged("the file with its format is damaged")));
         };
         if version != FORMAT_VERSION {
             return Err(OpenError::Format { path: path.to_owned(), found: version.to_owned() });
         }
+
         let directory = Self { path: path.to_owned(), open: Mutex::default(), spare: Mutex::new(spare), _lock: lock };
         Ok((directory, salt))
     }
@@ -130,8 +132,8 @@ impl Directory {
         if let Some(file) = open.get(&number) {
             return Ok(Arc::clone(file));
         }
-        let file = File::options().read(true).write(true).open(self.segment(number))?;
-        let file = Arc::new(file);
+
+        let file = Arc::new(File::options().read(true).write(true).open(self.segment(number))?);
         open.insert(number, Arc::clone(&file));
         Ok(file)
     }
@@ -144,7 +146,7 @@ impl Directory {
         self.path.join(name(number))
     }
 
-    /// Waits for the spare segment if it is being created. Returns true if there is one of this length.
+    /// Waits for the spare segment if it is being created. Returns true if there is a spare of this length.
     fn take_spare(&self, length: u64) -> bool {
         let mut spare = self.spare.lock().expect("nothing panics while holding this lock");
         let Some(spare) = spare.take() else {
@@ -162,7 +164,7 @@ impl Directory {
 }
 
 impl Drop for Directory {
-    /// Waits for the spare segment, because the next process that opens the log may create one, too, and use it.
+    /// Waits for the spare segment, because the next process that opens the log may also create a spare and use it.
     fn drop(&mut self) {
         self.take_spare(0);
     }
@@ -171,8 +173,8 @@ impl Drop for Directory {
 impl Segments for Directory {
     fn numbers(&self) -> io::Result<Vec<u64>> {
         let mut numbers = Vec::new();
-        for item in fs::read_dir(&self.path)? {
-            let file = item?.file_name();
+        for entry in fs::read_dir(&self.path)? {
+            let file = entry?.file_name();
             let number = file.to_str().and_then(|file| file.strip_suffix(SUFFIX));
             // Other files are not part of the log.
             numbers.extend(number.and_then(|number| number.parse::<u64>().ok()));
@@ -205,6 +207,7 @@ impl Segments for Directory {
         if spare.as_ref().is_some_and(|spare| spare.is_available(&path)) || is_full() {
             return;
         }
+
         let creation =
             std::thread::Builder::new().name("raft-log-spare".to_owned()).spawn(move || create_spare(&path, length));
         match creation {
@@ -212,14 +215,16 @@ impl Segments for Directory {
                 *spare = Some(SpareSegment { length, creation: Some(creation) });
             }
             Err(error) => {
-                tracing::warn!(%error, "could not start creating the next segment of the log: it will be created later");
+                tracing::warn!(
+                    %error,
+                    "could not start creating the next segment of the log: it will be created later"
+                );
             }
         }
     }
 
     fn spare(&self) -> u64 {
-        let spare = fs::metadata(self.path.join(SPARE));
-        spare.map_or(0, |spare| spare.len())
+        fs::metadata(self.path.join(SPARE)).map_or(0, |spare| spare.len())
     }
 
     fn write(&self, number: u64, offset: u64, bytes: &[u8]) -> io::Result<()> {
@@ -248,15 +253,17 @@ fn prepare(path: &Path) -> io::Result<Option<SpareSegment>> {
     let spare = path.join(SPARE);
     let length = fs::metadata(&spare).map_or(0, |spare| spare.len());
     let is_full_size = length == LENGTHS.others;
-    let mut remaining = vec![path.join(PARTIAL)];
+
+    let mut leftovers = vec![path.join(PARTIAL)];
     if is_full_size {
         File::open(&spare)?.sync_all()?;
     } else {
-        remaining.push(spare);
+        leftovers.push(spare);
     }
-    for remaining in remaining {
-        host::remove_file_if_present(&remaining)?;
+    for leftover in leftovers {
+        host::remove_file_if_present(&leftover)?;
     }
+
     sync_directory(path)?;
     path.parent().map_or(Ok(()), sync_directory)?;
     Ok(is_full_size.then_some(SpareSegment { length, creation: None }))
@@ -288,18 +295,20 @@ fn take_lock(path: &Path, lock: &File) -> Result<(), OpenError> {
     }
 }
 
-/// Creates an empty log, first under another name, so that a half-created one is never mistaken for a damaged one.
+/// Creates an empty log, first under another name, so that a half-created log is never mistaken for a damaged log.
 fn create(path: &Path, length: u64) -> io::Result<()> {
     let temporary = path.with_extension("new");
     if temporary.try_exists()? {
         fs::remove_dir_all(&temporary)?;
     }
     create_private_directory(&temporary)?;
+
     let mut salt = [0; 8];
     getrandom::fill(&mut salt).map_err(io::Error::other)?;
     let mut format = File::create(temporary.join(FORMAT))?;
     format.write_all(format_text(u64::from_le_bytes(salt)).as_bytes())?;
     format.sync_all()?;
+
     fill(&temporary.join(name(1)), length)?;
     sync_directory(&temporary)?;
     fs::rename(&temporary, path)?;
@@ -342,8 +351,8 @@ fn read_format(text: &str) -> Option<(&str, u64)> {
     if u32::from_str_radix(check, 16).ok()? != crc32c::crc32c(checked.as_bytes()) {
         return None;
     }
-    let (version, rest) = checked.split_once(' ')?;
-    Some((version, u64::from_str_radix(rest, 16).ok()?))
+    let (version, salt) = checked.split_once(' ')?;
+    Some((version, u64::from_str_radix(salt, 16).ok()?))
 }
 
 #[cfg(test)]
@@ -365,11 +374,13 @@ mod tests {
         assert_eq!(directory.numbers().unwrap(), [1, 2, 3]);
         let lengths = [1, 2, 3].map(|number| directory.read(number).unwrap().len());
         assert_eq!(lengths, [4_096, 8_192, 4_096]);
+
         directory.write(2, 100, b"bytes").unwrap();
         directory.flush(2).unwrap();
         let mut bytes = [0; 5];
         directory.read_at(2, 100, &mut bytes).unwrap();
         assert_eq!(&bytes, b"bytes");
+
         directory.remove(1).unwrap();
         assert_eq!(directory.numbers().unwrap(), [2, 3]);
         assert!(directory.read_at(1, 0, &mut bytes).is_err());
@@ -389,8 +400,8 @@ mod tests {
         fs::write(path.join(SPARE), "zeros").unwrap();
         fs::write(path.join("notes.log"), "of an administrator").unwrap();
 
-        let (directory, again) = Directory::open(&path, 4_096).unwrap();
-        assert_eq!(again, salt);
+        let (directory, reopened_salt) = Directory::open(&path, 4_096).unwrap();
+        assert_eq!(reopened_salt, salt);
         assert!(!path.join(SPARE).exists());
         assert_eq!(directory.numbers().unwrap(), [1]);
         drop(directory);

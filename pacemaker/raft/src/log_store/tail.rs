@@ -25,7 +25,7 @@ pub(super) struct Tail {
     bytes: usize,
     /// The size of the encoded records that are kept with entries.
     record_bytes: usize,
-    /// No entry before this one has its encoded record with it.
+    /// No entry before this index has its encoded record with it.
     first_record: u64,
     /// Counts appends.
     write: u64,
@@ -33,13 +33,13 @@ pub(super) struct Tail {
     durable_write: u64,
 }
 
-/// What is known to be committed. The disk learns it a little later.
+/// What is known to be committed. It is written to the disk a little later.
 #[derive(Debug, Default)]
 struct Commit {
     entry: Option<LogId>,
-    /// The last append when it became known. The entry is in this append or an earlier one.
+    /// The last append when the commit became known. The entry is in this append or an earlier one.
     write: u64,
-    /// False once it is on the disk.
+    /// False once the commit is on the disk.
     is_new: bool,
 }
 
@@ -53,6 +53,15 @@ struct RecentEntry {
 
 /// The index of an entry, and its bytes for the disk.
 pub(super) type EncodedEntry = (u64, Bytes);
+
+/// A range of the log, split by where its entries are.
+#[derive(Default)]
+pub(super) struct TailRead {
+    /// The indexes of the entries that are only on disk.
+    pub(super) on_disk: Option<Range<u64>>,
+    /// The entries that are in memory.
+    pub(super) in_memory: Vec<Entry>,
+}
 
 impl Tail {
     /// The last entry known to be committed.
@@ -106,6 +115,7 @@ impl Tail {
     pub(super) fn append(&mut self, encoded: Vec<(Bytes, Entry)>) -> (u64, Vec<EncodedEntry>) {
         self.write += 1;
         let write = self.write;
+
         let mut records = Vec::with_capacity(encoded.len());
         for (bytes, mut entry) in encoded {
             let index = entry.log_id.index();
@@ -172,7 +182,7 @@ impl Tail {
         self.evict();
     }
 
-    /// Drops the oldest records. If a peer still lacks one of these entries, it is encoded again.
+    /// Drops the oldest records. If a peer still lacks one of these entries, the entry is encoded again.
     fn drop_records(&mut self) {
         while self.record_bytes > RECORDS_MAX_BYTES {
             let Some((index, recent)) = self.entries.range_mut(self.first_record..).next() else {
@@ -186,7 +196,8 @@ impl Tail {
         }
     }
 
-    /// Always keeps the last entry, so that the end of the log is known.
+    /// Drops the oldest durable entries while the tail is too large. Always keeps the last entry, so that the end of
+    /// the log is known.
     fn evict(&mut self) {
         while self.bytes > TAIL_MAX_BYTES && self.entries.len() > 1 {
             let Some(oldest) = self.entries.first_entry() else {
@@ -212,23 +223,23 @@ impl Tail {
 
     /// The entries of a range that are in memory, each with its encoded size.
     pub(super) fn lengths(&self, range: Range<u64>) -> impl Iterator<Item = (u64, usize)> {
-        let in_memory = self.entries.range(range);
-        in_memory.map(|(index, recent)| (*index, recent.bytes))
+        self.entries.range(range).map(|(index, recent)| (*index, recent.bytes))
     }
 
     /// The part of `start..end` that is only on disk, and the entries that are in memory.
-    pub(super) fn read(&self, start: u64, end: u64) -> (Option<Range<u64>>, Vec<Entry>) {
+    pub(super) fn read(&self, start: u64, end: u64) -> TailRead {
         let Some((&oldest, _)) = self.entries.first_key_value() else {
-            return (None, Vec::new());
+            return TailRead::default();
         };
+
         let disk_start = start.max(self.first);
         let disk_end = end.min(oldest);
         let evicted = (disk_start < disk_end).then_some(disk_start..disk_end);
         if start >= end {
-            return (None, Vec::new());
+            return TailRead::default();
         }
-        let in_memory = self.entries.range(start..end);
-        (evicted, in_memory.map(|(_, recent)| recent.entry.clone()).collect())
+        let in_memory = self.entries.range(start..end).map(|(_, recent)| recent.entry.clone()).collect();
+        TailRead { on_disk: evicted, in_memory }
     }
 }
 
@@ -278,16 +289,16 @@ mod tests {
             let (write, _) = tail.append(vec![entry(index, quarter)]);
             tail.mark_durable(write);
         }
+
         let lengths = |tail: &Tail| -> Vec<usize> {
-            let (_, entries) = tail.read(1, 11);
-            let records = entries.iter().map(|entry| encode_entry(entry).unwrap());
-            records.map(|record| record.len()).collect()
+            let entries = tail.read(1, 11).in_memory;
+            entries.iter().map(|entry| encode_entry(entry).unwrap().len()).collect()
         };
-        let recent = |tail: &Tail| {
+        let indexes_with_record = |tail: &Tail| {
             let lengths = lengths(tail);
             (1..).zip(lengths).filter(|(_, length)| *length == quarter).map(|(index, _)| index).collect::<Vec<u64>>()
         };
-        assert_eq!(recent(&tail), [7, 8, 9, 10]);
+        assert_eq!(indexes_with_record(&tail), [7, 8, 9, 10]);
 
         assert_eq!(tail.truncate(9), None);
         tail.purge(log_id(7));

@@ -16,14 +16,14 @@ pub(super) enum Write {
         write: u64,
         /// The encoded entries.
         records: Vec<EncodedEntry>,
-        /// Notified when they are on disk.
+        /// Notified when the entries are on disk.
         done: IOFlushed<TypeConfig>,
     },
     /// Saves a vote.
     Vote {
         /// The encoded vote.
         record: Vec<u8>,
-        /// Notified when it is on disk.
+        /// Notified when the vote is on disk.
         done: oneshot::Sender<io::Result<()>>,
     },
     /// Removes entries from the end.

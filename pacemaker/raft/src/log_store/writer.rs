@@ -53,7 +53,7 @@ impl Writer {
                     continue;
                 }
                 Poll::Ready(None) => return self.appender.close(),
-                Poll::Pending => self.appender.rest(),
+                Poll::Pending => self.appender.seal_if_idle(),
             };
             match timeout {
                 Some(timeout) => thread::park_timeout(timeout),

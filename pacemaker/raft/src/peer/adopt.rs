@@ -15,8 +15,8 @@ pub trait Connection: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Connection for T {}
 
-/// Moves a connection from the runtime that accepted it to the caller's. Otherwise, each frame would wake a thread
-/// there, only to wake one here.
+/// Moves a connection from the runtime that accepted it to the caller's runtime. Otherwise, each frame would wake a
+/// thread of the first runtime, only to wake a thread of the second.
 ///
 /// # Errors
 /// When the peer sent data before it was answered.
@@ -29,6 +29,7 @@ pub fn adopt(stream: Upgraded) -> io::Result<Box<dyn Connection>> {
         }
         Err(stream) => stream,
     };
+
     match downcast::<TokioIo<TlsStream<TcpStream>>>(stream) {
         Ok(parts) => {
             let mut stream = into_io(parts)?;
@@ -51,8 +52,7 @@ fn into_io<T>(parts: Parts<TokioIo<T>>) -> io::Result<T> {
 /// Registers a socket with the caller's runtime. If the system has no file descriptors left, the socket stays where it
 /// is, which works too, but slower.
 fn register(socket: &mut TcpStream) {
-    let duplicate = socket.as_fd().try_clone_to_owned();
-    match duplicate.and_then(|duplicate| TcpStream::from_std(duplicate.into())) {
+    match socket.as_fd().try_clone_to_owned().and_then(|duplicate| TcpStream::from_std(duplicate.into())) {
         Ok(duplicate) => *socket = duplicate,
         Err(error) => {
             tracing::warn!(%error, "could not move a pacemaker's connection to another thread");

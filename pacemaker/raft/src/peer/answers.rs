@@ -16,12 +16,13 @@ impl ResponseSender {
         let mut bytes = BytesMut::new();
         let encoded = frame::put(number, answer, &mut bytes)
             .or_else(|error| frame::put(number, &PeerResponse::Unknown(error.to_string()), &mut bytes));
-        match encoded {
-            Ok(()) if self.0.send(bytes.freeze()).await.is_err() => {
-                tracing::trace!(number, "dropped an answer: the peer is gone");
-            }
-            Ok(()) => {}
-            Err(error) => tracing::warn!(%error, "could not encode an answer to a pacemaker"),
+        if let Err(error) = encoded {
+            tracing::warn!(%error, "could not encode an answer to a pacemaker");
+            return;
+        }
+
+        if self.0.send(bytes.freeze()).await.is_err() {
+            tracing::trace!(number, "dropped an answer: the peer is gone");
         }
     }
 }

@@ -35,12 +35,12 @@ pub mod headers {
     pub(crate) const MEMBER: &str = "pm-member";
     /// The number of the pacemaker that the sender wants to reach.
     pub(crate) const TARGET: &str = "pm-target";
-    /// The sender's cluster, if it knows it.
+    /// The sender's cluster, if known.
     pub(crate) const CLUSTER: &str = "pm-cluster";
     /// The incarnation of the sender's log.
     pub(crate) const INCARNATION: &str = "pm-incarnation";
     /// The sender's protocol version.
-    pub const RELEASE: &str = common::api::RELEASE;
+    pub const PROTOCOL_HEADER: &str = common::api::PROTOCOL_HEADER;
     /// The code of a refusal.
     pub const REFUSAL: &str = "pm-refusal";
 }
@@ -49,7 +49,7 @@ pub mod headers {
 pub const MEMBER_REMOVED: &str = "member_removed";
 /// The code for a member whose program does not know the protocol version in force, and so would not understand the
 /// log.
-pub const RELEASE_TOO_OLD: &str = "release_too_old";
+pub const PROTOCOL_TOO_OLD: &str = "release_too_old";
 
 /// An open connection.
 pub(super) type Stream = TokioIo<hyper::upgrade::Upgraded>;
@@ -63,9 +63,10 @@ pub struct Credentials {
     pub incarnation: String,
     /// The newest version that its program knows.
     pub protocol: ProtocolVersion,
-    /// The cluster in its identity. If there is none, the one in the state is used.
+    /// The cluster in its identity. If there is none, the cluster in the state is used.
     pub cluster: Option<String>,
-    /// The certificate that it presents, and how it checks those of peers. `None` in a cluster without certificates.
+    /// The certificate that it presents, and how it checks the certificates of peers. `None` in a cluster without
+    /// certificates.
     pub tls: Option<Tls>,
     /// Sent if there is no TLS.
     pub node_token: String,
@@ -77,18 +78,21 @@ pub struct Credentials {
 common::debug_fields!(Credentials, member);
 
 impl Credentials {
-    /// The cluster that this pacemaker belongs to, if it knows.
+    /// The cluster that this pacemaker belongs to, if known.
     pub fn cluster(&self) -> Option<String> {
-        self.cluster.clone().or_else(|| self.replica.read(|state| state.cluster().map(|(id, _)| id.to_owned())))
+        if let Some(id) = &self.cluster {
+            return Some(id.clone());
+        }
+        self.replica.read(|state| state.cluster().map(|cluster| cluster.id.to_owned()))
     }
 
     /// Adds the headers that identify this pacemaker.
     pub fn add_headers(&self, headers: &mut HeaderMap) {
         headers.insert(headers::MEMBER, HeaderValue::from(self.member));
-        headers.insert(headers::RELEASE, HeaderValue::from(self.protocol.0));
-        for (name, value) in
-            [(headers::CLUSTER, self.cluster()), (headers::INCARNATION, Some(self.incarnation.clone()))]
-        {
+        headers.insert(headers::PROTOCOL_HEADER, HeaderValue::from(self.protocol.0));
+
+        let identity = [(headers::CLUSTER, self.cluster()), (headers::INCARNATION, Some(self.incarnation.clone()))];
+        for (name, value) in identity {
             if let Some(value) = value.and_then(|value| HeaderValue::try_from(value).ok()) {
                 headers.insert(name, value);
             }
@@ -112,7 +116,7 @@ pub struct Hello {
 }
 
 impl Hello {
-    /// Reads the headers of a peer; `None` if they do not identify it.
+    /// Reads the headers of a peer; `None` if they do not identify the peer.
     pub fn read(headers: &HeaderMap) -> Option<Self> {
         let text = |name: &str| headers.get(name)?.to_str().ok().map(str::to_owned);
         Some(Self {
@@ -120,7 +124,7 @@ impl Hello {
             target: text(headers::TARGET).and_then(|target| target.parse().ok()),
             cluster: text(headers::CLUSTER),
             incarnation: text(headers::INCARNATION).unwrap_or_default(),
-            protocol: ProtocolVersion::from_header(text(headers::RELEASE).as_deref()),
+            protocol: ProtocolVersion::from_header(text(headers::PROTOCOL_HEADER).as_deref()),
         })
     }
 
@@ -155,7 +159,7 @@ pub(super) enum ConnectError {
     WrongPeer(String),
     /// The peer would not understand what is in the log.
     #[error("its pm has protocol version {found}, but the cluster uses protocol version {active}")]
-    OldRelease {
+    OldProtocol {
         /// The peer's version.
         found: ProtocolVersion,
         /// The version in force.
@@ -190,6 +194,7 @@ pub(super) async fn connect(
     let Some(tls) = &credentials.tls else {
         return upgrade(credentials, target, address, stream).await;
     };
+
     let connector = TlsConnector::from(tls.client_config(ExpectedPeer::Node(NodeId(target))));
     let name = ServerName::try_from(ANY_NAME).map_err(io::Error::other)?;
     let stream = connector.connect(name, stream).await?;
@@ -211,6 +216,7 @@ async fn upgrade(
     let (mut sender, connection) =
         hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.map_err(ConnectError::Handshake)?;
     let driver = host::spawn(connection.with_upgrades());
+
     let request = request(credentials, target, address)?;
     let response = match sender.send_request(request).await {
         Ok(response) => response,
@@ -219,13 +225,14 @@ async fn upgrade(
             return Err(ConnectError::Handshake(error));
         }
     };
+
     let status = response.status();
     if status != StatusCode::SWITCHING_PROTOCOLS {
         driver.abort();
-        let code = response.headers().get(headers::REFUSAL);
-        let code = code.and_then(|code| code.to_str().ok()).unwrap_or("");
+        let code = response.headers().get(headers::REFUSAL).and_then(|code| code.to_str().ok()).unwrap_or("");
         return Err(ConnectError::Refused { status, code: code.to_owned() });
     }
+
     let hello = Hello::read(response.headers())
         .ok_or_else(|| ConnectError::WrongPeer("the peer did not identify itself".to_owned()))?;
     if hello.member != target {
@@ -236,8 +243,9 @@ async fn upgrade(
     }
     let active = credentials.replica.read(State::protocol);
     if hello.protocol < active {
-        return Err(ConnectError::OldRelease { found: hello.protocol, active });
+        return Err(ConnectError::OldProtocol { found: hello.protocol, active });
     }
+
     let upgraded = hyper::upgrade::on(response).await.map_err(ConnectError::Handshake)?;
     Ok((TokioIo::new(upgraded), hello))
 }
@@ -246,20 +254,23 @@ fn request(credentials: &Credentials, target: u64, address: &str) -> Result<Requ
     let mut request = Request::new(Empty);
     *request.method_mut() = Method::GET;
     *request.uri_mut() = http::Uri::from_static(common::api::cluster::PEER.path);
+
     let headers = request.headers_mut();
     headers.insert(CONNECTION, HeaderValue::from_static("upgrade"));
     headers.insert(UPGRADE, HeaderValue::from_static(PROTOCOL));
     headers.insert(headers::TARGET, HeaderValue::from(target));
+
     let bearer = match &credentials.tls {
         Some(_) => None,
         None => Some(format!("Bearer {}", credentials.node_token)),
     };
-    let shown = bearer.as_deref().map(|bearer| (AUTHORIZATION, bearer));
-    for (name, value) in [(HOST, address)].into_iter().chain(shown) {
+    let authorization = bearer.as_deref().map(|bearer| (AUTHORIZATION, bearer));
+    for (name, value) in [(HOST, address)].into_iter().chain(authorization) {
         let mut value = HeaderValue::from_str(value).map_err(|error| ConnectError::Io(io::Error::other(error)))?;
         value.set_sensitive(name == AUTHORIZATION);
         headers.insert(name, value);
     }
+
     credentials.add_headers(headers);
     Ok(request)
 }

@@ -19,18 +19,19 @@ const READ_BYTES: usize = 64 * 1024;
 /// How many bytes to combine into one write.
 const WRITE_BYTES: usize = 256 * 1024;
 
-/// Combines the first frame and those that wait behind it into one write. A single frame is not copied.
+/// Combines the first frame and the frames that wait behind it into one write. A single frame is not copied.
 pub fn coalesce(first: Bytes, mut next: impl FnMut() -> Option<Bytes>) -> Bytes {
     let Some(second) = next() else {
         return first;
     };
+
     let mut combined = BytesMut::with_capacity(first.len() + second.len());
     combined.extend_from_slice(&first);
     combined.extend_from_slice(&second);
     while combined.len() < WRITE_BYTES
-        && let Some(another) = next()
+        && let Some(frame) = next()
     {
-        combined.extend_from_slice(&another);
+        combined.extend_from_slice(&frame);
     }
     combined.freeze()
 }
@@ -42,6 +43,7 @@ pub(super) fn put<T: Serialize>(number: u64, body: &T, buffer: &mut BytesMut) ->
     buffer.put_u8(VERSION);
     buffer.put_u64(number);
     crate::encoding::write_named(body, &mut buffer.writer())?;
+
     let length = buffer.len() - start - 4;
     if length > FRAME_MAX_BYTES {
         buffer.truncate(start);
@@ -50,6 +52,7 @@ pub(super) fn put<T: Serialize>(number: u64, body: &T, buffer: &mut BytesMut) ->
             format!("a frame of {length} bytes is too large: the limit is {FRAME_MAX_BYTES}"),
         ));
     }
+
     let length = u32::try_from(length).map_err(io::Error::other)?;
     buffer[start..start + 4].copy_from_slice(&length.to_be_bytes());
     Ok(())
@@ -68,11 +71,12 @@ pub async fn next(reader: &mut (impl AsyncRead + Unpin), buffer: &mut BytesMut) 
     }
 }
 
-/// Removes the next frame from the buffer if it is complete.
+/// Removes the next frame from the buffer, if all of the frame has arrived.
 fn take(buffer: &mut BytesMut) -> io::Result<Option<(u64, Bytes)>> {
     let Some(length) = buffer.first_chunk::<4>() else {
         return Ok(None);
     };
+
     let length = usize::try_from(u32::from_be_bytes(*length)).map_err(io::Error::other)?;
     if !(HEADER_BYTES - 4..=FRAME_MAX_BYTES).contains(&length) {
         return Err(invalid_data(format!("{length} bytes is not a valid length for a frame")));
@@ -82,6 +86,7 @@ fn take(buffer: &mut BytesMut) -> io::Result<Option<(u64, Bytes)>> {
     {
         return Err(invalid_data(format!("a frame has version {version} instead of {VERSION}")));
     }
+
     if buffer.len() < 4 + length {
         buffer.reserve(4 + length - buffer.len());
         return Ok(None);
@@ -116,8 +121,8 @@ mod tests {
             let mut reader = tokio::io::AsyncReadExt::chain(&wire[..cut], &wire[cut..]);
             let mut buffer = BytesMut::new();
             for (number, text) in [(7, "seven"), (8, "eight")] {
-                let (found, bytes) = next(&mut reader, &mut buffer).await.unwrap().unwrap();
-                assert_eq!((found, &*body::<String>(&bytes).unwrap()), (number, text));
+                let (read_number, bytes) = next(&mut reader, &mut buffer).await.unwrap().unwrap();
+                assert_eq!((read_number, &*body::<String>(&bytes).unwrap()), (number, text));
             }
             assert!(next(&mut reader, &mut buffer).await.unwrap().is_none());
         }
@@ -129,8 +134,8 @@ mod tests {
 
         for garbage in [&[0xff; 32][..], &[0, 0, 0, 9, 2, 0][..], &[0, 0, 0, 1, 1][..]] {
             let mut reader = garbage;
-            let found = next(&mut reader, &mut BytesMut::new()).await;
-            assert!(found.is_err(), "{garbage:?}");
+            let result = next(&mut reader, &mut BytesMut::new()).await;
+            assert!(result.is_err(), "{garbage:?}");
         }
     }
 }

@@ -65,7 +65,7 @@ impl PeerAddress {
 }
 
 impl Member {
-    /// Where links find it.
+    /// The address at which links reach this member.
     pub fn peer_address(&self) -> PeerAddress {
         PeerAddress { address: self.address.clone(), incarnation: self.incarnation.clone() }
     }
@@ -74,8 +74,7 @@ impl Member {
 impl Group {
     /// The numbers of all voters.
     pub fn voters(&self) -> BTreeSet<u64> {
-        let voters = self.members.iter().filter(|member| member.is_voter);
-        voters.map(|member| member.number).collect()
+        self.members.iter().filter(|member| member.is_voter).map(|member| member.number).collect()
     }
 
     /// The member with this number.

@@ -35,7 +35,7 @@ pub enum CallError {
     NotSent {
         /// The peer.
         target: u64,
-        /// Why.
+        /// The cause.
         reason: Arc<str>,
     },
     /// The request was sent, but the connection ended.
@@ -46,7 +46,7 @@ pub enum CallError {
     TimedOut(u64),
 }
 
-/// What a link is for. Large messages never delay those that must be quick.
+/// What a link is for. Large messages never delay messages that must be quick.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Lane {
     /// Votes, heartbeats, forwarded requests.
@@ -60,7 +60,7 @@ pub enum Lane {
 pub enum Event {
     /// A connection was established.
     Up(u64),
-    /// A connection ended, and the address refuses new ones: the peer's process has ended.
+    /// A connection ended, and the address refuses new connections: the peer's process has ended.
     Gone(u64),
     /// A peer says that this pacemaker was removed from the group.
     Removed,
@@ -112,9 +112,9 @@ struct Connection {
 #[derive(Debug, Default)]
 struct PendingRequests {
     is_closed: bool,
-    pending: BTreeMap<u64, oneshot::Sender<PeerResponse>>,
-    /// Bytes in the queue.
-    queued: usize,
+    /// Where the answer to each request goes, by the request's number.
+    senders: BTreeMap<u64, oneshot::Sender<PeerResponse>>,
+    queued_bytes: usize,
 }
 
 impl Connection {
@@ -163,9 +163,9 @@ impl Link {
 
     /// Follows the peer to another address.
     pub(crate) fn set_address(&self, address: PeerAddress) {
-        self.shared.address.send_if_modified(|present| {
-            let is_new = *present != address;
-            *present = address;
+        self.shared.address.send_if_modified(|current| {
+            let is_new = *current != address;
+            *current = address;
             is_new
         });
     }
@@ -219,30 +219,33 @@ impl Link {
         }
     }
 
-    /// Sends a request after all earlier ones. The future resolves with the answer.
+    /// Sends a request after all earlier requests. The future resolves with the answer.
     pub(crate) fn start_call(&self, request: &Request) -> Result<RequestGuard, CallError> {
         let connection = match &*self.shared.state.borrow() {
             State::Up(connection) => Arc::clone(connection),
             State::Connecting => return Err(self.not_sent(&"connecting".into())),
             State::Down(reason) => return Err(self.not_sent(reason)),
         };
+
         let number = self.shared.numbers.fetch_add(1, Ordering::Relaxed);
         let mut bytes = BytesMut::new();
         frame::put(number, request, &mut bytes).map_err(|error| self.not_sent(&error.to_string().into()))?;
+
         let (sender, answer) = oneshot::channel();
         {
             let mut pending = connection.pending();
             if pending.is_closed {
                 return Err(self.not_sent(&"the connection has just ended".into()));
             }
-            if pending.pending.len() >= PENDING_MAX || pending.queued > WAITING_BYTES_MAX {
+            if pending.senders.len() >= PENDING_MAX || pending.queued_bytes > WAITING_BYTES_MAX {
                 return Err(self.not_sent(&"too many requests are in progress".into()));
             }
-            pending.queued += bytes.len();
-            pending.pending.insert(number, sender);
+            pending.queued_bytes += bytes.len();
+            pending.senders.insert(number, sender);
         }
+
         if connection.queue.send(bytes.freeze()).is_err() {
-            connection.pending().pending.remove(&number);
+            connection.pending().senders.remove(&number);
             return Err(self.not_sent(&"the connection has just ended".into()));
         }
         Ok(RequestGuard { target: self.shared.target, number, connection, answer })
@@ -282,6 +285,6 @@ impl Future for RequestGuard {
 
 impl Drop for RequestGuard {
     fn drop(&mut self) {
-        self.connection.pending().pending.remove(&self.number);
+        self.connection.pending().senders.remove(&self.number);
     }
 }

@@ -27,15 +27,15 @@ struct Shared {
 
 #[derive(Debug, Default)]
 struct Links {
-    /// Every link in use, so that all of them can follow their peers. The references are weak: if this dropped a link
-    /// that openraft still uses, the link would keep an address that its peer has left.
+    /// Every link in use, so that all of them can follow their peers. The references are weak: if this map dropped a
+    /// link that openraft still uses, the link would keep an address that its peer has left.
     all: BTreeMap<(u64, Lane), WeakLink>,
     /// The quick links to the members of the group.
     member_links: Vec<Link>,
 }
 
 impl Peers {
-    /// Starts without links. The receiver yields what they will notice.
+    /// Starts without links. The receiver yields the events of all future links.
     pub fn new(credentials: Credentials) -> (Self, mpsc::UnboundedReceiver<Event>) {
         let (events, receiver) = mpsc::unbounded_channel();
         let shared = Shared { credentials, events, links: Mutex::default(), refusals: Refusals::default() };
@@ -73,6 +73,7 @@ impl Peers {
             .map(|(member, address)| self.link_of(&mut links, *member, address, Lane::Quick))
             .collect();
         links.member_links = member_links;
+
         links.all.retain(|(member, _), link| {
             let Some(link) = link.upgrade() else {
                 return false;
@@ -85,8 +86,8 @@ impl Peers {
     }
 
     fn link_of(&self, links: &mut Links, member: u64, address: &PeerAddress, lane: Lane) -> Link {
-        let known = links.all.get(&(member, lane)).and_then(WeakLink::upgrade);
-        if let Some(link) = known {
+        let existing = links.all.get(&(member, lane)).and_then(WeakLink::upgrade);
+        if let Some(link) = existing {
             link.set_address(address.clone());
             return link;
         }

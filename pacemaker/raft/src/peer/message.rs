@@ -58,7 +58,7 @@ pub enum PeerResponse {
     Append(AppendResult),
     /// To [`Request::Vote`] and [`Request::PreVote`].
     Ballot(VoteResult),
-    /// To the last [`Request::Snapshot`]: the vote of the pacemaker that installed it.
+    /// To the last [`Request::Snapshot`]: the vote of the pacemaker that installed the snapshot.
     Snapshot(StoredVote),
     /// To [`Request::Propose`]: the leader has applied the command.
     Proposed {
@@ -77,13 +77,13 @@ pub enum PeerResponse {
     Group(Box<Group>),
     /// To [`Request::Heard`]: how long ago each node last reported.
     Heard(BTreeMap<NodeId, Span>),
-    /// Nothing was done, because only the leader does this. It may be this member.
+    /// Nothing was done, because only the leader does this. Contains the member that may be the leader.
     NotLeader(Option<u64>),
     /// Nothing was done: the disk of the leader's log is full.
     DiskFull,
     /// Nothing was done, for this reason.
     Refused(String),
-    /// It may or may not have been done.
+    /// The request may or may not have been carried out.
     Unknown(String),
 }
 
@@ -154,9 +154,9 @@ pub struct Append {
 /// The result of an [`Append`].
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum AppendResult {
-    /// The logs agree up to here, and it is on disk.
+    /// The logs agree up to here, and the entries are on disk.
     Matched(Option<StoredLogId>),
-    /// The entry before the first is missing, or is a different one.
+    /// The entry before the first is missing, or differs.
     Conflict(Option<StoredLogId>),
     /// This member has a higher vote than the leader's.
     HigherVote(StoredVote),

@@ -26,14 +26,16 @@ impl Refusals {
         if logged.get(&(member, code)).is_some_and(is_recent) {
             return false;
         }
+
         if logged.len() >= ENTRIES_MAX {
             logged.retain(|_, at| is_recent(at));
         }
-        if logged.len() < ENTRIES_MAX {
-            logged.insert((member, code), now);
-            return true;
+        if logged.len() >= ENTRIES_MAX {
+            return false;
         }
-        false
+
+        logged.insert((member, code), now);
+        true
     }
 }
 

@@ -24,13 +24,13 @@ const THINK_TIME_MS: u64 = 80;
 /// The answer of a machine to a write.
 #[derive(Clone, Debug)]
 pub(crate) enum Written {
-    /// It is committed and applied as this entry, with this outcome.
+    /// The write is committed and applied as this entry, with this outcome.
     At(u64, Outcome),
     /// Another machine leads, or none does; nothing was changed.
     Elsewhere(Option<u64>),
-    /// The core refused it.
+    /// The core refused the write.
     Refused(String),
-    /// It may or may not have happened.
+    /// The write may or may not have happened.
     Unknown,
 }
 
@@ -72,7 +72,8 @@ impl Client {
         let key = format!("c{}-{count}", self.number);
         let started = self.now();
         let mut target = self.random_machine();
-        // An answer may get lost, so the client retries until it gets one, or until the run ends.
+
+        // An answer may get lost, so the client retries until it gets an answer, or until the run ends.
         let mut tries = 0;
         loop {
             tries += 1;
@@ -97,6 +98,7 @@ impl Client {
                     target = self.random_machine();
                 }
             }
+
             if self.is_done.load(Ordering::Relaxed) && tries > 400 {
                 self.network.checker.violation(format_args!("{key} never got an answer"));
                 return;
@@ -132,8 +134,7 @@ impl Client {
     }
 
     fn random_machine(&self) -> u64 {
-        let machines = self.network.machines();
-        let ids: Vec<u64> = machines.iter().map(|machine| machine.id).collect();
+        let ids: Vec<u64> = self.network.machines().iter().map(|machine| machine.id).collect();
         self.network.random.pick(&ids)
     }
 
@@ -170,28 +171,29 @@ pub(crate) async fn write(machine: Arc<Machine>, running: Running, command: Comm
 
 /// How a machine handles a read: the leader says up to which entry, and the machine reads its own state.
 async fn read(id: u64, network: Arc<Network>, running: Running) -> ReadResult {
-    let local = running.raft.get_read_linearizer(ReadPolicy::ReadIndex).await;
-    let linearizer = match local {
+    let linearizer = match running.raft.get_read_linearizer(ReadPolicy::ReadIndex).await {
         Ok(linearizer) => linearizer,
         Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(forward))) => {
             let Some(leader) = forward.leader_id.filter(|&leader| leader != id) else {
                 return ReadResult::Unknown;
             };
-            let request = network
+            let answer = network
                 .call((id, leader), TIMEOUT, |running| async move {
                     running.raft.get_read_linearizer(ReadPolicy::ReadIndex).await
                 })
                 .await;
-            let Ok(Ok(linearizer)) = request else {
+            let Ok(Ok(linearizer)) = answer else {
                 return ReadResult::Unknown;
             };
             linearizer
         }
         Err(_) => return ReadResult::Unknown,
     };
+
     if linearizer.await_ready(&running.raft).await.is_err() {
         return ReadResult::Unknown;
     }
+
     let index = running.replica.applied().0;
     // A new cluster already has one workspace.
     let count = running.replica.read(|state| state.workspaces().len());

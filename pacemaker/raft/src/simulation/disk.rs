@@ -30,11 +30,18 @@ struct Inner {
     /// Counts processes. Only the newest may use the disk.
     generation: u64,
     process: Option<Process>,
-    /// The flush that fails, and how.
-    failing_flush: Option<(u64, Failure)>,
+    failing_flush: Option<FailingFlush>,
     /// True if there is no room for new segments.
     is_full: bool,
     flushes: u64,
+}
+
+/// A flush that is planned to fail.
+#[derive(Clone, Copy, Debug)]
+struct FailingFlush {
+    /// The first flush that reaches this count fails.
+    number: u64,
+    mode: Failure,
 }
 
 /// A file of a fixed length.
@@ -51,9 +58,9 @@ struct Segment {
 /// What goes wrong during a flush.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Failure {
-    /// It fails once, and the next one succeeds. From then on, data that was not flushed reads as it is on disk.
+    /// One flush fails, and the next succeeds. From then on, data that was not flushed reads as it is on disk.
     Error,
-    /// It fails once, and the data still reads as it was written, but is never flushed, as on ext4.
+    /// One flush fails, and the data still reads as it was written, but is never flushed, as on ext4.
     Kept,
     /// The power fails during the flush.
     Power,
@@ -97,10 +104,10 @@ impl Disk {
         }
     }
 
-    /// Makes a flush fail, after `after` others.
+    /// Makes a flush fail, after `after` other flushes.
     pub(crate) fn fail(&self, after: u64, mode: Failure) {
         let mut inner = self.inner();
-        inner.failing_flush = Some((inner.flushes + after, mode));
+        inner.failing_flush = Some(FailingFlush { number: inner.flushes + after, mode });
     }
 
     /// Leaves no room for new segments.
@@ -118,14 +125,17 @@ impl Disk {
     /// Flips one bit in a byte that is in use, as a reader sees it.
     pub(crate) fn damage(&self) {
         let mut inner = self.inner();
-        let used = inner.segments.iter().flat_map(|(number, segment)| {
-            let bytes = segment.cached.iter().enumerate();
-            bytes.filter(|(_, byte)| **byte != 0).map(|(at, _)| (*number, at))
-        });
-        let used: Vec<(u64, usize)> = used.collect();
+        let used: Vec<(u64, usize)> = inner
+            .segments
+            .iter()
+            .flat_map(|(number, segment)| {
+                segment.cached.iter().enumerate().filter(|(_, byte)| **byte != 0).map(|(at, _)| (*number, at))
+            })
+            .collect();
         if used.is_empty() {
             return;
         }
+
         let (number, at) = self.random.pick(&used);
         let bit = 1 << self.random.within(0..8);
         if let Some(segment) = inner.segments.get_mut(&number) {
@@ -160,8 +170,7 @@ impl Inner {
     }
 
     fn segment(&mut self, number: u64) -> io::Result<&mut Segment> {
-        let segment = self.segments.get_mut(&number);
-        segment.ok_or_else(|| io::ErrorKind::NotFound.into())
+        self.segments.get_mut(&number).ok_or_else(|| io::ErrorKind::NotFound.into())
     }
 }
 
@@ -252,10 +261,11 @@ impl Segments for Handle {
         let mut inner = self.inner()?;
         inner.flushes += 1;
         let flushes = inner.flushes;
-        let Some((_, mode)) = inner.failing_flush.filter(|(at, _)| *at <= flushes) else {
+        let Some(FailingFlush { mode, .. }) = inner.failing_flush.filter(|failing| failing.number <= flushes) else {
             inner.segment(number)?.flush();
             return Ok(());
         };
+
         inner.failing_flush = None;
         if mode == Failure::Kept {
             inner.partial_flush(|| self.disk.random.chance(50));
@@ -268,6 +278,7 @@ impl Segments for Handle {
                 process.kill();
             }
         }
+
         Err(io::Error::other("the disk failed to flush"))
     }
 

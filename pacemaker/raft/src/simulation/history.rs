@@ -40,9 +40,15 @@ pub(crate) enum OpOutcome {
     Read {
         /// The last entry in the state that was read.
         index: u64,
-        /// How many of them clients had created.
+        /// How many workspaces clients had created.
         count: usize,
     },
+}
+
+/// How many operations of each kind a history has.
+pub(crate) struct OperationCounts {
+    pub(crate) writes: usize,
+    pub(crate) reads: usize,
 }
 
 impl History {
@@ -59,9 +65,9 @@ impl History {
     }
 
     /// How many writes and reads there are.
-    pub(crate) fn counts(&self) -> (usize, usize) {
+    pub(crate) fn counts(&self) -> OperationCounts {
         let writes = self.writes_since(0);
-        (writes, self.operations.len() - writes)
+        OperationCounts { writes, reads: self.operations.len() - writes }
     }
 
     /// Reports everything that cannot be explained.
@@ -72,8 +78,8 @@ impl History {
         for operation in &self.operations {
             let point = match &operation.outcome {
                 OpOutcome::Write { key, outcome } => {
-                    if let Some(other) = outcomes.insert(format!("{outcome:?}"), key) {
-                        checker.violation(format_args!("{key} and {other} both created {outcome:?}"));
+                    if let Some(other_key) = outcomes.insert(format!("{outcome:?}"), key) {
+                        checker.violation(format_args!("{key} and {other_key} both created {outcome:?}"));
                     }
                     let Some(effect) = checker.effect(key) else {
                         checker.violation(format_args!("{key} was answered, but never applied"));
@@ -93,6 +99,7 @@ impl History {
             ended.push((operation.ended, point.index));
             started.push((operation.started, point));
         }
+
         started.sort_by_key(|(time, _)| *time);
         ended.sort_unstable();
         let mut newest = 0;

@@ -48,17 +48,17 @@ pub(crate) struct Machine {
     /// True once it has had a process.
     had_log: AtomicBool,
     /// How many milliseconds a flush takes at most.
-    flush: Arc<AtomicU64>,
+    max_flush_ms: Arc<AtomicU64>,
     running: Mutex<Option<Running>>,
 }
 
 /// How a wall clock differs from simulated time.
 #[derive(Clone, Copy, Debug)]
 struct SimulatedClock {
-    /// How many milliseconds it is ahead; negative if it is behind.
-    ahead: i64,
-    /// How many milliseconds it gains per second; negative if it loses some.
-    fast: i64,
+    /// Negative if the clock is behind.
+    ahead_ms: i64,
+    /// How many milliseconds the clock gains per second; negative if it loses time.
+    gain_per_second: i64,
 }
 
 /// A process.
@@ -81,8 +81,11 @@ impl Machine {
             disk: Disk::new(Arc::clone(&network.random)),
             snapshots: SimulatedSnapshots::default(),
             had_log: AtomicBool::new(false),
-            wall_clock: Mutex::new(SimulatedClock { ahead: network.random.within(0..2_000).cast_signed(), fast: 0 }),
-            flush: Arc::new(AtomicU64::new(1)),
+            wall_clock: Mutex::new(SimulatedClock {
+                ahead_ms: network.random.within(0..2_000).cast_signed(),
+                gain_per_second: 0,
+            }),
+            max_flush_ms: Arc::new(AtomicU64::new(1)),
             network: Arc::clone(network),
             running: Mutex::default(),
         });
@@ -92,37 +95,38 @@ impl Machine {
 
     /// The process, while there is one.
     pub(crate) fn running(&self) -> Option<Running> {
-        let slot = self.slot();
-        slot.as_ref().filter(|running| !running.process.is_dead()).cloned()
+        self.slot().as_ref().filter(|running| !running.process.is_dead()).cloned()
     }
 
     /// The current time for a process on this machine: the wall clock, as far as it can be trusted.
     pub(crate) fn now(&self, running: &Running) -> Timestamp {
         let wall_clock = *self.wall_clock.lock().expect("the simulation has a single thread");
         let elapsed = self.checker().now().cast_signed();
-        let wall_ms = EPOCH_MS + wall_clock.ahead + elapsed + elapsed * wall_clock.fast / 1_000;
-        let wall_ms = Timestamp(u64::try_from(wall_ms).unwrap_or_default());
+        let wall_ms = EPOCH_MS + wall_clock.ahead_ms + elapsed + elapsed * wall_clock.gain_per_second / 1_000;
+        let wall = Timestamp(u64::try_from(wall_ms).unwrap_or_default());
+
         let floor = running.replica.newest_time();
         let mut clock = running.clock.lock().expect("the simulation has a single thread");
-        clock.read(Instant::now().into_std(), wall_ms, floor)
+        clock.read(Instant::now().into_std(), wall, floor)
     }
 
-    /// Moves the wall clock by `by` milliseconds, and lets it gain `fast` milliseconds per second from now on.
-    pub(crate) fn set_clock(&self, by: i64, fast: i64) {
+    /// Moves the wall clock by `offset` milliseconds, and lets it gain `gain` milliseconds per second from now on.
+    pub(crate) fn set_clock(&self, offset: i64, gain: i64) {
         self.checker()
-            .record(format_args!("{} moves its clock by {by} ms, which now gains {fast} ms per second", self.id));
+            .record(format_args!("{} moves its clock by {offset} ms, which now gains {gain} ms per second", self.id));
+
         let mut wall_clock = self.wall_clock.lock().expect("the simulation has a single thread");
-        // The time that it has gained so far stays. Only the rate changes.
+        // The time that the clock has gained so far stays. Only the rate changes.
         let elapsed = self.checker().now().cast_signed();
-        wall_clock.ahead += by + elapsed * (wall_clock.fast - fast) / 1_000;
-        wall_clock.fast = fast;
+        wall_clock.ahead_ms += offset + elapsed * (wall_clock.gain_per_second - gain) / 1_000;
+        wall_clock.gain_per_second = gain;
     }
 
     /// Sets how long a flush takes at most.
     pub(crate) fn slow_down(&self, flush: Duration) {
         let milliseconds = u64::try_from(flush.as_millis()).expect("a flush is short");
         self.checker().record(format_args!("{} flushes in {milliseconds} ms", self.id));
-        self.flush.store(milliseconds, Ordering::Relaxed);
+        self.max_flush_ms.store(milliseconds, Ordering::Relaxed);
     }
 
     /// Starts a process, unless there is one. Returns true if it runs.
@@ -130,11 +134,14 @@ impl Machine {
         if self.running().is_some() {
             return true;
         }
+
         let process = Process::default();
         let booted = {
-            let (machine, process) = (Arc::clone(self), process.clone());
+            let machine = Arc::clone(self);
+            let process = process.clone();
             process.clone().spawn(async move { machine.boot(&process).await })
         };
+
         match booted.await {
             Ok(Ok(running)) => {
                 self.watch(&running);
@@ -169,26 +176,31 @@ impl Machine {
             let source = error.source().map(ToString::to_string);
             format!("{error} ({})", source.unwrap_or_default())
         })?;
+
         let files = SnapshotFiles::simulated(self.snapshots.clone());
         let machine = StateMachine::open(files, Arc::clone(&replica)).map_err(|error| error.to_string())?;
         let applied = machine.applied();
         if log.purged().is_some_and(|purged| applied < Some(purged)) {
             return Err("the log begins after the newest valid snapshot".to_owned());
         }
+
         let vote = log.read_vote().await.map_err(|error| error.to_string())?;
-        let state = log.get_log_state().await;
-        let last = state.map_err(|error| error.to_string())?.last_log_id;
+        let last = log.get_log_state().await.map_err(|error| error.to_string())?.last_log_id;
         let checker = Arc::clone(self.checker());
         // A snapshot contains what the log before it contained.
         checker.on_started(self.id, vote, last.max(applied));
         checker.restored(self.id, applied.map(|applied| applied.index()), &replica);
-        let (flush, random) = (Arc::clone(&self.flush), Arc::clone(&self.network.random));
-        let rng = Arc::clone(&random);
+
+        let max_flush_ms = Arc::clone(&self.max_flush_ms);
+        let random = Arc::clone(&self.network.random);
         let flushing = move || {
-            let max_delay = flush.load(Ordering::Relaxed);
+            let max_delay = max_flush_ms.load(Ordering::Relaxed);
             advance(random.milliseconds(max_delay / 2..max_delay + 1))
         };
-        process.spawn(writer.run_simulated(flushing, move || rng.chance(50)));
+        let random = Arc::clone(&self.network.random);
+        let is_idle = move || random.chance(50);
+        process.spawn(writer.run_simulated(flushing, is_idle));
+
         let config = openraft::Config {
             snapshot_policy: SnapshotPolicy::LogsSinceLast(SNAPSHOT_EVERY),
             max_in_snapshot_log_to_keep: SNAPSHOT_EVERY / 2,
@@ -206,11 +218,12 @@ impl Machine {
     fn watch(&self, running: &Running) {
         let mut metrics = running.raft.metrics();
         let process = running.process.clone();
-        let (id, checker) = (self.id, Arc::clone(self.checker()));
+        let id = self.id;
+        let checker = Arc::clone(self.checker());
         running.process.spawn(async move {
             loop {
-                let failed = metrics.borrow_and_update().running_state.clone().err();
-                if let Some(fatal) = failed {
+                let failure = metrics.borrow_and_update().running_state.clone().err();
+                if let Some(fatal) = failure {
                     // Only a disk may cause this. Anything else is a bug.
                     if matches!(fatal, Fatal::StorageError(_)) {
                         checker.record(format_args!("{id} fails: {fatal}"));

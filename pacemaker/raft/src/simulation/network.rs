@@ -27,7 +27,7 @@ use crate::simulation::witness::Checker;
 use crate::types::{MemberNode, SnapshotBytes, TypeConfig};
 use crate::wire::{self, RaftAppendResult};
 
-/// The number of the clients, which are close to every machine.
+/// The machine number that stands for all clients. They are close to every machine.
 pub(crate) const CLIENTS: u64 = 0;
 
 /// All machines, and the network between them.
@@ -119,10 +119,10 @@ impl Network {
 
     /// Cuts all links between two groups, in both directions.
     pub(crate) fn partition(&self, group: &[u64], others: &[u64]) {
-        for &one in group {
-            for &other in others {
-                self.cut(one, other);
-                self.cut(other, one);
+        for &member in group {
+            for &outsider in others {
+                self.cut(member, outsider);
+                self.cut(outsider, member);
             }
         }
     }
@@ -151,8 +151,7 @@ impl Network {
                 None => Err(Lost::Refused),
                 Some(running) => {
                     let process = running.process.clone();
-                    let work = process.spawn(work(running));
-                    work.await.map_err(|_| Lost::Broken)
+                    process.spawn(work(running)).await.map_err(|_| Lost::Broken)
                 }
             };
             self.transmit(to, from).await;
@@ -171,6 +170,7 @@ impl Network {
                 if self.random.chance(conditions.slow) { conditions.slow_ms.clone() } else { conditions.delay.clone() };
             (self.random.milliseconds(delay), is_lost)
         };
+
         if !delay.is_zero() {
             advance(delay).await;
         }
@@ -220,6 +220,12 @@ fn failed<E: std::error::Error>(error: E) -> RPCError<TypeConfig> {
 }
 
 impl Connection {
+    /// The machine that receives the requests.
+    fn target(&self) -> u64 {
+        let (_, to) = self.link;
+        to
+    }
+
     fn trace(&self, message: impl std::fmt::Display) {
         let (from, to) = self.link;
         self.network.checker.record(format_args!("{from}>{to} {message}"));
@@ -231,11 +237,12 @@ impl Connection {
         F: Future<Output = ()> + Send + 'static,
     {
         if let Some(delay) = self.network.duplicate_delay() {
-            let (network, link) = (Arc::clone(&self.network), self.link);
+            let network = Arc::clone(&self.network);
+            let (from, to) = self.link;
             spawn(async move {
                 advance(delay).await;
-                let duplicated = network.call(link, Duration::from_secs(1), work).await;
-                network.checker.record(format_args!("{}>{} again {duplicated:?}", link.0, link.1));
+                let duplicated = network.call((from, to), Duration::from_secs(1), work).await;
+                network.checker.record(format_args!("{from}>{to} again {duplicated:?}"));
             });
         }
     }
@@ -250,10 +257,11 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         option: RPCOption,
     ) -> Result<RaftAppendResult, RPCError<TypeConfig>> {
         let vote = request.vote;
-        let last = request.entries.last().map(|entry| entry.log_id);
-        let last = last.or(request.prev_log_id);
+        let last = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
         self.network.checker.on_leading(&vote);
+
         let copy = request.clone();
+        // The answer to a duplicate goes nowhere.
         self.duplicate(async move |running| drop(running.raft.append_entries(copy).await));
         let count = request.entries.len();
         let answer = self
@@ -264,10 +272,11 @@ impl RaftNetworkV2<TypeConfig> for Connection {
                 move |running| async move { running.raft.append_entries(request).await },
             )
             .await;
+
         self.trace(format_args!("append {count} {answer:?}"));
         let answer = answer.map_err(rpc_error)?.map_err(failed)?;
         if answer.is_ok() {
-            self.network.checker.on_promised(self.link.1, vote, last);
+            self.network.checker.on_promised(self.target(), vote, last);
         }
         // The real network carries less than openraft answers.
         Ok(wire::append_result(wire::append_answer(&answer)).expect("it answers an append"))
@@ -281,17 +290,20 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         let vote = request.vote;
         let ballot = wire::ballot(&request);
         let ask = async move |running: Running| {
-            let own = running.raft.metrics().borrow_watched().vote;
-            running.raft.vote(wire::vote_request(&ballot, own)).await
+            let own_vote = running.raft.metrics().borrow_watched().vote;
+            running.raft.vote(wire::vote_request(&ballot, own_vote)).await
         };
+
         let ask_again = ask.clone();
+        // The answer to a duplicate goes nowhere.
         self.duplicate(async move |running| drop(ask_again(running).await));
         let answer =
             self.network.call(self.link, option.soft_ttl(), move |running| async move { ask(running).await }).await;
+
         self.trace(format_args!("vote {vote} {answer:?}"));
         let answer = answer.map_err(rpc_error)?.map_err(failed)?;
         if answer.vote_granted {
-            self.network.checker.on_promised(self.link.1, vote, None);
+            self.network.checker.on_promised(self.target(), vote, None);
         }
         Ok(answer)
     }
@@ -316,14 +328,14 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         _cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
-        let message = snapshot.meta.last_log_id;
+        let last = snapshot.meta.last_log_id;
         let answer = self
             .network
             .call(self.link, option.soft_ttl(), move |running| async move {
                 running.raft.install_full_snapshot(vote, snapshot).await
             })
             .await;
-        self.trace(format_args!("snapshot {message:?} {answer:?}"));
+        self.trace(format_args!("snapshot {last:?} {answer:?}"));
         let unreachable = |error| StreamingError::Unreachable(Unreachable::new(&error));
         let answer = answer.map_err(unreachable)?;
         answer.map_err(|fatal| StreamingError::Network(NetworkError::new(&io::Error::other(fatal.to_string()))))

@@ -71,6 +71,7 @@ impl Process {
     {
         let guarded = Guarded { process: self.clone(), work: Box::pin(PROCESS.scope(self.clone(), work)) };
         let handle = Seeded::spawn(guarded);
+
         let mut tasks = self.tasks();
         if tasks.running.len() >= 256 {
             tasks.running.retain(|task| !task.is_finished());

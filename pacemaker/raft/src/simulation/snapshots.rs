@@ -37,8 +37,7 @@ impl SimulatedSnapshots {
 
     /// Removes a file.
     pub(crate) fn remove(&self, path: &Path) -> io::Result<()> {
-        let removed = self.files().remove(path);
-        removed.map(drop).ok_or_else(|| io::ErrorKind::NotFound.into())
+        self.files().remove(path).map(drop).ok_or_else(|| io::ErrorKind::NotFound.into())
     }
 
     /// The names of all files.

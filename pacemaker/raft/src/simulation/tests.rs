@@ -108,15 +108,17 @@ fn same_seed_gives_the_same_trace() {
     }
 }
 
-/// The other tests run this one for each of their seeds. On its own, it plays a seed that they leave out.
+/// The other tests run this test for each of their seeds. On its own, it plays a seed that they leave out.
 #[test]
 fn single_seed_passes() {
     let story = std::env::var(STORY).unwrap_or_else(|_| Scenario::KillLeader.name());
     let seed = std::env::var(SEED).unwrap_or_else(|_| "0".to_owned());
-    let known = Scenario::ALL.into_iter().find(|known| known.name() == story);
-    let story = known.expect("the variable names a story");
+    let story =
+        Scenario::ALL.into_iter().find(|scenario| scenario.name() == story).expect("the variable names a story");
     let seed: u64 = seed.parse().expect("the seed is a number");
+
     let verdict = run(story, seed, std::env::var(TRACE).is_ok());
+
     eprintln!("{SUMMARY}{}", verdict.summary);
     for violation in &verdict.violations {
         eprintln!("wrong: {violation}");
@@ -151,23 +153,27 @@ fn run_in_process(story: Scenario, seed: u64) -> Result<String, String> {
     if cfg!(not(tokio_unstable)) {
         need::TOKIO_UNSTABLE.skip();
     }
-    let file = std::env::current_exe().map_err(|error| error.to_string())?;
-    let output = Command::new(file)
+
+    let executable = std::env::current_exe().map_err(|error| error.to_string())?;
+    let output = Command::new(executable)
         .args([RUNNER_TEST, "--exact", "--nocapture"])
         .env(STORY, story.name())
         .env(SEED, seed.to_string())
         .output()
         .map_err(|error| error.to_string())?;
+
     let text = String::from_utf8_lossy(&output.stderr);
     let summary = text.lines().find(|line| line.starts_with(SUMMARY));
     match summary {
         Some(summary) if output.status.success() => Ok(summary.to_owned()),
         _ => {
-            let end: Vec<&str> = text.lines().rev().take(30).collect();
-            let end: Vec<&str> = end.into_iter().rev().collect();
+            let mut last_lines: Vec<&str> = text.lines().rev().take(30).collect();
+            last_lines.reverse();
             Err(format!(
-                "{story:?} with seed {seed}:\n{}\nto repeat it: {STORY}={} {SEED}={seed} {TRACE}=1 cargo test -p pacemaker-raft --lib {RUNNER_TEST} -- --exact --nocapture\n",
-                end.join("\n"),
+                "{story:?} with seed {seed}:\n{}\n\
+                 to repeat it: {STORY}={} {SEED}={seed} {TRACE}=1 cargo test -p pacemaker-raft --lib {RUNNER_TEST} -- \
+                 --exact --nocapture\n",
+                last_lines.join("\n"),
                 story.name(),
             ))
         }

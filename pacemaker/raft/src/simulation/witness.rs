@@ -39,8 +39,11 @@ struct Inner {
     states: BTreeMap<u64, u64>,
     /// By idempotency key, the index at which it first took effect.
     effects: BTreeMap<String, u64>,
+    /// The leader of each term.
     leaders: BTreeMap<u64, u64>,
+    /// By machine.
     promises: BTreeMap<u64, Promise>,
+    /// The last index that each machine has applied.
     applied: BTreeMap<u64, u64>,
 }
 
@@ -51,6 +54,16 @@ struct Promise {
     vote: Option<Vote>,
     /// The last entry that it confirmed to a leader, with the leader's vote.
     log: Option<(Vote, LogId)>,
+}
+
+/// What a checker has seen.
+pub(crate) struct Observations {
+    /// What went wrong.
+    pub(crate) violations: Vec<String>,
+    /// The number of lines in the trace.
+    pub(crate) lines: u64,
+    /// The hash of the trace.
+    pub(crate) trace_hash: u64,
 }
 
 impl Checker {
@@ -86,12 +99,14 @@ impl Checker {
     pub(crate) fn on_applied(&self, machine: u64, entry: &Entry, replica: &Replica) {
         let index = entry.log_id.index();
         self.record(format_args!("{machine} applies {}", entry.log_id));
+
         // Compares the entry that was applied, not the bytes from which it was decoded.
         let mut content = entry.clone();
         detach(&mut content);
         let bytes = encode_entry(&content).expect("an entry from a log can be encoded");
         let digest = Hash::of(&bytes);
-        let before = {
+
+        let (first_digest, previous_index) = {
             let mut inner = self.inner();
             if let EntryPayload::Normal(proposal) = &entry.payload
                 && let Command::Once(Once { key, .. }) = &*proposal.command
@@ -100,11 +115,12 @@ impl Checker {
             }
             (*inner.entries.entry(index).or_insert(digest), inner.applied.insert(machine, index))
         };
-        if before.0 != digest {
+
+        if first_digest != digest {
             self.violation(format_args!("machine {machine} applied a different entry {index} than others"));
         }
-        if before.1.is_some_and(|before| before + 1 != index) {
-            self.violation(format_args!("machine {machine} applied {index} after {:?}", before.1));
+        if previous_index.is_some_and(|previous| previous + 1 != index) {
+            self.violation(format_args!("machine {machine} applied {index} after {previous_index:?}"));
         }
         if index.is_multiple_of(STATE_EVERY) || self.inner().states.contains_key(&index) {
             self.state(machine, index, replica);
@@ -136,15 +152,16 @@ impl Checker {
 
     /// Called when a machine sends entries or a heartbeat as the leader with this vote.
     pub(crate) fn on_leading(&self, vote: &Vote) {
-        let (term, machine) = (vote.leader_id.term, vote.leader_id.voted_for);
-        let known = self.inner().leaders.get(&term).copied();
-        match known {
+        let term = vote.leader_id.term;
+        let machine = vote.leader_id.voted_for;
+        let leader = self.inner().leaders.get(&term).copied();
+        match leader {
             None => {
                 self.inner().leaders.insert(term, machine);
                 self.record(format_args!("{machine} leads term {term}"));
             }
-            Some(known) if known != machine => {
-                self.violation(format_args!("machines {known} and {machine} both lead term {term}"))
+            Some(leader) if leader != machine => {
+                self.violation(format_args!("machines {leader} and {machine} both lead term {term}"));
             }
             Some(_) => {}
         }
@@ -154,23 +171,23 @@ impl Checker {
     pub(crate) fn on_promised(&self, machine: u64, vote: Vote, log: Option<LogId>) {
         let mut inner = self.inner();
         let promise = inner.promises.entry(machine).or_default();
-        if promise.vote.is_none_or(|before| before < vote) {
+        if promise.vote.is_none_or(|previous| previous < vote) {
             promise.vote = Some(vote);
         }
         if let Some(log) = log
-            && promise.log.is_none_or(|before| before < (vote, log))
+            && promise.log.is_none_or(|previous| previous < (vote, log))
         {
             promise.log = Some((vote, log));
         }
     }
 
-    /// Called when a machine has started with this on its disk.
+    /// Called when a machine has started with this vote and last entry on its disk.
     pub(crate) fn on_started(&self, machine: u64, vote: Option<Vote>, last: Option<LogId>) {
         let vote_text = vote.map_or_else(|| "no vote".to_owned(), |vote| vote.to_string());
         let last_text = last.map_or_else(|| "no log".to_owned(), |last| last.to_string());
         self.record(format_args!("{machine} starts, {vote_text}, {last_text}"));
-        let promise = self.inner().promises.get(&machine).copied();
-        let promise = promise.unwrap_or_default();
+
+        let promise = self.inner().promises.get(&machine).copied().unwrap_or_default();
         if !matches!(vote.partial_cmp(&promise.vote), Some(Ordering::Equal | Ordering::Greater)) {
             self.violation(format_args!(
                 "machine {machine} promised {:?}, but came back with {vote_text}",
@@ -194,8 +211,7 @@ impl Checker {
 
     /// How many keys took effect up to this index.
     pub(crate) fn effects_up_to(&self, index: u64) -> usize {
-        let inner = self.inner();
-        inner.effects.values().filter(|&&at| at <= index).count()
+        self.inner().effects.values().filter(|&&at| at <= index).count()
     }
 
     /// How many terms had a leader.
@@ -204,9 +220,9 @@ impl Checker {
     }
 
     /// What went wrong, the number of lines, and the hash of the trace.
-    pub(crate) fn verdict(&self) -> (Vec<String>, u64, u64) {
+    pub(crate) fn verdict(&self) -> Observations {
         let inner = self.inner();
-        (inner.violations.clone(), inner.lines, inner.trace.0)
+        Observations { violations: inner.violations.clone(), lines: inner.lines, trace_hash: inner.trace.0 }
     }
 
     fn inner(&self) -> MutexGuard<'_, Inner> {

@@ -13,12 +13,12 @@ use tokio::task::JoinHandle;
 
 use crate::simulation::client::{Client, Written, workspace, write};
 use crate::simulation::disk::Stop;
-use crate::simulation::history::History;
+use crate::simulation::history::{History, OperationCounts};
 use crate::simulation::machine::{Machine, Raft};
 use crate::simulation::network::{CLIENTS, Network};
 use crate::simulation::random::Random;
 use crate::simulation::runtime::{advance, spawn};
-use crate::simulation::witness::Checker;
+use crate::simulation::witness::{Checker, Observations};
 use crate::types::MemberNode;
 
 /// How many clients work at the same time.
@@ -70,11 +70,13 @@ impl World {
             is_done: Arc::default(),
             clients: Vec::new(),
         };
+
         for id in 1..=count {
             Machine::new(id, &world.network).start().await;
         }
         let members: Vec<u64> = (1..=count).collect();
         world.initialize(&members).await;
+
         for number in 0..CLIENT_COUNT {
             let client = Client {
                 number,
@@ -96,6 +98,7 @@ impl World {
         if !matches!(result, Ok(Ok(()))) {
             self.checker.violation(format_args!("could not create the group: {result:?}"));
         }
+
         let command = Command::InitializeCluster(InitializeCluster {
             closes_ports: false,
             isolates: false,
@@ -106,6 +109,7 @@ impl World {
             join_tokens: Vec::new(),
             founder: None,
         });
+
         let written = self.write_within(&self.ids(), HEAL_TIMEOUT, &command).await;
         if written.is_none() {
             self.checker.violation("the group never became writable");
@@ -124,8 +128,7 @@ impl World {
 
     /// The numbers of all machines.
     pub(crate) fn ids(&self) -> Vec<u64> {
-        let machines = self.network.machines();
-        machines.iter().map(|machine| machine.id).collect()
+        self.network.machines().iter().map(|machine| machine.id).collect()
     }
 
     /// All machines but these.
@@ -172,13 +175,14 @@ impl World {
         self.machine(id).start().await;
     }
 
-    /// Writes through any of these machines, and reports an error if that takes longer than `limit`.
+    /// Writes through any of these machines, and reports a violation if that takes longer than `limit`.
     pub(crate) async fn majority_writes(&self, ids: &[u64], limit: Duration) {
         let started = self.checker.now();
         let command = workspace(&format!("probe-{started}"));
         if self.write_within(ids, limit, &command).await.is_none() {
             self.checker.violation(format_args!("machines {ids:?} did not write within {limit:?}"));
         }
+
         let elapsed = self.checker.now() - started;
         self.checker.record(format_args!("{ids:?} wrote in {elapsed} ms"));
     }
@@ -190,9 +194,13 @@ impl World {
 
     /// The newest time in the log that any machine has applied.
     pub(crate) fn log_time(&self) -> Timestamp {
-        let machines = self.network.machines();
-        let times = machines.iter().filter_map(|machine| machine.running());
-        times.map(|running| running.replica.newest_time()).max().unwrap_or_default()
+        self.network
+            .machines()
+            .iter()
+            .filter_map(|machine| machine.running())
+            .map(|running| running.replica.newest_time())
+            .max()
+            .unwrap_or_default()
     }
 
     /// Tries these machines in turn until one has written `command`; `None` if that takes longer than `limit`.
@@ -229,16 +237,16 @@ impl World {
         self.check_writable().await;
     }
 
-    /// Hands leadership to another machine, which may fail.
+    /// Hands leadership to another machine. The handover may fail.
     pub(crate) async fn hand_over(&self, leader: u64, to: u64) {
         self.checker.record(format_args!("{leader} hands over to {to}"));
-        let request =
+        let result =
             self.network
                 .call((CLIENTS, leader), TIMEOUT, move |running| async move {
                     running.raft.trigger().transfer_leader(to).await
                 })
                 .await;
-        self.checker.record(format_args!("{leader} handed over: {request:?}"));
+        self.checker.record(format_args!("{leader} handed over: {result:?}"));
     }
 
     /// Makes these machines the voters. Retries until it succeeds, despite all faults.
@@ -247,12 +255,12 @@ impl World {
             loop {
                 let leader = self.some_leader().await;
                 let wanted: BTreeSet<u64> = voters.iter().copied().collect();
-                let done = self
+                let result = self
                     .network
                     .call((CLIENTS, leader), HEAL_TIMEOUT, move |running| change(running.raft, wanted))
                     .await;
-                self.checker.record(format_args!("{leader} makes {voters:?} the voters: {done:?}"));
-                if matches!(done, Ok(Ok(()))) {
+                self.checker.record(format_args!("{leader} makes {voters:?} the voters: {result:?}"));
+                if matches!(result, Ok(Ok(()))) {
                     return;
                 }
                 advance(POLL_INTERVAL).await;
@@ -263,7 +271,7 @@ impl World {
         }
     }
 
-    /// Stops expecting this machine to agree, because it was removed, or its disk is damaged.
+    /// Stops expecting this machine to agree with the others, because it was removed, or its disk is damaged.
     pub(crate) fn exclude(&self, id: u64) {
         self.checker.record(format_args!("{id} is given up"));
         self.excluded.lock().expect("the simulation has a single thread").insert(id);
@@ -279,6 +287,7 @@ impl World {
                 self.checker.violation(format_args!("a client failed: {error}"));
             }
         }
+
         self.check_no_joint_config();
         if tokio::time::timeout(CONVERGE_TIMEOUT, self.check_agreement()).await.is_err() {
             let applied = self.applied();
@@ -291,17 +300,19 @@ impl World {
                 self.checker.state(machine.id, index, &running.replica);
             }
         }
-        let counts = {
+
+        let OperationCounts { writes, reads } = {
             let history = self.history.lock().expect("the simulation has a single thread");
             history.check(&self.checker);
             history.counts()
         };
-        let (violations, lines, hash) = self.checker.verdict();
+
+        let Observations { violations, lines, trace_hash } = self.checker.verdict();
         let summary = format!(
-            "trace {hash:016x} of {lines} lines, {} ms, {} writes, {} reads, {} leaders",
+            "trace {trace_hash:016x} of {lines} lines, {} ms, {} writes, {} reads, {} leaders",
             self.checker.now(),
-            counts.0,
-            counts.1,
+            writes,
+            reads,
             self.checker.leaders(),
         );
         Verdict { violations, summary }
@@ -319,12 +330,13 @@ impl World {
     }
 
     fn applied(&self) -> Vec<Option<u64>> {
-        let members = self.members().into_iter();
-        let applied = members.map(|id| {
-            let running = self.machine(id).running()?;
-            Some(running.replica.applied().0)
-        });
-        applied.collect()
+        self.members()
+            .into_iter()
+            .map(|id| {
+                let running = self.machine(id).running()?;
+                Some(running.replica.applied().0)
+            })
+            .collect()
     }
 
     fn check_no_joint_config(&self) {
@@ -351,6 +363,5 @@ async fn change(raft: Raft, voters: BTreeSet<u64>) -> Result<(), String> {
     for &id in &voters {
         raft.add_learner(id, member_node(id), true).await.map_err(|error| error.to_string())?;
     }
-    let changed = raft.change_membership(voters, false).await;
-    changed.map(drop).map_err(|error| error.to_string())
+    raft.change_membership(voters, false).await.map(drop).map_err(|error| error.to_string())
 }

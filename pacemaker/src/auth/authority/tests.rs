@@ -26,18 +26,20 @@ fn issued_certificates_are_usable_and_expire() {
     let authority = Authority::create("c1", now()).unwrap();
 
     let identity = authority.issue(&subject(7), now(), TTL).unwrap();
-    let again = authority.reissue(&identity.key, &subject(7), now(), TTL);
+    let reissued = authority.reissue(&identity.key, &subject(7), now(), TTL);
 
     assert_eq!(identity.node, NodeId(7));
     assert_eq!(identity.cluster, "c1");
     assert_eq!(identity.roles, subject(7).roles);
-    let again = again.unwrap();
-    assert_eq!(again.key, identity.key);
-    assert_ne!(again.certificate, identity.certificate);
+
+    let reissued = reissued.unwrap();
+    assert_eq!(reissued.key, identity.key);
+    assert_ne!(reissued.certificate, identity.certificate);
+
     let tls = Tls::new(identity).unwrap();
     let remaining = tls.expires().since(now());
     assert!(remaining <= TTL && remaining > Span(TTL.0 - 60_000), "{remaining}");
-    tls.replace(again).unwrap();
+    tls.replace(reissued).unwrap();
 }
 
 #[test]
@@ -49,16 +51,16 @@ fn every_certificate_has_the_name_that_other_programs_check() {
         let (_, pem) = x509_parser::pem::parse_x509_pem(identity.certificate.as_bytes()).unwrap();
         let parsed = pem.parse_x509().unwrap();
         let names = parsed.subject_alternative_name().unwrap().unwrap();
-        let shared = GeneralName::DNSName(SERVER_NAME);
-        assert!(names.value.general_names.contains(&shared));
+        let shared_name = GeneralName::DNSName(SERVER_NAME);
+        assert!(names.value.general_names.contains(&shared_name));
     }
 }
 
 #[test]
 fn only_requests_of_the_right_kind_are_signed() {
     let authority = Authority::create("c1", now()).unwrap();
-    let other_kind = KeyPair::generate_for(&PKCS_ED25519).unwrap();
-    let other_kind = CertificateParams::default().serialize_request(&other_kind).unwrap().pem().unwrap();
+    let other_key = KeyPair::generate_for(&PKCS_ED25519).unwrap();
+    let other_kind = CertificateParams::default().serialize_request(&other_key).unwrap().pem().unwrap();
     let good = NodeKey::generate().unwrap().signing_request().unwrap();
     let forged = good.replacen('M', "N", 3);
 
@@ -71,8 +73,8 @@ fn only_requests_of_the_right_kind_are_signed() {
         &forged,
         &"x".repeat(REQUEST_MAX_BYTES + 1),
     ] {
-        let refused = authority.sign(bad, &subject(7), now(), TTL).unwrap_err();
-        assert!(matches!(refused, AuthorityError::Request), "{refused}");
+        let error = authority.sign(bad, &subject(7), now(), TTL).unwrap_err();
+        assert!(matches!(error, AuthorityError::Request), "{error}");
     }
 }
 
@@ -89,12 +91,13 @@ fn ca_is_stored_intact_and_private() {
     assert_eq!(loaded.fingerprint().unwrap(), authority.fingerprint().unwrap());
     let mode = path.join("ca.key").metadata().unwrap().permissions().mode();
     assert_eq!(mode & 0o777, 0o600);
+
     let identity = loaded.issue(&subject(7), now(), TTL).unwrap();
     assert_eq!(identity.authority, authority.certificate());
     Tls::new(identity).unwrap();
     assert!(!format!("{authority:?}").contains("PRIVATE"));
 
     let other = Authority::create("c1", now()).unwrap();
-    let mixed = Authority::from_pem(authority.certificate(), &other.key_pem()).unwrap_err();
-    assert!(matches!(mixed, AuthorityError::OtherKey), "{mixed}");
+    let error = Authority::from_pem(authority.certificate(), &other.key_pem()).unwrap_err();
+    assert!(matches!(error, AuthorityError::OtherKey), "{error}");
 }

@@ -29,7 +29,13 @@ const CLOCKS_MIN: usize = 3;
 /// The nodes that told this pacemaker that their clocks differ.
 #[derive(Debug, Default)]
 pub(crate) struct Clocks {
-    skewed: Mutex<BTreeMap<NodeId, (i64, Instant)>>,
+    skewed: Mutex<BTreeMap<NodeId, Skew>>,
+}
+
+#[derive(Debug)]
+struct Skew {
+    ahead_ms: i64,
+    reported_at: Instant,
 }
 
 impl Clocks {
@@ -37,9 +43,9 @@ impl Clocks {
     pub(crate) fn record(&self, node: NodeId, ahead_ms: i64) {
         let now = Instant::now();
         let mut skewed = self.skewed.lock();
-        skewed.retain(|_, (_, output)| now.duration_since(*output) < RETENTION);
+        skewed.retain(|_, skew| now.duration_since(skew.reported_at) < RETENTION);
         if is_skewed(ahead_ms) {
-            skewed.insert(node, (ahead_ms, now));
+            skewed.insert(node, Skew { ahead_ms, reported_at: now });
         } else {
             skewed.remove(&node);
         }
@@ -47,11 +53,11 @@ impl Clocks {
 
     /// The nodes whose clocks differ, and by how many milliseconds they are ahead.
     pub(super) fn skewed(&self) -> BTreeMap<NodeId, i64> {
-        let skewed = self.skewed.lock();
-        skewed
+        self.skewed
+            .lock()
             .iter()
-            .filter(|(_, (_, output))| output.elapsed() < RETENTION)
-            .map(|(node, (ahead_ms, _))| (*node, *ahead_ms))
+            .filter(|(_, skew)| skew.reported_at.elapsed() < RETENTION)
+            .map(|(node, skew)| (*node, skew.ahead_ms))
             .collect()
     }
 }
@@ -63,12 +69,14 @@ impl Members {
         if status.is_leader {
             return Some(wall_clock());
         }
+
         let deadline = Instant::now() + TIMEOUT;
         let comparison = Comparison::begin();
         let request = self.proposer.call(status.leader?, &Request::Status, deadline);
         let Ok(PeerResponse::Status(leader)) = request.await else {
             return None;
         };
+
         let ahead = comparison.ahead_of(leader.clock?)?;
         let now = i64::try_from(wall_clock().0).ok()?.checked_sub(ahead)?;
         Some(Timestamp(u64::try_from(now).ok()?))
@@ -80,6 +88,7 @@ pub(super) fn problems(status: &ClusterStatus, nodes: &[Node], others: &BTreeMap
     let Some(leader) = status.leader else {
         return Vec::new();
     };
+
     let name = |id: NodeId| {
         let node = nodes.iter().find(|node| node.id == id);
         let name = node.map_or("", |node| &node.description.name);
@@ -88,6 +97,7 @@ pub(super) fn problems(status: &ClusterStatus, nodes: &[Node], others: &BTreeMap
     let members: BTreeMap<NodeId, i64> =
         status.members.iter().filter_map(|member| Some((member.node, member.clock_ahead_ms?))).collect();
     let reference = majority_offset(members.values().copied().collect());
+
     let mut problems = Vec::new();
     if is_skewed(reference) {
         let text = format!(
@@ -97,6 +107,7 @@ pub(super) fn problems(status: &ClusterStatus, nodes: &[Node], others: &BTreeMap
         );
         problems.push(MachineProblem::of(leader, text));
     }
+
     let non_members = others.iter().filter(|(node, _)| !members.contains_key(node));
     for (node, ahead_ms) in members.iter().chain(non_members) {
         let ahead_ms = ahead_ms.saturating_sub(reference);
@@ -114,6 +125,7 @@ pub(super) fn problems(status: &ClusterStatus, nodes: &[Node], others: &BTreeMap
             problems.push(MachineProblem::of(*node, text));
         }
     }
+
     problems
 }
 
@@ -129,9 +141,9 @@ fn is_skewed(ahead_ms: i64) -> bool {
     ahead_ms.unsigned_abs() > CLOCK_DIFFERENCE_MAX.0
 }
 
-/// `12s ahead of`, in one unit.
+/// Describes a difference between clocks in one unit, such as `12s ahead of`.
 pub(super) fn describe(ahead_ms: i64) -> String {
-    // A clock that is an hour off is measured as a little less.
+    // A clock that is an hour off is measured as a little less, so add a thousandth before rounding.
     let amount = Span(ahead_ms.unsigned_abs().saturating_mul(1001) / 1000).rounded();
     let direction = if ahead_ms < 0 { "behind" } else { "ahead of" };
     format!("{amount} {direction}")
@@ -157,7 +169,7 @@ mod tests {
             disk_available: None,
             certificate_expires: None,
             release: None,
-            known_release: None,
+            known_protocol: None,
             clock_ahead_ms: Some(*ahead_ms),
             cannot_reach: None,
         };
@@ -202,9 +214,8 @@ mod tests {
 
         assert_eq!(
             problems,
-            [
-                "The clock of node 1 (), the leader, is 24h ahead of those of most pacemakers: set it right, because crons use it."
-            ]
+            ["The clock of node 1 (), the leader, is 24h ahead of those of most pacemakers: \
+                 set it right, because crons use it."]
         );
     }
 

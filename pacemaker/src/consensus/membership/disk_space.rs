@@ -8,7 +8,7 @@ use pacemaker_raft::peer::{Group, PeerResponse, Request};
 
 use super::Members;
 
-/// With less free space than this, a leader looks for a successor. It starts to refuse changes only at half of it.
+/// With less free space than this, a leader looks for a successor. It starts to refuse changes only at half of this.
 const LOW_SPACE_BYTES: u64 = 2 * DISK_RESERVE_BYTES;
 /// How much more room the next leader must have, so that two pacemakers whose disks fill up do not take turns.
 const MARGIN_BYTES: u64 = DISK_RESERVE_BYTES;
@@ -16,32 +16,32 @@ const MARGIN_BYTES: u64 = DISK_RESERVE_BYTES;
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(500);
 
 impl Members {
-    /// Hands over the cluster if this pacemaker leads it, has too little room on its disk, and another has more.
-    /// Returns true if another took over.
+    /// Hands over the cluster if this pacemaker leads it, has too little room on its disk, and another pacemaker has
+    /// more. Returns true if another pacemaker took over.
     pub(super) async fn yield_if_full(&self, group: &Group) -> bool {
         if group.members.len() <= 1 {
             return false;
         }
-        let local_free = self.local_status().disk_available;
-        let Some(local_free) = local_free.filter(|free| *free < LOW_SPACE_BYTES) else {
+        let Some(local_free) = self.local_status().disk_available.filter(|free| *free < LOW_SPACE_BYTES) else {
             return false;
         };
+
         let deadline = std::time::Instant::now() + ANSWER_TIMEOUT;
         // A member that lacks entries would refuse, but only after this pacemaker has stopped leading.
-        let successors = group.successors();
-        let successors = successors.filter(|member| self.has_caught_up(group, member));
+        let successors = group.successors().filter(|member| self.has_caught_up(group, member));
         let requests = successors.map(|member| async move {
-            let answer = self.proposer.call(member.number, &Request::Status, deadline);
-            match answer.await {
+            match self.proposer.call(member.number, &Request::Status, deadline).await {
                 Ok(PeerResponse::Status(status)) => Some((status.disk_available?, member.number)),
                 Ok(_) | Err(_) => None,
             }
         });
         let answers = futures_util::future::join_all(requests).await;
+
         let most_free = answers.into_iter().flatten().max();
         let Some((free, successor)) = most_free.filter(|(free, _)| *free >= local_free + MARGIN_BYTES) else {
             return false;
         };
+
         tracing::warn!(
             local_free,
             free,

@@ -16,9 +16,9 @@ const LOSS_THRESHOLD: usize = 2;
 /// A clock that differs by more makes certificates count as expired before they are renewed. Nodes report smaller
 /// differences themselves.
 const SKEW_THRESHOLD_MS: u64 = 3_600_000;
-/// A disk is reported if it is this full, in percent, although old packages were deleted …
+/// A disk is reported only if it is at least this full, in percent, although old packages were deleted.
 const FULL_PERCENT: u64 = 90;
-/// … and has fewer free bytes than this.
+/// A disk with at least this many free bytes is never reported as full.
 const AMPLE_BYTES: u64 = 10_000_000_000;
 
 /// The status so far, and what the checks of its machines have found.
@@ -48,8 +48,7 @@ impl Findings<'_> {
         let mut problems: Vec<_> = self.nodes.iter().filter_map(unreachable).collect();
         problems.extend(self.packet_loss());
         for (node, check) in self.checks {
-            let texts = self.disk_faults(*node, check).into_iter();
-            let texts = texts.chain(self.clock_fault(*node, check));
+            let texts = self.disk_faults(*node, check).into_iter().chain(self.clock_fault(*node, check));
             problems.extend(texts.map(|text| MachineProblem::of(*node, text)));
         }
         problems
@@ -57,37 +56,49 @@ impl Findings<'_> {
 
     /// The pacemakers that cannot reach a node.
     fn observers(&self, node: NodeId) -> BTreeSet<NodeId> {
-        let members = self.status.members.iter();
-        let observers = members.filter(|member| member.cannot_reach.iter().flatten().any(|one| *one == node));
-        observers.map(|member| member.node).collect()
+        self.status
+            .members
+            .iter()
+            .filter(|member| member.cannot_reach.iter().flatten().any(|unreachable| *unreachable == node))
+            .map(|member| member.node)
+            .collect()
     }
 
-    /// A node that is down is reported as such, and a wrong clock explains refused connections by itself.
+    /// The message for a node whose API cannot be reached. There is none for a node that is down, which is reported as
+    /// such, or whose clock is wrong, which explains refused connections by itself.
     fn unreachable(&self, node: &Node) -> Option<String> {
         let is_up = matches!(node.state, NodeState::Active | NodeState::Draining);
         let check = self.checks.get(&node.id);
         let has_wrong_clock = check.is_some_and(|check| self.clock_fault(node.id, check).is_some());
-        let observers: Vec<String> = self.observers(node.id).into_iter().map(|one| self.name(one)).collect();
+        let observers: Vec<String> = self.observers(node.id).into_iter().map(|observer| self.name(observer)).collect();
+        if !is_up || has_wrong_clock || observers.is_empty() {
+            return None;
+        }
+
         let api = &node.description.api;
         let port = api.trim_end_matches('/').rsplit(':').next()?;
-        (is_up && !has_wrong_clock && !observers.is_empty()).then(|| format!(
-            "The API of {} cannot be reached at {api} from {}: if its agent runs, open the port there (`ufw allow {port}/tcp`), or correct `advertise` in its paasmaker.yml and run `systemctl restart paasmaker`.",
+        Some(format!(
+            "The API of {} cannot be reached at {api} from {}: if its agent runs, open the port there \
+             (`ufw allow {port}/tcp`), or correct `advertise` in its paasmaker.yml and run \
+             `systemctl restart paasmaker`.",
             self.name(node.id),
             observers.join(" and ")
         ))
     }
 
-    /// If packets to all other machines get lost, the fault is at this one.
+    /// The messages about lost packets. If packets to all other machines get lost, the fault is at this machine.
     fn packet_loss(&self) -> Vec<MachineProblem> {
         let local_node = self.status.answered_by;
         let others = self.checks.iter().filter(|(node, check)| **node != local_node && check.lost < PINGS);
         let lossy: Vec<_> = others.clone().filter(|(_, check)| is_lossy(check)).collect();
         let advice = "check the cable and the switch; `ip -s link` shows errors";
+
         if lossy.len() > 1 && lossy.len() == others.count() {
             let name = self.name(local_node);
             let text = format!("The network loses packets between {name} and all other machines: {advice}.");
             return vec![MachineProblem::of(local_node, text)];
         }
+
         let messages = lossy.into_iter().map(|(node, check)| {
             let text = format!(
                 "The network loses packets between {} and {}, {} of {PINGS} in a test: {advice}.",
@@ -102,27 +113,43 @@ impl Findings<'_> {
 
     fn disk_faults(&self, node: NodeId, check: &MachineCheck) -> Vec<String> {
         let name = self.name(node);
-        let seconds = SLOW_WRITE.duration().as_secs_f32();
-        let slow = is_slow(check).then(|| format!(
-            "The disk of {name} takes more than {seconds}s for a write: find the cause with `iostat -x 1` there, or move its work away with `pm node drain {node}`."
-        ));
-        let usage = check.disk.map(|disk| disk.fill);
-        let full = usage.filter(|usage| usage.percent() >= FULL_PERCENT && usage.free < AMPLE_BYTES);
-        let full = full.map(|usage| {
-            format!("The disk of {name} is {} % full: `pm cluster disk` shows what takes the space.", usage.percent())
-        });
-        slow.into_iter().chain(full).collect()
+        let mut faults = Vec::new();
+
+        if is_slow(check) {
+            let seconds = SLOW_WRITE.duration().as_secs_f32();
+            faults.push(format!(
+                "The disk of {name} takes more than {seconds}s for a write: \
+                 find the cause with `iostat -x 1` there, or move its work away with `pm node drain {node}`."
+            ));
+        }
+
+        if let Some(usage) = check.disk.map(|disk| disk.fill)
+            && usage.percent() >= FULL_PERCENT
+            && usage.free < AMPLE_BYTES
+        {
+            let percent = usage.percent();
+            faults
+                .push(format!("The disk of {name} is {percent} % full: `pm cluster disk` shows what takes the space."));
+        }
+
+        faults
     }
 
     fn clock_fault(&self, node: NodeId, check: &MachineCheck) -> Option<String> {
-        let (name, local_node) = (self.name(node), self.name(self.status.answered_by));
+        let name = self.name(node);
+        let local_node = self.name(self.status.answered_by);
         let advice = "run `timedatectl set-ntp true` on the machine whose `date` is wrong";
         if check.is_expired {
             return Some(format!("The certificate of {name} has expired by the clock of {local_node}: {advice}."));
         }
-        let mut members = self.status.members.iter();
-        let is_compared = members.any(|member| member.node == node && member.clock_ahead_ms.is_some());
-        let ahead = check.clock_ahead_ms.filter(|ahead| ahead.unsigned_abs() > SKEW_THRESHOLD_MS && !is_compared)?;
+
+        let is_compared =
+            self.status.members.iter().any(|member| member.node == node && member.clock_ahead_ms.is_some());
+        if is_compared {
+            return None;
+        }
+
+        let ahead = check.clock_ahead_ms.filter(|ahead| ahead.unsigned_abs() > SKEW_THRESHOLD_MS)?;
         Some(format!("The clock of {name} is {} that of {local_node}: {advice}.", describe(ahead)))
     }
 

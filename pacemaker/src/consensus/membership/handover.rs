@@ -3,8 +3,9 @@
 //! Behind a firewall, or at an address that the others do not know, a leader still sends its heartbeats, so no follower
 //! holds an election. But no report and no change reaches it. So it asks the followers whom they can reach.
 //!
-//! Afterwards, the new leader cannot reach it either, so its state stays behind. The same holds for any follower behind
-//! a firewall. Such a pacemaker refuses requests, so that its clients, including its own heart and router, use another.
+//! Afterwards, the new leader cannot reach the old leader either, so the old leader's state stays behind. The same
+//! holds for any follower behind a firewall. Such a pacemaker refuses requests, so that its clients, including its own
+//! heart and router, use another pacemaker.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::replace;
@@ -23,18 +24,15 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// A former leader lets the others stand first in elections for this long: enough to find and fix the cause.
 const ELECTION_HOLDOFF: Duration = Duration::from_secs(30 * 60);
 
-/// For each member that has answered, those that it cannot reach.
+/// For each member that has answered, the members that it cannot reach.
 type UnreachablePeers = BTreeMap<u64, BTreeSet<u64>>;
 
 impl Members {
     /// The members that this pacemaker has not reached for a while.
     pub(super) fn unreachable(&self) -> BTreeSet<u64> {
-        let members = self.proposer.group().members.into_iter();
-        let is_silent = |number: &u64| {
-            let link = self.peers.quick_link(*number);
-            link.is_some_and(|link| link.silent_for() >= UNREACHABLE_AFTER)
-        };
-        members.map(|member| member.number).filter(is_silent).collect()
+        let is_silent =
+            |number: &u64| self.peers.quick_link(*number).is_some_and(|link| link.silent_for() >= UNREACHABLE_AFTER);
+        self.proposer.group().members.into_iter().map(|member| member.number).filter(is_silent).collect()
     }
 
     /// The leader that cannot reach this pacemaker, if there is one.
@@ -42,7 +40,8 @@ impl Members {
         *self.unheard_leader.borrow()
     }
 
-    /// Compares whom the members can reach, and draws the consequences for this one. Never returns.
+    /// Compares which peers the members can reach. If this pacemaker is cut off, it hands over or refuses requests.
+    /// Never returns.
     pub(super) async fn watch_links(&self) {
         let handed_over = Notify::new();
         let holdoff = async {
@@ -51,13 +50,16 @@ impl Members {
                 self.proposer.defer_candidacy(ELECTION_HOLDOFF).await;
             }
         };
+
         tokio::join!(self.check_links(&handed_over), holdoff);
     }
 
     async fn check_links(&self, handed_over: &Notify) {
         let mut ticker = host::ticker(CHECK_INTERVAL);
         // Each finding must be made twice, because a member that was stalled has not heard from any other.
-        let (mut had_successor, mut was_cut_off) = (false, false);
+        let mut had_successor = false;
+        let mut was_cut_off = false;
+
         loop {
             ticker.tick().await;
             let group = self.proposer.group();
@@ -67,16 +69,19 @@ impl Members {
                 ticker.reset();
                 continue;
             }
+
             let statuses = self.query_all(&group, CHECK_INTERVAL).await;
             let cut_off = find_cut_off_leader(&group, &statuses);
-            let is_confirmed = replace(&mut was_cut_off, cut_off.is_some());
-            self.record_cut_off(cut_off.filter(|_| is_confirmed));
-            let successor = self.better_leader(&group, statuses).filter(|_| cut_off.is_none());
-            let is_confirmed = replace(&mut had_successor, successor.is_some());
-            if let Some(successor) = successor.filter(|_| is_confirmed) {
+            let is_cut_off_confirmed = replace(&mut was_cut_off, cut_off.is_some());
+            self.record_cut_off(if is_cut_off_confirmed { cut_off } else { None });
+
+            let successor = if cut_off.is_none() { self.better_leader(&group, statuses) } else { None };
+            let is_successor_confirmed = replace(&mut had_successor, successor.is_some());
+            if is_successor_confirmed && let Some(successor) = successor {
                 tracing::error!(
                     successor,
-                    "most pacemakers cannot reach this leader, so it hands over: check this machine's firewall, and `advertise`"
+                    "most pacemakers cannot reach this leader, so it hands over: \
+                     check this machine's firewall, and `advertise`"
                 );
                 self.proposer.step_down_for(successor).await;
                 handed_over.notify_one();
@@ -89,7 +94,8 @@ impl Members {
         match (self.unheard_leader.send_replace(leader), leader) {
             (None, Some(leader)) => tracing::error!(
                 %leader,
-                "the leader cannot reach this pacemaker, so it refuses requests: check this machine's firewall, and `advertise`"
+                "the leader cannot reach this pacemaker, so it refuses requests: \
+                 check this machine's firewall, and `advertise`"
             ),
             (Some(_), None) => tracing::info!("this pacemaker accepts requests again"),
             (None, None) | (Some(_), Some(_)) => {}
@@ -97,8 +103,7 @@ impl Members {
     }
 
     fn better_leader(&self, group: &Group, statuses: BTreeMap<u64, MemberStatus>) -> Option<u64> {
-        let statuses = statuses.into_iter();
-        let unreachable = statuses.map(|(member, status)| (member, status.unreached.unwrap_or_default()));
+        let unreachable = statuses.into_iter().map(|(member, status)| (member, status.unreached.unwrap_or_default()));
         let ready = group.successors().filter(|member| self.has_caught_up(group, member));
         successor(group.own, &group.voters(), &unreachable.collect(), ready.map(|member| member.number))
     }
@@ -119,15 +124,17 @@ fn successor(
     unreachable: &UnreachablePeers,
     mut candidates: impl Iterator<Item = u64>,
 ) -> Option<u64> {
-    let reaches = |from: u64, to: u64| unreachable.get(&from).is_some_and(|them| !them.contains(&to));
+    let reaches = |from: u64, to: u64| unreachable.get(&from).is_some_and(|peers| !peers.contains(&to));
     let is_connected = |member: u64| {
         let others = voters.iter().filter(|other| reaches(**other, member) && reaches(member, **other));
         others.count() * 2 > voters.len()
     };
-    let has_complaint = unreachable.values().any(|them| them.contains(&leader));
+
+    let has_complaint = unreachable.values().any(|peers| peers.contains(&leader));
     if !has_complaint || is_connected(leader) {
         return None;
     }
+
     candidates.find(|candidate| is_connected(*candidate))
 }
 
@@ -137,8 +144,7 @@ mod tests {
 
     /// The successor of member 1 in a group of three.
     fn successor_if(unreachable: &[(u64, &[u64])]) -> Option<u64> {
-        let unreachable = unreachable.iter();
-        let unreachable = unreachable.map(|(member, them)| (*member, them.iter().copied().collect()));
+        let unreachable = unreachable.iter().map(|(member, peers)| (*member, peers.iter().copied().collect()));
         successor(1, &[1, 2, 3].into(), &unreachable.collect(), [2, 3].into_iter())
     }
 

@@ -1,7 +1,7 @@
 //! Checks every machine for the status of the cluster: its network, its disk and its clock.
 //!
-//! The checks run only when a user or a notification channel needs the status. Packet loss is measured like
-//! `ping`, but with TCP handshakes on the API port, which is open anyway. The kernel completes them, so a busy agent does
+//! The checks run only when a user or a notification channel needs the status. Packet loss is measured like `ping`, but
+//! with TCP handshakes on the API port, which is open anyway. The kernel completes the handshakes, so a busy agent does
 //! not look like a bad cable.
 
 use std::collections::BTreeMap;
@@ -34,9 +34,9 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 const MACHINES_MAX: usize = 64;
 /// Machines that are checked at once, each with [`PINGS`] sockets.
 const CONCURRENCY: usize = 16;
-/// Results are reused this long, because each open page of the console asks again and again …
+/// How long results are reused, because each open page of the console asks again and again.
 const CACHE_TTL: Duration = Duration::from_secs(2);
-/// … and how long if they show a fault, because a person may be fixing it.
+/// How long results that show a fault are reused. This is shorter, because a person may be fixing the fault.
 const FAULT_CACHE_TTL: Duration = Duration::from_millis(300);
 
 /// The result of checking one machine.
@@ -58,8 +58,13 @@ pub(super) type MachineChecks = BTreeMap<NodeId, MachineCheck>;
 /// Checks machines, and remembers the last results.
 pub(crate) struct MachineChecker {
     requests: NodeRequests,
-    /// The last results, and until when they are reused.
-    last: Mutex<Option<(Instant, Arc<MachineChecks>)>>,
+    last: Mutex<Option<CachedChecks>>,
+}
+
+/// The last results, and until when they are reused.
+struct CachedChecks {
+    until: Instant,
+    checks: Arc<MachineChecks>,
 }
 
 common::debug_fields!(MachineChecker);
@@ -71,30 +76,35 @@ impl MachineChecker {
 
     pub(super) async fn check(&self, nodes: &[Node]) -> Arc<MachineChecks> {
         let mut last = self.last.lock().await;
-        if let Some((_, checks)) = last.as_ref().filter(|(until, _)| Instant::now() < *until) {
-            return Arc::clone(checks);
+        if let Some(cached) = last.as_ref()
+            && Instant::now() < cached.until
+        {
+            return Arc::clone(&cached.checks);
         }
+
         let mut nodes = nodes.to_vec();
         nodes.sort_by_key(|node| node.state != NodeState::Down);
         nodes.truncate(MACHINES_MAX);
-        let checks = stream::iter(nodes).map(|node| async move { (node.id, self.check_one(&node).await) });
+        let checks = stream::iter(nodes).map(|node| async move { (node.id, self.check_machine(&node).await) });
         let checks: Arc<MachineChecks> = Arc::new(checks.buffer_unordered(CONCURRENCY).collect().await);
-        let is_healthy = |one: &MachineCheck| one.lost == 0 && one.disk.is_some_and(|disk| !disk.is_slow);
+
+        let is_healthy = |check: &MachineCheck| check.lost == 0 && check.disk.is_some_and(|disk| !disk.is_slow);
         let ttl = if checks.values().all(is_healthy) { CACHE_TTL } else { FAULT_CACHE_TTL };
-        *last = Some((Instant::now() + ttl, Arc::clone(&checks)));
+        *last = Some(CachedChecks { until: Instant::now() + ttl, checks: Arc::clone(&checks) });
         checks
     }
 
-    async fn check_one(&self, node: &Node) -> MachineCheck {
+    async fn check_machine(&self, node: &Node) -> MachineCheck {
         let mut check = MachineCheck { lost: lost_pings(&node.description.api).await, ..MachineCheck::default() };
         if check.lost == PINGS {
             return check;
         }
+
         let timeout = SLOW_WRITE.duration() + ANSWER_TIMEOUT;
-        let sent = async {
+        let request = async {
             self.requests.get(node, CHECK.path)?.timeout(timeout).send().await.map_err(|error| error_chain(&error))
         };
-        match sent.await {
+        match request.await {
             Ok(answer) => {
                 // Even a refusal has the time, and a machine whose clock is days ahead refuses everything.
                 check.clock_ahead_ms = clock_ahead(&answer);
@@ -107,6 +117,7 @@ impl MachineChecker {
                 check.is_expired = is_expiry(&reason);
             }
         }
+
         check
     }
 }
@@ -114,21 +125,23 @@ impl MachineChecker {
 async fn lost_pings(api: &str) -> usize {
     let resolving = async { lookup_host(super::address_of(api)?).await.ok() };
     let addresses = timeout(ANSWER_TIMEOUT, resolving).await.ok().flatten();
-    let mut fewest = PINGS;
+
+    let mut lost = PINGS;
     // A name may have addresses that lead nowhere from here, which does not bother other clients either.
     for address in addresses.into_iter().flatten() {
         let pings = join_all((0..PINGS).map(|_| timeout(PING_TIMEOUT, ping(address)))).await;
-        fewest = pings.iter().filter(|ping| !matches!(ping, Ok(Ok(())))).count();
-        if fewest < PINGS {
+        lost = pings.iter().filter(|ping| !matches!(ping, Ok(Ok(())))).count();
+        if lost < PINGS {
             break;
         }
     }
-    fewest
+
+    lost
 }
 
 async fn ping(address: SocketAddr) -> io::Result<()> {
     let stream = TcpStream::connect(address).await?;
-    // Reset when it is dropped, so that it does not keep its port for a minute.
+    // The connection is reset when it is dropped, so that it does not keep its port for a minute.
     socket2::SockRef::from(&stream).set_linger(Some(Duration::ZERO))
 }
 

@@ -55,39 +55,38 @@ impl Members {
         Some(status)
     }
 
-    /// The same with the problems apart, each with its machine.
+    /// Like `status`, but returns the problems separately, each with its machine.
     pub(crate) async fn examine(&self) -> Option<(ClusterStatus, Vec<MachineProblem>)> {
         let local = self.proposer.group();
-        let cluster = self.replica.read(|state| state.cluster().map(|(id, _)| id.to_owned()))?;
+        let cluster_id = self.replica.read(|state| state.cluster().map(|cluster| cluster.id.to_owned()))?;
         let nodes = self.replica.read(State::nodes);
-        let requests = async {
+
+        let query_members = async {
             let leaders_view = self.leaders_view(&local).await;
             let group = leaders_view.unwrap_or_else(|| local.clone());
-            (self.query_all(&group, STATUS_TIMEOUT).await, group)
+            let statuses = self.query_all(&group, STATUS_TIMEOUT).await;
+            (group, statuses)
         };
-        let ((statuses, group), checks) = tokio::join!(requests, self.source.machines.check(&nodes));
+        let ((group, statuses), checks) = tokio::join!(query_members, self.source.machines.check(&nodes));
+
         // Raft keeps naming a leader that is gone, or has lost its majority, until there is another.
-        let leader = group.leader.filter(|leader| {
-            let is_self = *leader == self.proposer.local_id();
-            statuses.contains_key(leader) && (!is_self || self.proposer.has_quorum())
-        });
+        let leader = group.leader.filter(|leader| self.still_leads(*leader, &statuses));
         let group = Group { leader, ..group };
-        let releases = self.proposer.releases();
-        let release_of = |number: u64| {
-            let known = releases.iter().find(|known| known.member == number);
-            known.and_then(|known| known.protocol)
-        };
+
+        let protocols = self.proposer.member_protocols();
+        let protocol_of = |number: u64| protocols.iter().find(|entry| entry.member == number)?.protocol;
         let mut members: Vec<MemberView> = group
             .members
             .iter()
             .map(|member| MemberView {
-                known_release: release_of(member.number),
-                clock_ahead_ms: clock_ahead(&statuses, leader, member.number),
-                cannot_reach: cannot_reach(&statuses, local.own, &checks, member.number),
-                ..view(&group, member, &nodes, statuses.get(&member.number))
+                known_protocol: protocol_of(member.number),
+                clock_ahead_ms: clock_ahead_ms(&statuses, leader, member.number),
+                cannot_reach: unreachable_from(&statuses, local.own, &checks, member.number),
+                ..member_view(&group, member, &nodes, statuses.get(&member.number))
             })
             .collect();
-        let removed = Arc::clone(&self.proposer.removed().borrow());
+
+        let removed = Arc::clone(&self.proposer.removed_members().borrow());
         for node in &nodes {
             let is_pacemaker = node.description.roles.contains(&Role::Pacemaker);
             let is_new = group.member(node.id.0).is_none() && !removed.contains(&node.id.0);
@@ -95,8 +94,9 @@ impl Members {
                 members.push(joining_view(node));
             }
         }
+
         let status = ClusterStatus {
-            id: cluster,
+            id: cluster_id,
             answered_by: NodeId(local.own),
             leader: leader.map(NodeId),
             term: local.term,
@@ -108,49 +108,79 @@ impl Members {
             application_problems: Vec::new(),
             outdated: Vec::new(),
         };
+
         let findings = Findings { status: &status, nodes: &nodes, checks: &checks };
-        let mut all = problems(&group, &findings, &statuses, wall_clock());
-        if group.voters().len() == 1 && removed.len() > 1 && self.replica.read(State::expects_redundancy) {
-            all.push(MachineProblem::general("Only one pacemaker is left: if it fails, nothing can be changed. Add two with `pm cluster token --roles pacemaker,heart,router`."));
+        let mut problems = problems_of_group(&group, &findings, &statuses, wall_clock());
+        let has_shrunk_to_one = group.voters().len() == 1 && removed.len() > 1;
+        if has_shrunk_to_one && self.replica.read(State::expects_redundancy) {
+            problems.push(MachineProblem::general(
+                "Only one pacemaker is left: if it fails, nothing can be changed. \
+                 Add two with `pm cluster token --roles pacemaker,heart,router`.",
+            ));
         }
-        all.extend(self.other_problems(&findings, &statuses));
-        Some((status, all))
+        problems.extend(self.problems_of_machines(&findings, &statuses));
+
+        Some((status, problems))
+    }
+
+    /// True if the leader that Raft names has answered. If that is this pacemaker, it must also have its majority.
+    fn still_leads(&self, leader: u64, statuses: &BTreeMap<u64, MemberStatus>) -> bool {
+        if !statuses.contains_key(&leader) {
+            return false;
+        }
+
+        let is_self = leader == self.proposer.local_id();
+        !is_self || self.proposer.has_quorum()
     }
 
     /// The problems of machines.
-    fn other_problems(&self, findings: &Findings<'_>, statuses: &BTreeMap<u64, MemberStatus>) -> Vec<MachineProblem> {
-        let skewed =
-            statuses.values().flat_map(|status| &status.differing_clocks).map(|(node, ahead_ms)| (*node, *ahead_ms));
+    fn problems_of_machines(
+        &self,
+        findings: &Findings<'_>,
+        statuses: &BTreeMap<u64, MemberStatus>,
+    ) -> Vec<MachineProblem> {
+        let skewed_clocks: BTreeMap<NodeId, i64> =
+            statuses.values().flat_map(|status| status.differing_clocks.clone()).collect();
         let mut problems = findings.problems();
-        problems.extend(clocks::problems(findings.status, findings.nodes, &skewed.collect()));
+        problems.extend(clocks::problems(findings.status, findings.nodes, &skewed_clocks));
         problems.extend(problems_of_nodes(findings.nodes));
+
         for (node, status) in statuses {
             let Some(line) = &status.bug else { continue };
             let text = format!(
-                "Node {node} hit a bug at {line}, and one request or task failed. Please report it, with the lines from that agent's log."
+                "Node {node} hit a bug at {line}, and one request or task failed. \
+                 Please report it, with the lines from that agent's log."
             );
             problems.push(MachineProblem::of(NodeId(*node), text));
         }
+
         problems
     }
 
     /// The disk with the least free space among those with the packages of a pacemaker that answers at once.
     pub(crate) async fn fullest_disk(&self) -> Option<DiskFill> {
         let statuses = self.query_all(&self.proposer.group(), STATUS_TIMEOUT / 4).await;
-        let disks = statuses.values().map(|status| status.packages_disk);
-        disks.filter(|disk| *disk != DiskFill::default()).min_by_key(|disk| disk.free)
+        statuses
+            .values()
+            .map(|status| status.packages_disk)
+            .filter(|disk| *disk != DiskFill::default())
+            .min_by_key(|disk| disk.free)
     }
 
     /// The most bytes by which the disk with a pacemaker's packages is too full.
     pub(crate) async fn disk_excess(&self) -> u64 {
         let statuses = self.query_all(&self.proposer.group(), STATUS_TIMEOUT).await;
-        let excesses = statuses.values().map(|status| status.packages_disk.excess());
-        excesses.max().unwrap_or_default()
+        statuses.values().map(|status| status.packages_disk.excess()).max().unwrap_or_default()
     }
 
-    /// The group as the leader sees it. Only the leader knows how far each member is.
+    /// The group as the leader sees it, because only the leader knows how far each member is. Returns none if this
+    /// pacemaker is the leader, or if no leader answers.
     async fn leaders_view(&self, local: &Group) -> Option<Group> {
-        let leader = local.leader.filter(|_| !local.is_leader)?;
+        if local.is_leader {
+            return None;
+        }
+
+        let leader = local.leader?;
         let deadline = std::time::Instant::now() + STATUS_TIMEOUT;
         match self.proposer.call(leader, &Request::Group, deadline).await {
             Ok(PeerResponse::Group(group)) => Some(*group),
@@ -165,17 +195,18 @@ impl Members {
             if member.number == self.proposer.local_id() {
                 return Some((member.number, self.local_status()));
             }
+
             let comparison = Comparison::begin();
             let answer = self.proposer.call(member.number, &Request::Status, deadline);
             match answer.await {
                 Ok(PeerResponse::Status(mut status)) => {
-                    let clock = status.clock;
-                    status.behind_ms = clock.and_then(|clock| comparison.ahead_of(clock));
+                    status.behind_ms = status.clock.and_then(|clock| comparison.ahead_of(clock));
                     Some((member.number, *status))
                 }
                 Ok(_) | Err(_) => None,
             }
         });
+
         let answers = futures_util::future::join_all(requests).await;
         answers.into_iter().flatten().collect()
     }
@@ -189,6 +220,7 @@ impl Members {
     pub(crate) fn local_status(&self) -> MemberStatus {
         let packages = self.source.data_dir.join("packages");
         let usage = used_bytes(&packages).zip(free_bytes(&packages));
+
         MemberStatus {
             applied: self.replica.applied(),
             disk_available: free_bytes(&self.source.data_dir),
@@ -196,16 +228,22 @@ impl Members {
             release: self.source.version.to_owned(),
             clock: Some(wall_clock()),
             differing_clocks: self.clocks.skewed(),
-            leads_in: Some(self.proposer.status().term).filter(|_| self.proposer.has_quorum()),
+            leads_in: self.term_with_quorum(),
             unreached: Some(self.unreachable()),
             packages_disk: usage.map_or_else(DiskFill::default, |(used, free)| DiskFill { used, free }),
             behind_ms: Some(0),
             bug: host::bugs::recent(),
         }
     }
+
+    /// The current term, if this pacemaker leads and a majority has answered recently.
+    fn term_with_quorum(&self) -> Option<u64> {
+        let term = self.proposer.status().term;
+        self.proposer.has_quorum().then_some(term)
+    }
 }
 
-fn view(group: &Group, member: &Member, nodes: &[Node], status: Option<&MemberStatus>) -> MemberView {
+fn member_view(group: &Group, member: &Member, nodes: &[Node], status: Option<&MemberStatus>) -> MemberView {
     let node = nodes.iter().find(|node| node.id.0 == member.number);
     MemberView {
         node: NodeId(member.number),
@@ -218,29 +256,34 @@ fn view(group: &Group, member: &Member, nodes: &[Node], status: Option<&MemberSt
         disk_available: status.and_then(|status| status.disk_available),
         certificate_expires: status.and_then(|status| status.certificate_expires),
         release: status.map(|status| status.release.clone()),
-        known_release: None,
+        known_protocol: None,
         clock_ahead_ms: None,
         cannot_reach: None,
     }
 }
 
-/// The nodes that a member cannot reach. The pacemaker `local` has checked all machines.
-fn cannot_reach(
+/// The nodes that a member cannot reach. The pacemaker `local` has also pinged all machines, so its list includes the
+/// machines that answered no ping.
+fn unreachable_from(
     statuses: &BTreeMap<u64, MemberStatus>,
     local: u64,
     checks: &MachineChecks,
     member: u64,
 ) -> Option<Vec<NodeId>> {
     let mut unreachable = statuses.get(&member)?.unreached.clone()?;
-    let silent = checks.iter().filter(|(_, check)| member == local && check.lost == PINGS);
-    unreachable.extend(silent.map(|(node, _)| node.0).filter(|node| *node != local));
+    if member == local {
+        let silent = checks.iter().filter(|(_, check)| check.lost == PINGS).map(|(node, _)| node.0);
+        unreachable.extend(silent.filter(|node| *node != local));
+    }
     Some(unreachable.into_iter().map(NodeId).collect())
 }
 
 /// By how many milliseconds a member's clock is ahead of the leader's.
-fn clock_ahead(statuses: &BTreeMap<u64, MemberStatus>, leader: Option<u64>, member: u64) -> Option<i64> {
-    let behind = |member: u64| statuses.get(&member)?.behind_ms;
-    behind(leader?)?.checked_sub(behind(member)?)
+fn clock_ahead_ms(statuses: &BTreeMap<u64, MemberStatus>, leader: Option<u64>, member: u64) -> Option<i64> {
+    // Both clocks were compared with the clock of this pacemaker.
+    let leader_behind_ms = statuses.get(&leader?)?.behind_ms?;
+    let member_behind_ms = statuses.get(&member)?.behind_ms?;
+    leader_behind_ms.checked_sub(member_behind_ms)
 }
 
 fn joining_view(node: &Node) -> MemberView {
@@ -255,26 +298,30 @@ fn joining_view(node: &Node) -> MemberView {
         disk_available: None,
         certificate_expires: None,
         release: None,
-        known_release: None,
+        known_protocol: None,
         clock_ahead_ms: None,
         cannot_reach: None,
     }
 }
 
 /// What is wrong, worst first, one sentence each.
-fn problems(
+fn problems_of_group(
     group: &Group,
     findings: &Findings<'_>,
     statuses: &BTreeMap<u64, MemberStatus>,
     now: Timestamp,
 ) -> Vec<MachineProblem> {
-    let (status, mut problems) = (findings.status, Vec::new());
+    let status = findings.status;
     let voters = group.voters();
     let alive = voters.iter().filter(|voter| statuses.contains_key(voter)).count();
     let needed = voters.len() / 2 + 1;
+    let has_no_spare = voters.len() > 1 && alive == needed;
+
+    let mut problems = Vec::new();
     if alive < needed {
         problems.push(format!(
-            "No pacemaker leads: {alive} of {} voters answer, and {needed} are needed to change anything. Applications keep running; start the other pacemakers again.",
+            "No pacemaker leads: {alive} of {} voters answer, and {needed} are needed to change anything. \
+             Applications keep running; start the other pacemakers again.",
             voters.len(),
         ));
     } else if group.leader.is_none() {
@@ -282,7 +329,7 @@ fn problems(
             Some(cause) => format!("No pacemaker leads, although enough of them answer: {cause}."),
             None => "No pacemaker leads at the moment; a new leader is being elected.".to_owned(),
         });
-    } else if voters.len() > 1 && alive == needed && alive < voters.len() {
+    } else if has_no_spare && alive < voters.len() {
         problems.push(format!(
             "Only {alive} of {} voters answer: if one more fails, nothing can be changed.",
             voters.len()
@@ -291,34 +338,42 @@ fn problems(
     if group.is_joint {
         problems.push("The group of pacemakers is changing.".to_owned());
     }
+
     let mut problems: Vec<_> = problems.into_iter().map(MachineProblem::general).collect();
     for member in &status.members {
-        let texts = problems_of_member(member, status.protocol, now).into_iter();
-        problems.extend(texts.map(|text| MachineProblem::of(member.node, text)));
+        for text in problems_of_member(member, status.protocol, now) {
+            problems.push(MachineProblem::of(member.node, text));
+        }
     }
+
     if voters.len().is_multiple_of(2) {
         problems.push(MachineProblem::general(format!(
-            "{} pacemakers vote, which is an even number: with one more, the cluster could survive one more failure. Add one with `pm cluster token --roles pacemaker,heart,router`.",
+            "{} pacemakers vote, which is an even number: with one more, the cluster could survive one more failure. \
+             Add one with `pm cluster token --roles pacemaker,heart,router`.",
             voters.len()
         )));
     }
+
     problems
 }
 
 /// What is wrong with one pacemaker, given the protocol version in force.
 fn problems_of_member(member: &MemberView, active: ProtocolVersion, now: Timestamp) -> Vec<String> {
     let name = format!("Node {} ({})", member.node, member.name);
-    if let Some(old) = member.known_release.filter(|known| *known < active) {
+    if let Some(old) = member.known_protocol.filter(|protocol| *protocol < active) {
         return vec![format!(
-            "{name} has a pm with protocol version {old}, but the cluster uses protocol version {active}: install the new pm there, and restart its agent."
+            "{name} has a pm with protocol version {old}, but the cluster uses protocol version {active}: \
+             install the new pm there, and restart its agent."
         )];
     }
     if member.part == MemberPart::Joining {
         return vec![format!(
-            "{name} has joined as a pacemaker, but could not be added to the group yet: check that it is running, that its pm has protocol version {active} or later, and that it is reachable at {}.",
+            "{name} has joined as a pacemaker, but could not be added to the group yet: check that it is running, \
+             that its pm has protocol version {active} or later, and that it is reachable at {}.",
             member.api
         )];
     }
+
     let mut problems = Vec::new();
     if !member.is_reachable {
         problems.push(format!("{name} does not answer at {}.", member.api));
@@ -341,29 +396,34 @@ fn problems_of_member(member: &MemberView, active: ProtocolVersion, now: Timesta
         }
         Some(_) | None => {}
     }
+
     problems
 }
 
 /// Hearts and routers that are down, and a cluster without a working router.
 fn problems_of_nodes(nodes: &[Node]) -> Vec<MachineProblem> {
-    let serves = |node: &&Node, role| node.description.roles.contains(&role);
+    let has_role = |node: &&Node, role| node.description.roles.contains(&role);
     let is_down = |node: &&Node| node.state == NodeState::Down;
+
     let mut problems: Vec<_> = nodes
         .iter()
-        .filter(|node| serves(node, Role::Heart) || serves(node, Role::Router))
+        .filter(|node| has_role(node, Role::Heart) || has_role(node, Role::Router))
         .filter(is_down)
         .map(|node| {
             let text = format!(
-                "Node {0} ({1}) is down: it has stopped reporting. Run `systemctl start paasmaker` there, or `pm node remove {0}` if it is gone for good.",
+                "Node {0} ({1}) is down: it has stopped reporting. Run `systemctl start paasmaker` there, or \
+                 `pm node remove {0}` if it is gone for good.",
                 node.id, node.description.name
             );
             MachineProblem::of(node.id, text)
         })
         .collect();
-    let mut routers = nodes.iter().filter(|node| serves(node, Role::Router)).peekable();
-    if routers.peek().is_some() && routers.all(|node| is_down(&node)) {
+
+    let routers: Vec<&Node> = nodes.iter().filter(|node| has_role(node, Role::Router)).collect();
+    if !routers.is_empty() && routers.iter().all(is_down) {
         problems.push(MachineProblem::general("No router runs: no application can be reached."));
     }
+
     problems
 }
 
@@ -384,15 +444,15 @@ mod tests {
             disk_available: None,
             certificate_expires: None,
             release: None,
-            known_release: Some(ProtocolVersion::FIRST),
+            known_protocol: Some(ProtocolVersion::FIRST),
             clock_ahead_ms: None,
             cannot_reach: None,
         };
 
         let problems = |active| problems_of_member(&member, active, Timestamp(0));
 
-        let silent = "Node 3 (three) does not answer at https://10.0.0.3:4250.";
-        assert_eq!(problems(ProtocolVersion::FIRST), [silent]);
+        let no_answer = "Node 3 (three) does not answer at https://10.0.0.3:4250.";
+        assert_eq!(problems(ProtocolVersion::FIRST), [no_answer]);
         let [problem] = &problems(ProtocolVersion(2))[..] else {
             panic!("one thing is wrong");
         };

@@ -9,7 +9,7 @@ use common::time::Timestamp;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, RecordArchive, RecordBackup};
-use pacemaker_core::data::{ArchiveEvent, DueBackup, NO_SPACE};
+use pacemaker_core::data::{ArchiveEvent, DueOrder, NO_SPACE};
 use pacemaker_core::records::backups::Backup;
 use pacemaker_core::records::backups::archives::{Archive, LogHead};
 use pacemaker_core::records::backups::orders::{BackupOrder, OrderKind};
@@ -27,10 +27,11 @@ const IDLE_LOG_BYTES: u64 = 16 << 20;
 pub(super) type ServiceKey = (ApplicationId, ServiceName);
 
 impl BackupRunner {
-    /// Continues the newest chain if the database has changed, or if the chain does not reach `time` yet. Ends the chain
-    /// if the server cannot continue it.
+    /// Continues the newest chain if the database has changed, or if the chain does not reach `time` yet. Ends the
+    /// chain if the server cannot continue it.
     pub(crate) async fn extend(&self, key: &ServiceKey, reader: &WalReader, time: Option<Timestamp>) -> io::Result<()> {
         self.follow_primary(key, reader).await?;
+
         let archive = self.archive(key);
         let Some((head, chain)) = archive.head.as_ref().zip(archive.chains.last()) else {
             return Ok(());
@@ -38,15 +39,18 @@ impl BackupRunner {
         if head.lineage != reader.lineage {
             return Err(io::Error::other("its primary has just changed"));
         }
+
         let current = reader.read_state().await?;
         let archived = LogState { at: chain.until(), transactions: head.transactions, position: head.position };
         if current.position < head.position || reader.head(archived).await?.as_ref() != Some(head) {
             return self.record_event(key, ArchiveEvent::Gap).await;
         }
+
         let is_idle = current.transactions == head.transactions && current.position - head.position < IDLE_LOG_BYTES;
         if is_idle && time.is_none_or(|time| time <= chain.until()) {
             return Ok(());
         }
+
         let end = reader.commit_marker().await?;
         while self.append(key, reader, end).await? {}
         Ok(())
@@ -63,19 +67,23 @@ impl BackupRunner {
     /// Moves the head of the newest chain to the timeline of a new primary. Ends the chain if that is impossible.
     async fn follow_primary(&self, key: &ServiceKey, reader: &WalReader) -> io::Result<()> {
         let archive = self.archive(key);
-        let other = archive.head.filter(|head| head.lineage != reader.lineage);
-        let Some((after, chain)) = other.zip(archive.chains.last()) else {
+        let old_head = archive.head.filter(|head| head.lineage != reader.lineage);
+        let Some((after, chain)) = old_head.zip(archive.chains.last()) else {
             return Ok(());
         };
-        let Some(fork) = reader.fork_from(&after.lineage).filter(|_| self.supports(Feature::ArchiveIndex)) else {
+
+        let fork = if self.supports(Feature::ArchiveIndex) { reader.fork_from(&after.lineage) } else { None };
+        let Some(fork) = fork else {
             return self.record_event(key, ArchiveEvent::Ended).await;
         };
+
         // What the old primary wrote after the fork was never acknowledged.
         let state = LogState { at: chain.until(), transactions: 0, position: after.position.min(fork) };
         let Some(head) = reader.head(state).await?.filter(|head| fork < after.position || head.tail == after.tail)
         else {
             return self.record_event(key, ArchiveEvent::Gap).await;
         };
+
         let file = self.store_file(key, compress(reader.timeline_switch(state.position)), state.at).await?;
         self.record_event(key, ArchiveEvent::Log { after, file, merges: false, head }).await
     }
@@ -91,31 +99,39 @@ impl BackupRunner {
             return Err(io::Error::other("the archive is full until a base backup succeeds"));
         }
         self.check_archive_space().await?;
-        let state = match after.position + FILE_LOG_BYTES {
-            position if position < end.position => LogState { at: chain.until(), transactions: 0, position },
-            _ => end,
+
+        let file_end = after.position + FILE_LOG_BYTES;
+        let state = if file_end < end.position {
+            LogState { at: chain.until(), transactions: 0, position: file_end }
+        } else {
+            end
         };
         let head = head_at(reader, state).await?;
+
         let merged = archive.files_to_merge().to_vec();
         let merges = !merged.is_empty();
         let log = compress(reader.log(after.position..state.position));
         let bytes = self.read_files(merged).chain(log).boxed();
         let file = self.store_file(key, bytes, state.at).await?;
+
         let event = ArchiveEvent::Log { after, file, merges, head };
-        self.record_event(key, event).await.map(|()| true)
+        self.record_event(key, event).await?;
+        Ok(true)
     }
 
     /// Refuses more files if the archives have a quarter of the space that they could have on this pacemaker.
     pub(super) async fn check_archive_space(&self) -> io::Result<()> {
-        let on_pacemakers = |state: &State| state.buckets().current.is_none().then(|| state.archived_bytes());
-        let Some(used) = self.context.read(on_pacemakers) else {
+        let bytes_on_pacemakers = |state: &State| state.buckets().current.is_none().then(|| state.archived_bytes());
+        let Some(used) = self.context.read(bytes_on_pacemakers) else {
             return Ok(());
         };
+
         let store = self.packages.store.clone();
         let free = pacemaker_raft::thread::spawn_blocking(move || store.free_bytes()).await?;
         if free.is_none_or(|free| used <= free / 3) {
             return Ok(());
         }
+
         let reason = format!("archives fill a quarter of a pacemaker's free disk: {NO_SPACE}");
         Err(io::Error::new(io::ErrorKind::StorageFull, reason))
     }
@@ -142,7 +158,7 @@ impl BackupRunner {
 
     /// Stores bytes where backups are kept.
     pub(super) async fn store_file(&self, key: &ServiceKey, bytes: Content, at: Timestamp) -> io::Result<Backup> {
-        let due = DueBackup {
+        let due = DueOrder {
             application: key.0,
             service: key.1.clone(),
             order: BackupOrder::new(OrderKind::BackUp(Some(BackupReason::Recovery))),
@@ -161,7 +177,7 @@ impl BackupRunner {
             restored_size: None,
             reading: None,
         };
-        self.note(Command::RecordBackup(command)).await;
+        self.propose_or_log(Command::RecordBackup(command)).await;
     }
 
     pub(super) async fn record_event(&self, key: &ServiceKey, event: ArchiveEvent) -> io::Result<()> {
@@ -178,6 +194,8 @@ pub(super) fn archive_command((application, service): &ServiceKey, event: Archiv
 }
 
 pub(super) async fn head_at(reader: &WalReader, state: LogState) -> io::Result<LogHead> {
-    let head = reader.head(state).await?;
-    head.ok_or_else(|| io::Error::other("the server deleted its newest log before it was archived"))
+    reader
+        .head(state)
+        .await?
+        .ok_or_else(|| io::Error::other("the server deleted its newest log before it was archived"))
 }

@@ -14,7 +14,7 @@ use pacemaker_core::records::backups::archives::Chain;
 use super::chain::ServiceKey;
 use crate::auth::sealing::Sealer;
 use crate::data::BackupRunner;
-use crate::data::bucket::Store;
+use crate::data::bucket::BucketStore;
 
 /// The name under which an index is sealed.
 const INDEX: &str = "PM_ARCHIVE";
@@ -25,11 +25,13 @@ impl BackupRunner {
         let Some((bucket, object)) = self.index_object(key) else {
             return Ok(());
         };
+
         let mut chains = read_chains(&self.open(bucket)?, &self.context.sealer, &object).await?;
         self.context.read(|state| {
             chains
                 .retain(|chain| chain.files.iter().all(|file| state.check_stored(&file.content, &file.place).is_ok()));
         });
+
         if self.archive(key).is_behind(&chains) {
             self.record_event(key, ArchiveEvent::Found(chains)).await?;
         }
@@ -39,15 +41,19 @@ impl BackupRunner {
     /// Writes the index, unless the chains are those that were `written` last.
     pub(super) async fn write_index(&self, key: &ServiceKey, written: &mut Option<Vec<Chain>>) -> io::Result<()> {
         let archive = self.archive(key);
-        let Some((number, object)) =
-            self.index_object(key).filter(|_| !archive.is_blank() && written.as_ref() != Some(&archive.chains))
-        else {
+        let is_up_to_date = archive.is_blank() || written.as_ref() == Some(&archive.chains);
+        if is_up_to_date {
+            return Ok(());
+        }
+        let Some((number, object)) = self.index_object(key) else {
             return Ok(());
         };
+
         let location = BackupLocation::Bucket { number, key: object.clone() };
         if archive.index.as_ref() != Some(&location) {
             self.record_event(key, ArchiveEvent::Indexed(location)).await?;
         }
+
         let sealed = self.context.sealer.seal(INDEX, &serde_json::to_string(&archive.chains)?);
         self.open(number)?.put_text(&object, sealed.0).await?;
         *written = Some(archive.chains);
@@ -67,7 +73,7 @@ pub(in crate::data) fn index_object(state: &State, (application, service): &Serv
 }
 
 /// The chains that an index lists; none if it does not exist.
-pub(in crate::data) async fn read_chains(store: &Store, sealer: &Sealer, object: &str) -> io::Result<Vec<Chain>> {
+pub(in crate::data) async fn read_chains(store: &BucketStore, sealer: &Sealer, object: &str) -> io::Result<Vec<Chain>> {
     let Some(sealed) = store.text(object).await? else {
         return Ok(Vec::new());
     };

@@ -1,7 +1,7 @@
 //! Point-in-time recovery: a heart replays the archive of a server up to a time, and its dump is stored as a backup.
 //!
 //! ```text
-//! base backup and log ─► pm server replay, in an empty sandbox ─► the dump ─► NoteRecovery
+//! base backup and log ─► pm server replay, in an empty sandbox ─► the dump ─► RecordRecovery
 //! ```
 //! The live server is only needed for a time that is not archived yet.
 
@@ -28,49 +28,78 @@ use crate::services::Content;
 #[derive(Clone, Debug)]
 pub(crate) struct Recoveries(pub(crate) BackupRunner);
 
-impl Duty for Recoveries {
-    type Key = (ApplicationId, ServiceName, Timestamp);
-    /// The order, and how often it has failed.
-    type Task = (OrderRecovery, u32);
+/// Identifies a recovery.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct RecoveryKey {
+    application: ApplicationId,
+    service: ServiceName,
+    /// The time up to which the archive is replayed.
+    to: Timestamp,
+}
 
-    fn due(&mut self, state: &State) -> Vec<(Self::Key, Self::Task)> {
-        let key = |order: &OrderRecovery| (order.application, order.service.clone(), order.to);
-        let pending = state.pending_recoveries().into_iter();
-        pending.map(|order| (key(&order), (order, 0))).collect()
+/// A recovery, and how often it has failed.
+#[derive(Debug)]
+pub(crate) struct PendingRecovery {
+    order: OrderRecovery,
+    failures: u32,
+}
+
+impl Duty for Recoveries {
+    type Key = RecoveryKey;
+    type Task = PendingRecovery;
+
+    fn due(&mut self, state: &State) -> Vec<(RecoveryKey, PendingRecovery)> {
+        let recoveries = state.pending_recoveries().into_iter().map(|order| {
+            let key = RecoveryKey { application: order.application, service: order.service.clone(), to: order.to };
+            (key, PendingRecovery { order, failures: 0 })
+        });
+        recoveries.collect()
     }
 
-    async fn attempt(&self, (order, failures): &mut Self::Task) -> AttemptOutcome {
+    async fn attempt(&self, pending: &mut PendingRecovery) -> AttemptOutcome {
+        let PendingRecovery { order, failures } = pending;
         let is_aborted = |state: &State| (!state.pending_recoveries().contains(order)).then_some(());
         let outcome = tokio::select! {
-        biased;
-        () = self.0.context.replica.wait_for(is_aborted) => return AttemptOutcome::Done,
-        outcome = with_permit(&self.0.permits.restores, contain(self.recover(order, *failures))) => outcome.flatten(),
+            biased;
+            () = self.0.context.replica.wait_for(is_aborted) => return AttemptOutcome::Done,
+            outcome = with_permit(&self.0.permits.restores, contain(self.recover(order, *failures))) => {
+                outcome.flatten()
+            }
         };
+
         *failures += 1;
         if let Err(error) = &outcome
             && *failures < TRIES
         {
-            tracing::info!(application = %order.application, service = %order.service, %error, "could not recover a database: trying again");
+            tracing::info!(
+                application = %order.application,
+                service = %order.service,
+                %error,
+                "could not recover a database: trying again"
+            );
             return AttemptOutcome::RetryAfter(DELAY);
         }
+
         let command = Command::RecordRecovery(RecordRecovery {
             order: order.clone(),
             outcome: outcome.map(Box::new).map_err(|error| error.to_string()),
         });
-        self.0.note(command).await;
+        self.0.propose_or_log(command).await;
         AttemptOutcome::Done
     }
 }
 
 impl Recoveries {
     async fn recover(&self, order: &OrderRecovery, failures: u32) -> io::Result<Backup> {
-        let (runner, key) = (&self.0, (order.application, order.service.clone()));
+        let runner = &self.0;
+        let key = (order.application, order.service.clone());
         if runner.archive(&key).chain_to(order.to).is_none() {
-            let archived = runner.archive_until(&key, order.to);
-            archived
+            runner
+                .archive_until(&key, order.to)
                 .await
                 .map_err(|error| io::Error::other(format!("could not archive the log up to that time: {error}")))?;
         }
+
         let dump = runner.replay(order, failures as usize).await?;
         runner.store_file(&key, dump, order.to).await
     }
@@ -82,13 +111,15 @@ impl BackupRunner {
         let chain = self.archive(&(order.application, order.service.clone())).chain_to(order.to).ok_or_else(|| {
             io::Error::other("the archive ends before that time: `pm service show` lists the times that it has")
         })?;
-        let plan = |state: &State| plan(state, order, &chain, failures);
-        let (others, task) = self.context.read(plan)?;
-        let source = InputFailure::default();
-        let input = source.watch(self.read_files(chain.files)).scan((), |(), piece| std::future::ready(piece.ok()));
-        let task = self.one_offs.run_task_except(others, task, input).await;
+
+        let (excluded_nodes, task) = self.context.read(|state| plan(state, order, &chain, failures))?;
+
+        let input_failure = InputFailure::default();
+        let input =
+            input_failure.watch(self.read_files(chain.files)).scan((), |(), piece| std::future::ready(piece.ok()));
+        let task = self.one_offs.run_task_except(excluded_nodes, task, input).await;
         let dump = output(task.map_err(not_started)?, |_| ());
-        Ok(dump.map(move |piece| source.explain("the archive", piece)).boxed())
+        Ok(dump.map(move |piece| input_failure.explain("the archive", piece)).boxed())
     }
 }
 
@@ -99,21 +130,23 @@ fn plan(
     chain: &Chain,
     failures: usize,
 ) -> io::Result<(Vec<NodeId>, DelegatedTask)> {
-    let (tools, capable) = match state.postgres_toolchain(order.application, &order.service, chain.major) {
+    let (tools, capable_nodes) = match state.postgres_toolchain(order.application, &order.service, chain.major) {
         Some((tool, nodes)) => (vec![tool], nodes),
         None => (Vec::new(), state.replay_nodes(order, chain.major)),
     };
-    let chosen = capable.iter().cycle().nth(failures).ok_or_else(|| {
+    let chosen_node = capable_nodes.iter().cycle().nth(failures).ok_or_else(|| {
         io::Error::other(format!(
             "no available node has PostgreSQL {}, which the database used at that time: install it on one",
             chain.major
         ))
     })?;
+
     let deleted = || io::Error::other("the application was deleted");
     let application = state.applications().get(&order.application).ok_or_else(deleted)?;
-    let mut workspaces = state.workspaces().into_iter();
-    let workspace = workspaces.find(|one| one.id == application.workspace);
-    let (major, time) = (chain.major.to_string(), order.to.to_string());
+    let workspace = state.workspaces().into_iter().find(|workspace| workspace.id == application.workspace);
+
+    let major = chain.major.to_string();
+    let time = order.to.to_string();
     let arguments = ["server", "replay", &major, &chain.database, &time];
     let task = DelegatedTask {
         workspace: workspace.ok_or_else(deleted)?.stub,
@@ -122,6 +155,7 @@ fn plan(
         secrets: BTreeMap::new(),
         tools,
     };
-    let nodes = state.nodes().into_iter().map(|node| node.id);
-    Ok((nodes.filter(|node| node != chosen).collect(), task))
+
+    let excluded_nodes = state.nodes().into_iter().map(|node| node.id).filter(|node| node != chosen_node).collect();
+    Ok((excluded_nodes, task))
 }

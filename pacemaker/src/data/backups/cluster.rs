@@ -7,10 +7,11 @@
 //! missing.json        the packages that no pacemaker had; as the last file, it shows that the archive is complete
 //! ```
 //! In the bucket, an archive has no packages, which are objects next to it that all backups share. Its `cluster.json`
-//! lists them. The authority's key opens every secret in the state, so there it is locked with a passphrase.
+//! lists them. The authority's key opens every secret in the state, so in the bucket it is locked with a passphrase.
 //!
-//! `write` creates an archive on a running pacemaker, and `schedule` puts it into the bucket. `fetch` makes one file of
-//! it again, `rehearsal` finds what a restore would bring back, and `read` checks and restores a file.
+//! `write` creates an archive on a running pacemaker, and `schedule` puts it into the bucket. `fetch` joins the archive
+//! and its packages into one file again, `rehearsal` finds what a restore would bring back, and `read` checks and
+//! restores a file.
 
 mod fetch;
 mod read;
@@ -41,7 +42,7 @@ use crate::auth::sealing::Sealer;
 
 /// The format of an archive with its packages.
 const WHOLE_FORMAT: u32 = 1;
-/// The format of one without them, which is the newest that this version of `pm` reads.
+/// The format of an archive without packages. It is the newest format that this version of `pm` reads.
 const FORMAT: u32 = 2;
 const INDEX: &str = "cluster.json";
 const STATE: &str = "state";
@@ -58,7 +59,7 @@ struct BackupIndex {
     /// The authority's certificate, in PEM.
     certificate: String,
     key: AuthorityKey,
-    /// Shows that nobody who can only write to the bucket has changed the state, for example to add a token.
+    /// Proves that the state was not changed by someone who can only write to the bucket, for example to add a token.
     signature: Secret,
     /// The packages that are next to the archive in the bucket.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
@@ -82,12 +83,12 @@ pub(crate) fn lock(authority: &Authority, passphrase: &Secret) -> io::Result<Loc
 
 /// Derives a key with Argon2id. The costs are part of the format, so they do not follow the library's defaults.
 fn sealer_of(passphrase: &Secret, salt: &str) -> io::Result<Sealer> {
-    let failed = |error: argon2::Error| io::Error::other(error.to_string());
+    let io_error = |error: argon2::Error| io::Error::other(error.to_string());
     let mut key = [0; 32];
-    let costs = argon2::Params::new(64 * 1024, 3, 1, Some(key.len())).map_err(failed)?;
+    let costs = argon2::Params::new(64 * 1024, 3, 1, Some(key.len())).map_err(io_error)?;
     Argon2::new(argon2::Algorithm::Argon2id, argon2::Version::V0x13, costs)
         .hash_password_into(normalize(passphrase).as_bytes(), salt.as_bytes(), &mut key)
-        .map_err(failed)?;
+        .map_err(io_error)?;
     Ok(Sealer::new(Digest::of(&key).as_str()))
 }
 
@@ -95,7 +96,8 @@ fn signature(authority: &Authority, state: &Digest) -> Secret {
     Sealer::new(&authority.key_pem()).password(&format!("a backup with the state {state}"))
 }
 
-/// The folder of a cluster's backups. It is outside that of its services, in which unknown backups are looked for.
+/// The folder of a cluster's backups. It is outside the folder of the cluster's services, which is searched for unknown
+/// backups.
 fn folder(cluster: &str) -> String {
     format!("clusters/{cluster}")
 }
@@ -108,7 +110,7 @@ fn package_object(cluster: &str, digest: &Digest) -> String {
     format!("{}/{PACKAGES}{digest}", folder(cluster))
 }
 
-/// True for the name of an archive, as opposed to that of a package.
+/// True for the name of an archive, as opposed to the name of a package.
 fn is_archive(object: &str) -> bool {
     object.rsplit_once('.').is_some_and(|(_, ending)| ending == "tar")
 }

@@ -10,14 +10,14 @@ use common::size::ByteSize;
 use futures_util::StreamExt as _;
 use pacemaker_core::State;
 use pacemaker_core::command::{AddUpload, Command, CommitPackage};
-use pacemaker_core::data::{DueBackup, NO_SPACE, NightlyUsage};
+use pacemaker_core::data::{DueOrder, NO_SPACE, NightlyUsage};
 use pacemaker_core::records::backups::orders::{BackupOrder, OrderKind};
 use pacemaker_core::records::backups::{Backup, BackupLocation};
 use pacemaker_core::records::users::Scope;
 
 use crate::auth::random::random_key;
 use crate::context::ClusterContext;
-use crate::data::bucket::{Store, TOTAL_TIMEOUT};
+use crate::data::bucket::{BucketStore, TOTAL_TIMEOUT};
 use crate::data::gzip::{Trailer, ensure_compressed};
 use crate::data::{BackupRunner, StoredObject};
 use crate::services::Content;
@@ -28,7 +28,7 @@ const BACKUP_MAX_BYTES: u64 = 1 << 30;
 
 impl BackupRunner {
     /// Stores a backup in the cluster's bucket, or on the pacemakers.
-    pub(in crate::data) async fn store(&self, due: &DueBackup, bytes: Content) -> io::Result<StoredObject> {
+    pub(in crate::data) async fn store(&self, due: &DueOrder, bytes: Content) -> io::Result<StoredObject> {
         let (bytes, trailer) = Trailer::of(bytes);
         let stored = |content: PackageReference, location| StoredObject {
             reading: None,
@@ -36,25 +36,25 @@ impl BackupRunner {
             content,
             location,
         };
-        let current = self.context.read(|state| {
+
+        let target = self.context.read(|state| {
             let buckets = state.buckets();
             let number = buckets.current?;
             // These names help people who look for a backup in the bucket after the cluster is lost.
             let (workspace, name) = state.scope_names(Scope::Application(due.application));
-            Some((
-                number,
-                buckets.known.get(&number)?.clone(),
-                state.cluster()?.0.to_owned(),
-                format!("{}/{}", workspace?, name?),
-            ))
+            let bucket = buckets.known.get(&number)?.clone();
+            let cluster = state.cluster()?.id.to_owned();
+            Some((number, bucket, cluster, format!("{}/{}", workspace?, name?)))
         });
-        let Some((number, bucket, cluster, names)) = current else {
+        let Some((number, bucket, cluster, names)) = target else {
             return Ok(stored(self.store_on_majority(due, bytes).await?, BackupLocation::Pacemakers));
         };
-        let store = Store::open(&bucket, &self.context.sealer, TOTAL_TIMEOUT)?;
+
+        let store = BucketStore::open(&bucket, &self.context.sealer, TOTAL_TIMEOUT)?;
         // Another leader may be working on the same order. `RecordBackup` finds the order in the name.
         let random = random_key().ok_or_else(|| io::Error::other("could not generate random bytes"))?;
-        let (service, order) = (&due.service, due.order.order);
+        let service = &due.service;
+        let order = due.order.order;
         let key = format!("{cluster}/{names}/{service}/{order}-{random}.gz");
         let content = store.write(&key, bytes).await?;
         Ok(stored(content, BackupLocation::Bucket { number, key }))
@@ -70,12 +70,15 @@ impl BackupRunner {
             return Err(io::Error::other("it is not in a bucket"));
         };
         let (mut bytes, trailer) = Trailer::of(self.open(*number)?.bytes(key).await?);
-        let (mut hasher, mut size) = (Hasher::default(), 0);
+
+        let mut hasher = Hasher::default();
+        let mut size = 0;
         while let Some(chunk) = bytes.next().await {
             let chunk = chunk?;
             hasher.update(&chunk);
             size += chunk.len() as u64;
         }
+
         let digest = hasher.finish();
         Ok(StoredObject {
             reading: None,
@@ -86,7 +89,7 @@ impl BackupRunner {
     }
 
     /// Opens a known bucket.
-    pub(crate) fn open(&self, number: u32) -> io::Result<Store> {
+    pub(crate) fn open(&self, number: u32) -> io::Result<BucketStore> {
         open(&self.context, number)
     }
 
@@ -97,7 +100,7 @@ impl BackupRunner {
         service: ServiceName,
         bytes: Content,
     ) -> io::Result<AddUpload> {
-        let due = DueBackup {
+        let due = DueOrder {
             application,
             service,
             order: BackupOrder {
@@ -105,6 +108,7 @@ impl BackupRunner {
                 ..BackupOrder::new(OrderKind::BackUp(Some(BackupReason::Upload)))
             },
         };
+
         let stored = self.store(&due, ensure_compressed(bytes).await?).await?;
         Ok(AddUpload {
             application,
@@ -115,53 +119,70 @@ impl BackupRunner {
         })
     }
 
-    /// For a nightly backup, the space that all of them take on this disk, and may take.
-    async fn nightly_budget(&self, due: &DueBackup) -> Option<(NightlyUsage, u64)> {
-        let usage = |state: &State| state.nightly_usage(due.application, &due.service);
-        let usage = self.context.read(usage).filter(|_| due.order.is_scheduled_backup())?;
+    /// For a nightly backup, the space that all nightly backups take on this disk, and the space that they may take.
+    async fn nightly_budget(&self, due: &DueOrder) -> Option<(NightlyUsage, u64)> {
+        if !due.order.is_scheduled_backup() {
+            return None;
+        }
+
+        let usage = self.context.read(|state| state.nightly_usage(due.application, &due.service))?;
         let store = self.packages.store.clone();
         let free = pacemaker_raft::thread::spawn_blocking(move || store.free_bytes()).await.ok()??;
         Some((usage, usage.budget(free)))
     }
 
-    /// Deletes the oldest nightly backups if they take too much space. This only follows a new one, so that a disk that
-    /// is full for a moment costs no backups.
-    pub(crate) async fn trim_nightly(&self, due: &DueBackup) {
+    /// Deletes the oldest nightly backups if they take too much space. This only happens after a new nightly backup, so
+    /// that a disk that is full for a moment costs no backups.
+    pub(crate) async fn trim_nightly(&self, due: &DueOrder) {
         let Some((usage, budget)) = self.nightly_budget(due).await else {
             return;
         };
+
         let surplus = |state: &State| state.surplus_backups(usage.total.saturating_sub(budget));
         for backup in self.context.read(surplus) {
-            let (application, service, number) = (backup.application, &backup.service, backup.number);
-            tracing::warn!(%application, %service, number, "deleting a nightly backup early, because they take over a quarter of the free disk: {NO_SPACE}");
-            self.note(Command::DeleteBackup(backup)).await;
+            let application = backup.application;
+            let service = &backup.service;
+            let number = backup.number;
+            tracing::warn!(
+                %application,
+                %service,
+                number,
+                "deleting a nightly backup early, because they take over a quarter of the free disk: {NO_SPACE}"
+            );
+            self.propose_or_log(Command::DeleteBackup(backup)).await;
         }
     }
 
     /// Stores the bytes on a majority of the pacemakers.
-    async fn store_on_majority(&self, due: &DueBackup, bytes: Content) -> io::Result<PackageReference> {
+    async fn store_on_majority(&self, due: &DueOrder, bytes: Content) -> io::Result<PackageReference> {
         let store = &self.packages.store;
-        let space = self.nightly_budget(due).await.map(|(usage, budget)| budget.saturating_sub(usage.reserved));
-        let space = space.filter(|space| *space < BACKUP_MAX_BYTES);
-        let received = store.receive_unnamed::<io::Error>(space.unwrap_or(BACKUP_MAX_BYTES), bytes);
+        let nightly_limit = self
+            .nightly_budget(due)
+            .await
+            .map(|(usage, budget)| budget.saturating_sub(usage.reserved))
+            .filter(|nightly_limit| *nightly_limit < BACKUP_MAX_BYTES);
+
+        let received = store.receive_unnamed::<io::Error>(nightly_limit.unwrap_or(BACKUP_MAX_BYTES), bytes);
         let content = received.await.map_err(|error| match error {
             ReceiveError::Io(error) => error,
-            ReceiveError::TooLong(most) => {
-                let limit = match space {
+            ReceiveError::TooLong(max_bytes) => {
+                let limit = match nightly_limit {
                     Some(_) => "but nightly backups may only use a quarter of a pacemaker's free disk",
                     None => "which is the limit on pacemakers",
                 };
-                let reason = format!("it has more than {} even when compressed, {limit}: {NO_SPACE}", ByteSize(most));
+                let reason =
+                    format!("it has more than {} even when compressed, {limit}: {NO_SPACE}", ByteSize(max_bytes));
                 io::Error::new(io::ErrorKind::StorageFull, reason)
             }
             error => io::Error::other(host::error_chain(&error)),
         })?;
-        let guard = store.pin(&content.digest);
-        let pushed = self.packages.pushes.to_majority(&content).await;
-        pushed.map_err(|error| io::Error::other(error.to_string()))?;
+
+        let pin = store.pin(&content.digest);
+        self.packages.pushes.to_majority(&content).await.map_err(|error| io::Error::other(error.to_string()))?;
+
         let package = content.clone();
         self.propose(Command::CommitPackage(CommitPackage { package })).await?;
-        drop(guard);
+        drop(pin);
         Ok(content)
     }
 }
@@ -179,9 +200,9 @@ pub(crate) async fn read(context: &ClusterContext, packages: &Packages, backup: 
     }
 }
 
-fn open(context: &ClusterContext, bucket: u32) -> io::Result<Store> {
-    let known = |state: &State| state.buckets().known.get(&bucket).cloned();
-    let bucket = context.read(known);
-    let bucket = bucket.ok_or_else(|| io::Error::other("its bucket was removed from the cluster"))?;
-    Store::open(&bucket, &context.sealer, TOTAL_TIMEOUT)
+fn open(context: &ClusterContext, bucket: u32) -> io::Result<BucketStore> {
+    let bucket = context
+        .read(|state| state.buckets().known.get(&bucket).cloned())
+        .ok_or_else(|| io::Error::other("its bucket was removed from the cluster"))?;
+    BucketStore::open(&bucket, &context.sealer, TOTAL_TIMEOUT)
 }

@@ -12,18 +12,18 @@ use common::protocol::Feature;
 use common::time::Span;
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, RecordTestRestore};
-use pacemaker_core::data::{DueBackup, DueTest};
+use pacemaker_core::data::{DueOrder, DueTest};
 use pacemaker_core::records::backups::BackupLocation;
 use pacemaker_core::records::backups::orders::BackupOrder;
 use tokio::time::Instant;
 
-use crate::data::BackupRunner;
 use crate::data::restores::RestoreResource;
+use crate::data::{Attempt, BackupRunner};
 use crate::duties::runner::{AttemptOutcome, Duty};
 use crate::services::{SideDatabase, Transfer};
 
-/// The number under which tests load their data. It is always the same, so that a test deletes what an interrupted one
-/// has left. No order has it.
+/// The number under which tests load their data. It is always the same, so that a test deletes what an interrupted test
+/// has left. No order has this number.
 const NUMBER: u64 = 0;
 /// The time between two looks for backups to test.
 const POLL_DELAY: Duration = Duration::from_secs(5);
@@ -48,24 +48,35 @@ impl Duty for TestRestores {
     async fn attempt(&self, failures: &mut Failures) -> AttemptOutcome {
         let replica = &self.0.context.replica;
         let now = replica.now();
-        let earlier = std::mem::take(failures);
+        let earlier_failures = std::mem::take(failures);
+
         for due in replica.read(|state| state.due_tests(now)) {
             let Some(test) = self.0.try_test(&due).await else {
                 continue;
             };
-            let (application, service) = (due.application, due.service);
+
+            let application = due.application;
+            let service = due.service;
             if let Some(reason) = &test.failure {
                 let key = (application, service.clone());
-                let count = earlier.get(&key).map_or(1, |count| count + 1);
+                let count = earlier_failures.get(&key).map_or(1, |count| count + 1);
                 if count < TRIES {
                     failures.insert(key, count);
                     continue;
                 }
-                tracing::error!(%application, %service, backup = test.backup, reason, "could not restore a backup in a test");
+                tracing::error!(
+                    %application,
+                    %service,
+                    backup = test.backup,
+                    reason,
+                    "could not restore a backup in a test"
+                );
             }
+
             let command = RecordTestRestore { application, service, test };
-            self.0.note(Command::RecordTestRestore(command)).await;
+            self.0.propose_or_log(Command::RecordTestRestore(command)).await;
         }
+
         AttemptOutcome::RetryAfter(POLL_DELAY)
     }
 }
@@ -73,39 +84,51 @@ impl Duty for TestRestores {
 impl BackupRunner {
     /// Runs a test, and removes its data. There is no result if it had to wait, or says nothing about the backup.
     async fn try_test(&self, due: &DueTest) -> Option<TestRestore> {
-        let (application, service) = (due.application, &due.service);
+        let application = due.application;
+        let service = &due.service;
         if !self.is_good_time(due).await {
             return None;
         }
+
         let transfer = Transfer::new(application, service, &self.context).ok()?;
         let replica = &self.context.replica;
-        let is_needed = |state: &State| (!state.may_test(application, service)).then_some(());
+        let must_give_way = |state: &State| (!state.may_test(application, service)).then_some(());
         let started = Instant::now();
         let outcome = tokio::select! {
             biased;
-            () = replica.wait_for(is_needed) => None,
+            () = replica.wait_for(must_give_way) => None,
             outcome = self.test(due, &transfer) => Some(outcome),
         };
         let took = Span(u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX));
+
         if let Err(error) = transfer.discard(SideDatabase::Loaded(NUMBER)).await {
-            tracing::info!(%application, %service, %error, "could not delete the data of a test restore: the next one will");
+            tracing::info!(
+                %application,
+                %service,
+                %error,
+                "could not delete the data of a test restore: the next one will"
+            );
         }
+
         let (contents, failure) = match outcome? {
             Ok(contents) => (contents, None),
             Err(error) if is_unreachable(&error) => {
                 tracing::debug!(%application, %service, %error, "could not reach a service to test its backup");
                 return None;
             }
-            // The tests of backups report that. As a verdict, it would make restores prefer older data to the archive.
+            // The tests of backups report a full disk. As a verdict on the archive, it would make restores prefer older
+            // data to the archive.
             Err(error) if error.kind() == io::ErrorKind::StorageFull && due.backup.place == BackupLocation::Archive => {
                 return None;
             }
             Err(error) => (None, Some(error.to_string())),
         };
+
         Some(TestRestore { backup: due.backup.number, depth: due.depth, at: replica.now(), took, contents, failure })
     }
 
-    /// False while hearts of an earlier release might get the task, or the test can wait for a busy machine.
+    /// False while hearts with an earlier protocol version might get the task, or while the machine is busy and the
+    /// test can wait.
     async fn is_good_time(&self, due: &DueTest) -> bool {
         let feature = if due.backup.place == BackupLocation::Archive {
             Feature::IndependentRestores
@@ -115,6 +138,7 @@ impl BackupRunner {
         if !self.hearts_support(feature).await {
             return false;
         }
+
         let machine = self.machine_of(due.application, &due.service).await;
         // Idle means that half of the processors are free.
         let is_busy = machine.is_some_and(|(load, _)| load.load_milli > u64::from(load.cpus) * 500);
@@ -123,15 +147,16 @@ impl BackupRunner {
 
     /// Loads the backup, and returns what the client has counted.
     async fn test(&self, test: &DueTest, transfer: &Transfer) -> io::Result<Option<String>> {
-        let due = DueBackup {
+        let due = DueOrder {
             application: test.application,
             service: test.service.clone(),
             order: BackupOrder::backup(NUMBER),
         };
-        let attempt = (&due, &mut Vec::new());
+        let attempt = Attempt { due: &due, tried: &mut Vec::new() };
         if !transfer.has_client() {
             return self.load(attempt, transfer, &test.backup).await.map(|()| None);
         }
+
         let mut args = vec!["test"];
         match test.depth {
             TestDepth::Schema => args.push("--schema"),
@@ -139,6 +164,7 @@ impl BackupRunner {
                 self.check_capacity(&attempt, &test.backup, RestoreResource::DiskForTest).await?;
             }
         }
+
         if transfer.is_managed() {
             transfer.admit().await?;
         }
@@ -149,6 +175,7 @@ impl BackupRunner {
             let (database, bytes) = prepared.ok_or_else(|| io::Error::other("the server has no place for a test"))?;
             self.feed(attempt, &[&args[..], &["--database", &database]].concat(), bytes).await?
         };
+
         let output = String::from_utf8_lossy(&output);
         Ok(output.lines().next_back().map(str::to_owned))
     }

@@ -1,4 +1,4 @@
-//! What backups need without an order: plans are followed, and what is left of old backups is deleted.
+//! The upkeep of backups, which needs no order: follows the plans, and deletes what is left of old backups.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -8,11 +8,11 @@ use common::id::{ApplicationId, ServiceName};
 use futures_util::{StreamExt as _, stream};
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, ExpireFinalBackups, OrderBackup, RecordCleanup, RecordRemovedObjects};
-use pacemaker_core::data::{BackupTask, DueBackup};
+use pacemaker_core::data::{BackupTask, DueOrder};
 use pacemaker_core::services::CleanupKind;
 
-use crate::data::BackupRunner;
 use crate::data::waiting::with_permit;
+use crate::data::{Attempt, BackupRunner};
 use crate::duties::runner::{AttemptOutcome, Duty};
 use crate::services::{SideDatabase, Transfer};
 
@@ -30,11 +30,11 @@ const DISCARD_DELAY: Duration = Duration::from_secs(60);
 #[derive(Clone, Debug)]
 pub(crate) struct BackupSchedule(pub(crate) BackupRunner);
 
-/// What is done again and again.
+/// The recurring work of this duty.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Round {
-    Plans,
-    Objects,
+    FollowPlans,
+    SweepObjects,
 }
 
 impl Duty for BackupSchedule {
@@ -42,16 +42,16 @@ impl Duty for BackupSchedule {
     type Task = Round;
 
     fn due(&mut self, _: &State) -> Vec<(Round, Round)> {
-        [Round::Plans, Round::Objects].map(|round| (round, round)).into()
+        [Round::FollowPlans, Round::SweepObjects].map(|round| (round, round)).into()
     }
 
     async fn attempt(&self, round: &mut Round) -> AttemptOutcome {
         match round {
-            Round::Plans => {
-                self.0.order_planned().await;
+            Round::FollowPlans => {
+                self.0.follow_plans().await;
                 AttemptOutcome::RetryAfter(PLANS_INTERVAL)
             }
-            Round::Objects => {
+            Round::SweepObjects => {
                 self.0.clone().sweep().await;
                 AttemptOutcome::RetryAfter(SWEEP_INTERVAL)
             }
@@ -63,91 +63,117 @@ impl Duty for BackupSchedule {
 #[derive(Clone, Debug)]
 pub(crate) struct Discards(pub(crate) BackupRunner);
 
-impl Duty for Discards {
-    type Key = (ApplicationId, ServiceName, u64);
-    type Task = DueBackup;
+/// Identifies replaced data.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct DiscardKey {
+    application: ApplicationId,
+    service: ServiceName,
+    order_number: u64,
+}
 
-    fn due(&mut self, state: &State) -> Vec<(Self::Key, DueBackup)> {
-        let discarded = state.discarded_data().into_iter();
-        let key = |due: &DueBackup| (due.application, due.service.clone(), due.order.order);
-        discarded.map(|due| (key(&due), due)).collect()
+impl Duty for Discards {
+    type Key = DiscardKey;
+    type Task = DueOrder;
+
+    fn due(&mut self, state: &State) -> Vec<(DiscardKey, DueOrder)> {
+        let key = |due: &DueOrder| DiscardKey {
+            application: due.application,
+            service: due.service.clone(),
+            order_number: due.order.order,
+        };
+        state.discarded_data().into_iter().map(|due| (key(&due), due)).collect()
     }
 
-    async fn attempt(&self, due: &mut DueBackup) -> AttemptOutcome {
-        let (application, service) = (due.application, &due.service);
+    async fn attempt(&self, due: &mut DueOrder) -> AttemptOutcome {
+        let application = due.application;
+        let service = &due.service;
+        let order_number = due.order.order;
         let is_due = |state: &State| {
-            state.backups_of(application, service).is_some_and(|one| one.discarded.contains(&due.order.order))
+            state.backups_of(application, service).is_some_and(|backups| backups.discarded.contains(&order_number))
         };
         if !self.0.context.read(is_due) {
             return AttemptOutcome::Done;
         }
+
         if let Err(error) = with_permit(&self.0.permits.backups, self.0.delete_replaced(due)).await {
             tracing::info!(%application, %service, %error, "could not delete replaced data: trying again in a minute");
             return AttemptOutcome::RetryAfter(DISCARD_DELAY);
         }
+
         let command = Command::RecordCleanup(RecordCleanup {
             application,
             service: service.clone(),
-            task: CleanupKind::Discard(due.order.order),
+            task: CleanupKind::Discard(order_number),
         });
-        self.0.note(command).await;
+        self.0.propose_or_log(command).await;
         AttemptOutcome::Done
     }
 }
 
 impl BackupRunner {
     /// Orders the backups that are due by plan, and deletes expired ones.
-    async fn order_planned(&self) {
+    async fn follow_plans(&self) {
         let replica = &self.context.replica;
         let now = replica.now();
         for expired in replica.read(|state| state.expired_backups(now)) {
-            self.note(Command::DeleteBackup(expired)).await;
+            self.propose_or_log(Command::DeleteBackup(expired)).await;
         }
         if replica.read(|state| state.has_expired_final_backups(now)) {
-            self.note(Command::ExpireFinalBackups(ExpireFinalBackups {})).await;
+            self.propose_or_log(Command::ExpireFinalBackups(ExpireFinalBackups {})).await;
         }
+
         let utc_offset = jiff::Zoned::now().offset().seconds();
-        let due = |state: &State| [state.due_backups(now), state.due_nightly(now, utc_offset)];
-        for (application, service) in replica.read(due).concat() {
+        let due_services = replica.read(|state| {
+            let mut services = state.due_backups(now);
+            services.extend(state.due_nightly(now, utc_offset));
+            services
+        });
+        for (application, service) in due_services {
             let command = Command::OrderBackup(OrderBackup::new(application, service, BackupTask::Make));
-            self.note(command).await;
+            self.propose_or_log(command).await;
         }
     }
 
     /// Deletes the objects of deleted backups, as recorded in the state. Other objects in a bucket stay.
     pub(crate) async fn sweep(self) {
         let abandoned = self.context.read(State::abandoned_objects);
-        for (number, keys) in abandoned {
-            if let Err(error) = self.delete(number, keys).await {
-                tracing::warn!(bucket = number, %error, "could not delete old backups from a bucket; trying again in an hour");
+        for (bucket, keys) in abandoned {
+            if let Err(error) = self.delete_objects(bucket, keys).await {
+                tracing::warn!(bucket, %error, "could not delete old backups from a bucket; trying again in an hour");
             }
         }
     }
 
-    async fn delete(&self, bucket: u32, mut keys: BTreeSet<String>) -> io::Result<()> {
+    /// Deletes objects from a bucket in batches, and records each batch in the log.
+    async fn delete_objects(&self, bucket: u32, mut keys: BTreeSet<String>) -> io::Result<()> {
         let store = self.open(bucket)?;
         while !keys.is_empty() {
-            let rest = keys.iter().nth(SWEEP_BATCH).cloned();
-            let rest = rest.map_or_else(BTreeSet::new, |first| keys.split_off(&first));
+            // Splitting off the rest leaves one batch in `keys`.
+            let rest = match keys.iter().nth(SWEEP_BATCH).cloned() {
+                Some(first_of_rest) => keys.split_off(&first_of_rest),
+                None => BTreeSet::new(),
+            };
+
             store.delete(&keys).await?;
             let removed = RecordRemovedObjects { bucket, keys };
-            self.note(Command::RecordRemovedObjects(removed)).await;
+            self.propose_or_log(Command::RecordRemovedObjects(removed)).await;
             keys = rest;
         }
         Ok(())
     }
 
-    async fn delete_replaced(&self, due: &DueBackup) -> io::Result<()> {
-        let order = due.order.order;
+    async fn delete_replaced(&self, due: &DueOrder) -> io::Result<()> {
+        let order_number = due.order.order;
         let transfer = Transfer::new(due.application, &due.service, &self.context)?;
         if !transfer.is_directory() {
-            // A copy is data that was loaded and never swapped.
-            transfer.discard(SideDatabase::Loaded(order)).await?;
-            return transfer.discard(SideDatabase::Kept(order)).await;
+            // A restored copy was loaded and never swapped with the live data, so it is still the loaded database.
+            transfer.discard(SideDatabase::Loaded(order_number)).await?;
+            return transfer.discard(SideDatabase::Kept(order_number)).await;
         }
-        let args = ["discard", "--with", &order.to_string()];
-        let attempt = (due, &mut Vec::new());
-        let outcome = self.run_task(attempt, &args, stream::empty().boxed());
-        outcome.await.map(|_| ())
+
+        let args = ["discard", "--with", &order_number.to_string()];
+        let attempt = Attempt { due, tried: &mut Vec::new() };
+        self.run_task(attempt, &args, stream::empty().boxed()).await?;
+        Ok(())
     }
 }

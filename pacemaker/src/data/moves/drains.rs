@@ -14,7 +14,7 @@ use crate::duties::runner::{AttemptOutcome, Duty, propose_as_platform};
 const HEAD_START: Duration = Duration::from_secs(5);
 /// The time between two attempts while the application is busy, or no node can take it.
 const DELAY: Duration = Duration::from_secs(1);
-/// The time after which a node is tried again whose move has failed. Each attempt may stop the application.
+/// The time until a node is tried again after a move to it has failed. Each attempt may stop the application.
 const RETRY_DELAY: Duration = Duration::from_secs(600);
 
 /// Moves data away from drained nodes.
@@ -29,33 +29,48 @@ pub(crate) struct Departure {
     tried: Vec<(NodeId, Instant)>,
 }
 
+/// The state of a departure that has not ended yet.
+enum DepartureStatus {
+    /// The files are moving, and nothing else is to be done.
+    Moving,
+    /// A user is moving files from the same node.
+    BehindManualMove,
+    /// The files are on a drained node.
+    Due,
+}
+
 impl Duty for DataDrains {
     type Key = ApplicationId;
     type Task = Departure;
 
     fn due(&mut self, state: &State) -> Vec<(ApplicationId, Departure)> {
-        let all = state.applications().values();
-        let due = all.filter(|owner| state.drained_node_of(owner).is_some());
         let departure =
             |application| Departure { application, not_before: Instant::now() + HEAD_START, tried: Vec::new() };
-        due.map(|owner| (owner.id, departure(owner.id))).collect()
+        state
+            .applications()
+            .values()
+            .filter(|owner| state.drained_node_of(owner).is_some())
+            .map(|owner| (owner.id, departure(owner.id)))
+            .collect()
     }
 
     async fn attempt(&self, departure: &mut Departure) -> AttemptOutcome {
-        let (runner, id) = (&self.0, departure.application);
-        let progress = runner.context.read(|state| {
+        let runner = &self.0;
+        let id = departure.application;
+        let status = runner.context.read(|state| {
             let owner = state.applications().get(&id)?;
-            let node = state.drained_node_of(owner);
-            let is_moving = owner.orders().any(|order| order.moves().is_some());
-            (is_moving || node.is_some()).then(|| node.map(|node| state.has_manual_move_from(node)))
-        });
-        match progress {
-            None => return AttemptOutcome::Done,
-            Some(Some(true)) => departure.not_before = Instant::now() + HEAD_START,
-            Some(Some(false)) if departure.not_before <= Instant::now() => {
-                self.begin_move(departure).await;
+            match state.drained_node_of(owner) {
+                Some(node) if state.has_manual_move_from(node) => Some(DepartureStatus::BehindManualMove),
+                Some(_) => Some(DepartureStatus::Due),
+                None => owner.orders().any(|order| order.moves().is_some()).then_some(DepartureStatus::Moving),
             }
-            Some(_) => {}
+        });
+
+        match status {
+            None => return AttemptOutcome::Done,
+            Some(DepartureStatus::BehindManualMove) => departure.not_before = Instant::now() + HEAD_START,
+            Some(DepartureStatus::Due) if departure.not_before <= Instant::now() => self.begin_move(departure).await,
+            Some(DepartureStatus::Due | DepartureStatus::Moving) => {}
         }
         AttemptOutcome::RetryAfter(DELAY)
     }
@@ -63,13 +78,16 @@ impl Duty for DataDrains {
 
 impl DataDrains {
     async fn begin_move(&self, departure: &mut Departure) {
-        let (runner, application) = (&self.0, departure.application);
+        let runner = &self.0;
+        let application = departure.application;
+
         departure.tried.retain(|(_, at)| at.elapsed() < RETRY_DELAY);
         let tried: Vec<NodeId> = departure.tried.iter().map(|(node, _)| *node).collect();
         let node = runner.node_for_files(application, &tried).await;
         let Some(command) = node.and_then(|node| runner.context.read(|state| state.move_of(application, node))) else {
             return;
         };
+
         let node = command.node;
         match propose_as_platform(&runner.proposer, Command::MoveFiles(command)).await {
             Ok(()) => departure.tried.push((node, Instant::now())),

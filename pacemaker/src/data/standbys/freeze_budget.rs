@@ -16,12 +16,13 @@ pub(super) struct FreezeBudget {
 }
 
 impl FreezeBudget {
-    /// Records the freeze of a round. Returns the time from its start to that of the next, which is at least `interval`.
+    /// Records the freeze of a round. Returns the time from the start of this round to the start of the next, which is
+    /// at least `interval`.
     pub(super) fn spend(&mut self, frozen: Duration, interval: Duration) -> Duration {
         let debt = self.debt + frozen * REST_FACTOR;
-        let rest = debt.saturating_sub(CREDIT).max(interval);
-        self.debt = debt.saturating_sub(rest);
-        rest
+        let until_next_round = debt.saturating_sub(CREDIT).max(interval);
+        self.debt = debt.saturating_sub(until_next_round);
+        until_next_round
     }
 }
 
@@ -36,17 +37,17 @@ mod tests {
         let mut budget = FreezeBudget::default();
         let short = Duration::from_millis(100);
 
-        let rests = [FREEZE_LIMIT, FREEZE_LIMIT, short].map(|frozen| budget.spend(frozen, INTERVAL));
+        let intervals = [FREEZE_LIMIT, FREEZE_LIMIT, short].map(|frozen| budget.spend(frozen, INTERVAL));
 
-        assert_eq!(rests, [INTERVAL; 3]);
+        assert_eq!(intervals, [INTERVAL; 3]);
     }
 
     #[test]
     fn freezes_that_stay_slow_take_a_twentieth_of_the_time() {
         let mut budget = FreezeBudget::default();
 
-        let rests = [FREEZE_LIMIT; 10].map(|frozen| budget.spend(frozen, INTERVAL));
+        let intervals = [FREEZE_LIMIT; 10].map(|frozen| budget.spend(frozen, INTERVAL));
 
-        assert_eq!(rests[3..], [FREEZE_LIMIT * 20; 7]);
+        assert_eq!(intervals[3..], [FREEZE_LIMIT * 20; 7]);
     }
 }

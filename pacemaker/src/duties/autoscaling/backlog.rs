@@ -2,7 +2,7 @@
 
 use futures_util::future::join_all;
 use pacemaker_client::{Connections, Waker};
-use pacemaker_core::applications::autoscale::ScaledType;
+use pacemaker_core::applications::autoscale::{BacklogSource, ScaledType};
 use tokio::time::timeout;
 
 use super::INTERVAL;
@@ -28,13 +28,18 @@ pub(super) enum BacklogError {
 /// Queries the `url` of each type, and describes the failures for `pm why`.
 pub(crate) async fn describe_failures(types: &[ScaledType], waker: &Waker) -> Vec<String> {
     let results = join_all(types.iter().map(|scaled| query(scaled, waker))).await;
-    let failures = types.iter().zip(results).filter_map(|(scaled, result)| {
-        let (name, error) = (&scaled.name, result.err()?);
-        Some(format!(
-            "could not read the waiting tasks of `{name}` from its `scale.url`: {error}. Until that works, it neither grows with them nor shrinks"
-        ))
-    });
-    failures.collect()
+    types
+        .iter()
+        .zip(results)
+        .filter_map(|(scaled, result)| {
+            let name = &scaled.name;
+            let error = result.err()?;
+            Some(format!(
+                "could not read the waiting tasks of `{name}` from its `scale.url`: {error}. \
+                 Until that works, it neither grows with them nor shrinks"
+            ))
+        })
+        .collect()
 }
 
 /// The number that the `url` of a type returns; none without a `url`.
@@ -42,16 +47,16 @@ pub(super) async fn query(scaled: &ScaledType, waker: &Waker) -> Result<Option<u
     let Some(path) = &scaled.scale.url else {
         return Ok(None);
     };
-    let (backend, host) = scaled.site.as_ref().ok_or(BacklogError::NoInstance)?;
+    let BacklogSource { backend, hostname } = scaled.site.as_ref().ok_or(BacklogError::NoInstance)?;
+
     let request = async {
         // This keeps one instance awake, because tasks can also arrive without a request.
         if let Some(sleep) = &backend.sleep {
             waker.wake(backend.instance, backend.address, sleep).await;
         }
-        get_number(format!("http://{}{path}", backend.address), host).await
+        get_number(format!("http://{}{path}", backend.address), hostname).await
     };
-    let result = timeout(INTERVAL, request).await;
-    result.unwrap_or(Err(BacklogError::Timeout)).map(Some)
+    timeout(INTERVAL, request).await.unwrap_or(Err(BacklogError::Timeout)).map(Some)
 }
 
 async fn get_number(url: String, host: &str) -> Result<u64, BacklogError> {
@@ -59,15 +64,17 @@ async fn get_number(url: String, host: &str) -> Result<u64, BacklogError> {
         tracing::debug!(host, %error, "could not ask for the number of waiting tasks");
         error.status().map_or(BacklogError::Connection, BacklogError::Status)
     };
-    let client = Connections::plain().ok().ok_or(BacklogError::Connection)?;
+
+    let client = Connections::plain().map_err(|_| BacklogError::Connection)?;
     let sent = client.get(url).header(http::header::HOST, host).send().await;
     let mut response = sent.and_then(reqwest::Response::error_for_status).map_err(failed)?;
+
     let mut body = Vec::new();
     while body.len() <= NUMBER_MAX_BYTES
         && let Some(chunk) = response.chunk().await.map_err(failed)?
     {
         body.extend(chunk);
     }
-    let number = String::from_utf8_lossy(&body).trim().parse().ok();
-    number.ok_or(BacklogError::NotANumber)
+
+    String::from_utf8_lossy(&body).trim().parse().map_err(|_| BacklogError::NotANumber)
 }

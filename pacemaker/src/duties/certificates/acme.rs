@@ -1,7 +1,7 @@
 //! Gets certificates from an authority with ACME (RFC 8555).
 //!
-//! Routers answer its challenges over HTTP on their own, with the account's thumbprint; for wildcards, it checks the
-//! DNS.
+//! Routers answer the authority's challenges over HTTP on their own, with the account's thumbprint. For wildcards, the
+//! authority checks the DNS.
 
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ use rustls::pki_types::pem::PemObject as _;
 
 use super::dns::{DnsEditor, Record};
 use super::http::Http;
-use super::pem::{self, PemError, Read};
+use super::pem::{self, ParsedCertificate, PemError};
 
 /// How long an authority may take to check and to sign: some put requests into a queue.
 const TIMEOUT: RetryPolicy = RetryPolicy::new().timeout(Duration::from_secs(120));
@@ -62,15 +62,14 @@ impl AcmeError {
         let Self::Refused(problem) = self else {
             return false;
         };
-        let kind = problem.r#type.as_deref().unwrap_or_default();
-        kind.ends_with(":rateLimited")
+        problem.r#type.as_deref().is_some_and(|kind| kind.ends_with(":rateLimited"))
     }
 
     /// True if the authority cannot be reached or has a problem of its own, which says nothing about the hostname.
     pub(super) fn is_unavailable(&self) -> bool {
         match self {
             Self::Reach(_) => true,
-            // A proxy in front of it answers without JSON.
+            // A proxy in front of the authority answers without JSON.
             Self::Protocol(error) => matches!(error, instant_acme::Error::Other(_) | instant_acme::Error::Json(_)),
             Self::Refused(problem) => problem.status.is_some_and(|status| status >= 500),
             Self::NoChallenge(_)
@@ -85,39 +84,46 @@ impl AcmeError {
 
 /// Decodes a customer's key from the text that authorities show, with or without padding.
 pub(crate) fn read_eab_key(text: &str) -> Option<Vec<u8>> {
-    let text = text.trim().trim_end_matches('=');
-    let text = text.replace('+', "-").replace('/', "_");
+    let text = text.trim().trim_end_matches('=').replace('+', "-").replace('/', "_");
     let key = URL_SAFE_NO_PAD.decode(text).ok()?;
     (!key.is_empty()).then_some(key)
 }
 
 /// The problem in the authority's own words; a certificate for one name has only one problem.
 fn describe_problem(problem: &Problem) -> String {
-    let kind = || problem.r#type.clone();
-    let detail = problem.detail.clone().or_else(kind);
-    detail.unwrap_or_else(|| "no reason given".to_owned())
+    problem.detail.clone().or_else(|| problem.r#type.clone()).unwrap_or_else(|| "no reason given".to_owned())
 }
 
-/// Creates an account. Returns it in the form that is sealed, and its thumbprint.
-pub(super) async fn create_account(acme: &Acme, eab_key: Option<&Secret>) -> Result<(String, String), AcmeError> {
+/// A new account at an authority.
+pub(super) struct CreatedAccount {
+    /// The account in the form that is sealed.
+    pub(super) credentials: String,
+    pub(super) thumbprint: String,
+}
+
+/// Creates an account.
+pub(super) async fn create_account(acme: &Acme, eab_key: Option<&Secret>) -> Result<CreatedAccount, AcmeError> {
     let mut external = None;
-    if let (Some(known), Some(key)) = (&acme.customer, eab_key) {
+    if let Some(customer) = &acme.customer
+        && let Some(key) = eab_key
+    {
         let key = read_eab_key(key.reveal()).ok_or(AcmeError::CustomerKey)?;
-        external = Some(ExternalAccountKey::new(known.key_id.clone(), &key));
+        external = Some(ExternalAccountKey::new(customer.key_id.clone(), &key));
     }
+
     let contact = acme.email.as_ref().map(|email| format!("mailto:{email}"));
     let contact: Vec<&str> = contact.iter().map(String::as_str).collect();
-    let new = NewAccount {
+    let new_account = NewAccount {
         contact: &contact,
         // Choosing the authority means agreeing: the command says so.
         terms_of_service_agreed: true,
         only_return_existing: false,
     };
+
     let builder = Account::builder_with_http(Box::new(Http::new(acme.roots.as_deref())?));
-    let created = builder.create(&new, acme.directory.clone(), external.as_ref());
-    let (account, credentials) = created.await?;
+    let (account, credentials) = builder.create(&new_account, acme.directory.clone(), external.as_ref()).await?;
     let thumbprint = account.key_thumbprint().to_owned();
-    Ok((serde_json::to_string(&credentials)?, thumbprint))
+    Ok(CreatedAccount { credentials: serde_json::to_string(&credentials)?, thumbprint })
 }
 
 /// Opens the cluster's account.
@@ -132,12 +138,12 @@ pub(super) fn certificate_id(chain: &str) -> Option<CertificateIdentifier<'stati
     CertificateIdentifier::try_from(&certificate).ok().map(CertificateIdentifier::into_owned)
 }
 
-/// Orders a certificate. Naming the one that it replaces can exempt it from rate limits.
+/// Orders a certificate. Naming the certificate that it replaces can exempt the order from rate limits.
 async fn order(account: &Account, name: &str, replaces: Option<&str>) -> Result<Order, AcmeError> {
     let identifiers = [Identifier::Dns(name.to_owned())];
     if let Some(id) = replaces.and_then(certificate_id) {
         match account.new_order(&NewOrder::new(&identifiers).replaces(id)).await.map_err(AcmeError::from) {
-            // The authority does not support it, or counts an earlier attempt as the replacement.
+            // The authority does not support `replaces`, or counts an earlier attempt as the replacement.
             Err(error) if !error.is_limit() => {
                 tracing::debug!(hostname = name, %error, "ordering without `replaces`");
             }
@@ -147,25 +153,28 @@ async fn order(account: &Account, name: &str, replaces: Option<&str>) -> Result<
     Ok(account.new_order(&NewOrder::new(&identifiers)).await?)
 }
 
-/// Gets a certificate for one hostname, which `dns` proves if it is given. `replaces` is the chain of its present one.
+/// Gets a certificate for one hostname. With `dns`, a DNS record proves control of the name. `replaces` is the chain of
+/// the hostname's current certificate.
 pub(super) async fn obtain(
     account: &Account,
     name: &str,
     replaces: Option<&str>,
     dns: Option<&DnsEditor>,
-) -> Result<Read, AcmeError> {
+) -> Result<ParsedCertificate, AcmeError> {
     let mut order = order(account, name, replaces).await?;
     let mut record = None;
     let validated = match start_challenge(&mut order, name, dns, &mut record).await {
         Ok(()) => order.poll_ready(&TIMEOUT).await.map_err(AcmeError::from),
         Err(error) => Err(error),
     };
+
     if let Some((dns, record)) = dns.zip(record) {
         dns.remove(&record).await;
     }
     if validated? != OrderStatus::Ready {
         return Err(refusal(&mut order).await?);
     }
+
     let key = KeyPair::generate()?;
     let mut parameters = CertificateParams::new([name.to_owned()])?;
     parameters.distinguished_name = DistinguishedName::new();
@@ -187,14 +196,14 @@ async fn start_challenge(
         Some(_) => (ChallengeType::Dns01, "in the DNS"),
         None => (ChallengeType::Http01, "on port 80"),
     };
+
     let mut authorizations = order.authorizations();
     while let Some(authorization) = authorizations.next().await {
         let mut authorization = authorization?;
         if authorization.status == AuthorizationStatus::Valid {
             continue;
         }
-        let challenge = authorization.challenge(kind.clone());
-        let mut challenge = challenge.ok_or(AcmeError::NoChallenge(location))?;
+        let mut challenge = authorization.challenge(kind.clone()).ok_or(AcmeError::NoChallenge(location))?;
         if let Some(dns) = dns {
             let value = challenge.key_authorization().dns_value();
             dns.add(record.insert(Record::challenge(domain, &value))).await?;
@@ -210,13 +219,13 @@ async fn refusal(order: &mut Order) -> Result<AcmeError, AcmeError> {
     while let Some(authorization) = authorizations.next().await {
         let mut authorization = authorization?;
         let state = authorization.refresh().await?;
-        let mut errors = state.challenges.iter();
-        if let Some(problem) = errors.find_map(|challenge| challenge.error.clone()) {
+        if let Some(problem) = state.challenges.iter().find_map(|challenge| challenge.error.clone()) {
             return Ok(AcmeError::Refused(problem));
         }
     }
-    let silent = "the authority refused the order without a reason";
-    Ok(AcmeError::Protocol(instant_acme::Error::Str(silent)))
+
+    let reason = "the authority refused the order without a reason";
+    Ok(AcmeError::Protocol(instant_acme::Error::Str(reason)))
 }
 
 #[cfg(test)]

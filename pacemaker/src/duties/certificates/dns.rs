@@ -1,7 +1,7 @@
 //! DNS records that prove to an authority who controls a domain: for wildcards, and for names behind a proxy.
 //!
-//! The provider of the domain's zone creates them; each provider has a file here. For any other, an administrator
-//! provides a hook: `dns` in the data directory of each machine with a pacemaker.
+//! The provider of the domain's zone creates the records; each provider has a file here. For any other provider, an
+//! administrator provides a hook: `dns` in the data directory of each machine with a pacemaker.
 //!
 //! ```text
 //! dns add     ◄── {"name": "_acme-challenge.example.com", "value": "…"}    returns when it can be looked up
@@ -93,11 +93,13 @@ impl DnsEditor {
             Some(Zone::open(name, zone, &context.sealer))
         });
         let hook = context.programs.with_file_name("dns");
+
         match zone {
             Some(zone) => zone.map(Self::Provider).map_err(|error| error.to_string()),
             None if hook.exists() => Ok(Self::Hook(hook)),
             None => Err(format!(
-                "a wildcard needs a DNS record: choose the provider that creates it with `pm domain cert dns`, or write the program {}",
+                "a wildcard needs a DNS record: choose the provider that creates it with `pm domain cert dns`, or \
+                 write the program {}",
                 hook.display()
             )),
         }
@@ -155,7 +157,7 @@ impl Zone {
         })
     }
 
-    /// Creates a record and removes it. The first renewal would be too late to find a mistake.
+    /// Tests the settings by creating a record and removing it. The first renewal would be too late to find a mistake.
     pub(crate) async fn probe(&self) -> io::Result<()> {
         let record = Record::challenge(&self.name, "paasmaker-test");
         self.change(Change::Add, &record).await?;
@@ -172,6 +174,7 @@ impl Zone {
                 rfc2136::change(self, NameServer { server, key_id, algorithm }, change, record).await
             }
         };
+
         let provider = self.provider.name();
         changed.map_err(|error| io::Error::other(format!("{provider}: {error}")))
     }
@@ -193,6 +196,7 @@ impl Zone {
         })
         .await;
         let response = response.map_err(|error| io::Error::other(error_chain(&error)))?;
+        // Callers go by the status if the body is not JSON.
         Ok((response.status(), response.json().await.unwrap_or_default()))
     }
 }

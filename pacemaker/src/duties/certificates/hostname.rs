@@ -18,7 +18,7 @@ use tokio::time::timeout;
 use super::dns::DnsEditor;
 use super::http::Http;
 use super::lookup::{LookupResult, Resolution, resolve};
-use super::pem::Read;
+use super::pem::ParsedCertificate;
 use super::sealed::{KEY, seal_certificate};
 use super::{ACCOUNT, CertificateIssuer, acme, limits, own};
 
@@ -35,25 +35,26 @@ const TIMEOUT: Duration = Duration::from_secs(600);
 /// Why a hostname got no certificate.
 struct IssueFailure {
     cause: String,
-    reason: Reason,
+    retry: RetryRule,
 }
 
-/// What to do after a failure.
-enum Reason {
-    /// Wait longer each time.
+/// How long to wait after a failure.
+enum RetryRule {
+    /// The authority refused: wait longer each time.
     Refusal,
     /// Wait because of the authority's rate limit.
     Limit(Span),
     /// Wait because the authority does not answer, or has a problem of its own.
-    Away(Span),
+    Outage(Span),
     /// Wait this long, because the new certificate would otherwise be renewed at once.
-    Short(Span),
+    DueAgain(Span),
 }
 
 /// Whether an authority would find a router at a hostname.
 enum DnsStatus {
+    /// The authority can be asked.
     Open,
-    /// It is a wildcard, or leads elsewhere, as to a proxy. A record in its zone proves it.
+    /// The name is a wildcard, or leads elsewhere, such as to a proxy. A record in its zone proves control of it.
     Provable(DnsEditor),
     /// Nothing answers from here. From outside, a router may still be reachable.
     Unreachable,
@@ -63,7 +64,7 @@ enum DnsStatus {
 
 impl From<String> for IssueFailure {
     fn from(cause: String) -> Self {
-        Self { cause, reason: Reason::Refusal }
+        Self { cause, retry: RetryRule::Refusal }
     }
 }
 
@@ -72,13 +73,12 @@ impl CertificateIssuer {
     /// again.
     pub(super) async fn ensure_certificate(&self, name: &str) -> bool {
         let now = wall_clock();
-        let (authority, due) = self.context.read(|state| {
-            let authority = state.certificates().authority.clone();
-            (authority, state.due_certificate(name, now))
-        });
-        let (Some(authority), Some(due)) = (authority, due) else {
+        let needed =
+            self.context.read(|state| state.certificates().authority.clone().zip(state.due_certificate(name, now)));
+        let Some((authority, due)) = needed else {
             return true;
         };
+
         let Ok(_permit) = self.permits.acquire().await else {
             return true;
         };
@@ -86,6 +86,7 @@ impl CertificateIssuer {
             self.postpone(name, until).await;
             return true;
         }
+
         let dns_status = match &authority {
             Authority::Own(_) => DnsStatus::Open,
             Authority::Acme(acme) => self.dns_status(acme, name).await,
@@ -113,10 +114,8 @@ impl CertificateIssuer {
 
     /// Postpones a hostname together with all others. What the authority said about it before is kept.
     async fn postpone(&self, name: &str, until: Timestamp) {
-        let last_reason = self.context.read(|state| {
-            let failure = state.certificates().failures.get(name);
-            failure.map(|failure| failure.why.clone())
-        });
+        let last_reason =
+            self.context.read(|state| state.certificates().failures.get(name).map(|failure| failure.why.clone()));
         let reason = last_reason.unwrap_or_else(|| "the authority's rate limit was reached".to_owned());
         self.record_failure(RecordCertificateFailure {
             name: name.to_owned(),
@@ -135,17 +134,20 @@ impl CertificateIssuer {
         if name.starts_with("*.") {
             return editor.map_or_else(DnsStatus::Closed, DnsStatus::Provable);
         }
-        let (found, routers) = self.resolve(name, acme.port).await;
+
+        let (lookup, routers) = self.resolve(name, acme.port).await;
         let thumbprint = acme.account.as_ref().map(|account| &account.thumbprint);
-        match &found.resolution {
-            Resolution::Here(known) if known.as_ref() != thumbprint => DnsStatus::Closed(ROUTERS_NOT_READY.to_owned()),
+
+        match &lookup.resolution {
+            Resolution::Here(reported) if reported.as_ref() != thumbprint => {
+                DnsStatus::Closed(ROUTERS_NOT_READY.to_owned())
+            }
             Resolution::Here(_) => DnsStatus::Open,
             // A hook may only know the zone of a wildcard.
             _ if let Ok(provider @ DnsEditor::Provider(_)) = editor => DnsStatus::Provable(provider),
             Resolution::Unreachable => DnsStatus::Unreachable,
             Resolution::Unknown | Resolution::Elsewhere | Resolution::Cloudflare => {
-                let missing = found.missing(name, acme.port, &routers);
-                missing.map_or(DnsStatus::Open, DnsStatus::Closed)
+                lookup.missing(name, acme.port, &routers).map_or(DnsStatus::Open, DnsStatus::Closed)
             }
         }
     }
@@ -153,7 +155,7 @@ impl CertificateIssuer {
     /// Looks a hostname up; also returns the routers' addresses.
     async fn resolve(&self, name: &str, port: u16) -> (LookupResult, Vec<IpAddr>) {
         let (cluster, routers) = self.context.read(|state| {
-            let cluster = state.cluster().map(|(id, _)| id.to_owned());
+            let cluster = state.cluster().map(|cluster| cluster.id.to_owned());
             (cluster.unwrap_or_default(), state.router_addresses())
         });
         (resolve(name, port, &cluster).await, routers)
@@ -162,11 +164,10 @@ impl CertificateIssuer {
     /// Records why a hostname is waiting, but only once, because it is looked up again and again. The authority's
     /// pause continues.
     pub(super) async fn record_lookup(&self, name: &str, reason: String, paused_until: Option<Timestamp>) {
-        let is_known = self.context.read(|state| {
-            let failure = state.certificates().failures.get(name);
-            failure.is_some_and(|failure| failure.why == reason)
-        });
-        if !is_known {
+        let is_recorded = self
+            .context
+            .read(|state| state.certificates().failures.get(name).is_some_and(|failure| failure.why == reason));
+        if !is_recorded {
             tracing::info!(hostname = name, reason, "cannot get a certificate for a hostname yet");
             self.record_failure(RecordCertificateFailure {
                 name: name.to_owned(),
@@ -189,49 +190,53 @@ impl CertificateIssuer {
                 Err(_) => Err("the authority or the DNS took too long".to_owned().into()),
             },
         };
+
         let stored = match signed {
             Ok(signed) => self.store(authority, name, signed).await,
-            Err(refused) => Err(refused),
+            Err(failure) => Err(failure),
         };
-        let Err(IssueFailure { cause, reason }) = stored else {
+        let Err(IssueFailure { cause, retry }) = stored else {
             self.limits.lock().clear();
             return;
         };
+
         tracing::warn!(hostname = name, cause, "could not get a certificate for a hostname");
         let now = wall_clock();
-        let is_refusal = matches!(reason, Reason::Refusal);
-        let delay = match reason {
-            Reason::Refusal => {
+        let is_refusal = matches!(retry, RetryRule::Refusal);
+        let delay = match retry {
+            RetryRule::Refusal => {
                 self.limits.lock().clear();
                 let ends = due.ends.filter(|ends| now < *ends);
                 delay_after(due.failures, ends.map(|ends| ends.since(now)))
             }
-            Reason::Limit(delay) => {
+            RetryRule::Limit(delay) => {
                 self.limits.lock().record_refusal(&authority.name(), name, now.after(delay.min(limits::DELAY)));
                 delay
             }
-            Reason::Away(delay) | Reason::Short(delay) => delay,
+            RetryRule::Outage(delay) | RetryRule::DueAgain(delay) => delay,
         };
+
         self.record_failure(RecordCertificateFailure {
             name: name.clone(),
             why: cause,
             again: now.after(delay),
             is_refusal,
             is_unreachable: is_refusal && matches!(status, DnsStatus::Unreachable),
-            limited_at: matches!(reason, Reason::Limit(_)).then_some(now),
+            limited_at: matches!(retry, RetryRule::Limit(_)).then_some(now),
         })
         .await;
     }
 
     /// Records a certificate that an authority has signed.
-    async fn store(&self, authority: &Authority, name: &str, signed: Read) -> Result<(), IssueFailure> {
-        let (from, until) = (signed.from, signed.until);
+    async fn store(&self, authority: &Authority, name: &str, signed: ParsedCertificate) -> Result<(), IssueFailure> {
+        let from = signed.from;
+        let until = signed.until;
         tracing::info!(hostname = name, %until, "got a new certificate for a hostname");
         let certificate = seal_certificate(&self.context.sealer, signed, Some(authority.name()));
         let at = wall_clock();
         let command = Command::KeepCertificate(KeepCertificate { certificate, at });
-        let stored = self.propose(command).await;
-        stored.map_err(|rejection| IssueFailure::from(rejection.message))?;
+        self.propose(command).await.map_err(|rejection| IssueFailure::from(rejection.message))?;
+
         let now = wall_clock();
         let is_due_again = self.context.read(|state| {
             state.certificates().authority.as_ref() == Some(authority) && state.due_certificate(name, now).is_some()
@@ -243,69 +248,76 @@ impl CertificateIssuer {
                 cause: format!(
                     "its new certificate expires at {until}, but this machine's clock says {now}: check the clock"
                 ),
-                reason: Reason::Short(delay.min(longest)),
+                retry: RetryRule::DueAgain(delay.min(longest)),
             });
         }
+
         Ok(())
     }
 
-    fn sign(&self, authority: &OwnAuthority, name: &str) -> Result<Read, IssueFailure> {
-        let key = self.context.sealer.open(KEY, &authority.key.0);
-        let key = key.map_err(|error| error.to_string())?;
+    fn sign(&self, authority: &OwnAuthority, name: &str) -> Result<ParsedCertificate, IssueFailure> {
+        let key = self.context.sealer.open(KEY, &authority.key.0).map_err(|error| error.to_string())?;
         let names = self.own_names(name);
-        let signed = own::sign(&authority.certificate, &key, &names, wall_clock());
-        signed.map_err(|error| error.to_string().into())
+        own::sign(&authority.certificate, &key, &names, wall_clock()).map_err(|error| error.to_string().into())
     }
 
     /// A client for the authority, and the credentials of the cluster's account there.
     pub(super) fn access(&self, acme: &Acme) -> Result<(Http, Secret), String> {
         let account = acme.account.as_ref().ok_or("the cluster has no account at the authority")?;
-        let opened = self.context.sealer.open(ACCOUNT, &account.credentials.0);
-        let credentials = Secret::new(opened.map_err(|error| error.to_string())?);
-        Ok((Http::new(acme.roots.as_deref()).map_err(|error| error_chain(&error))?, credentials))
+        let credentials =
+            self.context.sealer.open(ACCOUNT, &account.credentials.0).map_err(|error| error.to_string())?;
+        let http = Http::new(acme.roots.as_deref()).map_err(|error| error_chain(&error))?;
+        Ok((http, Secret::new(credentials)))
     }
 
-    async fn order_from_acme(&self, acme: &Acme, name: &str, status: &DnsStatus) -> Result<Read, IssueFailure> {
+    async fn order_from_acme(
+        &self,
+        acme: &Acme,
+        name: &str,
+        status: &DnsStatus,
+    ) -> Result<ParsedCertificate, IssueFailure> {
         let (http, credentials) = self.access(acme)?;
-        let current = self.context.read(|state| Some(state.certificates().signed_for(name)?.chain.clone()));
+        let current_chain = self.context.read(|state| Some(state.certificates().signed_for(name)?.chain.clone()));
         let dns = match status {
             DnsStatus::Provable(editor) => Some(editor),
             DnsStatus::Open | DnsStatus::Unreachable | DnsStatus::Closed(_) => None,
         };
-        let signed = async {
+
+        let ordering = async {
             let account = acme::open_account(&http, &credentials).await?;
-            acme::obtain(&account, name, current.as_deref(), dns).await
+            acme::obtain(&account, name, current_chain.as_deref(), dns).await
         };
-        let signed = signed.await;
+        let signed = ordering.await;
+
         let delay = |default| http.retry_after().map_or(default, limits::clamp_delay);
         signed.map_err(|error| IssueFailure {
             cause: if error.is_limit() { limits::explain(name, error_chain(&error)) } else { error_chain(&error) },
-            reason: match &error {
-                error if error.is_limit() => Reason::Limit(delay(limits::DELAY)),
-                error if error.is_unavailable() => Reason::Away(delay(OUTAGE_DELAY)),
-                _ => Reason::Refusal,
+            retry: match &error {
+                error if error.is_limit() => RetryRule::Limit(delay(limits::DELAY)),
+                error if error.is_unavailable() => RetryRule::Outage(delay(OUTAGE_DELAY)),
+                _ => RetryRule::Refusal,
             },
         })
     }
 
     /// The names for the cluster's own authority, which also signs for the versions behind a generated hostname.
     fn own_names(&self, name: &str) -> BTreeSet<String> {
-        let hostname = self.context.read(|state| {
-            let hostname = state.cluster().map(|(_, hostname)| hostname.to_owned());
-            hostname.unwrap_or_default()
-        });
+        let hostname =
+            self.context.read(|state| state.cluster().map(|cluster| cluster.hostname.to_owned()).unwrap_or_default());
         let is_generated = name.ends_with(&format!(".{hostname}")) && !name.starts_with("*.");
-        let versions = is_generated.then(|| format!("*.{name}"));
-        versions.into_iter().chain([name.to_owned()]).collect()
+
+        let mut names = BTreeSet::from([name.to_owned()]);
+        if is_generated {
+            names.insert(format!("*.{name}"));
+        }
+        names
     }
 
     async fn record_failure(&self, mut failure: RecordCertificateFailure) {
-        let feature = Feature::CertificateLimits;
-        if !self.context.read(|state| state.supports(feature)) {
+        if !self.context.read(|state| state.supports(Feature::CertificateLimits)) {
             failure.limited_at = None;
         }
-        let recorded = self.propose(Command::RecordCertificateFailure(failure)).await;
-        if let Err(rejection) = recorded {
+        if let Err(rejection) = self.propose(Command::RecordCertificateFailure(failure)).await {
             tracing::warn!(%rejection, "could not record why a hostname has no certificate");
         }
     }
@@ -325,15 +337,18 @@ mod tests {
 
     #[test]
     fn ca_that_refuses_for_a_week_is_retried_rarely_but_soon_after_it_recovers() {
-        let (hour, week) = (Span::seconds(3600), Span::seconds(7 * 24 * 3600));
-        let (mut now, mut attempts) = (Timestamp(0), Vec::new());
+        let hour = Span::seconds(3600);
+        let week = Span::seconds(7 * 24 * 3600);
+        let mut now = Timestamp(0);
+        let mut attempts = Vec::new();
         while now.0 < week.0 {
             attempts.push(now);
             let failures = u32::try_from(attempts.len() - 1).unwrap();
             now = now.after(delay_after(failures, None));
         }
 
-        let in_an_hour = |at: &Timestamp| attempts.iter().filter(|one| one.since(*at) < hour && *one >= at).count();
+        let in_an_hour =
+            |at: &Timestamp| attempts.iter().filter(|attempt| attempt.since(*at) < hour && *attempt >= at).count();
         // Let's Encrypt allows five failures of a name per hour.
         assert!(attempts.iter().all(|at| in_an_hour(at) < 5), "{attempts:?}");
         assert!(attempts.len() < 20, "{attempts:?}");

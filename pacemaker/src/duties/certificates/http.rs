@@ -26,7 +26,7 @@ pub(super) struct Http {
 }
 
 impl Http {
-    /// Trusts the roots of the system, or these alone (PEM).
+    /// Trusts the roots of the system, or only the given `roots` (PEM).
     pub(super) fn new(roots: Option<&str>) -> reqwest::Result<Self> {
         let builder = node::http::following_redirects().timeout(TIMEOUT);
         let builder = match roots {
@@ -49,14 +49,12 @@ type AcmeResponse = Pin<Box<dyn Future<Output = Result<BytesResponse, Error>> + 
 
 impl HttpClient for Http {
     fn request(&self, request: Request<BodyWrapper<Bytes>>) -> AcmeResponse {
-        let request = request.map(Body::wrap);
-        let request = reqwest::Request::try_from(request);
+        let request = reqwest::Request::try_from(request.map(Body::wrap));
         let Self { client, retry_after } = self.clone();
         Box::pin(async move {
             let failed = |error: reqwest::Error| Error::Other(Box::new(error));
-            let answer = client.execute(request.map_err(failed)?).await;
-            let answer: Response<Body> = answer.map_err(failed)?.into();
-            let header = answer.headers().get(RETRY_AFTER).filter(|_| !answer.status().is_success());
+            let answer: Response<Body> = client.execute(request.map_err(failed)?).await.map_err(failed)?.into();
+            let header = if answer.status().is_success() { None } else { answer.headers().get(RETRY_AFTER) };
             *retry_after.lock() = header.and_then(|header| parse_retry_after(header.to_str().ok()?, wall_clock()));
             Ok(answer.into())
         })
@@ -68,6 +66,7 @@ fn parse_retry_after(text: &str, now: Timestamp) -> Option<Span> {
     if let Ok(seconds) = text.trim().parse::<u32>() {
         return Some(Span::seconds(seconds.into()));
     }
+
     let date = jiff::fmt::rfc2822::parse(text.trim()).ok()?;
     Some(Timestamp(date.timestamp().as_millisecond().try_into().ok()?).since(now))
 }

@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 
 use common::time::{Span, Timestamp};
 
-/// The pause after a rate limit, unless the authority names one.
+/// The pause after a rate limit, unless the authority names a pause.
 pub(super) const DELAY: Span = Span::seconds(3 * 3600);
-/// How many domains are refused in a row before the limit is considered that of the account.
+/// How many domains are refused in a row before the limit is assumed to apply to the account.
 const DOMAINS: usize = 3;
 
-/// Distinguishes the limits of a domain from those of the account.
+/// Distinguishes the limits of a domain from the limits of the account.
 #[derive(Debug, Default)]
 pub(super) struct Limits {
     /// The authority that the limits belong to.
@@ -28,7 +28,7 @@ impl Limits {
         is_limited.then_some(until)
     }
 
-    /// Records that the authority reported a rate limit for a hostname, which lasts `until` then.
+    /// Records that the authority reported a rate limit for a hostname, and that it lasts until `until`.
     pub(super) fn record_refusal(&mut self, authority: &str, name: &str, until: Timestamp) {
         if self.authority != authority {
             *self = Self { authority: authority.to_owned(), ..Self::default() };
@@ -70,8 +70,7 @@ pub(super) fn explain(name: &str, reason: String) -> String {
 /// The last two labels of a hostname. All hostnames below `co.uk` are treated as one domain, so they do not count as
 /// several.
 fn domain(name: &str) -> &str {
-    let second = name.rmatch_indices('.').nth(1);
-    second.map_or(name, |(dot, _)| &name[dot + 1..])
+    name.rmatch_indices('.').nth(1).map_or(name, |(dot, _)| &name[dot + 1..])
 }
 
 #[cfg(test)]
@@ -82,20 +81,22 @@ mod tests {
     fn rate_limit_under_a_shared_domain_offers_another_hostname() {
         let names = ["web.203-0-113-7.sslip.io", "203-0-113-7.nip.io", "turnip.io"];
 
-        let [sslip, nip, own] = names.map(|name| explain(name, "too many".to_owned()));
+        let [sslip, nip, own_domain] = names.map(|name| explain(name, "too many".to_owned()));
 
         assert!(sslip.ends_with("under nip.io with `pm cluster hostname`; too many"));
         assert!(nip.contains("under sslip.io"));
-        assert_eq!(own, "too many");
+        assert_eq!(own_domain, "too many");
     }
 
     #[test]
     fn rate_limit_on_one_domain_does_not_block_others() {
-        let (mut limits, now) = (Limits::default(), Timestamp(1_000_000));
+        let mut limits = Limits::default();
+        let now = Timestamp(1_000_000);
         for name in ["example.com", "a.example.com", "b.c.example.com", "a.test"] {
             limits.record_refusal("one", name, now.after(DELAY));
         }
         assert_eq!(limits.limited_until("one", now), None);
+
         limits.clear();
         limits.record_refusal("one", "b.test", now.after(DELAY));
         limits.record_refusal("one", "example.org", now.after(DELAY));

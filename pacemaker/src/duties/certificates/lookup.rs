@@ -22,7 +22,7 @@ const REDIRECTS_MAX: usize = 10;
 pub(crate) enum Resolution {
     /// To a router of this cluster, which reports this thumbprint.
     Here(Option<String>),
-    /// It has no address.
+    /// The hostname has no address.
     Unknown,
     /// To something else.
     Elsewhere,
@@ -44,14 +44,17 @@ pub(crate) struct LookupResult {
 pub(crate) async fn resolve(name: &str, port: u16, cluster: &str) -> LookupResult {
     let host = name.strip_prefix("*.").map(|parent| format!("any.{parent}"));
     let host = host.as_deref().unwrap_or(name);
+
     let resolved = tokio::time::timeout(TIMEOUT, tokio::net::lookup_host((host, port))).await;
     let addresses: BTreeSet<IpAddr> = match resolved {
-        Ok(Ok(found)) => found.map(|address| address.ip()).collect(),
+        Ok(Ok(sockets)) => sockets.map(|address| address.ip()).collect(),
         Ok(Err(_)) | Err(_) => BTreeSet::new(),
     };
-    let resolution = match addresses.is_empty() {
-        true => Resolution::Unknown,
-        false => probe(host, port, cluster).await.unwrap_or(Resolution::Unreachable),
+
+    let resolution = if addresses.is_empty() {
+        Resolution::Unknown
+    } else {
+        probe(host, port, cluster).await.unwrap_or(Resolution::Unreachable)
     };
     LookupResult { addresses: addresses.into_iter().collect(), resolution }
 }
@@ -73,15 +76,18 @@ async fn probe(host: &str, port: u16, cluster: &str) -> io::Result<Resolution> {
         .timeout(TIMEOUT)
         .build()
         .map_err(io::Error::other)?;
+
     let url = format!("http://{host}:{port}{CHECK_PATH}");
     let mut answer = client.get(url).send().await.map_err(io::Error::other)?;
     let is_cloudflare = answer.headers().contains_key("cf-ray");
+
     let mut text = Vec::new();
     while text.len() < ANSWER_MAX_BYTES
         && let Some(part) = answer.chunk().await.map_err(io::Error::other)?
     {
         text.extend_from_slice(&part);
     }
+
     let text = String::from_utf8_lossy(&text);
     let mut fields = text.split_whitespace();
     Ok(match fields.next() {
@@ -100,13 +106,17 @@ impl LookupResult {
             Resolution::Here(_) => None,
             Resolution::Unknown => Some(format!("`{name}` does not exist in the DNS: it needs {record}")),
             Resolution::Elsewhere => Some(format!(
-                "`{name}` leads to {addresses}, where no router of this cluster answers on port {port}: it needs {record}"
+                "`{name}` leads to {addresses}, where no router of this cluster answers on port {port}: \
+                 it needs {record}"
             )),
             Resolution::Cloudflare => Some(format!(
-                "`{name}` is behind Cloudflare, which does not pass the authority's request on; in its mode \"Full (strict)\", it wants a certificate first. Run `pm domain cert dns ZONE cloudflare`, so that the cluster proves the name in the DNS"
+                "`{name}` is behind Cloudflare, which does not pass the authority's request on; in its mode \"Full \
+                 (strict)\", it wants a certificate first. Run `pm domain cert dns ZONE cloudflare`, so that the \
+                 cluster proves the name in the DNS"
             )),
             Resolution::Unreachable => Some(format!(
-                "`{name}` leads to {addresses}, where nothing answers on port {port}: open this port, and forward it to a router's"
+                "`{name}` leads to {addresses}, where nothing answers on port {port}: \
+                 open this port, and forward it to a router's"
             )),
         }
     }
@@ -130,9 +140,9 @@ mod tests {
             client.write_all(response).await.unwrap();
         };
 
-        let (found, ()) = tokio::join!(resolve("127.0.0.1", port, "c1"), proxy);
+        let (lookup, ()) = tokio::join!(resolve("127.0.0.1", port, "c1"), proxy);
 
-        let missing = found.missing("shop.example.test", port, &[]).unwrap();
+        let missing = lookup.missing("shop.example.test", port, &[]).unwrap();
         assert!(missing.contains("behind Cloudflare") && missing.contains("`pm domain cert dns"), "{missing}");
     }
 }

@@ -1,5 +1,5 @@
-//! The cluster as an authority for hostnames. It is separate from the one that signs its nodes, so people who trust it
-//! in a browser give it no power over the cluster.
+//! The cluster as an authority for hostnames. It is separate from the authority that signs the cluster's nodes, so
+//! people who trust it in a browser give it no power over the cluster.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -11,11 +11,11 @@ use rcgen::{
     date_time_ymd,
 };
 
-use super::pem::Read;
+use super::pem::ParsedCertificate;
 
 /// Long, because people have to add it to their browsers by hand.
 const AUTHORITY_LIFETIME: Span = Span::seconds(10 * 365 * 24 * 3600);
-/// Browsers do not accept longer ones.
+/// Browsers do not accept longer lifetimes.
 const LIFETIME: Span = Span::seconds(90 * 24 * 3600);
 /// Certificates begin in the past, for machines whose clocks are behind.
 pub(crate) const BACKDATED: Span = Span::seconds(3600);
@@ -28,6 +28,7 @@ pub(crate) fn create(cluster: &str, now: Timestamp) -> Result<(String, Secret), 
     parameters.distinguished_name.push(DnType::CommonName, name);
     parameters.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     parameters.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+
     let certificate = parameters.self_signed(&key)?;
     Ok((certificate.pem(), Secret::new(key.serialize_pem())))
 }
@@ -38,25 +39,28 @@ pub(crate) fn sign(
     authority_key: &str,
     names: &BTreeSet<String>,
     now: Timestamp,
-) -> Result<Read, rcgen::Error> {
+) -> Result<ParsedCertificate, rcgen::Error> {
     let issuer = Issuer::from_ca_cert_pem(authority, KeyPair::from_pem(authority_key)?)?;
     let key = KeyPair::generate()?;
+
     let mut parameters = CertificateParams::new(names.iter().cloned().collect::<Vec<_>>())?;
     let CertificateParams { not_before, not_after, .. } = base_params(now, LIFETIME);
-    (parameters.not_before, parameters.not_after) = (not_before, not_after);
+    parameters.not_before = not_before;
+    parameters.not_after = not_after;
     parameters.distinguished_name = rcgen::DistinguishedName::new();
     parameters.is_ca = IsCa::ExplicitNoCa;
     parameters.use_authority_key_identifier_extension = true;
     parameters.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     parameters.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
+
     let certificate = parameters.signed_by(&key, &issuer)?;
-    let seconds = |at: Timestamp| Timestamp(at.0 / 1000 * 1000);
-    Ok(Read {
+    let whole_seconds = |at: Timestamp| Timestamp(at.0 / 1000 * 1000);
+    Ok(ParsedCertificate {
         names: names.clone(),
         chain: certificate.pem(),
         key: Secret::new(key.serialize_pem()),
-        from: seconds(Timestamp(now.since(Timestamp(BACKDATED.0)).0)),
-        until: seconds(now.after(LIFETIME)),
+        from: whole_seconds(Timestamp(now.since(Timestamp(BACKDATED.0)).0)),
+        until: whole_seconds(now.after(LIFETIME)),
     })
 }
 

@@ -1,7 +1,7 @@
 //! Reads certificates and their keys in PEM, as people and authorities provide them.
 //!
 //! People save them in any order, with an unneeded root, in one file or two. The result has the key's own certificate
-//! first, then those that lead to an authority.
+//! first, then the certificates that lead to an authority.
 
 use std::collections::BTreeSet;
 
@@ -21,7 +21,7 @@ const LENGTH_MAX: usize = 10;
 
 /// A certificate with its key.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Read {
+pub(crate) struct ParsedCertificate {
     pub(crate) names: BTreeSet<String>,
     pub(crate) chain: String,
     pub(crate) key: Secret,
@@ -35,7 +35,8 @@ pub(crate) enum PemError {
     #[error("the certificate is not in PEM format, which begins with -----BEGIN CERTIFICATE-----")]
     NoCertificate,
     #[error(
-        "there is no key: give its file with `--key`; it begins with -----BEGIN PRIVATE KEY-----, or with RSA or EC before PRIVATE"
+        "there is no key: give its file with `--key`; it begins with -----BEGIN PRIVATE KEY-----, or with RSA or EC \
+         before PRIVATE"
     )]
     NoKey,
     #[error("the key has a password; remove it with `openssl pkey -in KEY -out PLAIN`")]
@@ -53,11 +54,13 @@ pub(crate) enum PemError {
 }
 
 /// Reads a chain and its key. The key may be in the file of the chain.
-pub(crate) fn read(chain: &str, key: &str) -> Result<Read, PemError> {
+pub(crate) fn read(chain: &str, key: &str) -> Result<ParsedCertificate, PemError> {
     if chain.len() > TEXT_MAX_BYTES || key.len() > TEXT_MAX_BYTES {
         return Err(PemError::TooLong);
     }
-    let (chain, key) = (&normalize(chain), &normalize(key));
+
+    let chain = &normalize(chain);
+    let key = &normalize(key);
     let key = read_key(key).or_else(|error| read_key(chain).map_err(|_| error))?;
     let certificates: Vec<CertificateDer<'static>> = CertificateDer::pem_slice_iter(chain.as_bytes())
         .collect::<Result<_, _>>()
@@ -68,20 +71,22 @@ pub(crate) fn read(chain: &str, key: &str) -> Result<Read, PemError> {
     if certificates.len() > LENGTH_MAX {
         return Err(PemError::TooLong);
     }
+
     let signer = any_supported_type(&key).map_err(|_| PemError::Kind)?;
     let matches_key = |certificate: &&CertificateDer<'static>| {
-        let one = CertifiedKey::new(vec![(*certificate).clone()], signer.clone());
-        one.keys_match().is_ok()
+        CertifiedKey::new(vec![(*certificate).clone()], signer.clone()).keys_match().is_ok()
     };
     let leaf = certificates.iter().find(matches_key).ok_or(PemError::OtherKey)?;
+
     let parsed = parse(leaf)?;
     let names = names(&parsed);
     if names.is_empty() {
         return Err(PemError::NoName);
     }
+
     let at = |seconds: i64| Timestamp(u64::try_from(seconds).unwrap_or(0).saturating_mul(1000));
     let validity = parsed.validity();
-    Ok(Read {
+    Ok(ParsedCertificate {
         names,
         chain: ordered_chain(leaf, &certificates)?,
         key: Secret::new(key_pem(&key)),
@@ -92,8 +97,7 @@ pub(crate) fn read(chain: &str, key: &str) -> Result<Read, PemError> {
 
 /// Removes what editors insert at the beginning of a file or a line.
 fn normalize(text: &str) -> String {
-    let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim);
-    lines.flat_map(|line| [line, "\n"]).collect()
+    text.trim_start_matches('\u{feff}').lines().map(str::trim).flat_map(|line| [line, "\n"]).collect()
 }
 
 fn read_key(text: &str) -> Result<PrivateKeyDer<'static>, PemError> {
@@ -103,36 +107,40 @@ fn read_key(text: &str) -> Result<PrivateKeyDer<'static>, PemError> {
     PrivateKeyDer::from_pem_slice(text.as_bytes()).map_err(|_| PemError::NoKey)
 }
 
-fn parse<'one>(certificate: &'one CertificateDer<'_>) -> Result<X509Certificate<'one>, PemError> {
-    let parsed = X509Certificate::from_der(certificate);
-    parsed.map(|(_, parsed)| parsed).map_err(|_| PemError::Damaged)
+fn parse<'der>(certificate: &'der CertificateDer<'_>) -> Result<X509Certificate<'der>, PemError> {
+    X509Certificate::from_der(certificate).map(|(_, parsed)| parsed).map_err(|_| PemError::Damaged)
 }
 
 fn names(certificate: &X509Certificate<'_>) -> BTreeSet<String> {
-    let names = certificate.subject_alternative_name().ok().flatten();
-    let names = names.into_iter().flat_map(|names| &names.value.general_names);
-    let hostnames = names.filter_map(|name| match name {
-        GeneralName::DNSName(name) => Some(name.to_ascii_lowercase()),
-        _ => None,
-    });
-    hostnames.collect()
+    let extension = certificate.subject_alternative_name().ok().flatten();
+    extension
+        .into_iter()
+        .flat_map(|extension| &extension.value.general_names)
+        .filter_map(|name| match name {
+            GeneralName::DNSName(name) => Some(name.to_ascii_lowercase()),
+            _ => None,
+        })
+        .collect()
 }
 
-/// The key's own certificate, followed by that of its issuer, and so on. The root is left out, because every client
-/// has it.
-fn ordered_chain(leaf: &CertificateDer<'_>, all: &[CertificateDer<'static>]) -> Result<String, PemError> {
+/// The key's own certificate, followed by the certificate of its issuer, and so on. The root is left out, because every
+/// client has it.
+fn ordered_chain(leaf: &CertificateDer<'_>, certificates: &[CertificateDer<'static>]) -> Result<String, PemError> {
     let mut text = certificate_pem(leaf);
     let mut last = parse(leaf)?;
-    for _ in 0..all.len() {
-        let mut others = all.iter().filter_map(|one| Some((one, parse(one).ok()?)));
-        let issuer =
-            others.find(|(_, one)| one.subject() == last.issuer() && one.subject() != one.issuer() && *one != last);
+
+    for _ in 0..certificates.len() {
+        let issuer = certificates.iter().filter_map(|der| Some((der, parse(der).ok()?))).find(|(_, candidate)| {
+            let is_root = candidate.subject() == candidate.issuer();
+            candidate.subject() == last.issuer() && !is_root && *candidate != last
+        });
         let Some((issuer, parsed)) = issuer else {
             break;
         };
         text.push_str(&certificate_pem(issuer));
         last = parsed;
     }
+
     Ok(text)
 }
 
@@ -151,14 +159,15 @@ fn key_pem(key: &PrivateKeyDer<'_>) -> String {
 
 fn pem(label: &str, bytes: &[u8]) -> String {
     use base64::Engine as _;
-    let text = base64::engine::general_purpose::STANDARD.encode(bytes);
-    let mut written = format!("-----BEGIN {label}-----\n");
-    for line in text.as_bytes().chunks(64) {
-        written.push_str(&String::from_utf8_lossy(line));
-        written.push('\n');
+    let encoded = base64::engine::general_purpose::STANDARD.encode(bytes);
+
+    let mut text = format!("-----BEGIN {label}-----\n");
+    for line in encoded.as_bytes().chunks(64) {
+        text.push_str(&String::from_utf8_lossy(line));
+        text.push('\n');
     }
-    written.push_str(&format!("-----END {label}-----\n"));
-    written
+    text.push_str(&format!("-----END {label}-----\n"));
+    text
 }
 
 #[cfg(test)]
@@ -176,7 +185,6 @@ mod tests {
         let key = signed.key.reveal();
         let leaf = &signed.chain;
         let windows = |text: &str| format!("\u{feff}Bag Attributes\r\n{}", text.replace('\n', "\r\n"));
-
         let marked = |text: &str| format!("\u{feff}{}", text.replace('\n', "\r\n  "));
 
         for (chain, key) in [
@@ -195,13 +203,14 @@ mod tests {
     #[test]
     fn unusable_pem_files_are_rejected_with_the_reason() {
         let key = KeyPair::generate().unwrap();
-        let other = KeyPair::generate().unwrap().serialize_pem();
+        let other_key = KeyPair::generate().unwrap().serialize_pem();
         let generate = |names: &[&str]| {
             let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
             let parameters = CertificateParams::new(names).unwrap();
             parameters.self_signed(&key).unwrap().pem()
         };
-        let (good, key) = (generate(&["a.test"]), key.serialize_pem());
+        let good = generate(&["a.test"]);
+        let key = key.serialize_pem();
         let encrypted = key.replace("PRIVATE", "ENCRYPTED PRIVATE");
 
         for (chain, key, error) in [
@@ -209,7 +218,7 @@ mod tests {
             ("hello", &key, PemError::NoCertificate),
             (&good, "", PemError::NoKey),
             (&good, &encrypted, PemError::Encrypted),
-            (&good, &other, PemError::OtherKey),
+            (&good, &other_key, PemError::OtherKey),
             (&generate(&[]), &key, PemError::NoName),
             (&good.repeat(20), &key, PemError::TooLong),
         ] {

@@ -1,6 +1,6 @@
 //! Asks the authority whether certificates must be renewed early, for example because it revokes them (RFC 9773).
 //!
-//! The usual renewal does not depend on this, so an authority that does not answer costs nothing.
+//! The usual renewal does not depend on these answers, so an authority that does not answer costs nothing.
 
 use std::time::Duration;
 
@@ -36,18 +36,24 @@ impl Duty for RenewalInformation {
         let Some(Authority::Acme(acme)) = &certificates.authority else {
             return Vec::new();
         };
-        let issued = certificates.known.values().filter(|one| one.signer.as_ref() == Some(&acme.directory));
-        issued.filter_map(|one| one.names.first()).map(|name| (name.clone(), name.clone())).collect()
+        certificates
+            .known
+            .values()
+            .filter(|certificate| certificate.signer.as_ref() == Some(&acme.directory))
+            .filter_map(|certificate| certificate.names.first())
+            .map(|name| (name.clone(), name.clone()))
+            .collect()
     }
 
     async fn attempt(&self, name: &mut String) -> AttemptOutcome {
-        let found = self.0.context.read(|state| {
+        let issued = self.0.context.read(|state| {
             let certificates = state.certificates();
             certificates.authority.clone().zip(certificates.signed_for(name).cloned())
         });
-        let Some((Authority::Acme(acme), certificate)) = found else {
+        let Some((Authority::Acme(acme), certificate)) = issued else {
             return AttemptOutcome::Done;
         };
+
         let _permit = self.0.permits.acquire().await;
         let delay = self.check(&acme, name, &certificate).await.unwrap_or_else(|reason| {
             tracing::debug!(hostname = name, reason, "could not get renewal information");
@@ -67,14 +73,17 @@ impl RenewalInformation {
             Err(instant_acme::Error::Unsupported(_)) => return Ok(INTERVAL),
             answer => answer.map_err(|error| error_chain(&error))?,
         };
+
         let start = u64::try_from(information.suggested_window.start.unix_timestamp()).unwrap_or(0);
         let remaining = Timestamp(start.saturating_mul(1000)).since(wall_clock());
         if remaining > Span(0) {
             return Ok(limits::clamp_delay(Span::seconds(retry_after.as_secs()).min(remaining).min(INTERVAL)));
         }
+
         tracing::info!(hostname = name, "renewing a certificate at the request of its authority");
         let command = Command::RenewEarly(RenewEarly { name: name.to_owned(), until: certificate.until });
         let proposed = self.0.proposer.propose(command).await.map_err(|error| error_chain(&error))?;
-        proposed.map(|_| INTERVAL).map_err(|rejection| rejection.message)
+        proposed.map_err(|rejection| rejection.message)?;
+        Ok(INTERVAL)
     }
 }

@@ -1,4 +1,4 @@
-//! Certificates in the state, with sealed keys, and for routers, with open ones.
+//! Certificates in the state, with sealed keys, and for routers, with open keys.
 
 use common::certificate::{Certificate, Certificates};
 use common::secret::Secret;
@@ -6,7 +6,7 @@ use pacemaker_core::State;
 use pacemaker_core::records::certificates::{Authority, ExternalAccount, KnownCertificate, Origin};
 use pacemaker_core::records::settings::Sealed;
 
-use super::pem::Read;
+use super::pem::ParsedCertificate;
 use crate::auth::sealing::{OpenError, Sealer};
 
 /// The name under which keys of certificates are sealed.
@@ -15,13 +15,17 @@ pub(super) const KEY: &str = "PM_CERTIFICATE";
 const EAB_KEY: &str = "PM_ACME_CUSTOMER";
 
 /// A certificate for the state. If there is no signer, it comes from an administrator.
-pub(crate) fn seal_certificate(sealer: &Sealer, read: Read, signer: Option<String>) -> KnownCertificate {
+pub(crate) fn seal_certificate(
+    sealer: &Sealer,
+    certificate: ParsedCertificate,
+    signer: Option<String>,
+) -> KnownCertificate {
     KnownCertificate {
-        names: read.names,
-        chain: read.chain,
-        key: sealer.seal(KEY, read.key.reveal()),
-        from: read.from,
-        until: read.until,
+        names: certificate.names,
+        chain: certificate.chain,
+        key: sealer.seal(KEY, certificate.key.reveal()),
+        from: certificate.from,
+        until: certificate.until,
         origin: match signer {
             Some(_) => Origin::Authority,
             None => Origin::Administrator,
@@ -49,21 +53,27 @@ pub(super) fn open_eab_key(sealer: &Sealer, external: &ExternalAccount) -> Resul
 /// The certificates for routers, with open keys.
 pub(crate) fn for_routers(state: &State, sealer: &Sealer) -> Certificates {
     let certificates = state.certificates();
-    let thumbprint = match &certificates.authority {
+    let account = match &certificates.authority {
         Some(Authority::Acme(acme)) => acme.account.as_ref(),
         Some(Authority::Own(_)) | None => None,
     };
-    let open = |(names, one): (_, &KnownCertificate)| match sealer.open(KEY, &one.key.0) {
-        Ok(key) => Some(Certificate { names, chain: one.chain.clone(), key: Secret::new(key) }),
+
+    let open = |(names, certificate): (_, &KnownCertificate)| match sealer.open(KEY, &certificate.key.0) {
+        Ok(key) => Some(Certificate { names, chain: certificate.chain.clone(), key: Secret::new(key) }),
         Err(error) => {
-            tracing::error!(names = ?one.names, %error, "could not open the key of a certificate: routers do not get it");
+            tracing::error!(
+                names = ?certificate.names,
+                %error,
+                "could not open the key of a certificate: routers do not get it"
+            );
             None
         }
     };
+
     Certificates {
         generation: certificates.generation,
         tickets: sealer.router_secret(),
-        thumbprint: thumbprint.map(|account| account.thumbprint.clone()),
+        thumbprint: account.map(|account| account.thumbprint.clone()),
         certificates: certificates.in_use().into_iter().filter_map(open).collect(),
     }
 }

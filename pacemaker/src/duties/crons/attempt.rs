@@ -21,7 +21,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::choice::{Balancer, CallGuard};
 use super::exchange::{self, BODY_READ_BYTES, BodyEnd, CompleteResponse};
 use super::redirect::{self, NextRequest, PreviousRequest};
-use super::request::{self, Origin};
+use super::request::{self, RequestContext};
 use super::stopwatch::Stopwatch;
 use crate::context::ClusterContext;
 use crate::crash_point::{Crash, CrashPoint};
@@ -41,7 +41,7 @@ const REDIRECTS_MAX: usize = 5;
 
 /// What an attempt needs besides its target; clones share it.
 #[derive(Clone, Debug)]
-pub(super) struct Caller {
+pub(super) struct CronCaller {
     pub(super) wall: WallClock,
     pub(super) balancer: Balancer,
     pub(super) logs: CronLogs,
@@ -120,23 +120,24 @@ pub(super) struct AttemptProgress {
     pub(super) log: LogWriter,
 }
 
-/// Result and words.
+/// The result of an attempt, and one sentence about it for people.
 pub(super) type Verdict = (CronResult, String);
 
-impl Caller {
+impl CronCaller {
     /// Runs the attempt until it ends, its timeout expires, or `stop` arrives.
     pub(super) async fn run_attempt(&self, attempt: Attempt, stop: oneshot::Receiver<Stop>) -> AttemptResult {
         let CronCall { run, attempt: number, timeout, .. } = attempt.call;
         let is_command = attempt.call.command.is_some();
-        let mut seen = AttemptProgress { instance: None, status: None, log: self.logs.begin(run).await };
+        let mut progress = AttemptProgress { instance: None, status: None, log: self.logs.begin(run).await };
+
         let limit = attempt.recorded.time_left(timeout);
         let performing = async {
             if limit.is_zero() {
                 return (CronResult::Lost, NOT_SENT.to_owned());
             }
             match attempt.call.command.clone() {
-                Some(command) => self.run_command(&command, attempt, &mut seen).await,
-                None => self.perform(attempt, &mut seen).await,
+                Some(command) => self.run_command(&command, attempt, &mut progress).await,
+                None => self.perform(attempt, &mut progress).await,
             }
         };
         let performing = tokio::time::timeout(limit, performing);
@@ -145,6 +146,7 @@ impl Caller {
             Ok(stop) = stop => Err(stop),
             performed = performing => Ok(performed),
         };
+
         let mut stopped = None;
         let (result, message) = match performed {
             Ok(Ok(verdict)) => verdict,
@@ -153,44 +155,46 @@ impl Caller {
                 (CronResult::TimedOut, message)
             }
             Ok(Err(_)) => {
-                let message = timeout_message(seen.status, seen.instance, timeout);
+                let message = timeout_message(progress.status, progress.instance, timeout);
                 (CronResult::TimedOut, message)
             }
             Err(Stop { reason, closed }) => {
-                // Lets the other side continue before the log is written.
+                // Dropping this lets the task that stopped the attempt continue before the log is written.
                 drop(closed);
                 stopped = Some(reason);
                 (CronResult::Lost, reason.message().to_owned())
             }
         };
+
         let line = format!("\n[attempt {number} of run {run}: {message}]");
-        seen.log.line(line.as_bytes()).await;
-        seen.log.finish().await;
-        AttemptResult { result, message, instance: seen.instance, status: seen.status, stopped }
+        progress.log.line(line.as_bytes()).await;
+        progress.log.finish().await;
+        AttemptResult { result, message, instance: progress.instance, status: progress.status, stopped }
     }
 
-    async fn perform(&self, attempt: Attempt, seen: &mut AttemptProgress) -> Verdict {
+    async fn perform(&self, attempt: Attempt, progress: &mut AttemptProgress) -> Verdict {
         let Attempt { call, targets, may_send, .. } = attempt;
-        let connecting = self.connect(call.run, &targets, seen);
-        let (target, _guard, stream) = match connecting.await {
+        let (target, _guard, stream) = match self.connect(call.run, &targets, progress).await {
             Ok(connected) => connected,
             Err(verdict) => return verdict,
         };
         let _awake = self.keep_awake(target);
-        let (mut origin, mut next) = prepare(&call);
-        let key = origin.key.as_ref();
-        origin.key = key.map(|key| self.context.sealer.cron_key(key));
-        let mut first = Some((stream, may_send));
+
+        let (mut request_context, mut next) = prepare(&call);
+        request_context.key = request_context.key.as_ref().map(|key| self.context.sealer.cron_key(key));
+
+        let mut first_connection = Some((stream, may_send));
         for _ in 0..=REDIRECTS_MAX {
             let now = self.wall.now();
-            let request = match request::build(&origin, &next.method, &next.uri, now) {
+            let request = match request::build(&request_context, &next.method, &next.uri, now) {
                 Ok(request) => request,
                 Err(error) => {
                     let message = format!("the request is not valid HTTP: {error}");
                     return (CronResult::Failed, message);
                 }
             };
-            let stream = match first.take() {
+
+            let stream = match first_connection.take() {
                 Some((stream, may_send)) => {
                     self.crash.at(CrashPoint::BeforeCronRequest);
                     if !may_send.await {
@@ -206,23 +210,30 @@ impl Caller {
                     }
                 },
             };
-            let answered = match exchange::exchange(stream, request, &mut seen.log).await {
-                Ok(answered) => answered,
+
+            let response = match exchange::exchange(stream, request, &mut progress.log).await {
+                Ok(response) => response,
                 Err(error) => return (CronResult::Failed, error.to_string()),
             };
             self.crash.at(CrashPoint::AfterCronAnswer);
-            seen.status = Some(answered.status.as_u16());
+            progress.status = Some(response.status.as_u16());
+
             let address = target.address.to_string();
-            let previous =
-                PreviousRequest { method: &next.method, uri: &next.uri, host: &origin.host, address: &address };
-            match redirect::next(&previous, answered.status, &answered.headers) {
-                Ok(None) => return classify(&answered),
-                Ok(Some(further)) => next = further,
+            let previous = PreviousRequest {
+                method: &next.method,
+                uri: &next.uri,
+                host: &request_context.host,
+                address: &address,
+            };
+            match redirect::next(&previous, response.status, &response.headers) {
+                Ok(None) => return classify(&response),
+                Ok(Some(redirected)) => next = redirected,
                 Err(message) => {
-                    return (CronResult::Failed, format!("{}: {message}", answered.status));
+                    return (CronResult::Failed, format!("{}: {message}", response.status));
                 }
             }
         }
+
         let message = format!("it redirected more than {REDIRECTS_MAX} times");
         (CronResult::Failed, message)
     }
@@ -249,42 +260,43 @@ impl Caller {
         }))
     }
 
-    /// Connects to an instance, or to another one if that fails.
+    /// Connects to an instance, or to another instance if that fails.
     async fn connect(
         &self,
         run: RunId,
         targets: &[CronTarget],
-        seen: &mut AttemptProgress,
+        progress: &mut AttemptProgress,
     ) -> Result<(CronTarget, CallGuard, Stream), Verdict> {
         let mut tried = Vec::new();
-        let mut refusals = String::new();
+        let mut first_refusal = String::new();
         while let Some((target, guard)) = self.balancer.pick(run, targets, &tried) {
             self.wake(target).await;
-            seen.instance = Some(target.instance);
+            progress.instance = Some(target.instance);
             let limit = if tried.len() + 1 < targets.len() { CONNECT_TIMEOUT } else { LAST_CONNECT_TIMEOUT };
             match self.dial(target.address, limit).await {
                 Ok(stream) => return Ok((target, guard, stream)),
                 Err(error) => {
                     let line = describe(target.instance, target.address, &error);
-                    seen.log.line(line.as_bytes()).await;
-                    if refusals.is_empty() {
-                        refusals = line;
+                    progress.log.line(line.as_bytes()).await;
+                    if first_refusal.is_empty() {
+                        first_refusal = line;
                     }
                     tried.push(target.instance);
                 }
             }
         }
+
         let message = match tried.len() {
             0 => "no instance is running".to_owned(),
-            1 => refusals,
-            count => format!("none of {count} instances accepted a connection: {refusals}"),
+            1 => first_refusal,
+            count => format!("none of {count} instances accepted a connection: {first_refusal}"),
         };
         Err((CronResult::Failed, message))
     }
 }
 
-fn prepare(call: &CronCall) -> (Origin, NextRequest) {
-    let origin = Origin {
+fn prepare(call: &CronCall) -> (RequestContext, NextRequest) {
+    let request_context = RequestContext {
         run: call.run,
         attempt: call.attempt,
         scheduled: call.scheduled,
@@ -293,7 +305,7 @@ fn prepare(call: &CronCall) -> (Origin, NextRequest) {
         key: call.key.clone(),
     };
     let next = NextRequest { method: method_of(call.method), uri: call.uri.clone() };
-    (origin, next)
+    (request_context, next)
 }
 
 fn method_of(method: CronMethod) -> Method {
@@ -307,9 +319,9 @@ fn method_of(method: CronMethod) -> Method {
     }
 }
 
-fn classify(answered: &CompleteResponse) -> Verdict {
-    let status = answered.status;
-    match (&answered.body, status.is_success()) {
+fn classify(response: &CompleteResponse) -> Verdict {
+    let status = response.status;
+    match (&response.body, status.is_success()) {
         (BodyEnd::BrokenOff(length), _) => {
             (CronResult::Failed, format!("{status}, but the answer broke off after {length} bytes of its body"))
         }

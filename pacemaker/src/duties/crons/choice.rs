@@ -1,4 +1,4 @@
-//! Chooses the instance for a call: the one with the fewest current calls, and each in its turn.
+//! Chooses the instance for a call: the instance with the fewest current calls. Equally busy instances take turns.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ pub(super) struct CallGuard {
 }
 
 impl Balancer {
-    /// Takes one of the targets that were not tried yet. Among those that are equally busy, the run's number decides.
+    /// Takes one of the targets that were not tried yet. Among equally busy targets, the run's number decides.
     pub(super) fn pick(
         &self,
         run: RunId,
@@ -28,12 +28,13 @@ impl Balancer {
     ) -> Option<(CronTarget, CallGuard)> {
         let mut calls = self.calls();
         let offset = usize::try_from(run.0).unwrap_or_default() % targets.len().max(1);
-        let (later, first) = targets.split_at(offset);
-        let target = *first
+        let (before_offset, from_offset) = targets.split_at(offset);
+        let target = *from_offset
             .iter()
-            .chain(later)
+            .chain(before_offset)
             .filter(|target| !tried.contains(&target.instance))
             .min_by_key(|target| calls.get(&target.instance).copied().unwrap_or_default())?;
+
         *calls.entry(target.instance).or_default() += 1;
         let guard = CallGuard { balancer: self.clone(), instance: target.instance };
         Some((target, guard))
@@ -72,7 +73,7 @@ mod tests {
             let tried: Vec<InstanceId> = tried.iter().copied().map(InstanceId).collect();
             balancer.pick(RunId(run), &targets, &tried)
         };
-        let number = |guard: Option<(CronTarget, CallGuard)>| guard.map(|guard| guard.0.instance.0);
+        let number = |picked: Option<(CronTarget, CallGuard)>| picked.map(|(target, _guard)| target.instance.0);
 
         let first = pick(3, &[]);
         assert_eq!(number(pick(3, &[])), Some(2), "1 is busy");

@@ -2,7 +2,7 @@
 //! the run's log.
 //!
 //! As with requests, nothing starts without [permission](super::permission). The heart waits for the first frame, and
-//! the permission is checked right before that is sent.
+//! the permission is checked right before that frame is sent.
 
 use std::io;
 use std::time::Duration;
@@ -21,15 +21,15 @@ use reqwest::Body;
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
-use super::attempt::{Attempt, AttemptProgress, CONNECT_TIMEOUT, Caller, LAST_CONNECT_TIMEOUT, NOT_SENT, Verdict};
+use super::attempt::{Attempt, AttemptProgress, CONNECT_TIMEOUT, CronCaller, LAST_CONNECT_TIMEOUT, NOT_SENT, Verdict};
 use crate::crash_point::CrashPoint;
-use crate::nodes::one_off::{CommandOutput, OneOffError, start_frame};
+use crate::nodes::one_off::{CommandOutput, OneOffError, PreparedInstance, start_frame};
 use crate::storage::blobs::{BODY_KEPT_BYTES, LogWriter};
 
 /// The start of a command, on whichever node accepts it first.
 struct CommandStart {
     may_send: BoxFuture<'static, bool>,
-    /// True once a node has the first frame, so that no other may get it.
+    /// True once a node has the first frame, so that no other node may get it.
     is_sent: bool,
     /// Ends the command's input, and so the command.
     finished: CancellationToken,
@@ -41,44 +41,48 @@ enum StartFailure {
     Node(OneOffError),
 }
 
-impl Caller {
+impl CronCaller {
     /// Runs the command, which is stopped when this is dropped.
-    pub(super) async fn run_command(&self, command: &str, attempt: Attempt, seen: &mut AttemptProgress) -> Verdict {
-        let text = match launch::arguments(command, None) {
-            Ok(text) => text,
+    pub(super) async fn run_command(&self, command: &str, attempt: Attempt, progress: &mut AttemptProgress) -> Verdict {
+        let arguments = match launch::arguments(command, None) {
+            Ok(arguments) => arguments,
             Err(error) => return (CronResult::Failed, error.to_string()),
         };
+
         let Attempt { call, may_send, .. } = attempt;
         let mut start = CommandStart { may_send, is_sent: false, finished: CancellationToken::new() };
         let _finish_guard = start.finished.clone().drop_guard();
         let instance_type = Some(&call.cron.instance_type);
-        let choose = |tried: &[NodeId]| self.one_offs.prepare((call.application, None), instance_type, tried);
+        let choose = |tried: &[NodeId]| self.one_offs.prepare(call.application, None, instance_type, tried);
+
         let mut tried = Vec::new();
         let mut refusal = None;
         loop {
-            let (node, assigned) = match choose(&tried) {
+            let PreparedInstance { node, assigned } = match choose(&tried) {
                 Ok(chosen) => chosen,
                 Err(error) => {
-                    let text = refusal.unwrap_or_else(|| error.to_string());
-                    return (CronResult::Failed, text);
+                    let message = refusal.unwrap_or_else(|| error.to_string());
+                    return (CronResult::Failed, message);
                 }
             };
+
             let run = HeartRun {
                 assigned: with_variables(assigned, &call),
-                command: text.clone(),
+                command: arguments.clone(),
                 terminal: None,
                 keeps_output: false,
                 beside: None,
                 job: None,
                 is_delegated: false,
             };
+
             tried.push(node);
             let limit = if choose(&tried).is_ok() { CONNECT_TIMEOUT } else { LAST_CONNECT_TIMEOUT };
             match self.begin(node, &run, limit, &mut start).await {
                 Ok(answer) => {
                     let line = format!("> {command}\n");
-                    seen.log.line(line.as_bytes()).await;
-                    let verdict = follow(answer, &mut seen.log).await;
+                    progress.log.line(line.as_bytes()).await;
+                    let verdict = follow(answer, &mut progress.log).await;
                     self.crash.at(CrashPoint::AfterCronAnswer);
                     return verdict;
                 }
@@ -88,9 +92,9 @@ impl Caller {
                 }
                 // Nothing was sent, so another node can run it.
                 Err(StartFailure::Node(error)) => {
-                    let text = error.to_string();
-                    seen.log.line(text.as_bytes()).await;
-                    refusal.get_or_insert(text);
+                    let message = error.to_string();
+                    progress.log.line(message.as_bytes()).await;
+                    refusal.get_or_insert(message);
                 }
             }
         }
@@ -104,14 +108,16 @@ impl Caller {
         limit: Duration,
         start: &mut CommandStart,
     ) -> Result<CommandOutput, StartFailure> {
-        let first = [start_frame(run).map_err(StartFailure::Node)?, frame(FrameKind::InputEnd, &[])].concat();
+        let first_frames = [start_frame(run).map_err(StartFailure::Node)?, frame(FrameKind::InputEnd, &[])].concat();
         let (report_ready, ready) = oneshot::channel();
-        let (release, released) = oneshot::channel();
+        let (release_input, released_input) = oneshot::channel();
         let held_back = stream::once(async move {
+            // This fails only if the gate has already given up.
             report_ready.send(()).ok();
-            released.await.map_err(io::Error::other)
+            released_input.await.map_err(io::Error::other)
         });
         let input = Body::wrap_stream(held_back.chain(until(start.finished.clone())));
+
         let request = async { self.one_offs.start(node, input).await.map_err(StartFailure::Node) };
         let gate = async {
             match tokio::time::timeout(limit, ready).await {
@@ -120,15 +126,17 @@ impl Caller {
                 Ok(Err(_)) => return Ok(()),
                 Err(_) => return Err(StartFailure::Node(self.one_offs.no_response(node))),
             }
+
             self.crash.at(CrashPoint::BeforeCronRequest);
             if !start.may_send.as_mut().await {
                 return Err(StartFailure::NoPermission);
             }
             start.is_sent = true;
             // This fails only if the request has ended.
-            release.send(Bytes::from(first)).ok();
+            release_input.send(Bytes::from(first_frames)).ok();
             Ok(())
         };
+
         tokio::try_join!(request, gate).map(|(answer, ())| answer)
     }
 }
@@ -154,6 +162,7 @@ fn until(finished: CancellationToken) -> impl Stream<Item = io::Result<Bytes>> +
 async fn follow(mut chunks: CommandOutput, log: &mut LogWriter) -> Verdict {
     let mut frames = Frames::default();
     let mut length: u64 = 0;
+
     while let Some(Ok(chunk)) = chunks.next().await {
         frames.push(&chunk);
         while let Ok(Some((kind, content))) = frames.next_frame() {
@@ -173,6 +182,7 @@ async fn follow(mut chunks: CommandOutput, log: &mut LogWriter) -> Verdict {
             }
         }
     }
+
     let message = "the result is unknown: the node that ran it stopped answering";
     (CronResult::Lost, message.to_owned())
 }
@@ -182,8 +192,8 @@ fn classify(end: Option<RunEnd>) -> Verdict {
         Some(RunEnd { code: Some(0), .. }) => (CronResult::Succeeded, "exit code 0".to_owned()),
         Some(RunEnd { code: Some(code), .. }) => (CronResult::Failed, format!("exit code {code}")),
         Some(RunEnd { message, .. }) => {
-            let words = message.unwrap_or_else(|| "it did not start".to_owned());
-            (CronResult::Failed, words)
+            let message = message.unwrap_or_else(|| "it did not start".to_owned());
+            (CronResult::Failed, message)
         }
         None => (CronResult::Failed, "the node did not report how it ended".to_owned()),
     }

@@ -21,7 +21,7 @@ use crate::storage::blobs::{BODY_KEPT_BYTES, LogWriter};
 const HEAD_MAX_BYTES: usize = 64 * 1024;
 /// The most headers of an answer.
 const HEADERS_MAX: usize = 100;
-/// How much of a body is read. Shorter ones are read completely, so that the application can finish writing.
+/// How much of a body is read. Shorter bodies are read completely, so that the application can finish writing.
 pub(super) const BODY_READ_BYTES: u64 = 64 * 1024 * 1024;
 
 /// An answer whose body has been read.
@@ -61,7 +61,7 @@ pub(super) enum ExchangeError {
 }
 
 /// Sends a request, reads the answer, and writes it to `log` as it arrives. The connection is closed as soon as this
-/// ends or is dropped, not some time later.
+/// future ends or is dropped, not some time later.
 pub(super) async fn exchange(
     stream: Stream,
     request: Request<Empty<Bytes>>,
@@ -73,24 +73,26 @@ pub(super) async fn exchange(
         .max_headers(HEADERS_MAX)
         .handshake(TokioIo::new(stream))
         .await
-        .map_err(|error| failed(&error))?;
-    let connected = async {
+        .map_err(|error| classify_error(&error))?;
+
+    let driving = async {
         if let Err(error) = connection.await {
             tracing::trace!(%error, "the connection of a cron's request was closed with an error");
         }
         pending::<Infallible>().await
     };
-    let answered = async {
-        let response = sender.send_request(request).await.map_err(|error| failed(&error))?;
+    let exchanging = async {
+        let response = sender.send_request(request).await.map_err(|error| classify_error(&error))?;
         log.line(request_line.as_bytes()).await;
         log_head(&response, log).await;
         let (head, body) = response.into_parts();
         let body = read(body, log).await;
         Ok(CompleteResponse { status: head.status, headers: head.headers, body })
     };
+
     tokio::select! {
-        answered = answered => answered,
-        never = connected => match never {},
+        response = exchanging => response,
+        never = driving => match never {},
     }
 }
 
@@ -122,6 +124,7 @@ async fn read(mut body: Incoming, log: &mut LogWriter) -> BodyEnd {
             break BodyEnd::TooLong;
         }
     };
+
     if length > BODY_KEPT_BYTES {
         let line = format!("\n[{length} bytes were read; the first {BODY_KEPT_BYTES} are kept]");
         log.line(line.as_bytes()).await;
@@ -129,7 +132,7 @@ async fn read(mut body: Incoming, log: &mut LogWriter) -> BodyEnd {
     end
 }
 
-fn failed(error: &hyper::Error) -> ExchangeError {
+fn classify_error(error: &hyper::Error) -> ExchangeError {
     if error.is_parse_too_large() {
         ExchangeError::HeadTooLong
     } else if error.is_parse() {
@@ -143,7 +146,8 @@ fn failed(error: &hyper::Error) -> ExchangeError {
 
 fn is_reset(error: &hyper::Error) -> bool {
     use std::error::Error as _;
-    let source = error.source();
-    let io = source.and_then(|source| source.downcast_ref::<std::io::Error>());
-    io.is_some_and(|error| matches!(error.kind(), std::io::ErrorKind::ConnectionReset | std::io::ErrorKind::BrokenPipe))
+
+    error.source().and_then(|source| source.downcast_ref::<std::io::Error>()).is_some_and(|error| {
+        matches!(error.kind(), std::io::ErrorKind::ConnectionReset | std::io::ErrorKind::BrokenPipe)
+    })
 }

@@ -1,4 +1,4 @@
-//! This pacemaker's current attempts: how many there may be, and when one is dropped.
+//! This pacemaker's current attempts: how many there may be, and when an attempt is dropped.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,13 +12,13 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::Instant;
 
-use super::attempt::{Attempt, AttemptResult, Caller, Interruption, Stop};
+use super::attempt::{Attempt, AttemptResult, CronCaller, Interruption, Stop};
 use super::reports::{PendingReport, Reporter};
 use crate::monitoring::metrics::{CronLabel, Metrics};
 
 /// The most current attempts, each of which takes some hundred bytes to some ten kilobytes.
 pub(super) const TOTAL_MAX: usize = 4_096;
-/// This many are made even if the limit of open files is low.
+/// This many attempts are allowed even if the limit of open files is low.
 const TOTAL_MIN: u64 = 16;
 /// Open files that are not for crons: the log, clients' connections, packages.
 const FILES_RESERVED: u64 = 512;
@@ -35,7 +35,7 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 /// The current attempts, until their results are reported.
 #[derive(Debug)]
 pub(super) struct InFlight {
-    caller: Caller,
+    caller: CronCaller,
     metrics: Metrics,
     reporter: Reporter,
     tasks: JoinSet<()>,
@@ -55,7 +55,7 @@ impl RunningAttempt {
     /// Stops the attempt. The returned receiver resolves once its connection is closed.
     fn stop(&mut self, reason: Interruption) -> Option<oneshot::Receiver<()>> {
         let (closed, is_closed) = oneshot::channel();
-        // If the attempt is just ending anyway, it drops the request.
+        // Sending fails if the attempt is just ending anyway. Then `closed` is dropped at once.
         self.stop.take()?.send(Stop { reason, closed }).ok();
         Some(is_closed)
     }
@@ -63,17 +63,18 @@ impl RunningAttempt {
 
 impl InFlight {
     /// Also returns the receiver of its reports.
-    pub(super) fn new(caller: Caller, metrics: Metrics) -> (Self, mpsc::Receiver<PendingReport>) {
+    pub(super) fn new(caller: CronCaller, metrics: Metrics) -> (Self, mpsc::Receiver<PendingReport>) {
         let (reporter, reports) = Reporter::new(TOTAL_MAX);
         let files = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
-        let by_files = files.saturating_sub(FILES_RESERVED) / FILES_PER_ATTEMPT;
+        let max_by_files = files.saturating_sub(FILES_RESERVED) / FILES_PER_ATTEMPT;
+
         let in_flight = Self {
             caller,
             metrics,
             reporter,
             tasks: JoinSet::new(),
             runs: BTreeMap::new(),
-            max: by_files.clamp(TOTAL_MIN, TOTAL_MAX as u64),
+            max: max_by_files.clamp(TOTAL_MIN, TOTAL_MAX as u64),
         };
         (in_flight, reports)
     }
@@ -89,9 +90,12 @@ impl InFlight {
 
     /// Starts an attempt.
     pub(super) fn begin(&mut self, attempt: Attempt) {
-        let (run, number) = (attempt.call.run, attempt.call.attempt);
-        let (caller, reporter) = (self.caller.clone(), self.reporter.clone());
+        let run = attempt.call.run;
+        let number = attempt.call.attempt;
+        let caller = self.caller.clone();
+        let reporter = self.reporter.clone();
         let metrics = self.metrics.clone();
+
         let (stop, stopped) = oneshot::channel();
         let performing = async move {
             if let Some(report) = perform(&caller, &metrics, attempt, stopped).await {
@@ -101,7 +105,7 @@ impl InFlight {
         self.spawn(run, number, Some(stop), performing);
     }
 
-    /// Adds a task. A later attempt of the same run replaces an earlier one.
+    /// Adds a task. A later attempt of the same run replaces an earlier attempt.
     fn spawn(
         &mut self,
         run: RunId,
@@ -114,7 +118,7 @@ impl InFlight {
         if let Some(earlier) = self.runs.insert(run, running) {
             earlier.task.abort();
         }
-        self.count();
+        self.update_metric();
     }
 
     /// Resolves when an attempt has ended; never if there is none.
@@ -123,6 +127,7 @@ impl InFlight {
         if ended.is_none() {
             return std::future::pending().await;
         }
+
         while let Some(result) = ended {
             if let Err(error) = result
                 && error.is_panic()
@@ -131,22 +136,26 @@ impl InFlight {
             }
             ended = self.tasks.try_join_next();
         }
+
         self.runs.retain(|_, running| !running.task.is_finished());
-        self.count();
+        self.update_metric();
     }
 
-    /// Compares the attempts with the state. Drops those whose runs were replaced or continue elsewhere. Reports as
-    /// lost those that this pacemaker should be making but is not, because it learned too late that they were
-    /// recorded. An attempt that is considered lost but is still running continues, because its result is better than
-    /// none.
+    /// Compares the attempts with the state. Drops the attempts whose runs were replaced or continue elsewhere. Reports
+    /// an attempt as lost if this pacemaker should be making it but is not, because it learned too late that the
+    /// attempt was recorded. An attempt that is considered lost but is still running continues, because its result is
+    /// better than none.
     pub(super) fn reconcile(&mut self, replica: &Replica, me: NodeId, now: Timestamp) {
         self.drop_ended(replica, me);
+
         let orphans = replica.read(|state| {
-            let runs = state.cron_runs_of(me);
-            let orphans = runs.filter(|run| !self.runs.contains_key(&run.id));
-            let orphans = orphans.map(|run| (run.id, run.attempts));
-            orphans.collect::<Vec<_>>()
+            state
+                .cron_runs_of(me)
+                .filter(|run| !self.runs.contains_key(&run.id))
+                .map(|run| (run.id, run.attempts))
+                .collect::<Vec<_>>()
         });
+
         for (run, attempt) in orphans {
             tracing::info!(%run, attempt, "did not send a cron run: it was recorded too late");
             let report = CronReport {
@@ -170,30 +179,35 @@ impl InFlight {
     pub(super) fn drop_ended(&mut self, replica: &Replica, me: NodeId) -> Vec<oneshot::Receiver<()>> {
         let attempts = self.runs.iter_mut();
         let ended = replica.read(|state| {
-            let ended = attempts.filter_map(|(run, running)| {
-                let record = state.cron_run(*run);
-                let reason = end_reason(record, running.attempt, me)?;
-                Some((*run, reason, running))
-            });
-            ended.collect::<Vec<_>>()
+            attempts
+                .filter_map(|(run, running)| {
+                    let reason = end_reason(state.cron_run(*run), running.attempt, me)?;
+                    Some((*run, reason, running))
+                })
+                .collect::<Vec<_>>()
         });
-        let closed = ended.into_iter().filter_map(|(run, reason, running)| {
-            let closed = running.stop(reason)?;
-            tracing::info!(%run, words = reason.message(), "dropping the request of a cron run");
-            Some(closed)
-        });
-        closed.collect()
+
+        let mut closing = Vec::new();
+        for (run, reason, running) in ended {
+            if let Some(closed) = running.stop(reason) {
+                tracing::info!(%run, words = reason.message(), "dropping the request of a cron run");
+                closing.push(closed);
+            }
+        }
+        closing
     }
 
-    /// Waits for the current attempts, and drops those that take longer than [`STOP_TIMEOUT`].
+    /// Waits for the current attempts, and drops the attempts that take longer than [`STOP_TIMEOUT`].
     pub(super) async fn end(mut self) {
         if self.all_ended().await {
             return;
         }
+
         tracing::warn!(count = self.runs.len(), "dropping the requests of crons that did not end in time");
         for running in self.runs.values_mut() {
             running.stop(Interruption::Shutdown);
         }
+
         if !self.all_ended().await {
             tracing::warn!("could not report the results of cron runs in time");
         }
@@ -204,7 +218,7 @@ impl InFlight {
         tokio::time::timeout(STOP_TIMEOUT, ending).await.is_ok()
     }
 
-    fn count(&self) {
+    fn update_metric(&self) {
         let count = i64::try_from(self.runs.len()).unwrap_or(i64::MAX);
         self.metrics.crons_in_flight.set(count);
     }
@@ -234,7 +248,7 @@ fn label_of(ended: &AttemptResult) -> CronLabel {
 
 /// Makes an attempt, and returns its report; none if the state already says how it ended.
 async fn perform(
-    caller: &Caller,
+    caller: &CronCaller,
     metrics: &Metrics,
     attempt: Attempt,
     stop: oneshot::Receiver<Stop>,
@@ -242,13 +256,15 @@ async fn perform(
     let started = Instant::now();
     let call = attempt.call.clone();
     let ended = caller.run_attempt(attempt, stop).await;
-    let duration = caller.wall.shown(started.elapsed());
+    let duration = caller.wall.span_in(started.elapsed());
+
     let label = label_of(&ended);
     let outcome = label.outcome;
     metrics.cron_runs.get_or_create(&label).inc();
     if matches!(ended.stopped, Some(Interruption::Replaced | Interruption::Superseded)) {
         return None;
     }
+
     // Successes interest the owners of the application, not the administrators of the cluster.
     match ended.result {
         CronResult::Succeeded => tracing::debug!(
@@ -262,6 +278,7 @@ async fn perform(
             duration_ms = duration.0, outcome, words = ended.message, "a cron run failed"
         ),
     }
+
     Some(CronReport {
         run: call.run,
         attempt: call.attempt,

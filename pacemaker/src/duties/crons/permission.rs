@@ -21,7 +21,7 @@ pub(super) struct Permission {
     pub(super) proposer: Proposer,
     pub(super) replica: Arc<Replica>,
     pub(super) grant: CronGrant,
-    /// The term in which this pacemaker recorded it.
+    /// The term in which this pacemaker recorded the attempt.
     pub(super) term: u64,
     pub(super) recorded: Stopwatch,
 }
@@ -34,12 +34,13 @@ impl Permission {
         if self.recorded.is_fresh() && still_leads && self.proposer.has_quorum() {
             return true;
         }
+
         for _ in 0..CONFIRMATIONS_MAX {
-            let asked = self.recorded.restarted();
+            let since_asking = self.recorded.restarted();
             if self.proposer.barrier().await.is_err() || !self.is_still_wanted() {
                 return false;
             }
-            if asked.is_fresh() {
+            if since_asking.is_fresh() {
                 return true;
             }
         }

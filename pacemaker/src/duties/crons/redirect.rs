@@ -49,6 +49,7 @@ pub(super) fn next(
         StatusCode::MOVED_PERMANENTLY | StatusCode::FOUND | StatusCode::SEE_OTHER => previous.method.clone(),
         _ => return Ok(None),
     };
+
     let Some(location) = headers.get(LOCATION) else {
         return Err("the redirect has no target".to_owned());
     };
@@ -57,6 +58,7 @@ pub(super) fn next(
         .ok()
         .filter(|text| text.len() <= LOCATION_MAX_BYTES)
         .ok_or("the target of the redirect is not text, or too long")?;
+
     let uri = same_instance(previous, location).ok_or_else(|| {
         let excerpt: String = location.chars().take(EXCERPT_CHARACTERS).collect();
         format!("it redirects to {excerpt:?}, which is not on the same instance: not followed")
@@ -69,13 +71,16 @@ fn same_instance(previous: &PreviousRequest<'_>, location: &str) -> Option<Strin
     let base = Url::parse(&format!("http://{}{}", previous.host, previous.uri)).ok()?;
     let address = Url::parse(&format!("http://{}/", previous.address)).ok()?;
     let target = base.join(location).ok()?;
-    let is_at = |known: &Url| {
-        target.host_str() == known.host_str() && target.port_or_known_default() == known.port_or_known_default()
+
+    let is_at = |url: &Url| {
+        target.host_str() == url.host_str() && target.port_or_known_default() == url.port_or_known_default()
     };
     let is_plain = target.scheme() == "http" && target.username().is_empty() && target.password().is_none();
-    if !is_plain || !(is_at(&base) || is_at(&address)) {
+    let is_same_instance = is_at(&base) || is_at(&address);
+    if !is_plain || !is_same_instance {
         return None;
     }
+
     Some(match target.query() {
         Some(query) => format!("{}?{query}", target.path()),
         None => target.path().to_owned(),
@@ -88,16 +93,18 @@ mod tests {
 
     use super::*;
 
-    fn follow(method: &Method, status: u16, location: &str) -> Followed {
+    fn follow(method: &Method, status: u16, location: &str) -> Result<Option<NextRequest>, String> {
         let previous =
             PreviousRequest { method, uri: "/tasks/clean?now=1", host: "hello.example.com", address: "10.0.0.7:31000" };
-        let mut headers = HeaderMap::new();
-        headers.insert(LOCATION, HeaderValue::from_str(location).unwrap());
-        let status = StatusCode::from_u16(status).unwrap();
-        Followed(next(&previous, status, &headers))
+        let (status, headers) = response_head(status, location);
+        next(&previous, status, &headers)
     }
 
-    struct Followed(Result<Option<NextRequest>, String>);
+    fn response_head(status: u16, location: &str) -> (StatusCode, HeaderMap) {
+        let mut headers = HeaderMap::new();
+        headers.insert(LOCATION, HeaderValue::from_str(location).unwrap());
+        (StatusCode::from_u16(status).unwrap(), headers)
+    }
 
     #[test]
     fn redirects_onto_the_same_instance_are_followed() {
@@ -110,7 +117,7 @@ mod tests {
             ("http://10.0.0.7:31000/a", "/a"),
             ("//hello.example.com/a", "/a"),
         ] {
-            let next = follow(&Method::GET, 302, location).0.unwrap().unwrap();
+            let next = follow(&Method::GET, 302, location).unwrap().unwrap();
             assert_eq!((next.method, &*next.uri), (Method::GET, uri), "{location}");
         }
     }
@@ -135,14 +142,15 @@ mod tests {
             "javascript:alert(1)",
             "gopher://10.0.0.7:31000/",
         ] {
-            let refused = follow(&Method::GET, 302, location).0.unwrap_err();
+            let refused = follow(&Method::GET, 302, location).unwrap_err();
             assert!(refused.contains("not followed"), "{location}: {refused}");
         }
     }
 
     #[test]
     fn redirect_changes_the_method_as_http_specifies() {
-        let method = |method, status| follow(&method, status, "/a").0.unwrap().map(|n| n.method);
+        let method = |method, status| follow(&method, status, "/a").unwrap().map(|next| next.method);
+
         assert_eq!(method(Method::POST, 307), Some(Method::POST));
         assert_eq!(method(Method::POST, 308), Some(Method::POST));
         assert_eq!(method(Method::POST, 303), Some(Method::GET));

@@ -1,7 +1,7 @@
 //! Reports the results of attempts until a leader has recorded them.
 //!
 //! A report is a fact. Any leader accepts it, so that the result of a deposed leader's request still arrives. A
-//! repeated report is refused on its own, without the others.
+//! repeated report is refused on its own, and the others in its batch still count.
 
 use std::time::Duration;
 
@@ -34,7 +34,7 @@ impl Reporter {
     pub(super) async fn report(&self, report: CronReport) {
         let (ack, acked) = oneshot::channel();
         if self.0.send((report, ack)).await.is_ok() {
-            // The other side only drops its sender.
+            // `submit` sends nothing, and only drops its sender, so an error is the expected result.
             acked.await.unwrap_or_default();
         }
     }
@@ -53,6 +53,7 @@ pub(super) async fn submit(proposer: Proposer, mut reports: mpsc::Receiver<Pendi
 async fn submit_batch(proposer: &Proposer, reports: Vec<CronReport>) {
     let count = reports.len();
     let command = Command::ReportCronRuns(ReportCronRuns { runner: NodeId(proposer.local_id()), reports });
+
     loop {
         match proposer.propose(command.clone()).await {
             Ok(Ok(Outcome::CronRunsReported { stale })) => {

@@ -1,6 +1,8 @@
 //! The request of an attempt, with headers that describe it and a signature that proves it.
 
 use aws_lc_rs::hmac;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use common::id::RunId;
 use common::secret::Secret;
@@ -23,7 +25,7 @@ const AGENT: HeaderValue = HeaderValue::from_static("paasmaker-cron/1");
 
 /// What all requests of one attempt have in common.
 #[derive(Clone, Debug)]
-pub(super) struct Origin {
+pub(super) struct RequestContext {
     pub(super) run: RunId,
     pub(super) attempt: u32,
     pub(super) scheduled: Timestamp,
@@ -38,7 +40,7 @@ pub(super) struct Origin {
 /// # Errors
 /// When the URI or a credential cannot be carried by HTTP.
 pub(super) fn build(
-    origin: &Origin,
+    origin: &RequestContext,
     method: &Method,
     uri: &str,
     now: Timestamp,
@@ -53,6 +55,7 @@ pub(super) fn build(
         .header(RUN, origin.run.0)
         .header(SCHEDULED, origin.scheduled.to_string())
         .header(ATTEMPT, origin.attempt);
+
     if let Some(key) = &origin.key {
         let signature = signature(key.reveal(), origin, RequestLine { method, uri }, now);
         request = request.header(SIGNATURE, signature);
@@ -68,6 +71,7 @@ pub(super) fn build(
         value.set_sensitive(true);
         request = request.header(AUTHORIZATION, value);
     }
+
     request.body(Empty::new())
 }
 
@@ -80,11 +84,17 @@ struct RequestLine<'a> {
 
 /// `t=<unix seconds>,v1=<hex>`: an HMAC-SHA256 of `t`, method, URI, run, slot and attempt, each on a separate line as
 /// in the headers, without a final line feed. Its key is the text of `PM_CRON_KEY`.
-fn signature(key: &str, origin: &Origin, RequestLine { method, uri }: RequestLine<'_>, now: Timestamp) -> String {
+fn signature(
+    key: &str,
+    origin: &RequestContext,
+    RequestLine { method, uri }: RequestLine<'_>,
+    now: Timestamp,
+) -> String {
     let seconds = now.0 / 1_000;
     let signed = format!("{seconds}\n{method}\n{uri}\n{}\n{}\n{}", origin.run, origin.scheduled, origin.attempt);
     let key = hmac::Key::new(hmac::HMAC_SHA256, key.as_bytes());
     let tag = hmac::sign(&key, signed.as_bytes());
+
     let mut text = format!("t={seconds},v1=");
     for byte in tag.as_ref() {
         text.push_str(&format!("{byte:02x}"));
@@ -94,21 +104,7 @@ fn signature(key: &str, origin: &Origin, RequestLine { method, uri }: RequestLin
 
 /// RFC 4648, section 4.
 fn base64(bytes: &[u8]) -> String {
-    const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    let mut text = String::new();
-    for triple in bytes.chunks(3) {
-        let byte = |at: usize| u32::from(triple.get(at).copied().unwrap_or(0));
-        let bits = byte(0) << 16 | byte(1) << 8 | byte(2);
-        for sextet in 0..4 {
-            if sextet <= triple.len() {
-                let at = (bits >> (18 - 6 * sextet)) & 63;
-                text.push(char::from(ALPHABET[at as usize]));
-            } else {
-                text.push('=');
-            }
-        }
-    }
-    text
+    STANDARD.encode(bytes)
 }
 
 #[cfg(test)]
@@ -130,7 +126,7 @@ mod tests {
 
     #[test]
     fn request_identifies_itself_and_is_signed() {
-        let origin = Origin {
+        let origin = RequestContext {
             run: RunId(7),
             attempt: 2,
             scheduled: Timestamp(1_790_000_040_000),

@@ -11,7 +11,7 @@ use crate::wall_clock::WallClock;
 /// been replaced, which it can only see from its clock.
 const FRESH_FOR: Duration = Duration::from_secs(2);
 /// The largest correction of the wall clock that is ignored. Anything beyond that counts as time that has passed: for
-/// a virtual machine that was paused, this is the only clock that shows it.
+/// a virtual machine that was paused, only the wall clock shows the pause.
 const SET_FORWARD_MAX: Duration = Duration::from_secs(3);
 
 /// Measures the time since a decision.
@@ -20,7 +20,7 @@ pub(super) struct Stopwatch {
     wall: WallClock,
     /// The wall clock at the time of the decision.
     decided: Timestamp,
-    /// The start, by a clock that continues while the machine is suspended, unlike that of timers.
+    /// The start, by a clock that continues while the machine is suspended, unlike the clock of timers.
     started: Duration,
 }
 

@@ -56,8 +56,8 @@ fn former_member_counts_as_silent_since_this_leader_was_elected() {
     assert_eq!(silence_of(NodeId(3), &members, 60 * second), 60 * second);
 }
 
-fn caller(logs: &std::path::Path) -> Caller {
-    Caller {
+fn caller(logs: &std::path::Path) -> CronCaller {
+    CronCaller {
         wall: WallClock::system(),
         balancer: Balancer::default(),
         logs: CronLogs::open(logs).unwrap(),
@@ -128,6 +128,7 @@ async fn attempt_that_is_stopped_closes_its_connection_first_and_keeps_its_log()
     let logs = caller.logs.clone();
     let (stop, stopped) = oneshot::channel();
     let task = tokio::spawn(async move { caller.run_attempt(attempt, stopped).await });
+
     let (mut stream, _) = listener.accept().await.unwrap();
     let mut head = Vec::new();
     while !head.ends_with(b"\r\n\r\n") {
@@ -139,7 +140,7 @@ async fn attempt_that_is_stopped_closes_its_connection_first_and_keeps_its_log()
     stop.send(attempt::Stop { reason, closed }).unwrap();
     is_closed.await.unwrap_err();
 
-    // It must already see the end of the connection.
+    // The instance must already see the end of the connection.
     assert_eq!(stream.try_read(&mut [0]).ok(), Some(0));
     let ended = task.await.unwrap();
     assert_eq!(ended.stopped, Some(reason), "{ended:?}");

@@ -1,4 +1,4 @@
-//! The duty that compares the front page of a new release with that of the current one.
+//! The duty that compares the front page of a new release with the front page of the current release.
 
 use std::time::Duration;
 
@@ -22,7 +22,7 @@ pub(super) struct PageChecks(pub(super) Examiner);
 impl Duty for PageChecks {
     type Key = JobId;
     type Task = DuePages;
-    /// Every deployment waits for this.
+    /// Every deployment waits for this duty.
     const POLL_DELAY: Duration = Duration::from_millis(10);
 
     fn due(&mut self, state: &State) -> Vec<(JobId, DuePages)> {
@@ -34,6 +34,7 @@ impl Duty for PageChecks {
         let working: Vec<_> = exclusive.map(|old| self.working_type(old)).collect();
         let broken: Vec<_> = due.pairs.iter().map(|pair| self.broken_page(pair)).collect();
         let (working, broken) = tokio::join!(join_all(working), join_all(broken));
+
         let broken = broken.into_iter().flatten().next();
         let record = RecordPages {
             job: due.job,
@@ -41,6 +42,7 @@ impl Duty for PageChecks {
             working: working.into_iter().flatten().collect(),
             broken: broken.clone().map(|(source, response)| (source.backend.instance, response)),
         };
+
         match (self.0.proposer.propose(Command::RecordPages(record)).await, broken) {
             (Ok(Ok(_)), Some((source, response))) if response.has_timed_out => {
                 self.0.kill(source, "it never answered").await;
@@ -60,14 +62,17 @@ impl PageChecks {
         self.0.get(source, "/").await?.works().then(|| source.instance_type.clone())
     }
 
-    /// The response of a new instance that has kept failing, while the old one has kept working.
+    /// The response of a new instance that has kept failing, while the old instance has kept working.
     async fn broken_page<'a>(&self, pair: &'a PagePair) -> Option<(&'a PageSource, PageResponse)> {
-        let (new, started) = (pair.new.as_ref()?, Instant::now());
-        let (mut ticker, mut last) = (host::ticker(RETRY_INTERVAL), None);
+        let new = pair.new.as_ref()?;
+        let started = Instant::now();
+        let mut ticker = host::ticker(RETRY_INTERVAL);
+        let mut last_response = None;
+
         loop {
             ticker.tick().await;
-            // Older hearts refuse to ask a process again that the request has crashed.
-            let response: PageResponse = self.0.get(new, "/").await.or(last)?;
+            // Older hearts refuse to ask a process again after the request has crashed it, so the last response counts.
+            let response: PageResponse = self.0.get(new, "/").await.or(last_response)?;
             let limit = grace_period(&response, pair.warm_up)?;
             if let Some(old) = &pair.old {
                 self.working_type(old).await?;
@@ -75,7 +80,7 @@ impl PageChecks {
             if started.elapsed() >= limit.duration() {
                 return Some((new, response));
             }
-            last = Some(response);
+            last_response = Some(response);
         }
     }
 }

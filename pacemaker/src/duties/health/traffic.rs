@@ -18,45 +18,64 @@ use pacemaker_raft::Replica;
 
 use super::Examiner;
 use crate::duties::runner::{AttemptOutcome, Duty};
-use crate::monitoring::statistics::{Rounds, Subjects, point};
+use crate::monitoring::statistics::{StatisticsCollector, StatisticsRequest, point};
 
-/// The time between two looks at all applications, and at a new release.
+/// The time between two looks at all applications.
 const TROUBLE_INTERVAL: Duration = Duration::from_secs(5);
+/// The number of these looks in a minute.
+const LOOKS_PER_MINUTE: u64 = 12;
+/// The time between two looks at a new release.
 const WATCH_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The length of a step of the statistics, in seconds.
 const STEP: u64 = 5;
+/// Numbers of steps, which are counted back from the newest step.
+const LAST_STEP: u64 = 1;
+const LAST_TEN_SECONDS: u64 = 10 / STEP;
+const LAST_HALF_MINUTE: u64 = 30 / STEP;
+const ALL_STEPS: u64 = u64::MAX;
 
 /// The time in which a new release may have errors, because its caches and pools are empty.
 const WARM_UP: Span = Span::seconds(10);
 
-fn subjects(last: u64, by: SeriesGrouping, application: Option<ApplicationId>) -> Subjects {
-    Subjects { window: Window::recent(last, STEP, wall_clock()), by: Some(by), application }
+fn subjects(seconds: u64, by: SeriesGrouping, application: Option<ApplicationId>) -> StatisticsRequest {
+    StatisticsRequest { window: Window::recent(seconds, STEP, wall_clock()), by: Some(by), application }
 }
 
-/// The sum of the last steps.
+/// The sum of the last `count` steps.
 fn sum(steps: &BTreeMap<u64, PeriodMetrics>, window: Window, count: u64) -> PeriodMetrics {
-    let mut all = PeriodMetrics::default();
-    steps.range(window.count.saturating_sub(count)..).for_each(|(_, step)| all.add_period(step));
-    all
+    let mut total = PeriodMetrics::default();
+    for (_, step) in steps.range(window.count.saturating_sub(count)..) {
+        total.add_period(step);
+    }
+    total
 }
 
-/// The requests to each application in the last minute, or in the last ten seconds if those went well.
-pub(crate) async fn recent_traffic(statistics: &Rounds, replica: &Replica) -> BTreeMap<ApplicationId, Traffic> {
+/// The requests to each application in the last minute, or in the last ten seconds if these seconds went well.
+pub(crate) async fn recent_traffic(
+    statistics: &StatisticsCollector,
+    replica: &Replica,
+) -> BTreeMap<ApplicationId, Traffic> {
     let subjects = subjects(60, SeriesGrouping::Application, None);
     let answers = statistics.query(subjects, replica.read(State::nodes)).await;
-    let all = answers.applications.iter().filter_map(|(subject, steps)| {
-        let traffic = |count| {
-            let all = sum(steps, subjects.window, count);
-            Some(Traffic {
-                requests: all.latency.requests(),
-                errors: all.errors,
-                median_us: all.latency.percentile(50)?,
-            })
-        };
-        Some((subject.application, traffic(2).filter(|recent| recent.is_good()).or_else(|| traffic(u64::MAX))?))
-    });
-    all.collect()
+
+    answers
+        .applications
+        .iter()
+        .filter_map(|(subject, steps)| {
+            let traffic_in = |count| {
+                let total = sum(steps, subjects.window, count);
+                Some(Traffic {
+                    requests: total.latency.requests(),
+                    errors: total.errors,
+                    median_us: total.latency.percentile(50)?,
+                })
+            };
+            let traffic =
+                traffic_in(LAST_TEN_SECONDS).filter(|recent| recent.is_good()).or_else(|| traffic_in(ALL_STEPS))?;
+            Some((subject.application, traffic))
+        })
+        .collect()
 }
 
 #[derive(Clone)]
@@ -69,27 +88,37 @@ impl Duty for Troubles {
     const POLL_DELAY: Duration = TROUBLE_INTERVAL;
 
     fn due(&mut self, state: &State) -> Vec<((), u64)> {
-        Vec::from_iter((state.supports(Feature::ReleaseComparison) && !state.instances().is_empty()).then_some(((), 0)))
+        let is_due = state.supports(Feature::ReleaseComparison) && !state.instances().is_empty();
+        if is_due { vec![((), 0)] } else { Vec::new() }
     }
 
     /// Records a new state at once, and new figures once a minute.
     async fn attempt(&self, looks: &mut u64) -> AttemptOutcome {
         *looks += 1;
+        let are_figures_due = looks.is_multiple_of(LOOKS_PER_MINUTE);
         let traffic = recent_traffic(&self.0.statistics, &self.0.replica).await;
+
         let records: Vec<_> = self.0.replica.read(|state| {
-            let changed = state.applications().values().filter_map(|known| {
-                let trouble = traffic.get(&known.id).and_then(|traffic| traffic.trouble());
-                let [before, now] = [&known.trouble, &trouble].map(|one| one.as_ref().map(|one| one.state));
-                (before != now || now.is_some() && looks.is_multiple_of(12))
-                    .then_some(RecordTrouble { application: known.id, trouble })
-            });
-            changed.collect()
+            state
+                .applications()
+                .values()
+                .filter_map(|application| {
+                    let trouble = traffic.get(&application.id).and_then(|traffic| traffic.trouble());
+                    let old_state = application.trouble.as_ref().map(|trouble| trouble.state);
+                    let new_state = trouble.as_ref().map(|trouble| trouble.state);
+                    let needs_figures = new_state.is_some() && are_figures_due;
+                    (old_state != new_state || needs_figures)
+                        .then_some(RecordTrouble { application: application.id, trouble })
+                })
+                .collect()
         });
+
         for record in records {
             if let Err(error) = self.0.proposer.propose(Command::RecordTrouble(record)).await {
                 tracing::debug!(%error, "could not record the state of an application: trying again");
             }
         }
+
         AttemptOutcome::RetryAfter(TROUBLE_INTERVAL)
     }
 }
@@ -110,8 +139,10 @@ impl Duty for ReleaseWatches {
         if self.compare(id, watch).await.is_none() {
             return AttemptOutcome::Done;
         }
+
         let was_better = self.0.is_baseline_better(id).await;
-        // The second look sees whether the errors go on while the old release works. The pause also spares the old release.
+        // The second look sees whether the errors continue while the old release works. The pause also spares the old
+        // release.
         host::delay(Duration::from_secs(STEP + 2)).await;
         if was_better
             && let Some(reason) = self.compare(id, watch).await
@@ -126,19 +157,29 @@ impl Duty for ReleaseWatches {
 impl ReleaseWatches {
     /// Compares the last half minute with the five minutes before the switch. Errors that have ended do not count.
     async fn compare(&self, id: ApplicationId, watch: ReleaseWatch) -> Option<String> {
-        let age = Some(self.0.replica.now().since(watch.since)).filter(|age| *age >= WARM_UP)?;
+        let age = self.0.replica.now().since(watch.since);
+        if age < WARM_UP {
+            return None;
+        }
+
         let subjects = subjects((age.0 + WINDOW.0) / 1000, SeriesGrouping::Version, Some(id));
         let measured = self.0.statistics.query(subjects, self.0.replica.read(State::nodes)).await;
+
         let figures = |version, count| {
             let (_, steps) = measured.applications.iter().find(|(subject, _)| subject.version == Some(version))?;
             Some(point(&sum(steps, subjects.window, count), 1))
         };
-        let (new, old) = (figures(watch.version, 6)?, figures(watch.baseline, u64::MAX)?);
-        (figures(watch.version, 1)?.errors > 0 && more_errors(&new, &old)).then(|| {
-            format!(
-                "{} of its last {} requests failed, compared with {} of {} in release {}",
-                new.errors, new.requests, old.errors, old.requests, watch.baseline
-            )
-        })
+
+        let new = figures(watch.version, LAST_HALF_MINUTE)?;
+        let old = figures(watch.baseline, ALL_STEPS)?;
+        let is_still_failing = figures(watch.version, LAST_STEP)?.errors > 0;
+        if !is_still_failing || !more_errors(&new, &old) {
+            return None;
+        }
+
+        Some(format!(
+            "{} of its last {} requests failed, compared with {} of {} in release {}",
+            new.errors, new.requests, old.errors, old.requests, watch.baseline
+        ))
     }
 }

@@ -28,7 +28,7 @@ const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_secs(5 * 60), Duratio
 /// The failures in a row that cause a notification. They span a quarter of an hour, which outlasts brief outages.
 const FAILURES_THRESHOLD: u32 = 3;
 
-/// The time between a webhook and its check. Anyone can send one, so this limits the requests to the registry.
+/// The time between a webhook and its check. Anyone can send a webhook, so this limits the requests to the registry.
 const HOOK_DELAY: Duration = Duration::from_secs(3);
 
 /// The longest wait for a running job of the application: longer than most deployments.
@@ -65,18 +65,23 @@ impl LastCheck {
 /// The images that a running application updates automatically.
 fn tracked_images(application: &Application) -> BTreeSet<String> {
     let running = application.current_version().filter(|version| version.goal == VersionGoal::Running);
-    let images = running.into_iter().flat_map(|version| version.spec.images());
-    let names = images.filter_map(|image| match &image.source {
-        ImageSource::Registry { reference, .. } if image.is_updated => Some(reference.clone()),
-        _ => None,
-    });
-    names.collect()
+    running
+        .into_iter()
+        .flat_map(|version| version.spec.images())
+        .filter_map(|image| match &image.source {
+            ImageSource::Registry { reference, .. } if image.is_updated => Some(reference.clone()),
+            _ => None,
+        })
+        .collect()
 }
 
 fn tracked_applications(state: &State) -> BTreeSet<ApplicationId> {
-    let all = state.applications().values();
-    let tracked = all.filter(|one| !tracked_images(one).is_empty());
-    tracked.map(|one| one.id).collect()
+    state
+        .applications()
+        .values()
+        .filter(|application| !tracked_images(application).is_empty())
+        .map(|application| application.id)
+        .collect()
 }
 
 impl Duty for ImageUpdates {
@@ -93,6 +98,7 @@ impl Duty for ImageUpdates {
         let tracked = tracked_applications(state);
         let mut checks = self.checks.lock();
         checks.retain(|id, _| tracked.contains(id));
+
         let is_due = |id: &ApplicationId| checks.get(id).is_none_or(LastCheck::is_stale);
         tracked.into_iter().filter(is_due).map(|id| (id, id)).collect()
     }
@@ -116,10 +122,13 @@ impl ImageUpdates {
         if body.contains("\"pull\"") && !body.contains("\"push\"") {
             return;
         }
-        let all: Vec<_> =
-            self.context.read(|state| state.applications().values().map(|one| (one.id, tracked_images(one))).collect());
-        let is_mentioned = |name: &String| RemoteImage::repository(name).is_some_and(|one| body.contains(&one));
-        for (id, names) in all {
+
+        let tracked: Vec<_> = self.context.read(|state| {
+            state.applications().values().map(|application| (application.id, tracked_images(application))).collect()
+        });
+        let is_mentioned =
+            |name: &String| RemoteImage::repository(name).is_some_and(|repository| body.contains(&repository));
+        for (id, names) in tracked {
             if names.iter().any(is_mentioned) && self.triggered.lock().insert(id) {
                 let updates = self.clone();
                 host::spawn(async move {
@@ -132,26 +141,30 @@ impl ImageUpdates {
         }
     }
 
-    /// The alerts about checks that keep failing. Only a successful check ends one, even under a new leader.
+    /// The alerts about checks that keep failing. Only a successful check ends an alert, even under a new leader.
     pub(crate) fn alerts(&self, state: &State) -> Vec<Alert> {
         let checks = self.checks.lock();
         let incidents = &state.notifications().incidents;
-        let alerts = tracked_applications(state).into_iter().filter_map(|id| {
-            let (failures, reason) = match checks.get(&id) {
-                Some(check) => (check.failures, check.reason.as_deref()?),
-                None => (0, "The last check failed."),
-            };
-            let alert = state.image_update_alert(id, reason)?;
-            let is_reported = incidents.contains_key(&alert.notification.cause);
-            (is_reported || failures >= FAILURES_THRESHOLD).then_some(alert)
-        });
-        alerts.collect()
+
+        tracked_applications(state)
+            .into_iter()
+            .filter_map(|id| {
+                let (failures, reason) = match checks.get(&id) {
+                    Some(check) => (check.failures, check.reason.as_deref()?),
+                    None => (0, "The last check failed."),
+                };
+                let alert = state.image_update_alert(id, reason)?;
+                let is_reported = incidents.contains_key(&alert.notification.cause);
+                (is_reported || failures >= FAILURES_THRESHOLD).then_some(alert)
+            })
+            .collect()
     }
 
     async fn wait_until_idle(&self, id: ApplicationId) {
-        let is_idle =
-            |state: &State| state.applications().get(&id).is_none_or(|one| one.busy_with().is_none()).then_some(());
-        // If the job is still running, the deployment is refused, and the log says so.
+        let is_idle = |state: &State| {
+            state.applications().get(&id).is_none_or(|application| application.busy_with().is_none()).then_some(())
+        };
+        // If the job is still running after the timeout, the deployment is refused, and the log says so.
         tokio::time::timeout(JOB_TIMEOUT, self.context.replica.wait_for(is_idle)).await.ok();
     }
 
@@ -169,20 +182,22 @@ impl ImageUpdates {
     }
 
     async fn update(&self, id: ApplicationId) -> Result<(), String> {
-        let read = || self.context.read(|state| redeployment(state, id));
-        let Some((before, names)) = read() else {
+        let read_redeployment = || self.context.read(|state| redeployment(state, id));
+        let Some((before, names)) = read_redeployment() else {
             return Ok(());
         };
+
         let mut deploy = before.clone();
         let names = names.into_iter().map(|name| (name, None)).collect();
-        let resolved = super::resolve(&self.context, &before.workspace, names, &mut deploy.spec).await;
-        resolved.map_err(|error| error.to_string())?;
+        super::resolve(&self.context, &before.workspace, names, &mut deploy.spec)
+            .await
+            .map_err(|error| error.to_string())?;
+
         // An image that failed, or was rolled back, is not deployed again.
         let is_new = self.context.read(|state| {
-            let mut versions = state.versions_of(id);
-            versions.all(|version| version.spec.image_sources() != deploy.spec.image_sources())
+            state.versions_of(id).all(|version| version.spec.image_sources() != deploy.spec.image_sources())
         });
-        if is_new && read().is_some_and(|(now, _)| now == before) {
+        if is_new && read_redeployment().is_some_and(|(current, _)| current == before) {
             propose_as_platform(&self.proposer, Command::Deploy(deploy)).await?;
         }
         Ok(())
@@ -197,7 +212,8 @@ fn redeployment(state: &State, id: ApplicationId) -> Option<(Deploy, BTreeSet<St
     for instance_type in &mut spec.instance_types {
         instance_type.quantity = version.quantity(&instance_type.name);
     }
-    let workspace = state.workspaces().into_iter().find(|one| one.id == application.workspace)?;
+
+    let workspace = state.workspaces().into_iter().find(|workspace| workspace.id == application.workspace)?;
     let deploy = Deploy {
         workspace: workspace.stub,
         spec,

@@ -37,10 +37,11 @@ impl Sender {
     /// Sends a message, and waits until the receiver has accepted it. The error is for people, and has no secrets.
     pub(crate) async fn send(&self, to: &Subscription, delivery: &Delivery, timeout: Duration) -> Result<(), String> {
         let address = self.sealer.open(ADDRESS, &to.address.0).map_err(|error| error.to_string())?;
-        let cluster = self.replica.read(|state| state.cluster().map(|(id, _)| id.to_owned()));
-        // The same in every attempt, so that a receiver can recognize a repetition.
+        let cluster = self.replica.read(|state| state.cluster().map(|cluster| cluster.id.to_owned()));
+        // The ID is the same in every attempt, so that a receiver can recognize a repetition.
         let id = format!("{}.{}.{}", delivery.number, delivery.at.0, cluster.unwrap_or_default());
         let message = &delivery.notification;
+
         let sending = async {
             let format: Format = match to.kind {
                 ChannelKind::Email => return email::send(self, &address, message, &id).await,
@@ -55,16 +56,18 @@ impl Sender {
             call(&address, |client, url| format(client.post(url.clone()).header(IDEMPOTENCY_KEY, &id), url, message))
                 .await
         };
-        let result = tokio::time::timeout(timeout, sending).await;
-        result.unwrap_or_else(|_| Err(format!("no response within {}s", timeout.as_secs())))
+
+        tokio::time::timeout(timeout, sending)
+            .await
+            .unwrap_or_else(|_| Err(format!("no response within {}s", timeout.as_secs())))
     }
 }
 
 /// Completes a `POST` to a URL with a message.
 type Format = fn(RequestBuilder, &Url, &Notification) -> RequestBuilder;
 
-/// Follows no redirect, and shows nothing of the response but its status: users choose the URL, and the request comes
-/// from inside the cluster's network.
+/// Sends a request to a webhook. Follows no redirect, and shows nothing of the response but its status: users choose
+/// the URL, and the request comes from inside the cluster's network.
 pub(super) async fn call(
     address: &str,
     request: impl FnOnce(&reqwest::Client, &Url) -> RequestBuilder,
@@ -75,6 +78,7 @@ pub(super) async fn call(
         tracing::warn!(host = url.host_str(), error, "could not reach a webhook");
         "no connection to the receiver: the pacemaker's log says why".to_owned()
     };
+
     let client = node::http::builder().build().map_err(failed)?;
     let status = request(&client, &url).send().await.map_err(failed)?.status();
     if status.is_success() { Ok(()) } else { Err(format!("the receiver responded with {status}")) }
@@ -86,11 +90,16 @@ pub(crate) fn receiver_of(kind: ChannelKind, address: &str) -> Result<String, &'
         return Err("The address is longer than 2,000 bytes.");
     }
     if kind == ChannelKind::Email {
-        let address = address.parse::<lettre::Address>();
-        return address.map(|address| address.to_string()).map_err(|_| "This is not an email address.");
+        return address
+            .parse::<lettre::Address>()
+            .map(|address| address.to_string())
+            .map_err(|_| "This is not an email address.");
     }
-    let url = Url::parse(address).ok().filter(|url| matches!(url.scheme(), "http" | "https"));
-    let url = url.ok_or("The address is not a URL that starts with https:// or http://.")?;
+
+    let url = Url::parse(address)
+        .ok()
+        .filter(|url| matches!(url.scheme(), "http" | "https"))
+        .ok_or("The address is not a URL that starts with https:// or http://.")?;
     if kind == ChannelKind::Telegram && telegram::chat(&url).is_none() {
         return Err("The URL of a Telegram bot must end with /sendMessage?chat_id=NUMBER.");
     }
@@ -102,14 +111,14 @@ fn details(message: &Notification) -> String {
     format!("{}\n\n{}", message.text, message.output).trim_end().to_owned()
 }
 
-/// The same as a block of code in Markdown, in which what an application has printed neither links nor mentions.
+/// The details as a block of code in Markdown, so that an application's output can neither link nor mention anyone.
 fn code_block(message: &Notification) -> String {
     format!("```\n{}\n```", details(message).replace("```", "'''"))
 }
 
 /// A title in bold, or as code if it could link or mention. Backslashes would not prevent either.
 fn markdown_title(title: &str) -> String {
-    let is_plain = |one: char| one.is_alphanumeric() || " /:,-%'".contains(one);
+    let is_plain = |character: char| character.is_alphanumeric() || " /:,-%'".contains(character);
     if title.chars().all(is_plain) && !title.contains("://") {
         return format!("**{title}**");
     }

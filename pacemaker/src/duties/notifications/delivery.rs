@@ -1,7 +1,7 @@
-//! The duty that empties the outboxes: each channel gets its messages in order, and waits for no other.
+//! The duty that empties the outboxes: each channel gets its messages in order, and waits for no other channel.
 //!
-//! A message leaves the outbox only after its receiver has accepted it. If the leader dies between the two, the next one
-//! sends it again, with the same ID.
+//! A message leaves the outbox only after its receiver has accepted it. If the leader dies between these two steps, the
+//! next leader sends the message again, with the same ID.
 
 use std::time::Duration;
 
@@ -15,12 +15,12 @@ use pacemaker_raft::Proposer;
 use super::Sender;
 use crate::duties::runner::{AttemptOutcome, Duty};
 
-/// The timeout for a receiver. One that accepts a message later gets it again.
+/// The timeout for a receiver. A receiver that accepts a message later gets it again.
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// The pauses between two attempts.
 const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(5 * 60));
-/// A message that could not be delivered for this long is given up, so that one that the receiver refuses does not
-/// block the others for ever.
+/// A message that could not be delivered for this long is given up, so that a message that the receiver refuses does
+/// not block the others forever.
 const GIVE_UP_AFTER: Span = Span::seconds(6 * 3_600);
 
 /// Sends the queued messages.
@@ -33,7 +33,7 @@ pub(crate) struct Deliveries {
 /// The delivery of one channel's oldest message.
 pub(crate) struct DeliveryTask {
     channel: ChannelId,
-    /// The message that was accepted, until the log says so.
+    /// The number of the message that the receiver has accepted, until the log has recorded that.
     sent: Option<u64>,
     backoff: Backoff,
 }
@@ -43,9 +43,8 @@ impl Duty for Deliveries {
     type Task = DeliveryTask;
 
     fn due(&mut self, state: &State) -> Vec<(ChannelId, DeliveryTask)> {
-        let waiting = state.channels().filter(|(_, channel)| !channel.outbox.is_empty());
         let task = |channel| DeliveryTask { channel, sent: None, backoff: RETRY_BACKOFF };
-        waiting.map(|(id, _)| (id, task(id))).collect()
+        state.channels().filter(|(_, channel)| !channel.outbox.is_empty()).map(|(id, _)| (id, task(id))).collect()
     }
 
     async fn attempt(&self, task: &mut DeliveryTask) -> AttemptOutcome {
@@ -53,13 +52,16 @@ impl Duty for Deliveries {
         if self.proposer.barrier_as_leader().await.is_err() {
             return AttemptOutcome::RetryAfter(task.backoff.next_wait());
         }
+
         let replica = &self.sender.replica;
-        let Some((to, delivery, known)) = replica.read(|state| {
+        let oldest = replica.read(|state| {
             let channel = state.channel(task.channel)?;
             Some((channel.subscription.clone(), channel.outbox.front()?.clone(), channel.failure.clone()))
-        }) else {
+        });
+        let Some((to, delivery, recorded_failure)) = oldest else {
             return AttemptOutcome::Done;
         };
+
         let failure = if task.sent == Some(delivery.number) {
             None
         } else {
@@ -67,9 +69,10 @@ impl Duty for Deliveries {
         };
         task.sent = failure.is_none().then_some(delivery.number);
         let is_done = failure.is_none() || replica.now().since(delivery.at) > GIVE_UP_AFTER;
-        if !is_done && known.is_some() {
+        if !is_done && recorded_failure.is_some() {
             return AttemptOutcome::RetryAfter(task.backoff.next_wait());
         }
+
         if let Some(failure) = &failure {
             tracing::warn!(channel = %task.channel, failure, "could not deliver a notification");
         }

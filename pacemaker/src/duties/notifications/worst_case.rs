@@ -1,5 +1,5 @@
-//! Reports the failures that leave no leader to report them: a pacemaker without one sends a message itself, and an
-//! outside monitor notices when the heartbeat stops.
+//! Reports the failures that leave no leader to report them: a pacemaker without a leader sends a message itself, and
+//! an outside monitor notices when the heartbeat stops.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -22,7 +22,8 @@ use crate::duties::runner::{AttemptOutcome, Duty};
 
 /// The time between two heartbeats: the shortest period of the usual monitors.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(60);
-/// The timeout of a heartbeat or a message, which is less than that of a request to the API, and the delay after a failure.
+/// The timeout of a heartbeat or a message, which is less than the timeout of a request to the API. It is also the
+/// delay after a failure.
 const TIMEOUT: Duration = Duration::from_secs(8);
 /// The time between two checks for a leader.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -41,16 +42,18 @@ impl Duty for OutageMonitor {
     const POLL_DELAY: Duration = CHECK_INTERVAL;
 
     fn due(&mut self, state: &State) -> Vec<((), ())> {
-        state.due_heartbeat().map(|_| ((), ())).into_iter().collect()
+        if state.due_heartbeat().is_some() { vec![((), ())] } else { Vec::new() }
     }
 
     async fn attempt(&self, (): &mut ()) -> AttemptOutcome {
-        // A leader that was cut off does not know it.
-        let is_leader = self.proposer.barrier_as_leader().await.is_ok();
-        let Some(heartbeat) = self.sender.replica.read(|state| state.due_heartbeat().cloned()).filter(|_| is_leader)
-        else {
+        // A leader that was cut off does not know it, so the group must confirm the leadership.
+        if self.proposer.barrier_as_leader().await.is_err() {
+            return AttemptOutcome::Done;
+        }
+        let Some(heartbeat) = self.sender.replica.read(|state| state.due_heartbeat().cloned()) else {
             return AttemptOutcome::Done;
         };
+
         if let Err(reason) = self.sender.send_heartbeat(&heartbeat).await {
             tracing::warn!(receiver = heartbeat.receiver, reason, "could not send the heartbeat");
             return AttemptOutcome::RetryAfter(TIMEOUT);
@@ -68,42 +71,54 @@ impl Sender {
 }
 
 impl OutageMonitor {
-    /// Tells the cluster's channels when this pacemaker has had no leader for a while, and when it has one again.
+    /// Tells the cluster's channels when this pacemaker has had no leader for a while, and when it has a leader again.
     pub(crate) async fn report_missing_leader(self, shutdown: CancellationToken) {
         let watching = async {
-            let (mut leader_seen, mut warned, mut delay) = (Instant::now(), BTreeSet::new(), CHECK_INTERVAL);
-            let mut started = wall_clock();
+            let mut leader_seen = Instant::now();
+            let mut warned = BTreeSet::new();
+            let mut delay = CHECK_INTERVAL;
+            let mut outage_started = wall_clock();
+
             loop {
                 host::delay(delay).await;
                 // A pacemaker that is joining or was removed needs no leader.
                 if self.proposer.has_leader() || !self.proposer.group().voters().contains(&self.proposer.local_id()) {
                     leader_seen = Instant::now();
                     if warned.is_empty() {
-                        started = wall_clock();
+                        outage_started = wall_clock();
                     }
                 }
+
                 let threshold = self.sender.replica.read(|state| state.settings().node_ttl.duration() * SETTLED_TTLS);
-                let delivery = self.message(started, leader_seen.elapsed() < threshold);
+                let delivery = self.message(outage_started, leader_seen.elapsed() < threshold);
                 delay = if self.update(&mut warned, &delivery).await { CHECK_INTERVAL } else { TIMEOUT };
             }
         };
         shutdown.run_until_cancelled(watching).await;
     }
 
-    /// Sends a message to the channels for which it is news. Returns false if one has not accepted it.
+    /// Sends a message to the channels for which it is news. Returns false if a channel has not accepted it.
     async fn update(&self, warned: &mut BTreeSet<ChannelId>, delivery: &Delivery) -> bool {
         let due: Vec<_> = self.sender.replica.read(|state| {
-            let due = state.channels().filter(|(id, one)| {
-                warned.contains(id) == delivery.notification.is_over
-                    && state.concerns(&one.subscription, Scope::Cluster)
-            });
-            due.map(|(id, one)| (id, one.subscription.clone())).collect()
+            state
+                .channels()
+                .filter(|(id, channel)| {
+                    let is_news = warned.contains(id) == delivery.notification.is_over;
+                    is_news && state.concerns(&channel.subscription, Scope::Cluster)
+                })
+                .map(|(id, channel)| (id, channel.subscription.clone()))
+                .collect()
         });
+
         let outcomes = join_all(due.iter().map(|(_, to)| self.sender.send(to, delivery, TIMEOUT))).await;
         for ((channel, _), outcome) in due.iter().zip(&outcomes) {
             match outcome {
-                Ok(()) if delivery.notification.is_over => _ = warned.remove(channel),
-                Ok(()) => _ = warned.insert(*channel),
+                Ok(()) if delivery.notification.is_over => {
+                    warned.remove(channel);
+                }
+                Ok(()) => {
+                    warned.insert(*channel);
+                }
                 Err(reason) => {
                     tracing::warn!(%channel, reason, "could not deliver a notification about the leader");
                 }
@@ -119,9 +134,12 @@ impl OutageMonitor {
         } else {
             (
                 format!("Node {node} finds no leader"),
-                "Either most pacemakers are down, or this machine is cut off from them. Without a leader, nothing is replaced or changed, and databases with a standby may stop. Start the other machines; if they are lost for good, run `pm cluster recover` on this one.",
+                "Either most pacemakers are down, or this machine is cut off from them. Without a leader, nothing is \
+                 replaced or changed, and databases with a standby may stop. Start the other machines; \
+                 if they are lost for good, run `pm cluster recover` on this one.",
             )
         };
+
         let notification = Notification {
             cause: format!("leader/{node}"),
             is_over: is_resolved,

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use common::api::definitions::Stopped;
-use common::id::{ApplicationId, ApplicationName, InstanceTypeName, WorkspaceStub};
+use common::id::{ApplicationId, ApplicationName, InstanceTypeName, WorkspaceId, WorkspaceStub};
 use common::job::JobState;
 use common::protocol::Feature;
 use common::workspace::PREVIEW_OF;
@@ -39,21 +39,28 @@ impl Duty for AbandonedPreviews {
     const CONCURRENCY: usize = 4;
 
     fn due(&mut self, state: &State) -> Vec<(WorkspaceStub, WorkspaceStub)> {
-        let workspaces = state.workspaces().into_iter();
-        let unprotected = workspaces.filter(|workspace| !has_protected(state, &workspace.stub));
-        let abandoned = unprotected.filter(|workspace| {
-            let owner = workspace.tags.get(PREVIEW_OF).and_then(serde_json::Value::as_u64);
-            let mut previews = state.applications().values().filter(|preview| preview.workspace == workspace.id);
-            owner.is_some_and(|owner| {
-                match (state.repository(ApplicationId(owner)), previews.next()) {
-                    (Err(_), _) => true,
-                    (Ok(_), Some(preview)) => preview.job.is_none() && preview.stopped == Some(Stopped::Unscrubbed),
-                    // A pending fetch may be about to use it.
-                    (Ok(repository), None) => repository.wanted.is_empty(),
-                }
+        let is_abandoned = |workspace_id: WorkspaceId, owner: Option<u64>| {
+            let Some(owner) = owner else {
+                return false;
+            };
+            let preview = state.applications().values().find(|preview| preview.workspace == workspace_id);
+            match (state.repository(ApplicationId(owner)), preview) {
+                (Err(_), _) => true,
+                (Ok(_), Some(preview)) => preview.job.is_none() && preview.stopped == Some(Stopped::Unscrubbed),
+                // A pending fetch may be about to use the empty workspace.
+                (Ok(repository), None) => repository.wanted.is_empty(),
+            }
+        };
+
+        state
+            .workspaces()
+            .into_iter()
+            .filter(|workspace| !has_protected(state, &workspace.stub))
+            .filter(|workspace| {
+                is_abandoned(workspace.id, workspace.tags.get(PREVIEW_OF).and_then(serde_json::Value::as_u64))
             })
-        });
-        abandoned.map(|one| (one.stub.clone(), one.stub)).collect()
+            .map(|workspace| (workspace.stub.clone(), workspace.stub))
+            .collect()
     }
 
     async fn attempt(&self, stub: &mut WorkspaceStub) -> AttemptOutcome {
@@ -70,12 +77,16 @@ pub(crate) struct OutdatedPreviews(pub(crate) Repositories);
 
 impl Duty for OutdatedPreviews {
     type Key = WorkspaceStub;
-    /// The original and the workspace; none once it was tried.
+    /// The original and the workspace; none once the update was tried.
     type Task = Option<(ApplicationId, WorkspaceStub)>;
     const POLL_DELAY: Duration = Duration::from_secs(1);
 
     fn due(&mut self, state: &State) -> Vec<(Self::Key, Self::Task)> {
-        state.outdated_previews().into_iter().map(|due| (due.1.clone(), Some(due))).collect()
+        state
+            .outdated_previews()
+            .into_iter()
+            .map(|(original, workspace)| (workspace.clone(), Some((original, workspace))))
+            .collect()
     }
 
     async fn attempt(&self, task: &mut Self::Task) -> AttemptOutcome {
@@ -99,24 +110,26 @@ impl Repositories {
         stub: &WorkspaceStub,
         name: &ApplicationName,
     ) -> Result<(), RetryReason> {
-        let created = self.propose(Command::CreateWorkspace(CreateWorkspace {
+        let command = Command::CreateWorkspace(CreateWorkspace {
             name: format!("Pull request {} of {name}", due.pull_request),
             stub: stub.clone(),
-            // If another application has a workspace of this name, this is refused.
+            // If another application has a workspace of this name, the command is refused.
             tags: BTreeMap::from([(PREVIEW_OF.to_owned(), due.application.0.into())]),
-        }));
-        created.await?;
+        });
+        self.propose(command).await?;
+
         if self.context.read(State::protocol).supports(Feature::Previews) {
             return self.define_preview(due.application, stub, name).await;
         }
+
         let settings = self.context.read(|state| {
             let is_new = matches!(state.deployment_scope(stub, name), Some(Scope::Workspace(_)));
-            state.settings_to_copy(due.application, stub).filter(|_| is_new)
+            if is_new { state.settings_to_copy(due.application, stub) } else { None }
         });
-        match settings {
-            Some(settings) => self.propose(Command::ChangeSettings(settings)).await.map(drop),
-            None => Ok(()),
+        if let Some(settings) = settings {
+            self.propose(Command::ChangeSettings(settings)).await?;
         }
+        Ok(())
     }
 
     /// Defines a new preview, and waits until its data is scrubbed if it gets any.
@@ -129,7 +142,7 @@ impl Repositories {
         let (is_deployed, stopped) = self.context.read(|state| {
             state
                 .deployed_to(stub, name)
-                .map(|one| (one.current.is_some() || one.job.is_some(), one.stopped))
+                .map(|preview| (preview.current.is_some() || preview.job.is_some(), preview.stopped))
                 .unwrap_or_default()
         });
         if stopped == Some(Stopped::Unscrubbed) {
@@ -138,6 +151,7 @@ impl Repositories {
         if is_deployed {
             return Ok(());
         }
+
         self.complete(self.context.read(|state| state.define_preview(original, stub))).await
     }
 
@@ -147,14 +161,17 @@ impl Repositories {
         let pacemaker_core::command::Outcome::Job { job, .. } = self.propose(Command::Define(define)).await? else {
             return Ok(());
         };
+
         let ended =
             self.context.replica.wait_for(|state| state.job(job).filter(|job| job.state.is_final()).cloned()).await;
         if ended.state == JobState::Succeeded {
             return Ok(());
         }
-        let reason = ended
-            .failure
-            .map_or_else(|| "it was aborted".to_owned(), |one| format!("{}\n{}", one.message, one.output_tail));
+
+        let reason = ended.failure.map_or_else(
+            || "it was aborted".to_owned(),
+            |failure| format!("{}\n{}", failure.message, failure.output_tail),
+        );
         Err(RetryReason::Failed(format!("why: could not prepare the preview, or copy and scrub the data: {reason}")))
     }
 
@@ -175,8 +192,9 @@ impl Repositories {
     /// True for a workspace that was made for pull requests of this application.
     pub(super) fn owns_preview(&self, due: &DueFetch, stub: &WorkspaceStub) -> bool {
         self.context.read(|state| {
-            let mut workspaces = state.workspaces().into_iter();
-            workspaces.any(|one| one.stub == *stub && one.tags.get(PREVIEW_OF) == Some(&due.application.0.into()))
+            state.workspaces().into_iter().any(|workspace| {
+                workspace.stub == *stub && workspace.tags.get(PREVIEW_OF) == Some(&due.application.0.into())
+            })
         })
     }
 
@@ -185,21 +203,22 @@ impl Repositories {
         if self.context.read(|state| has_protected(state, stub)) {
             return Ok(());
         }
-        let found = self.context.read(|state| {
-            let mut workspaces = state.workspaces().into_iter();
-            let workspace = workspaces.find(|one| one.stub == *stub)?.id;
-            let mut applications = state.applications().values();
-            let application = applications.find(|one| one.workspace == workspace);
-            let is_connected = application.is_some_and(|one| state.repository(one.id).is_ok());
+
+        let contents = self.context.read(|state| {
+            let workspace_id = state.workspaces().into_iter().find(|workspace| workspace.stub == *stub)?.id;
+            let application = state.applications().values().find(|application| application.workspace == workspace_id);
+            let is_connected = application.is_some_and(|application| state.repository(application.id).is_ok());
             Some((application.cloned(), is_connected))
         });
-        let Some((application, is_connected)) = found else {
+        let Some((application, is_connected)) = contents else {
             return Ok(());
         };
+
         let Some(application) = application else {
             let command = Command::DeleteWorkspace(DeleteWorkspace { workspace: stub.clone() });
             return self.propose(command).await.map(drop);
         };
+
         if is_connected {
             let command = Command::ConnectRepository(ConnectRepository {
                 workspace: stub.clone(),
@@ -214,9 +233,9 @@ impl Repositories {
             self.propose(Command::Define(blank.map_err(RetryReason::Refused)?)).await?;
         } else if application.versions.is_empty() {
             let mut changes: BTreeMap<Option<InstanceTypeName>, SettingChanges> = BTreeMap::new();
-            for (instance_type, variable, _) in application.settings().iter() {
-                let type_changes = changes.entry(instance_type.cloned()).or_default();
-                type_changes.insert(variable.clone(), None);
+            for setting in application.settings().iter() {
+                let type_changes = changes.entry(setting.instance_type.cloned()).or_default();
+                type_changes.insert(setting.name.clone(), None);
             }
             self.change_settings(stub, &application.name, changes).await?;
         } else if application.busy_with().is_none() {
@@ -227,10 +246,10 @@ impl Repositories {
     }
 }
 
-/// True if a workspace has a protected application. Users can put one into that of a preview, or tag theirs as one.
+/// True if a workspace has a protected application. Users can put such an application into the workspace of a preview,
+/// or tag their own workspace as a preview.
 fn has_protected(state: &State, stub: &WorkspaceStub) -> bool {
-    let mut protected = state.protected();
-    protected.any(|application| state.workspace_scope(stub) == Some(Scope::Workspace(application.workspace)))
+    state.protected().any(|application| state.workspace_scope(stub) == Some(Scope::Workspace(application.workspace)))
 }
 
 /// The name of a pull request's workspace: `shop-pr-12`, or `shop-test-pr-12` for the application in workspace `test`.
@@ -243,13 +262,19 @@ pub(super) fn preview_of(
         DEFAULT_WORKSPACE => format!("-pr-{pull_request}"),
         workspace => format!("-{workspace}-pr-{pull_request}"),
     };
-    let letters = name.as_str().to_ascii_lowercase();
-    let letters = letters.chars().map(|letter| match letter {
-        'a'..='z' | '0'..='9' => letter,
-        _ => '-',
-    });
+
     let max_len = LABEL_MAX_BYTES.saturating_sub(suffix.len());
-    let prefix: String = letters.take(max_len).collect();
+    let prefix: String = name
+        .as_str()
+        .to_ascii_lowercase()
+        .chars()
+        .map(|letter| match letter {
+            'a'..='z' | '0'..='9' => letter,
+            _ => '-',
+        })
+        .take(max_len)
+        .collect();
+
     let stub = format!("{}{suffix}", prefix.trim_matches('-'));
     WorkspaceStub::parse(stub.trim_start_matches('-')).ok()
 }
@@ -260,13 +285,14 @@ mod tests {
 
     #[test]
     fn preview_workspace_names_are_valid_dns_labels() {
-        let of = |name: &str, workspace: &str| {
+        let preview_name = |name: &str, workspace: &str| {
             let name = ApplicationName::parse(name).unwrap();
             let workspace = WorkspaceStub::parse(workspace).unwrap();
             preview_of(&name, &workspace, 12).unwrap().to_string()
         };
-        assert_eq!(of("shop", "default"), "shop-pr-12");
-        assert_eq!(of("My.Shop", "test"), "my-shop-test-pr-12");
-        assert!(of(&"a".repeat(60), "test").len() <= LABEL_MAX_BYTES);
+
+        assert_eq!(preview_name("shop", "default"), "shop-pr-12");
+        assert_eq!(preview_name("My.Shop", "test"), "my-shop-test-pr-12");
+        assert!(preview_name(&"a".repeat(60), "test").len() <= LABEL_MAX_BYTES);
     }
 }

@@ -1,6 +1,6 @@
-//! The leader's looks at repositories: for new commits, and for the checks of one that waits.
+//! The leader's looks at repositories: for new commits, and for the checks of a commit that waits.
 //!
-//! Like a fetch, each is a task on a heart, so no pacemaker connects to an address that a developer has chosen.
+//! Like a fetch, each look is a task on a heart, so no pacemaker connects to an address that a developer has chosen.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,9 +29,9 @@ use crate::nodes::task::DelegatedTask;
 const POLL: Interval = Interval::new("repository_poll", Duration::from_mins(5));
 /// The time between two looks at checks that are running.
 const CHECKS: Interval = Interval::new("repository_checks", Duration::from_secs(30));
-/// The time limit of a task. Whoever connects a repository waits for one or two.
+/// The time limit of a task. Whoever connects a repository waits for one or two tasks.
 const TASK_TIMEOUT: Duration = Duration::from_secs(40);
-/// The longest pause that a forge can demand. Their limits count by the hour.
+/// The longest pause that a forge can demand. The limits of forges count by the hour.
 const PAUSE_MAX: Duration = Duration::from_hours(1);
 
 /// Looks at repositories; clones share their state.
@@ -47,7 +47,7 @@ struct LastLook {
     at: Instant,
     /// The pause that the forge has asked for, or that follows a failure.
     pause: Duration,
-    /// The last log index before it.
+    /// The last log index before the look.
     began: Generation,
 }
 
@@ -56,35 +56,50 @@ impl RepositoryWatches {
         Self { repositories, looks: Arc::default() }
     }
 
+    /// Looks at a repository and records the result. Returns the least time until the next look.
     async fn look(&self, id: ApplicationId, began: Generation) -> Duration {
         let context = &self.repositories.context;
         let Some(repository) = context.read(|state| state.repository(id).ok().cloned()) else {
             return Duration::ZERO;
         };
+
         let action = repository.watch.action();
         let look = FinishedLook {
             began,
             result: self.repositories.ask_forge(id, &repository, action).await,
             least_wait: Span::seconds(CHECKS.get().as_secs()),
         };
-        let mut usual = if look.result.error.is_none() { Duration::ZERO } else { CHECKS.get() };
+
+        let mut default_pause = if look.result.error.is_none() { Duration::ZERO } else { CHECKS.get() };
         let now = context.replica.now();
         if let Some(look) = context.read(|state| state.judge_look(id, &look, now))
             && let Err(error) = self.repositories.propose(Command::RecordLook(look)).await
         {
-            tracing::debug!(application = %id, %error, "could not record a look at a repository: the next one follows");
-            usual = CHECKS.get();
+            tracing::debug!(
+                application = %id,
+                %error,
+                "could not record a look at a repository: the next one follows"
+            );
+            default_pause = CHECKS.get();
         }
-        look.result.retry_after.map_or(usual, Duration::from_secs).min(PAUSE_MAX)
+
+        look.result.retry_after.map_or(default_pause, Duration::from_secs).min(PAUSE_MAX)
     }
 }
 
 /// The time between two looks; none if only a webhook causes the next.
 fn interval(watch: &Watch, last: &LastLook) -> Option<Duration> {
+    if watch.is_asked && watch.changed > last.began {
+        return Some(Duration::ZERO);
+    }
+    if watch.failing.is_some() {
+        return Some(POLL.get());
+    }
+    if watch.is_asked {
+        return Some(Duration::ZERO);
+    }
+
     match watch.head.as_ref().map(|head| &head.verdict) {
-        _ if watch.is_asked && watch.changed > last.began => Some(Duration::ZERO),
-        _ if watch.failing.is_some() => Some(POLL.get()),
-        _ if watch.is_asked => Some(Duration::ZERO),
         Some(Verdict::Wait(_)) => Some(CHECKS.get()),
         // A check may be repeated.
         Some(Verdict::Failed(_) | Verdict::TimedOut(_) | Verdict::Unchecked) => Some(POLL.get()),
@@ -95,23 +110,27 @@ fn interval(watch: &Watch, last: &LastLook) -> Option<Duration> {
 impl Duty for RepositoryWatches {
     type Key = ApplicationId;
     type Task = ApplicationId;
-    /// After a change of the leader, all are due together.
+    /// After a change of the leader, all repositories are due together.
     const CONCURRENCY: usize = 4;
 
     fn due(&mut self, state: &State) -> Vec<(ApplicationId, ApplicationId)> {
         let mut looks = self.looks.lock();
         looks.retain(|id, _| state.repository(*id).is_ok());
-        let due = state.applications().iter().filter_map(|(id, application)| {
-            let repository = application.repository.as_ref()?;
-            let last = looks.entry(*id).or_insert_with(|| LastLook {
-                at: Instant::now(),
-                pause: Duration::ZERO,
-                began: Generation(0),
-            });
-            let is_due = last.at.elapsed() >= interval(&repository.watch, last)?.max(last.pause);
-            (is_due && !repository.wanted.contains_key(&BRANCH)).then_some((*id, *id))
-        });
-        due.collect()
+
+        state
+            .applications()
+            .iter()
+            .filter_map(|(id, application)| {
+                let repository = application.repository.as_ref()?;
+                let last = looks.entry(*id).or_insert_with(|| LastLook {
+                    at: Instant::now(),
+                    pause: Duration::ZERO,
+                    began: Generation(0),
+                });
+                let is_due = last.at.elapsed() >= interval(&repository.watch, last)?.max(last.pause);
+                (is_due && !repository.wanted.contains_key(&BRANCH)).then_some((*id, *id))
+            })
+            .collect()
     }
 
     async fn attempt(&self, id: &mut ApplicationId) -> AttemptOutcome {
@@ -146,20 +165,22 @@ impl Repositories {
         action: ForgeAction,
     ) -> Result<ForgeResult, RetryReason> {
         let failed = |reason: &str| RetryReason::Failed(reason.to_owned());
-        let secrets = Secrets::open(&repository.secrets, &self.context);
+        let secrets = Secrets::open(&repository.secrets, &self.context).ok_or_else(|| failed(KEYS_LOST))?;
         let repository = FetchTask {
             url: repository.url.clone(),
             branch: repository.branch.clone(),
             folder: repository.folder.clone(),
-            keys: secrets.ok_or_else(|| failed(KEYS_LOST))?.keys,
+            keys: secrets.keys,
             forge: repository.watch.hook_forge,
         };
+
         let request =
             serde_json::to_string(&ForgeTask { repository, action }).map_err(|error| failed(&error.to_string()))?;
         let (Some(workspace), Some(application)) = self.context.read(|state| state.scope_names(Scope::Application(id)))
         else {
             return Err(RetryReason::Removing);
         };
+
         let task = DelegatedTask {
             arguments: ["git", "forge"].map(str::to_owned).to_vec(),
             secrets: BTreeMap::from([(FETCH_VARIABLE, Secret::new(request))]),
@@ -167,6 +188,7 @@ impl Repositories {
             application,
             tools: Vec::new(),
         };
+
         let ended = self.one_offs.run_task(task, stream::empty()).await?.finish().await;
         serde_json::from_slice(&ended.output)
             .map_err(|_| failed("its task failed: a heart may have stopped, or run an older pm"))

@@ -14,7 +14,7 @@ use crate::http::error::{ApiResult, Failure};
 
 /// Wrong attempts that may come at once, such as from a fleet of machines with the same old token.
 const BURST: u32 = 200;
-/// After that, one attempt is allowed per interval.
+/// After a burst, one attempt is allowed per interval.
 const REFILL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Counts wrong attempts.

@@ -46,7 +46,7 @@ impl Caller {
         }
     }
 
-    /// The caller's token, unless it is the one that the cluster was created with.
+    /// The caller's token, unless it is the token that the cluster was created with.
     pub(crate) fn token(&self) -> Option<TokenId> {
         match self {
             Self::User(user) => user.holder.token,
@@ -71,7 +71,7 @@ impl Caller {
         }
     }
 
-    /// Refuses a node that speaks for another one.
+    /// Refuses a node that speaks for another node.
     pub(crate) fn check_acts_for(&self, node: NodeId) -> ApiResult<()> {
         match self {
             Self::Node(identity) if identity.node != node => {
@@ -125,18 +125,20 @@ pub(crate) fn check_not_removed(replica: &Replica, node: NodeId) -> ApiResult<()
 /// The refusal of a removed node, whose certificate may be valid for hours. Its machine may have the only copy of some
 /// data, so the message never advises deleting anything.
 pub(crate) fn removed(state: &State, node: NodeId) -> Failure {
-    let lost = state.lost_with(node).into_iter();
-    let lost = lost.map(|one| format!("`{}` of `{}`", one.service, one.application));
-    let lost: Vec<String> = lost.collect();
+    let lost: Vec<String> =
+        state.lost_with(node).into_iter().map(|data| format!("`{}` of `{}`", data.service, data.application)).collect();
     let advice = if lost.is_empty() {
-        "To use the machine again, start its agent with a new data directory and a new join token. Keep the old directory until you are sure that no application needs its data."
+        "To use the machine again, start its agent with a new data directory and a new join token. \
+         Keep the old directory until you are sure that no application needs its data."
             .to_owned()
     } else {
         format!(
-            "Keep its data directory, which has the only copy of the data of {}. To take the machine back with this data, run `pm node readmit {node}`.",
+            "Keep its data directory, which has the only copy of the data of {}. \
+             To take the machine back with this data, run `pm node readmit {node}`.",
             lost.join(", ")
         )
     };
+
     Failure::denied(
         "node_removed",
         "The node was removed from the cluster.",
@@ -151,7 +153,8 @@ pub(crate) fn expired(identity: &PeerIdentity) -> Failure {
         "certificate_expired",
         "The node's certificate has expired.",
         format!(
-            "The certificate of node {} expired at {}. The agent renews it automatically; if it does not, compare the machine's clock with the cluster's.",
+            "The certificate of node {} expired at {}. The agent renews it automatically; \
+             if it does not, compare the machine's clock with the cluster's.",
             identity.node, identity.expires
         ),
     )

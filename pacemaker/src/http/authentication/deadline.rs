@@ -21,23 +21,26 @@ pub(super) enum Leader {
     CutOff,
 }
 
-/// Waits for a handler. A busy machine gets a long time, but a pacemaker without a leader does not.
+/// Waits for a handler. The time limit is generous, for busy machines, but short while there is no leader.
 pub(super) async fn limit<T>(handler: impl Future<Output = T>, leader: impl Fn() -> Leader) -> ApiResult<T> {
     let mut handler = pin!(handler);
-    let mut leaderless = 0;
+    let mut leaderless_seconds = 0;
+
     for _ in 0..ANSWER_SECONDS {
         if let Ok(response) = timeout(Duration::from_secs(1), &mut handler).await {
             return Ok(response);
         }
-        leaderless = match leader() {
+
+        leaderless_seconds = match leader() {
             Leader::Known => 0,
-            Leader::Unknown => leaderless + 1,
+            Leader::Unknown => leaderless_seconds + 1,
             Leader::CutOff => LEADERLESS_SECONDS,
         };
-        if leaderless == LEADERLESS_SECONDS {
+        if leaderless_seconds == LEADERLESS_SECONDS {
             return Err(timed_out("This pacemaker has no connection with a leader: see `pm cluster status`."));
         }
     }
+
     Err(timed_out("The cluster is busy, or its disk is slow. Try again in a moment."))
 }
 
@@ -56,7 +59,7 @@ mod tests {
 
     use super::*;
 
-    /// Whether a handler that needs so many seconds gets to answer, and after how many seconds the request ends.
+    /// Whether a handler that takes `seconds` gets to answer, and after how many seconds the request ends.
     async fn outcome(seconds: u64, leader: fn(u64) -> Leader) -> (bool, u64) {
         let started = Instant::now();
         let handler = sleep_until(started + Duration::from_secs(seconds));

@@ -1,12 +1,12 @@
 //! Slows down guessing of passwords, without locking anyone out.
 //!
-//! Wrong attempts are counted for a user at an address, and for the address alone. After the first few, each has to
-//! wait twice as long as the one before, up to a minute. Attempts from another address do not wait, so guessing cannot
-//! lock a user out. If a user's password is guessed from many addresses, each address has fewer free attempts. Unknown
-//! users are counted in the same way, so that nothing tells them apart. Each pacemaker counts on its own, and forgets
-//! after an hour.
+//! Wrong attempts are counted for a user at an address, and for the address alone. After the first few, each attempt
+//! has to wait twice as long as the previous one, up to a minute. Attempts from another address do not wait, so
+//! guessing cannot lock a user out. If a user's password is guessed from many addresses, each address has fewer free
+//! attempts. Unknown users are counted in the same way, so that the waits do not reveal which users exist. Each
+//! pacemaker counts on its own, and forgets after an hour.
 //!
-//! Codes of a second factor have only six digits, so wrong ones are counted for the user from all addresses together.
+//! Codes of a second factor have only six digits, so wrong codes are counted for the user from all addresses together.
 //! Only someone who knows the password can make a user wait this way.
 
 use std::collections::HashMap;
@@ -22,7 +22,7 @@ use crate::http::error::{ApiResult, Failure};
 
 /// Free wrong attempts for a user from one address: people mistype.
 const FREE_ATTEMPTS: u32 = 5;
-/// The same for all users at one address: an office may share one.
+/// Free wrong attempts for all users at one address together: an office may share an address.
 const FREE_PER_ADDRESS: u32 = 50;
 /// Wrong attempts for a user from all addresses, after which each address has only one free attempt.
 const ATTACK_THRESHOLD: u32 = 100;
@@ -34,9 +34,9 @@ const WAIT_MAX: Duration = Duration::from_secs(60);
 const CODE_WAIT_MAX: Duration = Duration::from_secs(900);
 /// How long wrong attempts are remembered after the last one.
 const RETENTION: Duration = Duration::from_secs(3600);
-/// The same for codes. With a shorter time, guessing in bursts would avoid the longest wait.
+/// How long wrong codes are remembered. With a shorter time, guessing in bursts would avoid the longest wait.
 const CODE_RETENTION: Duration = Duration::from_secs(24 * 3600);
-/// The most counts that are kept, some megabytes; beyond that, the oldest tenth is forgotten.
+/// The most counts that are kept, which take some megabytes. Beyond that, the oldest tenth is forgotten.
 const ENTRIES_MAX: usize = 20_000;
 
 /// What wrong attempts are counted for.
@@ -84,7 +84,7 @@ impl LoginThrottle {
         to_result(self.take_one(subject, FREE_PER_ADDRESS, Instant::now()))
     }
 
-    /// Takes back such an attempt.
+    /// Takes back an attempt that [`Self::take_address`] has counted.
     pub(crate) fn refund_address(&self, address: Option<IpAddr>) {
         let mut counts = self.0.lock();
         refund_one(&mut counts, &Subject::Address(address.map(network)));
@@ -101,11 +101,11 @@ impl LoginThrottle {
         counts.remove(&Subject::Codes(user.clone()));
     }
 
-    fn take_one(&self, subject: Subject, free: u32, now: Instant) -> Option<Duration> {
+    fn take_one(&self, subject: Subject, free_attempts: u32, now: Instant) -> Option<Duration> {
         let mut counts = self.0.lock();
-        let wait = wait_time(&counts, &subject, free, now);
+        let wait = wait_time(&counts, &subject, free_attempts, now);
         if wait.is_none() {
-            count(&mut counts, [subject], now);
+            count_failure(&mut counts, [subject], now);
         }
         wait
     }
@@ -113,14 +113,17 @@ impl LoginThrottle {
     fn take_at(&self, user: &UserName, address: Option<IpAddr>, now: Instant) -> Option<Duration> {
         let mut counts = self.0.lock();
         let [user, address, both] = subjects(user, address);
+
         let is_attacked = counts
             .get(&user)
             .is_some_and(|failures| failures.is_recent(&user, now) && failures.count >= ATTACK_THRESHOLD);
-        let free = if is_attacked { 1 } else { FREE_ATTEMPTS };
-        let wait = wait_time(&counts, &both, free, now);
-        let wait = wait.max(wait_time(&counts, &address, FREE_PER_ADDRESS, now));
+        let free_attempts = if is_attacked { 1 } else { FREE_ATTEMPTS };
+        let user_wait = wait_time(&counts, &both, free_attempts, now);
+        let address_wait = wait_time(&counts, &address, FREE_PER_ADDRESS, now);
+
+        let wait = user_wait.max(address_wait);
         if wait.is_none() {
-            count(&mut counts, [user, address, both], now);
+            count_failure(&mut counts, [user, address, both], now);
         }
         wait
     }
@@ -139,28 +142,21 @@ impl FailedLogins {
 type Counts = HashMap<Subject, FailedLogins>;
 
 /// How long the next attempt still has to wait.
-fn wait_time(counts: &Counts, subject: &Subject, free: u32, now: Instant) -> Option<Duration> {
+fn wait_time(counts: &Counts, subject: &Subject, free_attempts: u32, now: Instant) -> Option<Duration> {
     let failures = counts.get(subject).filter(|failures| failures.is_recent(subject, now))?;
     let max_delay = match subject {
         Subject::Codes(_) => CODE_WAIT_MAX,
         Subject::User(_) | Subject::Address(_) | Subject::Both(..) => WAIT_MAX,
     };
-    wait_after(failures.count, free, max_delay)
+
+    wait_after(failures.count, free_attempts, max_delay)
         .checked_sub(now.saturating_duration_since(failures.last))
-        .filter(|left| !left.is_zero())
+        .filter(|remaining| !remaining.is_zero())
 }
 
-fn count(counts: &mut Counts, subjects: impl IntoIterator<Item = Subject>, now: Instant) {
-    if counts.len() >= ENTRIES_MAX {
-        counts.retain(|subject, failures| failures.is_recent(subject, now));
-    }
-    if counts.len() >= ENTRIES_MAX {
-        let mut times: Vec<Instant> = counts.values().map(|failures| failures.last).collect();
-        times.sort_unstable();
-        let cutoff = times.get(ENTRIES_MAX / 10).copied().unwrap_or(now);
-        // Otherwise, a flood of other names would reset the wait for codes. There is at most one such count per user.
-        counts.retain(|subject, failures| failures.last > cutoff || matches!(subject, Subject::Codes(_)));
-    }
+fn count_failure(counts: &mut Counts, subjects: impl IntoIterator<Item = Subject>, now: Instant) {
+    make_room(counts, now);
+
     for subject in subjects {
         let failures = counts.entry(subject.clone()).or_insert(FailedLogins { count: 0, last: now });
         if !failures.is_recent(&subject, now) {
@@ -168,6 +164,21 @@ fn count(counts: &mut Counts, subjects: impl IntoIterator<Item = Subject>, now: 
         }
         failures.count = failures.count.saturating_add(1);
         failures.last = now;
+    }
+}
+
+/// Forgets old counts if there are too many.
+fn make_room(counts: &mut Counts, now: Instant) {
+    if counts.len() >= ENTRIES_MAX {
+        counts.retain(|subject, failures| failures.is_recent(subject, now));
+    }
+
+    if counts.len() >= ENTRIES_MAX {
+        let mut times: Vec<Instant> = counts.values().map(|failures| failures.last).collect();
+        times.sort_unstable();
+        let cutoff = times.get(ENTRIES_MAX / 10).copied().unwrap_or(now);
+        // Counts of codes stay, or a flood of other names would reset their wait. There is at most one per user.
+        counts.retain(|subject, failures| failures.last > cutoff || matches!(subject, Subject::Codes(_)));
     }
 }
 
@@ -181,13 +192,15 @@ fn to_result(wait: Option<Duration>) -> ApiResult<()> {
     let Some(wait) = wait else {
         return Ok(());
     };
+
     let seconds = wait.as_secs().saturating_add(1);
     Err(Failure::new(
         StatusCode::TOO_MANY_REQUESTS,
         "too_many_attempts",
         "Too many wrong attempts.",
         format!(
-            "There were too many failed logins. Try again in {seconds}s, or ask an administrator for an invitation to choose a new password."
+            "There were too many failed logins. Try again in {seconds}s, or ask an administrator for an invitation to \
+             choose a new password."
         ),
     )
     .with_header(RETRY_AFTER, seconds))
@@ -209,8 +222,8 @@ fn network(address: IpAddr) -> IpAddr {
     }
 }
 
-fn wait_after(failures: u32, free: u32, max_delay: Duration) -> Duration {
-    let Some(excess) = failures.checked_sub(free) else {
+fn wait_after(failures: u32, free_attempts: u32, max_delay: Duration) -> Duration {
+    let Some(excess) = failures.checked_sub(free_attempts) else {
         return Duration::ZERO;
     };
     host::Backoff::new(WAIT_MIN.get(), max_delay).wait_after(excess.saturating_add(1))
@@ -230,7 +243,8 @@ mod tests {
     #[test]
     fn guessing_is_throttled_without_locking_users_out() {
         let throttle = LoginThrottle::default();
-        let (ada, start) = (name("ada"), Instant::now());
+        let ada = name("ada");
+        let start = Instant::now();
         let second = Duration::from_secs(1);
 
         let mut now = start;
@@ -253,11 +267,14 @@ mod tests {
     #[test]
     fn first_attempt_from_an_address_is_not_throttled_during_mass_guessing() {
         let throttle = LoginThrottle::default();
-        let (ada, now) = (name("ada"), Instant::now());
-        for last in 0..=200 {
-            let address = Some(IpAddr::V6(Ipv6Addr::new(0x2001, 0xdb8, 0, last, 1, 2, 3, 4)));
+        let ada = name("ada");
+        let now = Instant::now();
+
+        for subnet in 0..=200 {
+            let address = Some(IpAddr::V6(Ipv6Addr::new(0x2001, 0xdb8, 0, subnet, 1, 2, 3, 4)));
             assert_eq!(throttle.take_at(&ada, address, now), None);
         }
+
         assert_eq!(throttle.take_at(&ada, OFFICE, now), None);
         assert!(throttle.take_at(&ada, OFFICE, now).is_some());
         assert_eq!(throttle.take_at(&name("omar"), OFFICE, now), None);
@@ -268,26 +285,34 @@ mod tests {
         let throttle = LoginThrottle::default();
         let start = Instant::now();
 
-        let seconds = (0..24 * 3600).map(|second| start + Duration::from_secs(second));
-        let waits = seconds.map(|now| throttle.take_one(Subject::Codes(name("ada")), FREE_ATTEMPTS, now));
-        let allowed = waits.filter(Option::is_none).count();
+        let allowed = (0..24 * 3600)
+            .map(|second| start + Duration::from_secs(second))
+            .map(|now| throttle.take_one(Subject::Codes(name("ada")), FREE_ATTEMPTS, now))
+            .filter(Option::is_none)
+            .count();
 
         assert!((96..115).contains(&allowed), "{allowed} attempts in a day");
+
         let next_day = start + Duration::from_secs(26 * 3600);
-        let burst = (0..600).map(|second| next_day + Duration::from_secs(second));
-        let waits = burst.map(|now| throttle.take_one(Subject::Codes(name("ada")), FREE_ATTEMPTS, now));
-        assert_eq!(waits.filter(Option::is_none).count(), 1);
+        let allowed_in_burst = (0..600)
+            .map(|second| next_day + Duration::from_secs(second))
+            .map(|now| throttle.take_one(Subject::Codes(name("ada")), FREE_ATTEMPTS, now))
+            .filter(Option::is_none)
+            .count();
+        assert_eq!(allowed_in_burst, 1);
     }
 
     #[test]
     fn record_of_failed_attempts_is_bounded() {
         let throttle = LoginThrottle::default();
         let mut now = Instant::now();
+
         for number in 0..ENTRIES_MAX {
             let address = Some(IpAddr::from(u32::try_from(number).unwrap().to_be_bytes()));
             now += Duration::from_millis(1);
             throttle.take_at(&name(&format!("p{number}")), address, now);
         }
+
         let count = throttle.0.lock().len();
         assert!((ENTRIES_MAX / 2..ENTRIES_MAX + 3).contains(&count), "{count}");
     }

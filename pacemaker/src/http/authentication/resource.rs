@@ -1,4 +1,4 @@
-//! Finds what a path names, as far as roles can be limited to it.
+//! Finds the scope that a request's path names, so that the caller's roles can be checked for that scope.
 
 use common::id::WorkspaceStub;
 use pacemaker_core::State;
@@ -8,9 +8,9 @@ use pacemaker_core::records::users::Scope;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Resource {
     /// The cluster as a whole.
-    Nothing,
+    Cluster,
     /// Something that exists.
-    Place(Scope),
+    Existing(Scope),
     /// Something that does not exist.
     Unknown,
 }
@@ -28,7 +28,8 @@ pub(super) fn from_path(state: &State, route: &str, path: &str) -> Resource {
             "{run}" => value.parse().ok().and_then(|run| state.run_scope(run)),
             _ => continue,
         };
-        return scope.map_or(Resource::Unknown, Resource::Place);
+        return scope.map_or(Resource::Unknown, Resource::Existing);
     }
-    Resource::Nothing
+
+    Resource::Cluster
 }

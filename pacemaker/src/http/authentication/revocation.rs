@@ -19,7 +19,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 #[error("the node was removed from the cluster, or the token was revoked")]
 struct Revoked;
 
-/// Answers like `handler`, unless the caller's rights end before the last byte.
+/// Returns the response of `handler`, but breaks it off if the caller's rights end before the last byte.
 pub(crate) async fn until_revoked(
     replica: &Arc<Replica>,
     caller: &Caller,
@@ -29,23 +29,26 @@ pub(crate) async fn until_revoked(
         response = handler => response,
         failure = revocation(Arc::clone(replica), caller.clone()) => return failure.into_response(),
     };
+
     if response.body().size_hint().exact().is_some() {
         return response;
     }
+
     response.map(|body| {
         let revocation = Box::pin(revocation(Arc::clone(replica), caller.clone()));
-        let parts = Some((body.into_data_stream(), revocation));
-        let parts = stream::unfold(parts, |parts| async move {
-            let (mut data, mut revocation) = parts?;
+        let initial = Some((body.into_data_stream(), revocation));
+        let parts = stream::unfold(initial, |remaining| async move {
+            let (mut data, mut revocation) = remaining?;
             tokio::select! {
                 part = data.next() => {
                     let part = part?.map_err(axum::BoxError::from);
                     Some((part, Some((data, revocation))))
                 }
-                // An error, so that the client does not take what it has for the whole.
+                // An error, so that the client does not mistake a part of the body for all of it.
                 _ = &mut revocation => Some((Err(Revoked.into()), None)),
             }
         });
+
         // The compression layer polls a body again after its end.
         Body::from_stream(parts.fuse())
     })
@@ -60,7 +63,7 @@ async fn revocation(replica: Arc<Replica>, caller: Caller) -> Failure {
             Caller::Node(identity) if !replica.read(|state| state.is_node(identity.node)) => {
                 return replica.read(|state| caller::removed(state, identity.node));
             }
-            Caller::User(user) if !replica.read(|state| user.counts(state)) => {
+            Caller::User(user) if !replica.read(|state| user.is_still_valid(state)) => {
                 return user::revoked();
             }
             Caller::Node(_) | Caller::User(_) | Caller::Nobody | Caller::AnyNode => {}

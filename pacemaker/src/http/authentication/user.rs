@@ -39,9 +39,10 @@ impl User {
     }
 
     /// True while the token is neither revoked nor expired, and has not lost any of its rights.
-    pub(super) fn counts(&self, state: &State) -> bool {
-        let now = state.holder(self.hash.reveal());
-        now.is_some_and(|now| now.rights.includes(&self.holder.rights)) && !self.has_expired(wall_clock())
+    pub(super) fn is_still_valid(&self, state: &State) -> bool {
+        let has_same_rights =
+            state.holder(self.hash.reveal()).is_some_and(|current| current.rights.includes(&self.holder.rights));
+        has_same_rights && !self.has_expired(wall_clock())
     }
 
     pub(crate) fn has_expired(&self, now: Timestamp) -> bool {
@@ -55,34 +56,39 @@ impl User {
 
     /// The refusal that names the missing role, and the roles that the user has.
     pub(crate) fn missing_role(&self, state: &State, role: UserRole, scope: Option<Scope>) -> Failure {
-        let wanted = scope.map_or_else(String::new, |scope| state.describe_scope(scope));
-        let grants = self.holder.rights.grants.iter().take(ROLES_NAMED);
-        let roles = grants.map(|grant| {
-            let scope = state.describe_scope(grant.scope);
-            format!("the role `{}`{scope}", grant.role)
-        });
-        let roles: Vec<String> = roles.collect();
-        let roles = join_or(&roles, " and ", "no role");
+        let needed_scope = scope.map_or_else(String::new, |scope| state.describe_scope(scope));
+        let role_descriptions: Vec<String> = self
+            .holder
+            .rights
+            .grants
+            .iter()
+            .take(ROLES_NAMED)
+            .map(|grant| {
+                let scope = state.describe_scope(grant.scope);
+                format!("the role `{}`{scope}", grant.role)
+            })
+            .collect();
+        let roles = join_or(&role_descriptions, " and ", "no role");
+
         let name = &self.holder.name;
-        let subject = match &self.holder.user {
+        let actual_roles = match &self.holder.user {
             Some(_) if self.holder.is_login => format!("`{name}` has {roles}"),
             Some(user) => {
                 format!("the token `{name}` has {roles}, and can do no more than `{user}`, who created it")
             }
             None => format!("the token `{name}` has {roles}"),
         };
-        Failure::token_forbids(format!("This needs the role `{role}`{wanted}, but {subject}."))
+
+        Failure::token_forbids(format!("This needs the role `{role}`{needed_scope}, but {actual_roles}."))
     }
 }
 
 /// The refusal of a token that has expired.
-pub(super) fn ended(user: &User) -> Failure {
+pub(super) fn expired(user: &User) -> Failure {
+    let credential =
+        if user.holder.is_login { "Your login".to_owned() } else { format!("The token `{}`", user.holder.name) };
     Failure::unauthenticated(&format!(
-        "{} has expired; log in again, or ask an administrator for another token.",
-        match user.holder.is_login {
-            true => "Your login".to_owned(),
-            false => format!("The token `{}`", user.holder.name),
-        }
+        "{credential} has expired; log in again, or ask an administrator for another token."
     ))
 }
 
@@ -91,7 +97,7 @@ pub(super) fn revoked() -> Failure {
     Failure::unauthenticated("The token was revoked.")
 }
 
-/// Says the same whether something does not exist or is hidden from the user, so that nobody learns which.
+/// The refusal both for what does not exist and for what is hidden from the user, so that users cannot tell which.
 pub(super) fn not_visible() -> Failure {
     Failure::not_found(
         "not_found",
@@ -111,9 +117,10 @@ impl TokenUses {
         if user.holder.last_used.is_some_and(is_recent) {
             return None;
         }
-        let mut recorded = self.0.lock();
-        recorded.retain(|_, recorded| is_recent(*recorded));
-        let Entry::Vacant(entry) = recorded.entry(token) else {
+
+        let mut uses = self.0.lock();
+        uses.retain(|_, recorded| is_recent(*recorded));
+        let Entry::Vacant(entry) = uses.entry(token) else {
             return None;
         };
         entry.insert(now);

@@ -16,7 +16,7 @@ use common::settings::SETTINGS_MAX;
 use common::suggestions::{SERVICE_VARIABLES_MAX_BYTES, SERVICES_MAX};
 use http::StatusCode;
 use pacemaker_core::State;
-use pacemaker_core::command::Deployed;
+use pacemaker_core::command::DeployedSource;
 use pacemaker_core::deployment::{CodeSource, DeploymentOptions, DeploymentRequest, NewSetting};
 use serde::Serialize;
 
@@ -27,16 +27,19 @@ use crate::http::error::{ApiResult, Failure};
 
 /// The most items of a plan that are read: many times what the story of a job can hold.
 const PLAN_ITEMS_MAX: usize = 1000;
-/// The most text in the guessed paths of a project, which has a few short ones.
+/// The largest total size of a project's guessed paths. A real project has only a few short paths.
 const GUESSED_PATHS_MAX_BYTES: usize = 16 * 1024;
 
 /// A deployment as any of the three endpoints receives it.
 pub(super) struct Submission {
+    /// The digest by which a repeated request is recognized: see [`id_of`].
     pub(super) id: Digest,
     pub(super) workspace: WorkspaceStub,
-    pub(super) content: Deployed,
+    pub(super) content: DeployedSource,
     pub(super) options: DeploymentOptions,
+    /// The caller's plan, which goes into the story of the job.
     pub(super) plan: Vec<PlanItem>,
+    /// The ID of the comparison that the caller has confirmed.
     pub(super) confirms: Option<Digest>,
 }
 
@@ -49,16 +52,18 @@ pub(super) fn id_of(request: &impl Serialize) -> ApiResult<Digest> {
 impl Submission {
     pub(super) fn of_upload(api: &Api, mut body: DeployRequest) -> ApiResult<Self> {
         check_services(&body.suggested_services)?;
-        // The ID is stored, so no secret may be guessed from it.
+
+        // The ID is stored, so it covers the settings only in sealed form: no secret may be guessed from it.
         let project = std::mem::take(&mut body.project);
         check_observation(project.observation.as_ref())?;
-        let settings = sealed(api, &project.settings)?;
-        let imports = sealed(api, &project.imports)?;
-        let values: Vec<_> = settings.iter().chain(&imports).map(|setting| &setting.sealed).collect();
+        let settings = seal_settings(api, &project.settings)?;
+        let imports = seal_settings(api, &project.imports)?;
+        let sealed_values: Vec<_> = settings.iter().chain(&imports).map(|setting| &setting.sealed).collect();
+
         Ok(Self {
-            id: id_of(&(&body, values))?,
+            id: id_of(&(&body, sealed_values))?,
             workspace: body.workspace,
-            content: Deployed {
+            content: DeployedSource {
                 manifest: body.manifest,
                 source: body.source,
                 package: None,
@@ -87,8 +92,10 @@ impl Submission {
         })
     }
 
+    /// Reads the manifest, and generates the secrets that it declares and the key for crons.
     pub(super) async fn complete(self, api: &Api) -> ApiResult<DeploymentRequest> {
         let checked = read_manifest(&self.content.manifest).await?;
+
         let mut secrets = BTreeMap::new();
         for (name, format) in &checked.secrets {
             let value = format.generate(host::random_below).ok_or_else(|| {
@@ -96,8 +103,11 @@ impl Submission {
                 Failure::internal("generating a secret", &reason)
             })?;
             let sealed = api.context.sealer.seal(name, &value);
-            secrets.extend(name.parse().ok().map(|name| (name, sealed)));
+            if let Ok(name) = name.parse() {
+                secrets.insert(name, sealed);
+            }
         }
+
         Ok(DeploymentRequest {
             id: self.id,
             workspace: self.workspace,
@@ -119,6 +129,7 @@ async fn read_manifest(text: &str) -> ApiResult<CheckedManifest> {
             format!("The manifest is too large: at most {MANIFEST_MAX_BYTES} bytes are allowed."),
         ));
     }
+
     let text = text.to_owned();
     // A hostile manifest can take long to refuse, and must not delay other requests.
     pacemaker_raft::thread::spawn_blocking(move || common::manifest::parse(&text))
@@ -128,8 +139,10 @@ async fn read_manifest(text: &str) -> ApiResult<CheckedManifest> {
 }
 
 fn check_observation(observation: Option<&Observation>) -> ApiResult<()> {
-    let guessed = observation.into_iter().flat_map(|observation| &observation.guessed_paths);
-    if guessed.map(String::len).sum::<usize>() > GUESSED_PATHS_MAX_BYTES {
+    let Some(observation) = observation else { return Ok(()) };
+
+    let bytes: usize = observation.guessed_paths.iter().map(String::len).sum();
+    if bytes > GUESSED_PATHS_MAX_BYTES {
         let reason = format!("The guessed paths may have at most {GUESSED_PATHS_MAX_BYTES} bytes.");
         return Err(Failure::bad_request("limit_exceeded", reason));
     }
@@ -137,8 +150,11 @@ fn check_observation(observation: Option<&Observation>) -> ApiResult<()> {
 }
 
 fn check_services(suggested: &[SuggestedService]) -> ApiResult<()> {
-    let variables = suggested.iter().flat_map(|service| &service.env);
-    let bytes: usize = variables.map(|(name, template)| name.as_str().len() + template.len()).sum();
+    let bytes: usize = suggested
+        .iter()
+        .flat_map(|service| &service.env)
+        .map(|(name, template)| name.as_str().len() + template.len())
+        .sum();
     if suggested.len() > SERVICES_MAX || bytes > SERVICE_VARIABLES_MAX_BYTES {
         let reason = format!(
             "At most {SERVICES_MAX} services can be suggested, with {SERVICE_VARIABLES_MAX_BYTES} bytes of variables."
@@ -148,34 +164,42 @@ fn check_services(suggested: &[SuggestedService]) -> ApiResult<()> {
     Ok(())
 }
 
-fn sealed(api: &Api, changes: &[SettingChange]) -> ApiResult<Vec<NewSetting>> {
+fn seal_settings(api: &Api, changes: &[SettingChange]) -> ApiResult<Vec<NewSetting>> {
     if changes.len() > SETTINGS_MAX {
         let reason = format!("An application can have at most {SETTINGS_MAX} settings.");
         return Err(Failure::bad_request("limit_exceeded", reason));
     }
-    let settings = changes.iter().map(|change| {
-        let value = change.value.as_ref();
-        let value = value.ok_or_else(|| invalid(format!("A deployment cannot unset `{}`.", change.name)))?;
-        Ok(NewSetting {
-            instance_type: change.instance_type.clone(),
-            name: change.name.clone(),
-            sealed: seal(api, &change.name, value)?,
-            plain: (!change.is_secret).then(|| value.reveal().to_owned()),
-        })
-    });
-    settings.collect()
+
+    changes.iter().map(|change| seal_setting(api, change)).collect()
 }
 
-/// The plan without the secrets that come with it, which a command in the project's files may contain too.
+fn seal_setting(api: &Api, change: &SettingChange) -> ApiResult<NewSetting> {
+    let Some(value) = &change.value else {
+        return Err(invalid(format!("A deployment cannot unset `{}`.", change.name)));
+    };
+
+    Ok(NewSetting {
+        instance_type: change.instance_type.clone(),
+        name: change.name.clone(),
+        sealed: seal(api, &change.name, value)?,
+        plain: (!change.is_secret).then(|| value.reveal().to_owned()),
+    })
+}
+
+/// Masks the values of secret settings in the plan, because a command in the project's files may contain them too.
 fn masked<'a>(mut plan: Vec<PlanItem>, settings: impl Iterator<Item = &'a SettingChange>) -> Vec<PlanItem> {
     plan.truncate(PLAN_ITEMS_MAX);
-    let secrets = settings.filter(|setting| setting.is_secret);
-    let secrets =
-        secrets.filter_map(|setting| Some(texts_to_mask(setting.name.as_str(), setting.value.as_ref()?.reveal())));
-    for secret in secrets.flatten().take(SETTINGS_MAX) {
+
+    let secrets = settings
+        .filter(|setting| setting.is_secret)
+        .filter_map(|setting| Some(texts_to_mask(setting.name.as_str(), setting.value.as_ref()?.reveal())))
+        .flatten()
+        .take(SETTINGS_MAX);
+    for secret in secrets {
         for item in plan.iter_mut().filter(|item| item.text.contains(&secret)) {
             item.text = item.text.replace(&secret, MASK);
         }
     }
+
     plan
 }

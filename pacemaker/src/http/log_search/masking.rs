@@ -21,32 +21,37 @@ type Entries = BoxStream<'static, LogEntry>;
 pub(super) fn secrets_of(application: &Application, sealer: &Sealer) -> Vec<String> {
     let mut sealed = BTreeSet::new();
     for version in application.versions.values() {
-        for (_, name, value) in version.settings.iter() {
-            if let Value::Secret(secret) = value {
-                sealed.insert((name, secret));
+        for setting in version.settings.iter() {
+            if let Value::Secret(secret) = setting.value {
+                sealed.insert((setting.name, secret));
             }
         }
         sealed.extend(version.workspace_secrets.iter());
     }
-    let texts = sealed.into_iter().filter_map(|(name, secret)| {
-        let value = sealer.open(name.as_str(), &secret.0).ok()?;
-        Some(texts_to_mask(name.as_str(), &value))
-    });
-    let mut texts: Vec<String> = texts.flatten().collect();
+
+    let mut texts: Vec<String> = Vec::new();
+    for (name, secret) in sealed {
+        if let Ok(value) = sealer.open(name.as_str(), &secret.0) {
+            texts.extend(texts_to_mask(name.as_str(), &value));
+        }
+    }
+
     texts.sort_by_key(|text| Reverse(text.len()));
     texts
 }
 
-/// Masks requests, and drops those that matched only in a secret, which searches would reveal letter by letter.
+/// Masks the secrets in requests. Drops requests that matched only inside a secret, because repeated searches would
+/// otherwise reveal the secret letter by letter.
 pub(super) fn mask(entries: Entries, secrets: Vec<String>, pattern: Pattern) -> Entries {
-    let masked = entries.filter_map(move |mut entry| {
-        let is_wanted = match &mut entry {
-            LogEntry::Line(line) => !mask_request(line, &secrets) || pattern.matches(line.line.as_bytes()),
-            LogEntry::Warning { .. } => true,
-        };
-        ready(is_wanted.then_some(entry))
-    });
-    masked.boxed()
+    entries
+        .filter_map(move |mut entry| {
+            let is_wanted = match &mut entry {
+                LogEntry::Line(line) => !mask_request(line, &secrets) || pattern.matches(line.line.as_bytes()),
+                LogEntry::Warning { .. } => true,
+            };
+            ready(is_wanted.then_some(entry))
+        })
+        .boxed()
 }
 
 /// Returns true if the line had a secret.
@@ -54,9 +59,12 @@ fn mask_request(line: &mut LogLine, secrets: &[String]) -> bool {
     let Some(request) = &mut line.request else {
         return false;
     };
+
     let hide = |path: &str| {
-        let found = secrets.iter().filter(|secret| path.contains(secret.as_str()));
-        found.fold(path.to_owned(), |path, secret| path.replace(secret.as_str(), MASK))
+        secrets
+            .iter()
+            .filter(|secret| path.contains(secret.as_str()))
+            .fold(path.to_owned(), |masked, secret| masked.replace(secret.as_str(), MASK))
     };
     let mut path = hide(&request.path);
     if let Some(decoded) = url_path::decode(&path).filter(|decoded| hide(decoded) != *decoded) {
@@ -65,6 +73,7 @@ fn mask_request(line: &mut LogLine, secrets: &[String]) -> bool {
     if path == request.path {
         return false;
     }
+
     let printable = |path: &str| path.replace(char::is_control, "?");
     line.line = line.line.replace(&printable(&request.path), &printable(&path));
     request.path = printable(&path);
@@ -73,8 +82,9 @@ fn mask_request(line: &mut LogLine, secrets: &[String]) -> bool {
 
 /// The warnings, and then the last `count` lines.
 pub(super) fn tail(mut entries: Entries, count: u32) -> Entries {
-    let last = async move {
-        let (mut warnings, mut lines) = (Vec::new(), VecDeque::new());
+    let last_entries = async move {
+        let mut warnings = Vec::new();
+        let mut lines = VecDeque::new();
         while let Some(entry) = entries.next().await {
             match entry {
                 LogEntry::Line(_) => lines.push_back(entry),
@@ -86,7 +96,7 @@ pub(super) fn tail(mut entries: Entries, count: u32) -> Entries {
         }
         stream::iter(warnings.into_iter().chain(lines))
     };
-    stream::once(last).flatten().boxed()
+    stream::once(last_entries).flatten().boxed()
 }
 
 #[cfg(test)]
@@ -114,17 +124,17 @@ mod tests {
     async fn secrets_in_paths_are_masked_even_if_encoded() {
         let paths = ["/hook/47:sesame", "/hook/47%3asesame", "/hook/a%20b"];
 
-        let found: Vec<_> = search(paths, "hook").collect().await;
+        let entries: Vec<_> = search(paths, "hook").collect().await;
 
-        assert_eq!(found, ["/hook/•••", "/hook/•••", "/hook/a%20b"].map(request));
+        assert_eq!(entries, ["/hook/•••", "/hook/•••", "/hook/a%20b"].map(request));
     }
 
     #[tokio::test]
     async fn search_for_part_of_a_secret_does_not_find_it() {
         let paths = ["/session/1", "/session/2", "/hook/47:sesame"];
 
-        let found: Vec<_> = tail(search(paths, "ses"), 1).collect().await;
+        let entries: Vec<_> = tail(search(paths, "ses"), 1).collect().await;
 
-        assert_eq!(found, [request("/session/2")]);
+        assert_eq!(entries, [request("/session/2")]);
     }
 }

@@ -38,14 +38,16 @@ pub(super) fn endpoints() -> Vec<Route> {
 
 async fn view(api: Arc<Api>, call: Call<NodeId>) -> ApiResult<NodeView> {
     let id = call.path;
-    let found = api.read(|state| Some((state.node(id)?.clone(), state.instances_on(id), state.only_copies(id))));
-    let (node, instances, data) = found.ok_or_else(|| missing(id))?;
-    // Without a leader, the rest can still be shown.
+    let (node, instances, data) = api
+        .read(|state| Some((state.node(id)?.clone(), state.instances_on(id), state.only_copies(id))))
+        .ok_or_else(|| missing(id))?;
+
+    // Without a leader there are no reports, but the rest can still be shown.
     let reports = api.leader.node_reports().await.ok();
-    let heart = reports.as_ref();
-    let heart = heart.and_then(|reports| Some(&reports.hearts.get(&id)?.report));
+    let heart = reports.as_ref().and_then(|reports| Some(&reports.hearts.get(&id)?.report));
     let load = heart.map(|report| report.load);
     let isolation = heart.and_then(|report| report.isolation.clone());
+
     Ok(NodeView {
         protocol: protocol_of(&api, reports.as_ref(), id),
         node,
@@ -76,50 +78,55 @@ fn certificate_expires(api: &Api, node: NodeId) -> Option<Timestamp> {
 
 async fn drain(api: Arc<Api>, call: Call<NodeId>) -> ApiResult<()> {
     let command = Command::DrainNode(DrainNode { node: call.path });
-    api.submit(call.key.once(command)).await
+    api.submit(call.key.attach_to(command)).await
 }
 
 async fn undrain(api: Arc<Api>, call: Call<NodeId>) -> ApiResult<()> {
     let command = Command::UndrainNode(UndrainNode { node: call.path });
-    api.submit(call.key.once(command)).await
+    api.submit(call.key.attach_to(command)).await
 }
 
 async fn shutdown(api: Arc<Api>, call: Call<(), NoQuery, ShutdownNotice>) -> ApiResult<ShutdownProgress> {
     let node = call.body.node;
     call.caller.check_acts_for(node)?;
+
     // A pacemaker that is cut off would report the same instances forever, and delay the shutdown.
     api.proposer.barrier().await?;
-    let (was_draining, has_others) = api.read(|state| (state.is_draining(node), state.has_other_serving_node(node)));
-    if has_others && !was_draining {
+    let (was_draining, has_other_nodes) =
+        api.read(|state| (state.is_draining(node), state.has_other_serving_node(node)));
+    if has_other_nodes && !was_draining {
         let command = Command::DrainForShutdown(DrainForShutdown { node });
-        api.propose(call.key.once(command)).await?;
+        api.propose(call.key.attach_to(command)).await?;
     }
+
     Ok(ShutdownProgress {
-        is_draining: was_draining || has_others,
+        is_draining: was_draining || has_other_nodes,
         moving: api.read(|state| state.movable_instances_on(node)) as u64,
     })
 }
 
-/// A pacemaker must leave the group first: once the node is forgotten, the others no longer listen to it, and its vote
-/// would be missing. A pacemaker that is running is never removed as a side effect, but only by its own command.
+/// A pacemaker must leave the group first: once its node is forgotten, the other pacemakers no longer listen to it, and
+/// its vote would be missing. A running pacemaker is never removed as a side effect, only by `pm cluster remove`.
 async fn remove(api: Arc<Api>, call: Call<NodeId, NodeRemoval>) -> ApiResult<()> {
     let node = call.path;
     let loses_data = call.query.lose_data == Some(true);
-    let command = Command::RemoveNode(RemoveNode { node, loses_data });
-    let command = call.key.once(command);
+    let command = call.key.attach_to(Command::RemoveNode(RemoveNode { node, loses_data }));
+
     let now = api.replica.now();
-    let removal_check = api.read(|state| state.check_removal(node, now).is_ok());
-    if !removal_check && let Some(silent_for) = silent_and_not_down(&api, node).await {
+    let is_removable = api.read(|state| state.check_removal(node, now).is_ok());
+    if !is_removable && let Some(silent_for) = silent_and_not_down(&api, node).await {
         let ttl = api.read(State::settings).node_ttl;
         return Err(Failure::conflict(
             "busy",
             "The node is silent.",
             format!(
-                "Node {node} has not reported for {}s. After {ttl} of silence, it is considered down: its instances are replaced on other nodes, and it can be removed. Try again then.",
+                "Node {node} has not reported for {}s. After {ttl} of silence, it is considered down: \
+                 its instances are replaced on other nodes, and it can be removed. Try again then.",
                 silent_for.0 / 1000
             ),
         ));
     }
+
     if is_member(&api, node) && api.proposer.can_reach(node.0) {
         return Err(Failure::conflict(
             "node_in_group",
@@ -127,17 +134,19 @@ async fn remove(api: Arc<Api>, call: Call<NodeId, NodeRemoval>) -> ApiResult<()>
             format!("Node {node} is a running pacemaker. Remove it from the group first: `pm cluster remove {node}`."),
         ));
     }
-    if removal_check && !loses_data {
+
+    if is_removable && !loses_data {
         // The log checks this too, but only once every pacemaker has been upgraded.
         api.read(|state| state.check_only_copies(node))?;
     }
-    // The log refuses to remove a node that is still in use, which would then have left the group for nothing.
-    if removal_check && is_member(&api, node) {
+    // Only a removable node leaves the group: the log refuses to remove a node that is still in use.
+    if is_removable && is_member(&api, node) {
         match api.members.remove(node).await {
             Ok(()) | Err(RemoveError::NotMember(_)) => {}
             Err(error) => return Err(removal_failure(error)),
         }
     }
+
     api.propose(command).await?;
     tracing::info!(node = node.0, "removed a node");
     Ok(())
@@ -146,7 +155,7 @@ async fn remove(api: Arc<Api>, call: Call<NodeId, NodeRemoval>) -> ApiResult<()>
 async fn readmit(api: Arc<Api>, call: Call<NodeId>) -> ApiResult<()> {
     let node = call.path;
     let command = Command::ReadmitNode(ReadmitNode { node });
-    api.propose(call.key.once(command)).await?;
+    api.propose(call.key.attach_to(command)).await?;
     tracing::info!(node = node.0, "readmitted a node");
     Ok(())
 }
@@ -158,8 +167,9 @@ async fn silent_and_not_down(api: &Api, node: NodeId) -> Option<Span> {
     if state == NodeState::Down {
         return None;
     }
+
     let reports = api.leader.node_reports().await.ok()?;
-    silent_for(&reports, node).filter(|silent| *silent > SILENT_AFTER)
+    silent_for(&reports, node).filter(|silence| *silence > SILENT_AFTER)
 }
 
 fn is_member(api: &Api, node: NodeId) -> bool {

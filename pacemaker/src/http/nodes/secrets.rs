@@ -13,10 +13,16 @@ use crate::http::error::{ApiResult, Failure};
 use crate::http::log_drains::SEALED_URL;
 use crate::nodes::one_off::SEALED_COMMAND;
 
-/// The environment of an instance or a build: variables, the names of those that are secret, and credentials.
-type Environment<'a> = (&'a mut BTreeMap<String, String>, &'a mut BTreeSet<String>, &'a mut ServiceCredentials);
+/// The environment of an instance or a build.
+struct Environment<'a> {
+    env: &'a mut BTreeMap<String, String>,
+    /// The names of the variables that are secret.
+    secrets: &'a mut BTreeSet<String>,
+    services: &'a mut ServiceCredentials,
+}
 
-/// Opens the secrets for the node that the assignment is for, and masks them for people.
+/// Resolves the references to the application in each environment. Then opens the secrets for the node that the
+/// assignment is for, or masks them for people.
 pub(super) fn disclose(mut assignment: Assignment, caller: &Caller, sealer: &Sealer) -> ApiResult<Assignment> {
     for instance in &mut assignment.instances {
         references::resolve_application(&mut instance.env, &instance.secrets, &instance.subject.urls);
@@ -24,45 +30,50 @@ pub(super) fn disclose(mut assignment: Assignment, caller: &Caller, sealer: &Sea
     for build in &mut assignment.builds {
         references::resolve_application(&mut build.env, &build.secrets, &build.subject.urls);
     }
-    if caller.user().is_some() {
-        redact(&mut assignment);
+
+    let is_person = caller.user().is_some();
+    if is_person {
+        mask_secrets(&mut assignment);
         return Ok(assignment);
     }
-    match open(&mut assignment, sealer) {
-        Ok(()) => Ok(assignment),
-        Err(error) => {
-            let action = "opening the secrets of an application";
-            Err(Failure::internal(action, &error))
-        }
-    }
+
+    open_secrets(&mut assignment, sealer)
+        .map_err(|error| Failure::internal("opening the secrets of an application", &error))?;
+    Ok(assignment)
 }
 
 fn environments(assignment: &mut Assignment) -> impl Iterator<Item = Environment<'_>> {
-    let instances = assignment.instances.iter_mut();
-    let instances = instances.map(|one| (&mut one.env, &mut one.secrets, &mut one.services));
-    let builds = assignment.builds.iter_mut();
-    instances.chain(builds.map(|one| (&mut one.env, &mut one.secrets, &mut one.services)))
+    let instances = assignment.instances.iter_mut().map(|instance| Environment {
+        env: &mut instance.env,
+        secrets: &mut instance.secrets,
+        services: &mut instance.services,
+    });
+    let builds = assignment.builds.iter_mut().map(|build| Environment {
+        env: &mut build.env,
+        secrets: &mut build.secrets,
+        services: &mut build.services,
+    });
+    instances.chain(builds)
 }
 
-/// The other sealed parts of an assignment: commands that people run, and the keys of crons.
-fn others(assignment: &mut Assignment) -> (Vec<&mut Secret>, Vec<&mut Secret>) {
-    let runs = assignment.builds.iter_mut();
-    let commands = runs.filter_map(|one| one.run.as_mut()?.command.as_mut());
-    let instances = assignment.instances.iter_mut();
-    let keys = instances.filter_map(|one| one.cron_key.as_mut());
-    (commands.collect(), keys.collect())
+fn one_off_commands(assignment: &mut Assignment) -> impl Iterator<Item = &mut Secret> {
+    assignment.builds.iter_mut().filter_map(|build| build.run.as_mut()?.command.as_mut())
 }
 
-fn open(assignment: &mut Assignment, sealer: &Sealer) -> Result<(), OpenError> {
-    for (env, secrets, services) in environments(assignment) {
+fn cron_keys(assignment: &mut Assignment) -> impl Iterator<Item = &mut Secret> {
+    assignment.instances.iter_mut().filter_map(|instance| instance.cron_key.as_mut())
+}
+
+fn open_secrets(assignment: &mut Assignment, sealer: &Sealer) -> Result<(), OpenError> {
+    for Environment { env, secrets, services } in environments(assignment) {
         sealer.open_all(env, secrets)?;
         sealer.open_services(services, env, secrets)?;
     }
-    let (commands, keys) = others(assignment);
-    for command in commands {
+
+    for command in one_off_commands(assignment) {
         *command = Secret::new(sealer.open(SEALED_COMMAND, command.reveal())?);
     }
-    for key in keys {
+    for key in cron_keys(assignment) {
         *key = sealer.cron_key(key);
     }
     for drain in &mut assignment.log_drains {
@@ -71,19 +82,27 @@ fn open(assignment: &mut Assignment, sealer: &Sealer) -> Result<(), OpenError> {
     Ok(())
 }
 
-fn redact(assignment: &mut Assignment) {
-    for (env, secrets, services) in environments(assignment) {
-        for service in services.values_mut() {
-            let Value::Object(mut known) = service.reveal().clone() else {
-                continue;
-            };
-            credentials::replace(&mut known, |name, value| {
-                let text = value.as_str().unwrap_or_default();
-                let is_secret = value.get(SEALED).is_some() || !texts_to_mask(name, text).is_empty();
-                is_secret.then(|| MASK.into())
-            });
-            *service = Hidden::new(Value::Object(known));
-        }
+/// Masks the secret values in the credentials of all services.
+fn mask_credentials(services: &mut ServiceCredentials) {
+    for service in services.values_mut() {
+        let Value::Object(mut fields) = service.reveal().clone() else {
+            continue;
+        };
+        credentials::replace(&mut fields, |name, value| {
+            let text = value.as_str().unwrap_or_default();
+            let is_sealed = value.get(SEALED).is_some();
+            let is_secret = is_sealed || !texts_to_mask(name, text).is_empty();
+            is_secret.then(|| MASK.into())
+        });
+        *service = Hidden::new(Value::Object(fields));
+    }
+}
+
+fn mask_secrets(assignment: &mut Assignment) {
+    for Environment { env, secrets, services } in environments(assignment) {
+        // The credentials come first, because variables are filled in from them below.
+        mask_credentials(services);
+
         for (name, value) in env {
             if secrets.contains(name) || is_secret_name(name) {
                 MASK.clone_into(value);
@@ -92,9 +111,12 @@ fn redact(assignment: &mut Assignment) {
             }
         }
     }
-    let (commands, keys) = others(assignment);
-    for secret in commands.into_iter().chain(keys) {
-        *secret = Secret::new(MASK.to_owned());
+
+    for command in one_off_commands(assignment) {
+        *command = Secret::new(MASK.to_owned());
+    }
+    for key in cron_keys(assignment) {
+        *key = Secret::new(MASK.to_owned());
     }
     for drain in &mut assignment.log_drains {
         drain.url = Secret::new(MASK.to_owned());

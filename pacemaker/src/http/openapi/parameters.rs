@@ -3,7 +3,9 @@
 //! A name means the same everywhere in the API, so its type is defined only once, here.
 
 use common::api::logs::LOG_TIMES;
-use common::api::{DRAINING, IDEMPOTENCY_KEY, LOG_END, LOG_OFFSET, STALE, UPLOAD_LENGTH, UPLOAD_OFFSET, VersionAction};
+use common::api::{
+    DRAINING, IDEMPOTENCY_KEY, LOG_END, LOG_OFFSET, RequestHeader, STALE, UPLOAD_LENGTH, UPLOAD_OFFSET, VersionAction,
+};
 use common::digest::Digest;
 use common::id::{
     ApplicationId, ApplicationName, ChannelId, HostPattern, InstanceId, JobId, LogDrainId, NodeId, PluginName, RunId,
@@ -20,19 +22,18 @@ use crate::http::openapi::schemas::without_links;
 
 /// All parameters of an endpoint.
 pub(super) fn parameters(endpoint: &EndpointDeclaration, generator: &mut SchemaGenerator) -> Vec<Value> {
-    let names = endpoint.path.split('/');
-    let names = names.filter_map(|part| part.strip_prefix('{')?.strip_suffix('}'));
-    let mut parameters: Vec<Value> = names
+    let mut parameters: Vec<Value> = endpoint
+        .path
+        .split('/')
+        .filter_map(|part| part.strip_prefix('{')?.strip_suffix('}'))
         .map(|name| {
             let schema = schema(name, generator);
             json!({ "name": name, "in": "path", "required": true, "schema": schema })
         })
         .collect();
+
     let query = (endpoint.query)(generator).to_value();
-    let is_required = |name: &str| {
-        let mut names = query["required"].as_array().into_iter().flatten();
-        names.any(|required| required == name)
-    };
+    let is_required = |name: &str| query["required"].as_array().into_iter().flatten().any(|required| required == name);
     for (name, property) in query["properties"].as_object().into_iter().flatten() {
         parameters.push(json!({
             "name": name,
@@ -42,14 +43,16 @@ pub(super) fn parameters(endpoint: &EndpointDeclaration, generator: &mut SchemaG
             "schema": schema(name, generator),
         }));
     }
-    let key = endpoint.takes_key.then_some((IDEMPOTENCY_KEY, false));
-    for (name, is_required) in endpoint.headers.iter().copied().chain(key) {
+
+    let optional_key = endpoint.takes_key.then_some(RequestHeader { name: IDEMPOTENCY_KEY, is_required: false });
+    for RequestHeader { name, is_required } in endpoint.headers.iter().copied().chain(optional_key) {
         let mut header = describe_header(name);
         header["name"] = canonical_name(name).into();
         header["in"] = "header".into();
         header["required"] = is_required.into();
         parameters.push(header);
     }
+
     parameters
 }
 
@@ -67,7 +70,7 @@ fn schema(name: &str, generator: &mut SchemaGenerator) -> Value {
         "node" => generator.subschema_for::<NodeId>(),
         "offer" => generator.subschema_for::<PluginName>(),
         "person" => generator.subschema_for::<UserName>(),
-        // It may end in `.git`, which names may contain.
+        // The name may end in `.git`, which names may contain.
         "repository" => generator.subschema_for::<ApplicationName>(),
         "run" => generator.subschema_for::<RunId>(),
         "service" => generator.subschema_for::<ServiceName>(),
@@ -95,18 +98,21 @@ pub(super) fn describe_header(name: &str) -> Value {
     let text = || json!({ "type": "string" });
     let (description, schema) = match name {
         IDEMPOTENCY_KEY => (
-            "A random value that the client chooses for each change. A request that is repeated with the same key takes effect only once, and gets the same answer.",
+            "A random value that the client chooses for each change. \
+             A request that is repeated with the same key takes effect only once, and gets the same answer.",
             json!({ "type": "string", "minLength": 1, "maxLength": KEY_MAX_CHARACTERS }),
         ),
         UPLOAD_OFFSET => (
-            "In a request: the byte of the package at which the body begins. In an answer: how many bytes have arrived, which is where the next request continues.",
+            "In a request: the byte of the package at which the body begins. In an answer: \
+             how many bytes have arrived, which is where the next request continues.",
             number(),
         ),
         UPLOAD_LENGTH => ("The size of the whole package in bytes.", number()),
         LOG_OFFSET => ("The offset after the last byte of the log that was sent: where to continue.", number()),
         LOG_TIMES => (
             "In the request: the most times that the response may have; it is cut to fit. In the response: \
-             `OFFSET:MILLISECONDS` pairs with commas, each relative to the one before, for the lines from that offset on.",
+             `OFFSET:MILLISECONDS` pairs with commas, each relative to the one before, for the lines from \
+             that offset on.",
             json!({ "type": "string" }),
         ),
         LOG_END => (

@@ -3,17 +3,17 @@
 use schemars::Schema;
 use serde_json::{Value, json};
 
-/// Simplifies one schema; the caller visits those inside it.
+/// Simplifies one schema; the caller visits the schemas inside it.
 pub(super) fn simplify(schema: &mut Schema) {
     if let Some(Value::String(text)) = schema.get_mut("description") {
         *text = without_links(text);
     }
-    list_texts(schema);
+    convert_to_enum(schema);
 }
 
 /// Turns a choice of fixed texts into an `enum`, whose description says what each of them means. Given a choice of
 /// schemas, a generator may write a client that understands only the first.
-fn list_texts(schema: &mut Schema) {
+fn convert_to_enum(schema: &mut Schema) {
     let Some(Value::Array(choices)) = schema.get("oneOf") else {
         return;
     };
@@ -21,13 +21,15 @@ fn list_texts(schema: &mut Schema) {
     let Some(texts) = choices.iter().map(text_of).collect::<Option<Vec<_>>>() else {
         return;
     };
+
     let mut description = schema.get("description").and_then(Value::as_str).unwrap_or_default().to_owned();
     description.push('\n');
     for (text, choice) in texts.iter().zip(choices) {
-        let doc = choice.get("description").and_then(Value::as_str);
-        let doc = without_links(doc.unwrap_or_default()).replace('\n', " ");
-        description.push_str(&format!("\n- `{text}`: {doc}"));
+        let doc = choice.get("description").and_then(Value::as_str).unwrap_or_default();
+        let meaning = without_links(doc).replace('\n', " ");
+        description.push_str(&format!("\n- `{text}`: {meaning}"));
     }
+
     schema.remove("oneOf");
     schema.insert("type".to_owned(), json!("string"));
     schema.insert("enum".to_owned(), json!(texts));
@@ -49,6 +51,7 @@ pub(super) fn without_links(text: &str) -> String {
         let target = rest.strip_prefix('(').and_then(|rest| rest.split_once(')'));
         plain.push_str(target.map_or(rest, |(_, rest)| rest));
     }
+
     plain
 }
 

@@ -1,4 +1,4 @@
-//! Checks that the document is complete, and still has what released ones had.
+//! Checks that the document is complete, and still has everything that released documents had.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -18,6 +18,7 @@ fn every_reference_in_the_document_resolves() {
 fn every_declared_endpoint_is_served() {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../common/src/api");
     let documented = DOCUMENT["paths"].as_object().unwrap();
+
     let mut count = 0;
     for file in std::fs::read_dir(directory).unwrap() {
         let source = std::fs::read_to_string(file.unwrap().path()).unwrap();
@@ -32,14 +33,14 @@ fn every_declared_endpoint_is_served() {
         for (method, path) in declared {
             // Served by hearts, routers and nodes, not by pacemakers.
             let node_prefixes = ["/v1/heart/", "/v1/router/", "/v1/node/"];
-            if !node_prefixes.iter().any(|other| path.starts_with(other)) {
+            if !node_prefixes.iter().any(|prefix| path.starts_with(prefix)) {
                 count += 1;
-                let methods = documented.get(path);
-                let is_served = methods.is_some_and(|methods| methods.get(method).is_some());
+                let is_served = documented.get(path).is_some_and(|methods| methods.get(method).is_some());
                 assert!(is_served, "{method} {path} is declared, but not in http/table.rs");
             }
         }
     }
+
     assert!(count > 40, "only {count} endpoints were found");
 }
 
@@ -52,14 +53,15 @@ fn operations_have_unique_names_and_typed_parameters() {
             assert!(names.insert(name), "{name} twice");
             for parameter in operation["parameters"].as_array().unwrap() {
                 let is_plain_text = parameter["schema"] == json!({ "type": "string" });
-                let at = format!("{method} {path}: {parameter}");
-                // Things have a type; searched text does not.
-                assert!(!is_plain_text || parameter["in"] != "path", "{at}");
-                let described = parameter["description"].as_str();
-                assert!(parameter["in"] == "path" || described > Some(""), "{at}");
+                let location = format!("{method} {path}: {parameter}");
+                // A path parameter names a thing, so it has a type. Only search text is a plain string.
+                assert!(!is_plain_text || parameter["in"] != "path", "{location}");
+                let description = parameter["description"].as_str();
+                assert!(parameter["in"] == "path" || description > Some(""), "{location}");
             }
         }
     }
+
     for name in ["delete_application", "put_package", "get_job_log", "get_readyz"] {
         assert!(names.contains(name), "{name} of {names:?}");
     }
@@ -69,7 +71,7 @@ fn operations_have_unique_names_and_typed_parameters() {
 fn upload_headers_and_name_parameters_are_documented_correctly() {
     let workspace = &DOCUMENT["paths"]["/v1/workspaces/{workspace}"]["delete"]["parameters"];
     let upload = &DOCUMENT["paths"]["/v1/packages/{digest}"]["put"];
-    let needed: Vec<&str> = upload["parameters"]
+    let required_names: Vec<&str> = upload["parameters"]
         .as_array()
         .unwrap()
         .iter()
@@ -81,7 +83,7 @@ fn upload_headers_and_name_parameters_are_documented_correctly() {
     let schema = DOCUMENT.pointer(reference.trim_start_matches('#')).unwrap();
     assert_eq!(schema["type"], "string");
     assert_eq!(workspace[1]["name"], "Idempotency-Key");
-    assert_eq!(needed, ["digest", "Upload-Offset", "Upload-Length"]);
+    assert_eq!(required_names, ["digest", "Upload-Offset", "Upload-Length"]);
     for status in ["202", "409"] {
         let headers = &upload["responses"][status]["headers"];
         assert_eq!(headers["Upload-Offset"]["schema"]["type"], "integer");
@@ -117,84 +119,95 @@ impl Comparison<'_> {
     fn paths(&mut self) {
         for (path, methods) in self.old["paths"].as_object().unwrap() {
             for (method, old) in methods.as_object().unwrap() {
-                let at = format!("{method} {path}");
+                let location = format!("{method} {path}");
                 match self.new["paths"][path].get(method) {
-                    Some(new) => self.operation(old, new, &at),
-                    None => self.missing.push(at),
+                    Some(new) => self.operation(old, new, &location),
+                    None => self.missing.push(location),
                 }
             }
         }
     }
 
-    fn operation(&mut self, old: &Value, new: &Value, at: &str) {
+    fn operation(&mut self, old: &Value, new: &Value, location: &str) {
         let names = |operation: &Value| -> BTreeSet<String> {
-            let parameters = operation["parameters"].as_array().unwrap().iter();
-            let names = parameters.map(|one| format!("{}: {}", one["in"], one["name"]));
-            names.map(|name| name.to_ascii_lowercase()).collect()
+            operation["parameters"]
+                .as_array()
+                .unwrap()
+                .iter()
+                .map(|parameter| format!("{}: {}", parameter["in"], parameter["name"]).to_ascii_lowercase())
+                .collect()
         };
+
         for name in names(old).difference(&names(new)) {
-            self.missing.push(format!("{at}, {name}"));
+            self.missing.push(format!("{location}, {name}"));
         }
-        self.content(&old["requestBody"], &new["requestBody"], Direction::Request, at);
+        self.content(&old["requestBody"], &new["requestBody"], Direction::Request, location);
+
         for (status, response) in old["responses"].as_object().unwrap() {
-            let now = &new["responses"][status];
-            if now.is_null() {
-                self.missing.push(format!("{at}, {status}"));
-            } else if at.starts_with("head") {
-                // Its answers have no bodies, whatever the document says.
+            let new_response = &new["responses"][status];
+            if new_response.is_null() {
+                self.missing.push(format!("{location}, {status}"));
+            } else if location.starts_with("head") {
+                // Responses to HEAD have no bodies, whatever the document says.
             } else {
-                self.content(response, now, Direction::Answer, &format!("{at}, {status}"));
+                self.content(response, new_response, Direction::Answer, &format!("{location}, {status}"));
             }
         }
     }
 
-    fn content(&mut self, old: &Value, new: &Value, direction: Direction, at: &str) {
-        let (old, new) = (resolve(self.old, old), resolve(self.new, new));
-        for (kind, content) in old["content"].as_object().into_iter().flatten() {
-            match new["content"].get(kind) {
-                Some(now) => self.schema((&content["schema"], &now["schema"]), direction, at, 0),
-                None => self.missing.push(format!("{at}, {kind}")),
+    fn content(&mut self, old: &Value, new: &Value, direction: Direction, location: &str) {
+        let old = resolve(self.old, old);
+        let new = resolve(self.new, new);
+        for (media_type, content) in old["content"].as_object().into_iter().flatten() {
+            match new["content"].get(media_type) {
+                Some(new_content) => self.schema((&content["schema"], &new_content["schema"]), direction, location, 0),
+                None => self.missing.push(format!("{location}, {media_type}")),
             }
         }
     }
 
-    fn schema(&mut self, (old, new): (&Value, &Value), direction: Direction, at: &str, depth: usize) {
+    fn schema(&mut self, (old, new): (&Value, &Value), direction: Direction, location: &str, depth: usize) {
         /// Deeper than any schema that does not contain itself.
         const DEPTH_MAX: usize = 24;
-        let (old, new) = (resolve(self.old, old), resolve(self.new, new));
+        let old = resolve(self.old, old);
+        let new = resolve(self.new, new);
         if depth > DEPTH_MAX || old.is_null() {
             return;
         }
+
         for text in texts(old).difference(&texts(new)) {
-            self.missing.push(format!("{at} = {text}"));
+            self.missing.push(format!("{location} = {text}"));
         }
+
         let required = |schema: &Value| -> BTreeSet<String> {
-            let names = schema["required"].as_array().into_iter().flatten();
-            names.map(|name| name.as_str().unwrap().to_owned()).collect()
+            schema["required"].as_array().into_iter().flatten().map(|name| name.as_str().unwrap().to_owned()).collect()
         };
-        let (old_required, new_required) = (required(old), required(new));
+        let old_required = required(old);
+        let new_required = required(new);
         let changed = match direction {
             Direction::Request => new_required.difference(&old_required),
             Direction::Answer => old_required.difference(&new_required),
         };
         for name in changed {
-            self.missing.push(format!("{at}.{name} is required in one only"));
+            self.missing.push(format!("{location}.{name} is required in one only"));
         }
+
         for (name, property) in old["properties"].as_object().into_iter().flatten() {
-            let at = format!("{at}.{name}");
+            let location = format!("{location}.{name}");
             match new["properties"].get(name) {
-                Some(now) => self.schema((property, now), direction, &at, depth + 1),
-                None => self.missing.push(at),
+                Some(new_property) => self.schema((property, new_property), direction, &location, depth + 1),
+                None => self.missing.push(location),
             }
         }
         for part in ["items", "additionalProperties"] {
-            self.schema((&old[part], &new[part]), direction, &format!("{at}[]"), depth + 1);
+            self.schema((&old[part], &new[part]), direction, &format!("{location}[]"), depth + 1);
         }
-        for (index, one) in old["anyOf"].as_array().into_iter().flatten().enumerate() {
-            self.schema((one, &new["anyOf"][index]), direction, at, depth + 1);
+        for (index, choice) in old["anyOf"].as_array().into_iter().flatten().enumerate() {
+            self.schema((choice, &new["anyOf"][index]), direction, location, depth + 1);
         }
+
         if old["type"] != new["type"] && old.get("type").is_some() {
-            self.missing.push(format!("{at}: {}", old["type"]));
+            self.missing.push(format!("{location}: {}", old["type"]));
         }
     }
 }
@@ -209,8 +222,6 @@ fn resolve<'a>(document: &'a Value, value: &'a Value) -> &'a Value {
 
 /// The fixed texts that a schema allows.
 fn texts(schema: &Value) -> BTreeSet<&str> {
-    let choices = schema["oneOf"].as_array().into_iter().flatten();
-    let choices = choices.filter_map(|choice| choice["const"].as_str());
-    let listed = schema["enum"].as_array().into_iter().flatten();
-    choices.chain(listed.filter_map(Value::as_str)).collect()
+    let choices = schema["oneOf"].as_array().into_iter().flatten().filter_map(|choice| choice["const"].as_str());
+    choices.chain(schema["enum"].as_array().into_iter().flatten().filter_map(Value::as_str)).collect()
 }

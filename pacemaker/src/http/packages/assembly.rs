@@ -39,18 +39,24 @@ pub(super) async fn source(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResul
     let Some(package) = newest else {
         return Err(Failure::not_found("package_not_found", "The application has no source yet."));
     };
+
     let file = open(&api, &package).await?;
-    let parts = pacemaker_raft::thread::spawn_blocking(move || parts_of(file)).await;
-    let parts = parts.unwrap_or_else(|error| Err(error.into()));
-    let parts = parts.map_err(|error| Failure::internal("reading a package", &error))?;
+    let parts = pacemaker_raft::thread::spawn_blocking(move || parts_of(file))
+        .await
+        .unwrap_or_else(|error| Err(error.into()))
+        .map_err(|error| Failure::internal("reading a package", &error))?;
     Ok(SourceView { package, parts })
 }
 
 async fn open(api: &Api, package: &Digest) -> ApiResult<File> {
-    let opened = api.packages.store.open_complete(package).await;
-    let opened = opened.map_err(|error| Failure::internal("opening a package", &error))?;
-    // Other pacemakers may have it, but it is not worth fetching for this.
-    opened.ok_or_else(|| not_found(package, 0))
+    let file = api
+        .packages
+        .store
+        .open_complete(package)
+        .await
+        .map_err(|error| Failure::internal("opening a package", &error))?;
+    // Other pacemakers may have the package, but fetching it is not worth it just to save an upload.
+    file.ok_or_else(|| not_found(package, 0))
 }
 
 /// Stores a package that is described by a recipe.
@@ -66,14 +72,13 @@ pub(super) async fn assemble(
     if total > SOURCE_MAX_BYTES {
         return Err(invalid("the package would be too large"));
     }
-    let is_own = api.read(|state| {
-        let mut versions = state.versions_of(application);
-        versions.any(|version| version.source.digest == recipe.base)
-    });
-    if !is_own {
+    let is_own_source =
+        api.read(|state| state.versions_of(application).any(|version| version.source.digest == recipe.base));
+    if !is_own_source {
         return Err(not_found(&recipe.base, 0));
     }
-    let sent = recipe.sent();
+
+    let sent_bytes = recipe.sent();
     let assembly =
         Assembly { base: open(&api, &recipe.base).await?.into(), chunks: recipe.pieces.into(), body, buffered };
     // The garbage collector must not delete the package between its last byte and the log entry.
@@ -82,11 +87,13 @@ pub(super) async fn assemble(
         let next = assembly.next().await?;
         Ok::<_, io::Error>(next.map(|chunk| (chunk, assembly)))
     }));
+
     let file = incoming(&api, &caller, &digest).await;
-    let uploader = caller.author().filter(|_| !file.is_shared());
+    let uploader = if file.is_shared() { None } else { caller.author() };
     let received =
         api.packages.store.receive(file, 0, total, assembled).await.map_err(|error| refusal(error, total))?;
-    api.metrics.package_bytes_received.inc_by(sent);
+    api.metrics.package_bytes_received.inc_by(sent_bytes);
+
     commit(&api, digest, received, uploader).await?;
     drop(gc_guard);
     Ok(StatusCode::CREATED.into_response())
@@ -102,10 +109,11 @@ async fn read_recipe<E>(body: &mut (impl Stream<Item = Result<Bytes, E>> + Unpin
     loop {
         if let Some(end) = buffered.iter().position(|byte| *byte == b'\n') {
             let line = buffered.split_to(end + 1);
-            let recipe = serde_json::from_slice(&line);
-            let recipe = recipe.map_err(|_| invalid("it does not match its schema in /v1/openapi.json"))?;
+            let recipe = serde_json::from_slice(&line)
+                .map_err(|_| invalid("it does not match its schema in /v1/openapi.json"))?;
             return Ok((recipe, buffered.freeze()));
         }
+
         if buffered.len() > RECIPE_MAX_BYTES {
             return Err(invalid("it is too long"));
         }
@@ -134,13 +142,14 @@ impl<E, Body: Stream<Item = Result<Bytes, E>> + Unpin> Assembly<Body> {
         let Some(chunk) = self.chunks.front_mut() else {
             return Ok(None);
         };
-        let wanted = usize::try_from(chunk.length).unwrap_or(usize::MAX);
+
+        let remaining = usize::try_from(chunk.length).unwrap_or(usize::MAX);
         let bytes = match &mut chunk.at {
-            Some(at) => {
-                self.base.seek(io::SeekFrom::Start(*at)).await?;
-                let mut bytes = BytesMut::zeroed(wanted.min(READ_BYTES));
+            Some(offset) => {
+                self.base.seek(io::SeekFrom::Start(*offset)).await?;
+                let mut bytes = BytesMut::zeroed(remaining.min(READ_BYTES));
                 self.base.read_exact(&mut bytes).await?;
-                *at += bytes.len() as u64;
+                *offset += bytes.len() as u64;
                 bytes.freeze()
             }
             None => {
@@ -152,9 +161,10 @@ impl<E, Body: Stream<Item = Result<Bytes, E>> + Unpin> Assembly<Body> {
                         }
                     };
                 }
-                self.buffered.split_to(wanted.min(self.buffered.len()))
+                self.buffered.split_to(remaining.min(self.buffered.len()))
             }
         };
+
         chunk.length -= bytes.len() as u64;
         Ok(Some(bytes))
     }

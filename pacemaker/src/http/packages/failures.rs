@@ -17,11 +17,12 @@ pub(super) fn fetch_failed(error: &io::Error, package: &PackageReference) -> Fai
         Some(FetchError::Nowhere) => Failure::not_found(
             "package_lost",
             format!(
-                "Every pacemaker has lost package {}: its file was damaged, or removed from the disk. Upload it again, for example with `pm deploy` in the same directory.",
+                "Every pacemaker has lost package {}: its file was damaged, or removed from the disk. \
+                 Upload it again, for example with `pm deploy` in the same directory.",
                 package.digest
             ),
         ),
-        Some(FetchError::Unreachable | FetchError::Unkept(_)) | None => Failure::unavailable(
+        Some(FetchError::Unreachable | FetchError::NotStored(_)) | None => Failure::unavailable(
             "package_unavailable",
             format!("Package {} is not on this pacemaker's disk and could not be fetched: {error}.", package.digest),
         ),
@@ -34,7 +35,8 @@ pub(super) fn push_failed(error: &PushError, package: &PackageReference) -> Fail
         PushError::NoMajority { stored, voters } => Failure::unavailable(
             "package_not_replicated",
             format!(
-                "{stored} of {voters} pacemakers have stored the package, but a majority is needed. Upload it again when more of them answer."
+                "{stored} of {voters} pacemakers have stored the package, but a majority is needed. \
+                 Upload it again when more of them answer."
             ),
         )
         .with_header(HeaderName::from_static(UPLOAD_OFFSET), package.size),
@@ -64,7 +66,8 @@ pub(super) fn refusal(error: ReceiveError, total: u64) -> Failure {
             "digest_mismatch",
             "The upload does not match its digest.",
             format!(
-                "The upload has the SHA-256 {found}, which is not that of the package, and was deleted. Upload it again from the start."
+                "The upload has the SHA-256 {found}, which is not that of the package, and was deleted. \
+                 Upload it again from the start."
             ),
         ),
         ReceiveError::BrokenOff { length } => Failure::bad_request(

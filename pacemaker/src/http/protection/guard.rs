@@ -21,11 +21,11 @@ use pacemaker_core::records::protection::ApprovalRequest;
 use pacemaker_core::records::users::Scope;
 
 use super::authored;
-use super::points::{PointMaker, PointOutcome, prepare_together};
-
-use super::request::GuardedRequest;
+use super::points::{PointMaker, prepare_together};
+use super::request::{GuardedRequest, NeededApproval};
 use crate::auth::random::random_key;
 use crate::http::authentication::Caller;
+use crate::http::comparison::TryOut;
 use crate::http::compatibility::is_from_older_pm;
 use crate::http::endpoint::{BodyShape, EndpointDeclaration};
 use crate::http::error::{ApiResult, Failure};
@@ -47,17 +47,18 @@ pub(crate) struct Guard {
 struct Needs {
     /// The protected applications whose definition or data it may change.
     points: BTreeMap<ApplicationId, NeededPoint>,
-    /// Its scope, and the reason why it needs an approval.
-    approval: Option<(Scope, String)>,
+    approval: Option<NeededApproval>,
     comparison: Option<Vec<Difference>>,
 }
 
 impl Needs {
-    /// Adds a reason to wait for an approver, who must see all of them.
+    /// Adds a reason to wait for an approver, who must see all reasons.
     fn wait_because(&mut self, id: ApplicationId, reason: String) {
         self.approval = Some(match self.approval.take() {
-            Some((scope, earlier)) => (scope, format!("{earlier}, and {reason}")),
-            None => (Scope::Application(id), reason),
+            Some(earlier) => {
+                NeededApproval { scope: earlier.scope, reason: format!("{}, and {reason}", earlier.reason) }
+            }
+            None => NeededApproval { scope: Scope::Application(id), reason },
         });
     }
 }
@@ -72,12 +73,14 @@ pub(crate) async fn middleware(
     if caller.user().is_none() {
         return Ok(next.run(request).await);
     }
+
     // A protection may have begun a moment ago, through another pacemaker.
     guard.api.catch_up().await;
-    let is_root = |state: &State| caller.token().is_some_and(|token| state.is_restore_token(token));
-    if guard.api.read(|state| !state.has_protection() || is_root(state)) {
+    let has_restore_token = |state: &State| caller.token().is_some_and(|token| state.is_restore_token(token));
+    if guard.api.read(|state| !state.has_protection() || has_restore_token(state)) {
         return Ok(next.run(request).await);
     }
+
     let has_json = matches!(guard.endpoint.body, BodyShape::Json(_));
     let (request, body) = GuardedRequest::read(request, guard.endpoint.path, has_json).await?;
     let needs = match guard.assess(&request, next.clone()).await {
@@ -85,6 +88,7 @@ pub(crate) async fn middleware(
         Err(refusal) => return Ok(refusal),
     };
     let points = guard.admit(&request, &caller, needs).await?;
+
     let mut response = next.run(Request::from_parts(request.parts, body)).await;
     for point in points.iter().filter_map(|text| HeaderValue::try_from(text).ok()) {
         response.headers_mut().append(RETURN_POINT, point);
@@ -95,12 +99,14 @@ pub(crate) async fn middleware(
 impl Guard {
     /// Finds out what a request needs. The error is the response of a dry run that was refused.
     async fn assess(&self, request: &GuardedRequest, next: Next) -> Result<Needs, Response> {
-        let (api, mut needs) = (&self.api, Needs::default());
+        let api = &self.api;
+        let mut needs = Needs::default();
+
         match self.policy {
             Policy::Free => {}
             Policy::Writes => {
-                let reach = |id| api.read(|state| state.protected_within_reach(id));
-                let ids = request.application().map(reach).unwrap_or_default();
+                let within_reach = |id| api.read(|state| state.protected_within_reach(id));
+                let ids = request.application().map(within_reach).unwrap_or_default();
                 let point = NeededPoint { depth: PointDepth::Exact, summary: None };
                 needs.points = ids.into_iter().map(|id| (id, point.clone())).collect();
             }
@@ -109,85 +115,87 @@ impl Guard {
                 let point = NeededPoint { depth: PointDepth::Definition, summary: None };
                 needs.points.extend(id.map(|id| (id, point)));
             }
-            // `pm cluster bucket` repeats this request when its next one has been approved.
+            // `pm cluster bucket` repeats this request once its following request has been approved.
             Policy::Waits(Subject::Bucket) if request.body().is_some_and(|body| buckets::is_current(api, body)) => {}
             Policy::Waits(subject) => {
                 let now = api.replica.now();
                 needs.approval = api.read(|state| request.concerns(subject, state, now));
             }
             Policy::Compared => {
-                let (points, after, comparison) = comparison::try_out(api, request.copy(), next).await?;
+                let TryOut { points, after, comparison } = comparison::try_out(api, request.copy(), next).await?;
                 needs.points = points;
-                let mut warnings = comparison.iter().filter(|effect| effect.needs_consent());
-                needs.approval = warnings.find_map(|effect| {
+                needs.approval = comparison.iter().filter(|effect| effect.needs_consent()).find_map(|effect| {
                     let Scope::Application(id) = after.deployment_scope(&effect.workspace, &effect.application)? else {
                         return None;
                     };
                     let reason = format!("`{}` is protected, and the change has a warning", effect.application);
-                    Some((Scope::Application(after.protected_owner(id)?), reason))
+                    Some(NeededApproval { scope: Scope::Application(after.protected_owner(id)?), reason })
                 });
                 needs.comparison = Some(comparison);
             }
         }
+
         Ok(needs)
     }
 
-    /// Makes the points and uses the approval that a request needs, or refuses it. Returns the points in words.
+    /// Makes the points and uses the approval that a request needs, or refuses it. Returns the points' messages.
     async fn admit(&self, request: &GuardedRequest, caller: &Caller, mut needs: Needs) -> ApiResult<Vec<String>> {
-        let own_key = self.endpoint.takes_key.then(|| request.parts.headers.get(IDEMPOTENCY_KEY));
-        let own_key = own_key.flatten().map(|key| Digest::of(key.as_bytes()).to_string());
-        let key = own_key.clone().or_else(random_key);
+        let key_header = if self.endpoint.takes_key { request.parts.headers.get(IDEMPOTENCY_KEY) } else { None };
+        let client_key = key_header.map(|key| Digest::of(key.as_bytes()).to_string());
+        let key = client_key.clone().or_else(random_key);
         let repetition = UseApproval {
             fingerprint: request.fingerprint(caller.token(), needs.comparison.as_deref()),
             key: key.ok_or_else(|| Failure::unavailable("not_ready", "Could not generate random bytes."))?,
         };
         let now = self.api.replica.now();
         let is_approved = self.api.read(|state| state.is_approved(&repetition, now));
-        // With another key, the same request is a new one, which must not use the backups of an earlier one.
-        // A stream is never repeated.
+
+        // With another key, the same request counts as new, and must not use the backups of the earlier request.
+        // A stream is never repeated, so it always counts as new.
         let is_stream = matches!(self.endpoint.body, BodyShape::Octets);
-        let own_key = own_key.or_else(|| is_stream.then(|| repetition.key.clone()));
-        let id = Digest::of(format!("{} {own_key:?}", repetition.fingerprint).as_bytes());
+        let point_key = client_key.or_else(|| is_stream.then(|| repetition.key.clone()));
+        let id = Digest::of(format!("{} {point_key:?}", repetition.fingerprint).as_bytes());
         let makers = self.point_makers(request, caller, &mut needs, &id).await;
         for maker in &makers {
             if !is_approved && let Some(reason) = maker.reason_to_wait() {
                 needs.wait_because(maker.request.application, reason);
             }
         }
+
         if needs.approval.is_none() || is_approved {
             prepare_together(&self.api, &makers).await?;
         }
-        let mut points = Vec::new();
+        let mut messages = Vec::new();
         for maker in &makers {
             if needs.approval.is_some() && !is_approved {
                 break;
             }
-            let (PointOutcome { messages, gap }, application) =
-                (maker.make(is_approved).await?, maker.request.application);
-            points.extend(messages);
-            gap.into_iter().for_each(|reason| needs.wait_because(application, reason));
+            let outcome = maker.make(is_approved).await?;
+            messages.extend(outcome.messages);
+            if let Some(reason) = outcome.gap {
+                needs.wait_because(maker.request.application, reason);
+            }
         }
+
         match needs.approval.take() {
             None => {}
             Some(_) if is_approved => {
                 self.api.propose(Command::UseApproval(repetition)).await?;
             }
-            Some((scope, reason)) => {
+            Some(NeededApproval { scope, reason }) => {
                 request.check_presentable()?;
-                let request = ApprovalRequest {
-                    view: self.view(request, caller, (reason, needs.comparison.unwrap_or_default())),
+                let supports_approvers = self.api.read(|state| state.supports(Feature::TypedChanges));
+                let approval_request = ApprovalRequest {
+                    view: self.view(request, caller, reason, needs.comparison.unwrap_or_default()),
                     fingerprint: repetition.fingerprint,
                     scope,
                     used_by: None,
-                    proposed_approvers: self
-                        .api
-                        .read(|state| state.supports(Feature::TypedChanges))
-                        .then(|| request.proposed_approvers()),
+                    proposed_approvers: supports_approvers.then(|| request.proposed_approvers()),
                 };
-                return Err(self.ask(request, caller).await?);
+                return Err(self.ask(approval_request, caller).await?);
             }
         }
-        Ok(points)
+        Ok(messages)
     }
 
     /// Prepares the points of a request, whose repetitions have the digest `id`.
@@ -201,17 +209,19 @@ impl Guard {
         if needs.points.is_empty() {
             return Vec::new();
         }
+
         let disk = self.api.members.fullest_disk().await;
         let author = caller.author().map(|author| author.name).unwrap_or_default();
-        let points = std::mem::take(&mut needs.points).into_iter();
-        let makers = points.map(|(application, NeededPoint { depth, summary })| PointMaker {
-            api: &self.api,
-            request: PointRequest { application, depth, id: id.clone(), disk },
-            before: format!("{author}: {}", summary.unwrap_or_else(|| request.summary(self.endpoint.action))),
-            is_stream: matches!(self.endpoint.body, BodyShape::Octets),
-            is_from_older_pm: is_from_older_pm(&request.parts.headers, Feature::WholePoints),
-        });
-        makers.collect()
+        std::mem::take(&mut needs.points)
+            .into_iter()
+            .map(|(application, NeededPoint { depth, summary })| PointMaker {
+                api: &self.api,
+                request: PointRequest { application, depth, id: id.clone(), disk },
+                before: format!("{author}: {}", summary.unwrap_or_else(|| request.summary(self.endpoint.action))),
+                is_stream: matches!(self.endpoint.body, BodyShape::Octets),
+                is_from_older_pm: is_from_older_pm(&request.parts.headers, Feature::WholePoints),
+            })
+            .collect()
     }
 
     /// The action of a request, with the application that its path names.
@@ -229,10 +239,12 @@ impl Guard {
         &self,
         request: &GuardedRequest,
         caller: &Caller,
-        (reason, mut comparison): (String, Vec<Difference>),
+        reason: String,
+        mut comparison: Vec<Difference>,
     ) -> ApprovalView {
         comparison.sort_by_key(|effect| !effect.needs_consent());
         comparison.truncate(EFFECTS_MAX);
+
         let console = self.api.read(|state| state.console_url(self.api.routers)).unwrap_or_default();
         ApprovalView {
             url: format!("{}/approvals/", console.trim_end_matches('/')),
@@ -247,17 +259,20 @@ impl Guard {
 
     /// Stores a request for the approvers, and returns the refusal with its link.
     async fn ask(&self, request: ApprovalRequest, caller: &Caller) -> ApiResult<Failure> {
-        let (api, fingerprint) = (&self.api, request.fingerprint.clone());
-        let stored = || {
+        let api = &self.api;
+        let fingerprint = request.fingerprint.clone();
+        let stored_view = || {
             let now = api.replica.now();
             api.read(|state| Some(state.open_request(&fingerprint, now)?.view.clone()))
         };
-        if stored().is_none() {
+
+        if stored_view().is_none() {
             let request = Box::new(request);
             api.propose(authored(Command::AskApproval(AskApproval { request }), caller)).await?;
         }
-        let ApprovalView { reason, url, .. } =
-            stored().ok_or_else(|| Failure::unavailable("not_ready", "The request was rejected in the meantime."))?;
+
+        let ApprovalView { reason, url, .. } = stored_view()
+            .ok_or_else(|| Failure::unavailable("not_ready", "The request was rejected in the meantime."))?;
         let detail = format!(
             "This waits for a person, because {reason}. When an approver has confirmed it at {url}, repeat it."
         );

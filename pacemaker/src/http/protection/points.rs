@@ -1,4 +1,4 @@
-//! Makes the point that a request needs, after the backups that it lacks.
+//! Makes the point that a request needs, once the backups that the point lacks have been made.
 
 use std::time::Duration;
 
@@ -46,7 +46,8 @@ impl PointMaker<'_> {
     }
 
     fn plan(&self) -> PointPlan {
-        let (now, owns_definition) = (self.api.replica.now(), self.owns_definition());
+        let now = self.api.replica.now();
+        let owns_definition = self.owns_definition();
         self.api.read(|state| {
             if owns_definition {
                 state.plan_point(&self.request, now)
@@ -63,37 +64,45 @@ impl PointMaker<'_> {
 
     /// The gaps of the point that need an approver.
     pub(super) fn reason_to_wait(&self) -> Option<String> {
-        self.is_useful().then(|| self.plan().reasons(GapHandling::Wait))?
+        if !self.is_useful() {
+            return None;
+        }
+        self.plan().reasons(GapHandling::Wait)
     }
 
-    /// Records the point. Without an approval, it gives up at a gap that needs one.
+    /// Records the point. Without an approval, it gives up at a gap that needs an approver.
     pub(super) async fn make(&self, is_approved: bool) -> ApiResult<PointOutcome> {
         if !self.is_useful() {
             return Ok(PointOutcome::default());
         }
+
         let mut changes = self.api.replica.changes();
         let deadline = Instant::now() + if self.is_stream { STREAM_BACKUP_WAIT } else { BACKUP_WAIT };
         // The cluster forgets a request that is not noted again in time.
         let mut next_note = Instant::now();
+
         loop {
             changes.mark_unchanged();
             let plan = self.plan();
             let gap = plan.reasons(GapHandling::Wait);
             let mut messages =
                 Vec::from_iter(plan.reasons(GapHandling::Warn).map(|reason| format!("warning: {reason}")));
-            if !plan.is_possible() || gap.is_some() && !is_approved {
+            let lacks_approval = gap.is_some() && !is_approved;
+            if !plan.is_possible() || lacks_approval {
                 return Ok(PointOutcome { messages, gap });
             }
+
             if let Some(service) = &plan.busy
                 && plan.to_back_up.is_empty()
                 && (Instant::now() < next_note || !self.owns_definition())
             {
-                let until = if self.owns_definition() { deadline.min(next_note) } else { deadline };
-                if timeout_at(until, changes.changed()).await.is_err() && until == deadline {
+                let wake_at = if self.owns_definition() { deadline.min(next_note) } else { deadline };
+                if timeout_at(wake_at, changes.changed()).await.is_err() && wake_at == deadline {
                     return Err(pending(&format!("waiting for a backup of `{service}`, as a point to return to")));
                 }
                 continue;
             }
+
             match self.api.propose(self.command(&plan)).await {
                 Ok(_) if plan.is_ready() => {
                     messages.extend(self.api.read(|state| self.describe_undo(state)));
@@ -103,6 +112,7 @@ impl PointMaker<'_> {
                     return Err(failure);
                 }
                 Ok(_) => next_note = Instant::now() + WAITING_REQUEST_TTL.duration() / 4,
+                // The command was stale, so the point is planned again.
                 Err(_) => {}
             }
             self.api.catch_up().await;
@@ -116,6 +126,7 @@ impl PointMaker<'_> {
             let application = self.request.application;
             return Command::MarkPoint(MarkPoint { application, before });
         }
+
         let request = self.request.clone();
         Command::MakePoint(MakePoint { request, before })
     }
@@ -123,31 +134,36 @@ impl PointMaker<'_> {
     fn describe_undo(&self, state: &State) -> Option<String> {
         let id = self.request.application;
         let points = &state.applications().get(&id)?.protection.as_ref()?.points;
+
         // Another request may have made a point since.
         let is_own = |text: &String| self.before.starts_with(text);
         let point = points.iter().rfind(|point| point.before.iter().any(is_own)).or_else(|| points.last())?;
-        let command = point.undo_command(&state.typed(id));
-        let scope = if !point.is_setting {
+        let command = point.undo_command(&state.application_argument(id));
+
+        let explanation = if !point.is_setting {
             point.to_string()
         } else if self.is_from_older_pm {
             "this needs the cluster's version of `pm`".to_owned()
         } else {
             "the data stays as it is".to_owned()
         };
-        Some(format!("to undo this: `{command}` ({scope})"))
+        Some(format!("to undo this: `{command}` ({explanation})"))
     }
 }
 
-/// Waits for the backups of all points of a request. If one were recorded before the others are ready, the repeated
-/// request would need it again, with new backups.
+/// Waits for the backups of all points of a request. If a point were recorded before the other points are ready, the
+/// repeated request would need that point again, with new backups.
 pub(super) async fn prepare_together(api: &Api, makers: &[PointMaker<'_>]) -> ApiResult<()> {
     if makers.len() < 2 || makers.iter().any(|maker| maker.is_stream || !maker.owns_definition()) {
         return Ok(());
     }
-    let (mut changes, deadline) = (api.replica.changes(), Instant::now() + BACKUP_WAIT);
+
+    let mut changes = api.replica.changes();
+    let deadline = Instant::now() + BACKUP_WAIT;
     for request in makers.iter().map(|maker| maker.request.clone()) {
         api.propose(Command::MakePoint(MakePoint { request, before: None })).await?;
     }
+
     while !makers.iter().all(|maker| maker.plan().is_ready()) {
         if timeout_at(deadline, changes.changed()).await.is_err() {
             return Err(pending("waiting for backups, as points to return to"));

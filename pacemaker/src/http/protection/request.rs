@@ -30,12 +30,22 @@ use crate::http::runs::first_frame;
 
 /// The members of a body that differ each time the same command is run, and do not change what it does.
 const VOLATILE: [&str; 3] = ["hash", "confirms", "terminal"];
-/// The members whose values approvers see, besides all switches. Others may be secret.
-const SHOWN: &str = "approvers name person group role roles ttl issuer client url endpoint hours keep backup point empty \
-    plugin runtime version addresses address hostname port allow remove open close exempt application";
-/// The longest value that is shown, and the most.
+/// The members whose values approvers see, in addition to all switches. Other members may be secret.
+const SHOWN: &str = "approvers name person group role roles ttl issuer client url endpoint hours keep backup point \
+     empty plugin runtime version addresses address hostname port allow remove open close exempt application";
+/// The longest value that is shown.
 const DETAIL_MAX_CHARACTERS: usize = 200;
+/// The most values that are shown.
 const DETAILS_MAX: usize = 50;
+
+/// The approval that a request has to wait for.
+#[derive(Debug)]
+pub(super) struct NeededApproval {
+    /// What the request is about.
+    pub(super) scope: Scope,
+    /// Why the request needs an approval.
+    pub(super) reason: String,
+}
 
 /// A request whose body has been read as far as it says what to do.
 pub(super) struct GuardedRequest {
@@ -51,22 +61,27 @@ impl GuardedRequest {
     /// Reads a request, and returns its body as the handler expects it.
     pub(super) async fn read(request: Request, route: &'static str, has_json: bool) -> ApiResult<(Self, Body)> {
         let (mut parts, body) = request.into_parts();
-        let parameters = RawPathParams::from_request_parts(&mut parts, &()).await;
-        let parameters = parameters.map_err(|_| Failure::no_such_path())?;
-        let parameters = parameters.iter().map(|(name, value)| (name.to_owned(), value.to_owned()));
+        let parameters: BTreeMap<String, String> = RawPathParams::from_request_parts(&mut parts, &())
+            .await
+            .map_err(|_| Failure::no_such_path())?
+            .iter()
+            .map(|(name, value)| (name.to_owned(), value.to_owned()))
+            .collect();
+
         let (content, body) = if route == RUN.path {
             let mut chunks = body.into_data_stream();
             let (first, rest) = first_frame::<Value>(&mut chunks).await?;
             let first = Bytes::from(first.to_string());
-            let read = stream::iter([frame(FrameKind::Begin, &first), rest].map(|bytes| Ok(Bytes::from(bytes))));
-            (first, Body::from_stream(read.chain(chunks)))
+            let already_read =
+                stream::iter([frame(FrameKind::Begin, &first), rest].map(|bytes| Ok(Bytes::from(bytes))));
+            (first, Body::from_stream(already_read.chain(chunks)))
         } else if has_json {
             let Raw(bytes) = Raw::from_request(Request::from_parts(parts.clone(), body), &()).await?;
             (bytes.clone(), bytes.into())
         } else {
             (Bytes::new(), body)
         };
-        let parameters = parameters.collect();
+
         Ok((Self { parts, route, parameters, content }, body))
     }
 
@@ -86,12 +101,12 @@ impl GuardedRequest {
         number.or_else(|| serde_json::from_value(json!(text)).ok())
     }
 
-    /// The application in its path.
+    /// The application in the request's path.
     pub(super) fn application(&self) -> Option<ApplicationId> {
         self.parameter("application")
     }
 
-    /// The application whose definition it changes, which its path or its body names.
+    /// The application whose definition the request changes. Its path or its body names the application.
     pub(super) fn defined_application(&self) -> Option<ApplicationId> {
         if let Some(NewChannel { scope: ChannelScope::Application(id), .. }) = self.body() {
             return Some(id);
@@ -109,59 +124,64 @@ impl GuardedRequest {
         }
     }
 
-    /// If the request is about this subject, returns its scope and the reason why it waits.
-    pub(super) fn concerns(&self, subject: Subject, state: &State, now: Timestamp) -> Option<(Scope, String)> {
-        let is_protected = |id| (Scope::Application(id), format!("`{}` is protected", state.typed(id)));
-        let of_cluster = |reason: &str| (Scope::Cluster, reason.to_owned());
+    /// The approval that the request needs, if it is about this subject.
+    pub(super) fn concerns(&self, subject: Subject, state: &State, now: Timestamp) -> Option<NeededApproval> {
+        let for_application = |id| NeededApproval {
+            scope: Scope::Application(id),
+            reason: format!("`{}` is protected", state.application_argument(id)),
+        };
+        let for_cluster = |reason: &str| NeededApproval { scope: Scope::Cluster, reason: reason.to_owned() };
+
         match subject {
-            Subject::Application => state.protected_owner(self.application()?).map(is_protected),
+            Subject::Application => state.protected_owner(self.application()?).map(for_application),
             Subject::Schedule => {
                 let id = state.protected_owner(self.application()?)?;
-                let (wanted, now) =
-                    (self.body::<PlanRequest>()?.plan, state.schedule(id, &self.parameter("service")?)?);
+                let wanted = self.body::<PlanRequest>()?.plan;
+                let current = state.schedule(id, &self.parameter("service")?)?;
                 let is_reduced = wanted.is_none_or(|wanted| {
-                    wanted.hours > now.hours
-                        || wanted.hours.saturating_mul(wanted.keep) < now.hours.saturating_mul(now.keep)
+                    wanted.hours > current.hours
+                        || wanted.hours.saturating_mul(wanted.keep) < current.hours.saturating_mul(current.keep)
                 });
-                is_reduced.then(|| is_protected(id))
+                is_reduced.then(|| for_application(id))
             }
             Subject::Workspace => {
                 let scope = state.workspace_scope(&self.parameter::<WorkspaceStub>("workspace")?)?;
-                let inside = state.protected().find(|application| Scope::Workspace(application.workspace) == scope)?;
-                Some(is_protected(inside.id))
+                let protected =
+                    state.protected().find(|application| Scope::Workspace(application.workspace) == scope)?;
+                Some(for_application(protected.id))
             }
             Subject::WorkspaceValue => {
                 let id = state.loses_workspace_value(&self.parameter("workspace")?, &self.body()?)?;
                 let reason = format!(
                     "`{}` is protected, and no undo could bring back a value of its workspace",
-                    state.typed(id)
+                    state.application_argument(id)
                 );
-                Some((Scope::Application(id), reason))
+                Some(NeededApproval { scope: Scope::Application(id), reason })
             }
             Subject::Channel => {
                 let id = state.announced_on(self.parameter("channel")?)?;
-                let reason = format!("the approvals of `{}` are announced on this channel", state.typed(id));
-                Some((Scope::Application(id), reason))
+                let reason =
+                    format!("the approvals of `{}` are announced on this channel", state.application_argument(id));
+                Some(NeededApproval { scope: Scope::Application(id), reason })
             }
             Subject::Node => state
                 .has_protected_data(self.parameter("node")?)
-                .then(|| of_cluster("the node has data of a protected application")),
+                .then(|| for_cluster("the node has data of a protected application")),
             Subject::Approver => {
                 let user = self.user()?;
                 // Otherwise, a token could choose the password of a user who is about to become an approver.
                 (state.is_proposed_approver(&user, now) || state.is_approver(&user))
-                    .then(|| of_cluster("this user is an approver, or is about to become one"))
+                    .then(|| for_cluster("this user is an approver, or is about to become one"))
             }
             Subject::Bucket | Subject::Cluster => {
-                Some(of_cluster("it could be used to get around the protection of applications"))
+                Some(for_cluster("it could be used to get around the protection of applications"))
             }
         }
     }
 
-    /// The users whom it would make approvers.
+    /// The users whom the request would make approvers. Most bodies name no approvers, which gives an empty set.
     pub(super) fn proposed_approvers(&self) -> BTreeSet<UserName> {
-        let body = self.body::<Approvers>();
-        body.map(|body| body.approvers).unwrap_or_default()
+        self.body::<Approvers>().map(|body| body.approvers).unwrap_or_default()
     }
 
     fn user(&self) -> Option<UserName> {
@@ -172,31 +192,40 @@ impl GuardedRequest {
         }
     }
 
-    /// The digest of all that an approval covers. A comparison says all that a change does, whoever sends it.
+    /// The digest of everything that an approval covers. If there is a comparison, it takes the place of the token: it
+    /// describes everything that a change does, whoever sends the request.
     pub(super) fn fingerprint(&self, token: Option<TokenId>, comparison: Option<&[Difference]>) -> Digest {
+        // A request without a JSON body counts as `null`.
         let mut body: Value = self.body().unwrap_or_default();
         if let Some(members) = body.as_object_mut() {
             members.retain(|name, _| !VOLATILE.contains(&name.as_str()));
         }
+
         let sender = comparison.map_or_else(|| json!(token), |effects| json!(comparison_id(effects)));
-        let all = json!([self.parts.method.as_str(), self.parts.uri.to_string(), body, sender]);
-        Digest::of(all.to_string().as_bytes())
+        let covered = json!([self.parts.method.as_str(), self.parts.uri.to_string(), body, sender]);
+        Digest::of(covered.to_string().as_bytes())
     }
 
     /// The parameters of the path, the query, and the values of the body that are not secret.
     pub(super) fn details(&self) -> Vec<String> {
-        let parameters = self.parameters.iter().filter(|(name, _)| *name != "application");
-        let mut details: Vec<String> = parameters.map(|(name, value)| detail(name, value)).collect();
+        let mut details: Vec<String> = self
+            .parameters
+            .iter()
+            .filter(|(name, _)| *name != "application")
+            .map(|(name, value)| detail(name, value))
+            .collect();
+
         let mut body: Value = self.body().unwrap_or_default();
-        // The arguments of a command may be secrets.
+        // Only the program of a command is shown, because its arguments may be secrets.
         let program = body.pointer_mut("/command/0").map(Value::take);
         details.extend(program.as_ref().and_then(Value::as_str).map(|program| detail("program", program)));
         details.extend(self.parts.uri.query().map(|query| detail("options", query)));
         add_details("", &body, &mut details);
+
         details
     }
 
-    /// Refuses a request of which an approver would not see all that matters.
+    /// Refuses a request if an approver would not see everything about it that matters.
     pub(super) fn check_presentable(&self) -> ApiResult<()> {
         // Serde also reads a structure from an array, whose values have no names.
         let is_unnamed = self.body::<Value>().is_some_and(|body| body.is_array());
@@ -210,8 +239,16 @@ impl GuardedRequest {
 
 fn add_details(name: &str, value: &Value, details: &mut Vec<String>) {
     match value {
-        Value::Object(members) => members.iter().for_each(|(name, value)| add_details(name, value, details)),
-        Value::Array(values) => values.iter().for_each(|value| add_details(name, value, details)),
+        Value::Object(members) => {
+            for (name, value) in members {
+                add_details(name, value, details);
+            }
+        }
+        Value::Array(values) => {
+            for value in values {
+                add_details(name, value, details);
+            }
+        }
         Value::Bool(is_on) => details.push(detail(name, &is_on.to_string())),
         _ if value.is_null() || !SHOWN.split_whitespace().any(|shown| shown == name) => {}
         Value::String(text) => details.push(detail(name, text)),
@@ -227,6 +264,7 @@ fn detail(name: &str, value: &str) -> String {
         Some(url)
     });
     let value = without_login.as_ref().map_or(value, Url::as_str);
+
     let is_cut = value.chars().count() > DETAIL_MAX_CHARACTERS;
     let mark = if is_cut { "… (cut)" } else { "" };
     format!("{name:.DETAIL_MAX_CHARACTERS$}: {value:.DETAIL_MAX_CHARACTERS$}{mark}")

@@ -1,5 +1,5 @@
 //! A server that speaks S3, and creates accounts through the interface that Amazon calls IAM. Amazon has a separate
-//! address for that; Ceph and SeaweedFS use the one of their buckets.
+//! address for IAM; Ceph and SeaweedFS use the address of their buckets.
 
 use std::io;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use crate::aws::{AwsRequest, texts};
 
 /// The region for servers that have none.
 pub(crate) const REGION: &str = "us-east-1";
-/// Amazon's clouds, which are separate from each other. The last one is the usual one.
+/// Amazon's clouds, which are separate from each other. The last is the standard cloud.
 const AMAZON: [Cloud; 3] = [
     Cloud {
         regions: "cn-",
@@ -41,7 +41,7 @@ const AMAZON: [Cloud; 3] = [
 const HTTPS_PORT: u16 = 443;
 /// The XML namespace of S3's documents.
 const NAMESPACE: &str = "http://s3.amazonaws.com/doc/2006-03-01/";
-/// The version of the interface.
+/// The version of the IAM interface.
 const VERSION: &str = "2010-05-08";
 /// How long a server may be silent before it is considered gone.
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
@@ -67,7 +67,7 @@ pub(crate) struct Key {
     secret: Secret,
 }
 
-/// The server, and the key of the account that creates others there.
+/// The server, and the key of the account that creates other accounts there.
 #[derive(Debug)]
 pub(crate) struct Server {
     /// `https://s3.example.com`.
@@ -100,6 +100,7 @@ impl Server {
             port => format!("{scheme}://{host}:{port}"),
         };
         crate::storage::s3_endpoint::parse_endpoint(&endpoint).map_err(io::Error::other)?;
+
         let (cloud, region) = region(host);
         Ok(Self {
             endpoint,
@@ -116,7 +117,7 @@ impl Server {
         format!("arn:{cloud}:s3:::{bucket}")
     }
 
-    /// The key of the account that creates others.
+    /// The key of the account that creates other accounts.
     pub(crate) fn key(&self) -> &Key {
         &self.key
     }
@@ -139,37 +140,35 @@ impl Server {
     /// Checks whether the server creates accounts.
     pub(crate) async fn check(&self) -> io::Result<()> {
         self.bucket(Method::GET, "", String::new(), "").await?;
-        let listed = self.account("ListUsers", &[("MaxItems", "1")], "").await;
-        let listed = listed
-            .map_err(|error| io::Error::other(format!("the server has buckets, but cannot create accounts: {error}")));
-        listed.map(drop)
+        self.account("ListUsers", &[("MaxItems", "1")], "").await.map_err(|error| {
+            io::Error::other(format!("the server has buckets, but cannot create accounts: {error}"))
+        })?;
+        Ok(())
     }
 
     /// Creates a bucket unless it exists: in us-east-1, creating it again would reset its access control list.
     pub(crate) async fn create_bucket(&self, name: &str) -> io::Result<()> {
-        let found = self.bucket(Method::HEAD, name, String::new(), "").await;
-        if found.is_ok() {
+        let exists = self.bucket(Method::HEAD, name, String::new(), "").await.is_ok();
+        if exists {
             return Ok(());
         }
+
         let body = match self.region.as_str() {
             REGION => String::new(),
             region => format!(
-                "<CreateBucketConfiguration xmlns=\"{NAMESPACE}\"><LocationConstraint>{region}</LocationConstraint></CreateBucketConfiguration>"
+                "<CreateBucketConfiguration \
+                 xmlns=\"{NAMESPACE}\"><LocationConstraint>{region}</LocationConstraint></CreateBucketConfiguration>"
             ),
         };
-        let created = self.bucket(Method::PUT, name, body, "BucketAlreadyOwnedByYou");
-        created.await.map(drop)
+        self.bucket(Method::PUT, name, body, "BucketAlreadyOwnedByYou").await.map(drop)
     }
 
     pub(crate) async fn remove_bucket(&self, name: &str) -> io::Result<()> {
-        let removed = self.bucket(Method::DELETE, name, String::new(), "NoSuchBucket");
-        removed.await.map(drop)
+        self.bucket(Method::DELETE, name, String::new(), "NoSuchBucket").await.map(drop)
     }
 
     pub(crate) async fn create_account(&self, name: &str) -> io::Result<()> {
-        let user_param = [("UserName", name)];
-        let created = self.account("CreateUser", &user_param, "EntityAlreadyExists");
-        created.await.map(drop)
+        self.account("CreateUser", &[("UserName", name)], "EntityAlreadyExists").await.map(drop)
     }
 
     /// Gives an account the rights in a policy, and no others.
@@ -178,26 +177,24 @@ impl Server {
         self.account("PutUserPolicy", &params, "").await.map(drop)
     }
 
-    /// The keys of an account, if there is one.
+    /// The IDs of an account's keys; empty if the account does not exist.
     pub(crate) async fn keys(&self, name: &str) -> io::Result<Vec<String>> {
-        let user_param = [("UserName", name)];
-        let listed = self.account("ListAccessKeys", &user_param, "NoSuchEntity");
-        Ok(texts(&listed.await?, "AccessKeyId"))
+        let response = self.account("ListAccessKeys", &[("UserName", name)], "NoSuchEntity").await?;
+        Ok(texts(&response, "AccessKeyId"))
     }
 
     pub(crate) async fn create_key(&self, name: &str) -> io::Result<Key> {
-        let user_param = [("UserName", name)];
-        let created = self.account("CreateAccessKey", &user_param, "").await?;
-        let text = |element| texts(&created, element).pop();
-        let key = text("AccessKeyId").zip(text("SecretAccessKey"));
-        let (id, secret) = key.ok_or_else(|| io::Error::other("the server returned an empty key"))?;
+        let response = self.account("CreateAccessKey", &[("UserName", name)], "").await?;
+        let text = |element| texts(&response, element).pop();
+        let (id, secret) = text("AccessKeyId")
+            .zip(text("SecretAccessKey"))
+            .ok_or_else(|| io::Error::other("the server returned an empty key"))?;
         Ok(Key::new(id, secret))
     }
 
     pub(crate) async fn remove_key(&self, name: &str, id: &str) -> io::Result<()> {
-        let key = [("UserName", name), ("AccessKeyId", id)];
-        let removed = self.account("DeleteAccessKey", &key, "NoSuchEntity");
-        removed.await.map(drop)
+        let params = [("UserName", name), ("AccessKeyId", id)];
+        self.account("DeleteAccessKey", &params, "NoSuchEntity").await.map(drop)
     }
 
     /// Deletes an account, if it exists, with its keys and this policy.
@@ -205,11 +202,10 @@ impl Server {
         for id in self.keys(name).await? {
             self.remove_key(name, &id).await?;
         }
-        let document = [("UserName", name), ("PolicyName", policy)];
-        self.account("DeleteUserPolicy", &document, "NoSuchEntity").await?;
-        let user_param = [("UserName", name)];
-        let removed = self.account("DeleteUser", &user_param, "NoSuchEntity");
-        removed.await.map(drop)
+
+        let params = [("UserName", name), ("PolicyName", policy)];
+        self.account("DeleteUserPolicy", &params, "NoSuchEntity").await?;
+        self.account("DeleteUser", &[("UserName", name)], "NoSuchEntity").await.map(drop)
     }
 
     async fn bucket(&self, method: Method, name: &str, body: String, ignored_code: &str) -> io::Result<String> {
@@ -229,9 +225,9 @@ impl Server {
             Some(cloud) => (cloud.accounts, cloud.accounts_region),
             None => (&*self.endpoint, &*self.region),
         };
-        let params = [("Action", action), ("Version", VERSION)];
-        let form = Url::parse_with_params(url, params.iter().chain(parameters));
-        let form = form.map_err(io::Error::other)?;
+        let common_params = [("Action", action), ("Version", VERSION)];
+        let form = Url::parse_with_params(url, common_params.iter().chain(parameters)).map_err(io::Error::other)?;
+
         let request = AwsRequest {
             service: "iam",
             region,
@@ -250,13 +246,13 @@ impl Server {
 
 /// The region in a hostname and its cloud: `eu-central-1` for `s3.eu-central-1.amazonaws.com`.
 fn region(host: &str) -> (Option<&'static Cloud>, &str) {
-    let found = AMAZON.iter().find_map(|cloud| {
+    let cloud_and_region = AMAZON.iter().find_map(|cloud| {
         let host = host.strip_suffix(cloud.domain)?;
-        let region = host.strip_prefix("s3").unwrap_or_default();
-        let region = region.trim_start_matches(['.', '-']);
+        let region = host.strip_prefix("s3").unwrap_or_default().trim_start_matches(['.', '-']);
         region.starts_with(cloud.regions).then_some((cloud, region))
     });
-    match found {
+
+    match cloud_and_region {
         Some((cloud, "")) => (Some(cloud), REGION),
         Some((cloud, region)) => (Some(cloud), region),
         None => (None, REGION),
@@ -269,7 +265,7 @@ mod tests {
 
     #[test]
     fn region_is_parsed_from_amazon_hostnames() {
-        for (host, expected, cloud) in [
+        for (host, expected_region, expected_cloud) in [
             ("s3.eu-central-1.amazonaws.com", "eu-central-1", Some("aws")),
             ("s3-eu-west-1.amazonaws.com", "eu-west-1", Some("aws")),
             ("s3.amazonaws.com", REGION, Some("aws")),
@@ -277,17 +273,17 @@ mod tests {
             ("s3.us-gov-east-1.amazonaws.com", "us-gov-east-1", Some("aws-us-gov")),
             ("s3.example.com", REGION, None),
         ] {
-            let (found, region) = region(host);
-            let found = found.map(|cloud| cloud.resources);
-            assert_eq!((region, found), (expected, cloud), "{host}");
+            let (cloud, region) = region(host);
+            let cloud = cloud.map(|cloud| cloud.resources);
+            assert_eq!((region, cloud), (expected_region, expected_cloud), "{host}");
         }
     }
 
     #[test]
     fn response_values_are_found_by_element_name() {
-        let answer =
+        let response =
             "<?xml version=\"1.0\"?><A xmlns=\"urn:a\"><Key><Id>one</Id></Key><Key><Id>t&amp;wo</Id></Key></A>";
-        assert_eq!(texts(answer, "Id"), ["one", "t&wo"]);
+        assert_eq!(texts(response, "Id"), ["one", "t&wo"]);
         assert_eq!(texts("no <XML", "Id"), Vec::<String>::new());
     }
 }

@@ -3,8 +3,8 @@
 //! ```text
 //! load ─► write definitions down ─► keep the application out ─► RENAME TABLE ─► define again ─► let it in
 //! ```
-//! The database of the replaced data has tables that show how far this has got, so that the next leader can continue.
-//! The application never has rights there.
+//! The database of the replaced data has tables that record the progress of the swap, so that the next leader can
+//! continue. The application never has rights to that database.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -18,11 +18,11 @@ use crate::services::ServiceRequest;
 use crate::services::account::Account;
 use crate::services::beside::{SideDatabase, Swap};
 
-/// The definitions that belong to the tables next to it.
+/// The table with the definitions that belong to the other tables in its database.
 const REPLACED: &str = "paasmaker_definitions";
-/// The definitions of loaded tables, until these are moved.
+/// The table with the definitions of loaded tables, until these tables are moved.
 const LOADED: &str = "paasmaker_loaded";
-/// The same definitions afterwards, until all of them exist in the live database.
+/// The name of [`LOADED`] after the move, until all of its definitions exist in the live database.
 const MOVED: &str = "paasmaker_moved";
 /// How many seconds a `RENAME` waits for running statements.
 const LOCK_WAIT: u32 = 60;
@@ -46,9 +46,11 @@ pub(super) async fn prepare(request: &ServiceRequest, number: u64) -> io::Result
     if databases.contains(&account.side_name(SideDatabase::Kept(number))) {
         return Ok(None);
     }
+
     for leftover in account.leftovers(databases, number) {
         drop_database(&mut connection, &account, &leftover).await?;
     }
+
     // Imports and the backups of earlier releases have no defaults of their own.
     let defaults = definitions::defaults(&mut connection, &account.name).await?;
     let loaded = account.side_name(SideDatabase::Loaded(number));
@@ -62,11 +64,13 @@ pub(super) async fn prepare(request: &ServiceRequest, number: u64) -> io::Result
 /// Exchanges tables. Returns the size of the replaced ones, if there were any.
 ///
 /// # Errors
-/// Nothing has changed, unless the kind is `Interrupted`: then the application is kept out until this is repeated.
+/// Nothing has changed, unless the kind is `Interrupted`: then the application is kept out until the swap is repeated.
 pub(super) async fn swap(request: &ServiceRequest, swap: Swap) -> io::Result<Option<u64>> {
     let account = Account::for_request(request)?;
     let mut connection = connect(request).await?;
-    let (from, replaced) = (account.side_name(swap.from), account.side_name(SideDatabase::Kept(swap.keep)));
+
+    let from = account.side_name(swap.from);
+    let replaced = account.side_name(SideDatabase::Kept(swap.keep));
     let (database, table) = match swap.from {
         SideDatabase::Loaded(_) => (&replaced, LOADED),
         SideDatabase::Kept(_) => (&from, REPLACED),
@@ -79,8 +83,9 @@ pub(super) async fn swap(request: &ServiceRequest, swap: Swap) -> io::Result<Opt
         incoming: DefinitionsTable { database, table },
         is_part: swap.is_part,
     };
-    let known = databases(&mut connection).await?;
-    if !known.contains(&from) && !known.contains(&replaced) {
+
+    let existing_databases = databases(&mut connection).await?;
+    if !existing_databases.contains(&from) && !existing_databases.contains(&replaced) {
         if swap.is_part {
             // The import replaced nothing, and is finished.
             return Ok(None);
@@ -88,11 +93,11 @@ pub(super) async fn swap(request: &ServiceRequest, swap: Swap) -> io::Result<Opt
         let reason = format!("the database `{from}` is missing on the server");
         return Err(io::Error::new(io::ErrorKind::NotFound, reason));
     }
+
     if !table_swap.is_moved(&mut connection).await? {
         table_swap.begin(&mut connection).await?;
     }
-    let finished = table_swap.finish(&mut connection).await;
-    finished.map_err(interrupted)
+    table_swap.finish(&mut connection).await.map_err(interrupted)
 }
 
 fn interrupted(error: io::Error) -> io::Error {
@@ -113,6 +118,7 @@ impl TableSwap<'_> {
         for name in [live, replaced] {
             connection.query_drop(creation(name)).await.map_err(io_error)?;
         }
+
         if incoming.database == *replaced {
             // Once its definer has lost its rights, a view is shown with the name of this database. So the rights are
             // revoked last, because the next leader may have to read the view again.
@@ -120,13 +126,15 @@ impl TableSwap<'_> {
             definitions::stash_and_drop(connection, from, *incoming, &loaded).await?;
             revoke(connection, account, from).await?;
         }
-        let moved = async {
+
+        let move_tables = async {
             revoke(connection, account, live).await?;
             self.rename(connection).await
         };
-        let Err(error) = moved.await else {
+        let Err(error) = move_tables.await else {
             return Ok(());
         };
+
         let rollback = async {
             if self.is_moved(connection).await? {
                 return Err(io::Error::other("the server moved the tables, but reported an error"));
@@ -140,7 +148,7 @@ impl TableSwap<'_> {
         Err(error)
     }
 
-    /// Creates the definitions of a table in the live database, and gives the application its rights back. Some views
+    /// Creates the stashed definitions in the live database, and gives the application its rights back. Some views
     /// can only be created if their definers have these rights.
     async fn activate(&self, connection: &mut Conn, stash: DefinitionsTable<'_>) -> io::Result<()> {
         let is_written = tables(connection, stash.database).await?.contains(stash.table);
@@ -150,7 +158,7 @@ impl TableSwap<'_> {
         grant(connection, self.account, self.live).await?;
         if is_written {
             for refused in definitions::define(connection, self.live, stash).await? {
-                // It was already broken, for example a view of a deleted table.
+                // The definition was already broken, for example a view of a deleted table.
                 tracing::warn!(database = self.live, refused, "the server refused a definition");
             }
         }
@@ -159,11 +167,11 @@ impl TableSwap<'_> {
 
     /// The definitions of a database, with its defaults if all of it is swapped.
     async fn definitions_of(&self, connection: &mut Conn, database: &str) -> io::Result<Vec<Definition>> {
-        let mut all = definitions::read(connection, database).await?;
+        let mut definitions = definitions::read(connection, database).await?;
         if !self.is_part {
-            all.push(Definition::of_defaults(&definitions::defaults(connection, database).await?));
+            definitions.push(Definition::of_defaults(&definitions::defaults(connection, database).await?));
         }
-        Ok(all)
+        Ok(definitions)
     }
 
     fn replaced(&self) -> DefinitionsTable<'_> {
@@ -172,32 +180,34 @@ impl TableSwap<'_> {
 
     async fn rename(&self, connection: &mut Conn) -> io::Result<()> {
         let Self { live, from, replaced, incoming, is_part, .. } = self;
-        let mut arriving = tables(connection, from).await?;
+        let mut new_tables = tables(connection, from).await?;
         if incoming.database == *from {
-            arriving.remove(incoming.table);
+            new_tables.remove(incoming.table);
         }
-        let defined = definitions::read_stashed(connection, *incoming).await?;
+
+        let new_definitions = definitions::read_stashed(connection, *incoming).await?;
         let is_replaced = |table: &String| {
-            let is_view = || defined.iter().any(|one| one.kind == "VIEW" && one.name == *table);
-            !is_part || arriving.contains(table) || is_view()
+            let is_view = || new_definitions.iter().any(|new| new.kind == "VIEW" && new.name == *table);
+            !is_part || new_tables.contains(table) || is_view()
         };
-        let is_redefined = |one: &Definition| {
-            let mut defined = defined.iter();
-            is_replaced(&one.table) || defined.any(|other| (&one.kind, &one.name) == (&other.kind, &other.name))
+        let is_redefined = |old: &Definition| {
+            is_replaced(&old.table) || new_definitions.iter().any(|new| old.kind == new.kind && old.name == new.name)
         };
-        let mut leaving = self.definitions_of(connection, live).await?;
-        leaving.retain(is_redefined);
-        definitions::stash_and_drop(connection, live, self.replaced(), &leaving).await?;
+        let mut old_definitions = self.definitions_of(connection, live).await?;
+        old_definitions.retain(is_redefined);
+        definitions::stash_and_drop(connection, live, self.replaced(), &old_definitions).await?;
+
         let step = |from: &str, to: &str, table: &String| {
             let table = quoted(table);
             format!("`{from}`.{table} TO `{to}`.{table}")
         };
-        let leaving = tables(connection, live).await?;
-        let leaving = leaving.iter().filter(|table| is_replaced(table));
-        let mut steps: Vec<String> = leaving.map(|table| step(live, replaced, table)).collect();
-        steps.extend(arriving.iter().map(|table| step(from, live, table)));
+        let live_tables = tables(connection, live).await?;
+        let mut steps: Vec<String> =
+            live_tables.iter().filter(|table| is_replaced(table)).map(|table| step(live, replaced, table)).collect();
+        steps.extend(new_tables.iter().map(|table| step(from, live, table)));
         let DefinitionsTable { database, table } = incoming;
         steps.push(format!("`{database}`.{table} TO `{replaced}`.{MOVED}"));
+
         let wait = format!("SET lock_wait_timeout = {LOCK_WAIT}");
         connection.query_drop(wait).await.map_err(io_error)?;
         let rename = format!("RENAME TABLE {}", steps.join(", "));
@@ -209,15 +219,17 @@ impl TableSwap<'_> {
         let Self { account, live, from, replaced, is_part, .. } = self;
         let moved = DefinitionsTable { database: replaced, table: MOVED };
         if tables(connection, replaced).await?.contains(MOVED) {
-            // Foreign keys move with their tables. Those between replaced tables and live ones would block deletions.
+            // Foreign keys move with their tables. Keys between replaced tables and live tables would block deletions.
             let keys = definitions::foreign_keys(connection, live, [from, replaced]).await?;
             definitions::stash_and_drop(connection, live, moved, &keys).await?;
             let keys = definitions::foreign_keys(connection, replaced, [from, live]).await?;
             definitions::stash_and_drop(connection, replaced, self.replaced(), &keys).await?;
+
             self.activate(connection, moved).await?;
             let drop = format!("DROP TABLE `{replaced}`.{MOVED}");
             connection.query_drop(drop).await.map_err(io_error)?;
         }
+
         drop_database(connection, account, from).await?;
         let is_empty = tables(connection, replaced).await?.len() == 1
             && definitions::read_stashed(connection, self.replaced()).await?.is_empty();
@@ -234,6 +246,7 @@ pub(super) async fn discard(request: &ServiceRequest, data: SideDatabase) -> io:
     let account = Account::for_request(request)?;
     let mut connection = connect(request).await?;
     drop_database(&mut connection, &account, &account.side_name(data)).await?;
+
     if let SideDatabase::Loaded(number) = data {
         let replaced = account.side_name(SideDatabase::Kept(number));
         if !tables(&mut connection, &replaced).await?.contains(REPLACED) {
@@ -267,7 +280,6 @@ pub(super) async fn databases(connection: &mut Conn) -> io::Result<Vec<String>> 
 async fn tables(connection: &mut Conn, database: &str) -> io::Result<BTreeSet<String>> {
     let query = "SELECT table_name FROM information_schema.tables \
                  WHERE table_schema = ? AND table_type <> 'VIEW'";
-    let names = connection.exec(query, (database,)).await;
-    let names: Vec<String> = names.map_err(io_error)?;
+    let names: Vec<String> = connection.exec(query, (database,)).await.map_err(io_error)?;
     Ok(names.into_iter().collect())
 }

@@ -18,7 +18,8 @@ const COLUMNS: &str = "(kind varchar(20), name varchar(64), parent varchar(64), 
 const LIST: &str = "\
     SELECT routine_type, routine_name, '', 0 FROM information_schema.routines WHERE routine_schema = :database \
     UNION ALL SELECT 'VIEW', table_name, table_name, 0 FROM information_schema.views WHERE table_schema = :database \
-    UNION ALL SELECT 'TRIGGER', trigger_name, event_object_table, action_order FROM information_schema.triggers WHERE trigger_schema = :database \
+    UNION ALL SELECT 'TRIGGER', trigger_name, event_object_table, action_order FROM information_schema.triggers \
+    WHERE trigger_schema = :database \
     UNION ALL SELECT 'EVENT', event_name, '', 0 FROM information_schema.events WHERE event_schema = :database \
     ORDER BY 1, 2";
 
@@ -46,7 +47,7 @@ pub(super) struct Definition {
     /// The table of a trigger or a foreign key, or a view's own name.
     pub(super) table: String,
     pub(super) statement: String,
-    /// The settings of the session that created it.
+    /// The settings of the session that created the definition.
     pub(super) mode: String,
     pub(super) collation: String,
     time_zone: String,
@@ -63,13 +64,14 @@ impl Definition {
         !["VIEW", "TRIGGER", "EVENT", FOREIGN_KEY].contains(&self.kind.as_str())
     }
 
-    /// The statement that drops it.
+    /// The statement that drops this definition.
     fn drop(&self) -> String {
         let Self { kind, name, table, .. } = self;
         match kind.as_str() {
             DEFAULTS => "DO 0".to_owned(),
             FOREIGN_KEY => {
-                let (table, name) = (quoted(table), quoted(name));
+                let table = quoted(table);
+                let name = quoted(name);
                 format!("ALTER TABLE {table} DROP FOREIGN KEY {name}")
             }
             _ => format!("DROP {kind} IF EXISTS {}", quoted(name)),
@@ -83,7 +85,7 @@ async fn use_database(connection: &mut Conn, database: &str) -> io::Result<()> {
     connection.query_drop(session).await.map_err(io_error)
 }
 
-/// The character set and collation of a database, as in a statement. A missing database has those of a new one.
+/// The character set and collation of a database, as in a statement. A missing database counts as new.
 pub(super) async fn defaults(connection: &mut Conn, database: &str) -> io::Result<String> {
     let query = "SELECT CONCAT(default_character_set_name, ' COLLATE ', default_collation_name) \
                  FROM information_schema.schemata WHERE schema_name = ?";
@@ -94,36 +96,35 @@ pub(super) async fn defaults(connection: &mut Conn, database: &str) -> io::Resul
 /// Reads the definitions of a database from the server.
 pub(super) async fn read(connection: &mut Conn, database: &str) -> io::Result<Vec<Definition>> {
     use_database(connection, database).await?;
-    let found: Vec<(String, String, String, u64)> =
+    let rows: Vec<(String, String, String, u64)> =
         connection.exec(LIST, params! { "database" => database }).await.map_err(io_error)?;
+
     let mut definitions = Vec::new();
-    for (kind, name, table, position) in found {
+    for (kind, name, table, position) in rows {
         let show = format!("SHOW CREATE {kind} {}", quoted(&name));
         let row: Option<Row> = connection.query_first(show).await.map_err(io_error)?;
         let column = |index: usize| row.as_ref()?.get_opt::<String, _>(index)?.ok();
-        let index = match kind.as_str() {
+        let statement_column = match kind.as_str() {
             "VIEW" => 1,
             "EVENT" => 3,
             _ => 2,
         };
-        let Some((mut statement, collation)) = column(index).zip(column(index + 2)) else {
+        let Some((mut statement, collation)) = column(statement_column).zip(column(statement_column + 2)) else {
             let reason = format!("the server does not show the definition of {kind} {}", quoted(&name));
             return Err(io::Error::other(reason));
         };
+
         if kind == "TRIGGER" {
             // Triggers run in the order of their creation, and are sorted by this comment.
             statement.insert_str(0, &format!("/* {position:06} */ "));
         }
-        definitions.push(Definition {
-            mode: column(1).filter(|_| index > 1).unwrap_or_default(),
-            time_zone: column(2).filter(|_| index > 2).unwrap_or_default(),
-            kind,
-            name,
-            table,
-            statement,
-            collation,
-        });
+
+        // The settings come before the statement: a view has none, and only an event has a time zone.
+        let mode = if statement_column > 1 { column(1).unwrap_or_default() } else { String::new() };
+        let time_zone = if statement_column > 2 { column(2).unwrap_or_default() } else { String::new() };
+        definitions.push(Definition { kind, name, table, statement, mode, collation, time_zone });
     }
+
     Ok(definitions)
 }
 
@@ -138,11 +139,13 @@ pub(super) async fn stash_and_drop(
     let DefinitionsTable { database, table } = stash;
     let create = format!("CREATE TABLE IF NOT EXISTS `{database}`.{table} {COLUMNS}");
     connection.query_drop(create).await.map_err(io_error)?;
+
     let insert = format!("INSERT IGNORE INTO `{database}`.{table} VALUES (?, ?, ?, ?, ?, ?, ?)");
-    let rows = definitions
-        .iter()
-        .map(|one| (&one.kind, &one.name, &one.table, &one.statement, &one.mode, &one.collation, &one.time_zone));
+    let rows = definitions.iter().map(|Definition { kind, name, table, statement, mode, collation, time_zone }| {
+        (kind, name, table, statement, mode, collation, time_zone)
+    });
     connection.exec_batch(insert, rows).await.map_err(io_error)?;
+
     use_database(connection, origin).await?;
     for definition in definitions {
         connection.query_drop(definition.drop()).await.map_err(io_error)?;
@@ -154,7 +157,7 @@ pub(super) async fn stash_and_drop(
 pub(super) async fn read_stashed(connection: &mut Conn, stash: DefinitionsTable<'_>) -> io::Result<Vec<Definition>> {
     let DefinitionsTable { database, table } = stash;
     let select = format!("SELECT * FROM `{database}`.{table} ORDER BY kind, LEFT(statement, 12), name");
-    let map = |(kind, name, table, statement, mode, collation, time_zone)| Definition {
+    let from_row = |(kind, name, table, statement, mode, collation, time_zone)| Definition {
         kind,
         name,
         table,
@@ -163,35 +166,38 @@ pub(super) async fn read_stashed(connection: &mut Conn, stash: DefinitionsTable<
         collation,
         time_zone,
     };
-    connection.query_map(select, map).await.map_err(io_error)
+    connection.query_map(select, from_row).await.map_err(io_error)
 }
 
-/// Creates the definitions of a table in a database, and removes them from the table. A view may need another one, so
-/// failed ones are tried again as long as others succeed. Returns what the server refuses.
+/// Creates the stashed definitions in a database, and removes them from the stash. A view may need another view, so
+/// failed definitions are tried again as long as others succeed. Returns the server's refusals.
 pub(super) async fn define(
     connection: &mut Conn,
     database: &str,
     stash: DefinitionsTable<'_>,
 ) -> io::Result<Vec<String>> {
-    let DefinitionsTable { database: other, table } = stash;
-    let delete = format!("DELETE FROM `{other}`.{table} WHERE kind = ? AND name = ? AND parent = ?");
+    let DefinitionsTable { database: stash_database, table } = stash;
+    let delete = format!("DELETE FROM `{stash_database}`.{table} WHERE kind = ? AND name = ? AND parent = ?");
+
     loop {
         use_database(connection, database).await?;
         let definitions = read_stashed(connection, stash).await?;
         let count = definitions.len();
+
         let mut refused = Vec::new();
-        for one in definitions {
-            match define_one(connection, &one).await {
+        for definition in definitions {
+            match define_one(connection, &definition).await {
                 Ok(()) => {
-                    let names = (&one.kind, &one.name, &one.table);
+                    let names = (&definition.kind, &definition.name, &definition.table);
                     connection.exec_drop(&delete, names).await.map_err(io_error)?;
                 }
                 Err(Error::Server(error)) => {
-                    refused.push(format!("{} {}: {}", one.kind, one.name, error.message));
+                    refused.push(format!("{} {}: {}", definition.kind, definition.name, error.message));
                 }
                 Err(error) => return Err(io_error(error)),
             }
         }
+
         if refused.len() == count {
             return Ok(refused);
         }
@@ -203,6 +209,7 @@ async fn define_one(connection: &mut Conn, definition: &Definition) -> Result<()
     if definition.kind != FOREIGN_KEY {
         connection.query_drop(definition.drop()).await?;
     }
+
     let session = "SET sql_mode = ?, collation_connection = COALESCE(NULLIF(?, ''), @@collation_connection), \
                    time_zone = COALESCE(NULLIF(?, ''), 'SYSTEM')";
     connection.exec_drop(session, (mode, collation, time_zone)).await?;
@@ -217,18 +224,21 @@ pub(super) async fn foreign_keys(
 ) -> io::Result<Vec<Definition>> {
     use_database(connection, database).await?;
     let params = (database, others[0], others[1]);
-    let found: Vec<(String, String, String)> = connection.exec(FOREIGN_KEYS, params).await.map_err(io_error)?;
+    let rows: Vec<(String, String, String)> = connection.exec(FOREIGN_KEYS, params).await.map_err(io_error)?;
+
     let mut keys = Vec::new();
-    for (name, table, other) in found {
+    for (name, table, referenced_database) in rows {
         let show = format!("SHOW CREATE TABLE {}", quoted(&table));
-        let shown: Option<(String, String)> = connection.query_first(show).await.map_err(io_error)?;
+        let row: Option<(String, String)> = connection.query_first(show).await.map_err(io_error)?;
         let prefix = format!("CONSTRAINT {} FOREIGN KEY ", quoted(&name));
-        let lines = shown.iter().flat_map(|(_, shown)| shown.lines());
-        let mut lines = lines.map(|line| line.trim().trim_end_matches(','));
-        let line = lines.find(|line| line.starts_with(&prefix));
-        let line =
-            line.ok_or_else(|| io::Error::other(format!("the server does not show foreign key {}", quoted(&name))))?;
-        let unqualified = line.replacen(&format!(" REFERENCES `{other}`."), " REFERENCES ", 1);
+        let line = row
+            .iter()
+            .flat_map(|(_, statement)| statement.lines())
+            .map(|line| line.trim().trim_end_matches(','))
+            .find(|line| line.starts_with(&prefix))
+            .ok_or_else(|| io::Error::other(format!("the server does not show foreign key {}", quoted(&name))))?;
+
+        let unqualified = line.replacen(&format!(" REFERENCES `{referenced_database}`."), " REFERENCES ", 1);
         keys.push(Definition {
             kind: FOREIGN_KEY.to_owned(),
             statement: format!("ALTER TABLE {} ADD {unqualified}", quoted(&table)),
@@ -237,6 +247,7 @@ pub(super) async fn foreign_keys(
             ..Definition::default()
         });
     }
+
     Ok(keys)
 }
 

@@ -14,23 +14,26 @@ const PREAMBLE: &str =
 const END: &str = "DELIMITER ;\n\
     SET sql_mode = @paasmaker_mode, collation_connection = @paasmaker_collation;\n";
 
-/// Statements that create them again, each with its original modes; empty if there are none.
+/// Statements that create a database's routines again, each with its original modes; empty if there are none.
 pub(super) async fn read(connection: &mut Conn, database: &str) -> io::Result<String> {
     let mut routines = definitions::read(connection, database).await?;
-    routines.retain(|one| one.is_routine());
+    routines.retain(|routine| routine.is_routine());
     if routines.is_empty() {
         return Ok(String::new());
     }
+
     let mut dump = PREAMBLE.to_owned();
-    for one in routines {
-        let (kind, name) = (&one.kind, quoted(&one.name));
+    for routine in routines {
+        let kind = &routine.kind;
+        let name = quoted(&routine.name);
         write!(
             dump,
             "SET sql_mode = '{}', collation_connection = '{}' ;;\n\
              DROP {kind} IF EXISTS {name} ;;\n{} ;;\n",
-            one.mode, one.collation, one.statement
+            routine.mode, routine.collation, routine.statement
         )
         .map_err(io::Error::other)?;
     }
+
     Ok(dump + END)
 }

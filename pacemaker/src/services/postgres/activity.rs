@@ -13,9 +13,9 @@ use crate::services::account::Account;
 /// A query for the connections to a database, their limit, the bytes that a managed standby has not applied yet, and
 /// the server's version.
 const TOTALS: &str = "SELECT (SELECT count(*) FROM pg_stat_activity WHERE datname = $1 AND usename <> current_user), \
-    current_setting('max_connections')::bigint, \
-    (SELECT min(pg_current_wal_flush_lsn() - replay_lsn)::bigint FROM pg_stat_replication WHERE application_name LIKE 'standby\\_%'), \
-    split_part(current_setting('server_version'), ' ', 1)";
+     current_setting('max_connections')::bigint, (SELECT min(pg_current_wal_flush_lsn() - replay_lsn)::bigint FROM \
+     pg_stat_replication WHERE application_name LIKE 'standby\\_%'), \
+     split_part(current_setting('server_version'), ' ', 1)";
 
 /// A query for the fields of the ten oldest [`SlowSession`]s. On a shared server, it leaves out other databases.
 const SLOW_QUERIES: &str = "WITH sessions AS ( \
@@ -30,8 +30,9 @@ const SLOW_QUERIES: &str = "WITH sessions AS ( \
 const TIME_LIMIT: &str = "SET statement_timeout = '700ms'";
 
 /// Creates the view of the statistics in the maintenance database, so that no dump of the application has it.
-const CREATE_VIEW: &str = "DO $$ BEGIN IF to_regnamespace('statistics') IS NULL THEN SET LOCAL synchronous_commit = local; \
-    CREATE SCHEMA statistics; CREATE EXTENSION pg_stat_statements SCHEMA statistics; END IF; END $$";
+const CREATE_VIEW: &str = "DO $$ BEGIN IF to_regnamespace('statistics') IS NULL THEN \
+     SET LOCAL synchronous_commit = local; \
+     CREATE SCHEMA statistics; CREATE EXTENSION pg_stat_statements SCHEMA statistics; END IF; END $$";
 
 /// A query for whether the server records statistics. Asking for them in vain would add an error to its log.
 const IS_RECORDING: &str = "SELECT FROM pg_settings WHERE name = 'pg_stat_statements.max'";
@@ -53,23 +54,27 @@ const TABLES: &str = "SELECT c.relname::text, \
 pub(super) async fn read(request: &ServiceRequest) -> io::Result<DatabaseActivity> {
     let account = Account::for_request(request)?;
     let client = connect(request).await?;
+
     let totals = client.query_one(TOTALS, &[&account.name]).await.map_err(|error| io_error(&error))?;
-    let slow = client.query(SLOW_QUERIES, &[&account.name]).await.map_err(|error| io_error(&error))?;
+    let slow_rows = client.query(SLOW_QUERIES, &[&account.name]).await.map_err(|error| io_error(&error))?;
     let name = &account.name;
     let (queries, tables) = tokio::join!(costs(&client, request, name), tables(request, name));
-    let slow = slow.iter().map(|row| SlowSession {
+
+    let slow_sessions = slow_rows.iter().map(|row| SlowSession {
         process: row.get(0),
         duration: Span(row.get::<_, Option<i64>>(1).map_or(0, number)),
         is_idle: row.get(2),
         blocked_by: row.get(3),
         query: abbreviate(row.try_get::<_, &str>(4).unwrap_or_default()),
     });
+    let lag_bytes: Option<i64> = totals.get(2);
     Ok(DatabaseActivity {
         version: totals.get(3),
         connections: number(totals.get(0)),
         connections_max: account.connections.map_or_else(|| number(totals.get(1)), u64::from),
-        slow: slow.collect(),
-        lag_bytes: totals.get::<_, Option<i64>>(2).filter(|_| request.is_managed).map(number),
+        slow: slow_sessions.collect(),
+        lag_bytes: if request.is_managed { lag_bytes.map(number) } else { None },
+        // Statistics are optional.
         queries: queries.unwrap_or_default(),
         tables: tables.unwrap_or_default(),
     })
@@ -84,9 +89,11 @@ async fn costs(client: &Client, request: &ServiceRequest, name: &str) -> Option<
     if !request.is_managed || optional(client.query(IS_RECORDING, &[]).await)?.is_empty() {
         return None;
     }
+
     optional(client.batch_execute(TIME_LIMIT).await)?;
     optional(client.batch_execute(CREATE_VIEW).await)?;
     let rows = optional(client.query(COSTS, &[&name]).await)?;
+
     let costs = rows.iter().map(|row| QueryCost {
         query: abbreviate(row.try_get::<_, &str>(0).unwrap_or_default()),
         calls: number(row.get(1)),
@@ -100,9 +107,11 @@ async fn tables(request: &ServiceRequest, name: &str) -> Option<Vec<TableUsage>>
     if is_unused(request).await.unwrap_or(false) {
         return None;
     }
+
     let client = connect_to(name, request).await.ok()?;
     optional(client.batch_execute(TIME_LIMIT).await)?;
     let rows = optional(client.query(TABLES, &[]).await)?;
+
     let tables = rows.iter().map(|row| TableUsage {
         name: row.get(0),
         bytes: number(row.get(1)),
@@ -119,9 +128,11 @@ fn optional<T>(result: Result<T, Error>) -> Option<T> {
 
 /// True if a database has had no session. A new session is counted only after a moment, and a crash resets the count.
 pub(super) async fn is_unused(request: &ServiceRequest) -> io::Result<bool> {
-    let query = "SELECT sessions = 0 AND NOT EXISTS (SELECT FROM pg_stat_activity WHERE datname = $1 AND usename IS NOT NULL) \
-        FROM pg_stat_database WHERE datname = $1";
+    let query = "SELECT sessions = 0 \
+         AND NOT EXISTS (SELECT FROM pg_stat_activity WHERE datname = $1 AND usename IS NOT NULL) \
+         FROM pg_stat_database WHERE datname = $1";
     let account = Account::for_request(request)?;
-    let row = connect(request).await?.query_one(query, &[&account.name]).await;
-    Ok(row.map_err(|error| io_error(&error))?.get(0))
+    let client = connect(request).await?;
+    let row = client.query_one(query, &[&account.name]).await.map_err(|error| io_error(&error))?;
+    Ok(row.get(0))
 }

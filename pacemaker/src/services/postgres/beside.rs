@@ -1,4 +1,4 @@
-//! PostgreSQL: a restore loads a new database, and renames it and the live one in one transaction.
+//! PostgreSQL: a restore loads a new database, then renames that database and the live database in one transaction.
 //!
 //! The live database may be missing or broken. If it works, it only contributes what an administrator has added to it,
 //! and the settings that backups of earlier releases lack.
@@ -14,14 +14,14 @@ use super::{ServiceRequest, connect, create_database, ensure_database, extension
 use crate::services::account::Account;
 use crate::services::beside::{SideDatabase, Swap};
 
-/// The time between two attempts to end the sessions of a database. The server waits 5 s for the last one.
+/// The time between two attempts to end the sessions of a database. The server waits 5 s for the last session.
 const SESSIONS_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A harmless setting of the administrator, which marks a loaded database whose backup has brought its settings.
 const MARK: &str = "application_name";
 
 /// A query for the statements that give a loaded database the limit, privileges and settings that it inherits from the
-/// live one. It continues a `WITH` that defines `settings`.
+/// live database. The query continues a `WITH` that defines `settings`.
 const INHERITED: &str = ", live AS (
     SELECT *, NOT EXISTS (SELECT FROM settings JOIN pg_database loaded ON loaded.oid = setdatabase
         WHERE loaded.datname = $2::text AND pg_get_userbyid(setrole) = current_user AND name = $3) AS gives_all
@@ -44,18 +44,21 @@ pub(super) async fn prepare(request: &ServiceRequest, number: u64, head: &str) -
     if databases.contains(&account.side_name(SideDatabase::Kept(number))) {
         return Ok(None);
     }
+
     for leftover in account.leftovers(databases, number) {
         drop_database(&client, &leftover).await?;
     }
+
     let loaded = account.side_name(SideDatabase::Loaded(number));
     // Until its extensions exist, the application must not add functions that their scripts might call.
-    let created = async {
+    let create = async {
         join_role(&client, &account.name).await?;
         create_database(&client, &loaded, "ALLOW_CONNECTIONS false").await?;
         client.batch_execute(&format!("ALTER DATABASE \"{loaded}\" ALLOW_CONNECTIONS true")).await
     };
-    created.await.map_err(|error| io_error(&error))?;
+    create.await.map_err(|error| io_error(&error))?;
     extensions::prepare_restore(request, &loaded, head).await?;
+
     let mut statements = vec![format!("ALTER DATABASE \"{loaded}\" OWNER TO \"{}\"", account.name)];
     if head.starts_with(POSTGRES_BACKUP_START) {
         statements.push(format!("ALTER ROLE CURRENT_USER IN DATABASE \"{loaded}\" SET {MARK} = 'paasmaker'"));
@@ -68,8 +71,10 @@ pub(super) async fn prepare(request: &ServiceRequest, number: u64, head: &str) -
 pub(super) async fn swap(request: &ServiceRequest, swap: Swap) -> io::Result<Option<u64>> {
     let account = Account::for_request(request)?;
     let client = connect(request).await?;
-    let [from, replaced] = [swap.from, SideDatabase::Kept(swap.keep)].map(|one| account.side_name(one));
+    let from = account.side_name(swap.from);
+    let replaced = account.side_name(SideDatabase::Kept(swap.keep));
     let databases = databases(&client).await?;
+
     if databases.contains(&from) {
         if !databases.contains(&account.name) {
             // The name of the replaced database is the record that the swap has happened.
@@ -83,6 +88,7 @@ pub(super) async fn swap(request: &ServiceRequest, swap: Swap) -> io::Result<Opt
         let reason = format!("the database `{from}` is missing on the server");
         return Err(io::Error::new(io::ErrorKind::NotFound, reason));
     }
+
     super::size(&client, &replaced).await
 }
 
@@ -97,12 +103,12 @@ async fn inherit(client: &Client, live: &str, loaded: &str) -> io::Result<()> {
     copy.await.map_err(|error| io_error(&error))
 }
 
-/// The first `RENAME` locks the live database. From then on, new sessions wait for the end of the transaction. It
-/// waits for the present sessions, which the other connection ends in the meantime. If this process dies, the server
-/// rolls back.
+/// The first `RENAME` locks the live database. From then on, new sessions wait for the end of the transaction. The
+/// `RENAME` waits for the existing sessions, which a second connection ends in the meantime. If this process dies, the
+/// server rolls back.
 async fn rename(client: &Client, request: &ServiceRequest, names: [&str; 3]) -> io::Result<()> {
     let [live, from, replaced] = names;
-    let other = connect(request).await?;
+    let second_client = connect(request).await?;
     let marker = if request.is_managed { wal::marker(live) } else { String::new() };
     let statements = format!(
         "BEGIN; ALTER DATABASE \"{live}\" RENAME TO \"{replaced}\"; \
@@ -110,19 +116,20 @@ async fn rename(client: &Client, request: &ServiceRequest, names: [&str; 3]) -> 
          ALTER ROLE CURRENT_USER IN DATABASE \"{live}\" RESET {MARK}; SELECT {marker}; COMMIT"
     );
     let mut renaming = pin!(client.batch_execute(&statements));
-    let end = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname = ANY($1)";
+
+    let end_sessions = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname = ANY($1)";
     let names = vec![live, from];
     let mut attempts = tokio::time::interval(SESSIONS_INTERVAL);
     loop {
         tokio::select! {
-            renamed = &mut renaming => return renamed.map_err(|error| {
-                let refused = error.as_db_error().is_some_and(|error| error.severity() == "ERROR");
-                let kind = if refused { io::ErrorKind::Other } else { io::ErrorKind::Interrupted };
+            result = &mut renaming => return result.map_err(|error| {
+                let is_refused = error.as_db_error().is_some_and(|error| error.severity() == "ERROR");
+                let kind = if is_refused { io::ErrorKind::Other } else { io::ErrorKind::Interrupted };
                 io::Error::new(kind, io_error(&error))
             }),
             _ = attempts.tick() => {
-                // If a session cannot be ended, the error of the other statement names it.
-                if let Err(error) = other.execute(end, &[&names]).await {
+                // If a session cannot be ended, the error of the `RENAME` names it.
+                if let Err(error) = second_client.execute(end_sessions, &[&names]).await {
                     tracing::debug!(%error, "could not end the sessions of a database");
                 }
             }
@@ -146,14 +153,12 @@ pub(super) async fn discard_all(client: &Client, account: &Account) -> io::Resul
 }
 
 async fn drop_database(client: &Client, name: &str) -> io::Result<()> {
-    // There may still be sessions.
+    // `FORCE`, because there may still be sessions.
     let drop = format!("DROP DATABASE IF EXISTS \"{name}\" WITH (FORCE)");
-    let dropped = client.batch_execute(&drop).await;
-    dropped.map_err(|error| io_error(&error))
+    client.batch_execute(&drop).await.map_err(|error| io_error(&error))
 }
 
 async fn databases(client: &Client) -> io::Result<Vec<String>> {
-    let rows = client.query("SELECT datname::text FROM pg_database", &[]).await;
-    let rows = rows.map_err(|error| io_error(&error))?;
+    let rows = client.query("SELECT datname::text FROM pg_database", &[]).await.map_err(|error| io_error(&error))?;
     Ok(rows.iter().map(|row| row.get(0)).collect())
 }

@@ -11,7 +11,7 @@ use super::{ServiceRequest, connect_to, io_error};
 use crate::services::account::Account;
 
 /// A query for the server's major version, whether an extension is installed, and whether the owner of a database may
-/// create it. The last is null if the machine lacks the extension.
+/// create it. The last column is null if the machine lacks the extension.
 const INFO_QUERY: &str = "SELECT current_setting('server_version_num')::int / 10000, \
     EXISTS (SELECT FROM pg_extension WHERE extname = $1::text), \
     (SELECT trusted OR NOT superuser FROM pg_available_extensions e JOIN pg_available_extension_versions v \
@@ -24,44 +24,66 @@ const HAS_OWN_CODE: &str = "SELECT EXISTS (SELECT FROM ( \
     JOIN pg_namespace n ON n.oid = code.namespace AND nspname = 'public' \
     WHERE NOT EXISTS (SELECT FROM pg_depend WHERE objid = code.oid AND deptype IN ('e', 'i')))";
 
-/// More extensions than any database has. Each costs a query, and users can upload any file as a backup.
+/// More extensions than any database has. Each extension costs a query, and users can upload any file as a backup.
 const EXTENSIONS_MAX: usize = 200;
 
 /// A query for the extensions that an administrator has created, with their schemas.
-const ADDED: &str = "SELECT extname::text, nspname::text FROM pg_extension e JOIN pg_namespace n ON n.oid = extnamespace \
-    WHERE pg_get_userbyid(extowner) <> current_database() AND extname <> 'plpgsql' ORDER BY e.oid";
+const ADDED: &str = "SELECT extname::text, nspname::text \
+     FROM pg_extension e JOIN pg_namespace n ON n.oid = extnamespace \
+     WHERE pg_get_userbyid(extowner) <> current_database() AND extname <> 'plpgsql' ORDER BY e.oid";
 
-/// Does in a new database what its application may not do. If a step fails, whatever needs it cannot be loaded, and the
-/// client reports that. `head` is the beginning of the dump.
+/// An extension, and the schema that it is created in.
+struct Extension {
+    name: String,
+    schema: String,
+}
+
+impl Extension {
+    fn new(name: &str, schema: &str) -> Self {
+        Self { name: name.to_owned(), schema: schema.to_owned() }
+    }
+}
+
+/// Takes the steps in a new database that its application may not take. If a step fails, whatever needs that step
+/// cannot be loaded, and the client reports that. `head` is the beginning of the dump.
 pub(super) async fn prepare_restore(request: &ServiceRequest, database: &str, head: &str) -> io::Result<()> {
     let owner = Account::for_request(request)?.name;
     let client = connect_to(database, request).await?;
-    let requested = request.service.extensions.iter().map(|name| (name.as_str(), "public"));
-    let mut named: Vec<_> = named_in(head).take(EXTENSIONS_MAX).chain(requested).collect();
-    named.retain(|(name, _)| EXTENSIONS.contains(name));
+
+    let requested = request.service.extensions.iter().map(|name| Extension::new(name.as_str(), "public"));
+    let mut candidates: Vec<_> = named_in(head).take(EXTENSIONS_MAX).chain(requested).collect();
+    candidates.retain(|extension| EXTENSIONS.contains(&extension.name.as_str()));
     let mut needed = Vec::new();
-    for (name, schema) in named {
-        let info = client.query_one(INFO_QUERY, &[&name]).await;
-        if info.map_err(|error| io_error(&error))?.get::<_, Option<bool>>(2) == Some(false) {
-            needed.push((name.to_owned(), schema.to_owned()));
+    for extension in candidates {
+        let info = client.query_one(INFO_QUERY, &[&extension.name]).await.map_err(|error| io_error(&error))?;
+        let is_trusted: Option<bool> = info.get(2);
+        if is_trusted == Some(false) {
+            needed.push(extension);
         }
     }
+
     match added_to(&owner, request).await {
         Ok(added) => needed.extend(added),
         Err(error) => {
             tracing::debug!(database = owner, %error, "could not read the extensions of a live database");
         }
     }
+
     // Before PostgreSQL 15, `public` belongs to another role.
-    let public = format!(
+    let own_public_schema = format!(
         "DO $$ BEGIN IF current_setting('server_version_num')::int < 150000 THEN \
          ALTER SCHEMA public OWNER TO \"{owner}\"; END IF; END $$"
     );
-    let statements = needed.iter().map(|(name, schema)| {
-        let (name, schema) = (escape_identifier(name), escape_identifier(schema));
-        format!("CREATE SCHEMA IF NOT EXISTS {schema} AUTHORIZATION \"{owner}\"; CREATE EXTENSION IF NOT EXISTS {name} SCHEMA {schema} CASCADE")
+    let create_extensions = needed.iter().map(|Extension { name, schema }| {
+        let name = escape_identifier(name);
+        let schema = escape_identifier(schema);
+        format!(
+            "CREATE SCHEMA IF NOT EXISTS {schema} AUTHORIZATION \"{owner}\"; \
+             CREATE EXTENSION IF NOT EXISTS {name} SCHEMA {schema} CASCADE"
+        )
     });
-    let statements: Vec<String> = statements.chain([public]).collect();
+    let statements: Vec<String> = create_extensions.chain([own_public_schema]).collect();
+
     for statement in statements {
         if let Err(error) = client.batch_execute(&statement).await {
             tracing::warn!(database, error = %io_error(&error), "could not prepare a database for a restore");
@@ -70,30 +92,32 @@ pub(super) async fn prepare_restore(request: &ServiceRequest, database: &str, he
     Ok(())
 }
 
-/// The extensions that a dump creates, with their schemas.
-fn named_in(dump: &str) -> impl Iterator<Item = (&str, &str)> {
+/// The extensions that a dump creates.
+fn named_in(dump: &str) -> impl Iterator<Item = Extension> {
     dump.split("CREATE EXTENSION IF NOT EXISTS ").skip(1).filter_map(|rest| {
-        let (name, schema) = rest.split_once(';')?.0.split_once(" WITH SCHEMA ")?;
-        Some((name.trim_matches('"'), schema.trim_matches('"')))
+        let (statement, _) = rest.split_once(';')?;
+        let (name, schema) = statement.split_once(" WITH SCHEMA ")?;
+        Some(Extension::new(name.trim_matches('"'), schema.trim_matches('"')))
     })
 }
 
-async fn added_to(live: &str, request: &ServiceRequest) -> io::Result<Vec<(String, String)>> {
-    let rows = connect_to(live, request).await?.query(ADDED, &[]).await;
-    let rows = rows.map_err(|error| io_error(&error))?;
-    Ok(rows.iter().map(|row| (row.get(0), row.get(1))).collect())
+/// The extensions that an administrator has created in the live database.
+async fn added_to(live: &str, request: &ServiceRequest) -> io::Result<Vec<Extension>> {
+    let client = connect_to(live, request).await?;
+    let rows = client.query(ADDED, &[]).await.map_err(|error| io_error(&error))?;
+    Ok(rows.iter().map(|row| Extension { name: row.get(0), schema: row.get(1) }).collect())
 }
 
-/// Creates the extensions that are missing in a database, which has the name of its owner. Those that a manifest no
-/// longer names stay, because tables may use them.
+/// Creates the extensions that are missing in a database, which has the name of its owner. Extensions that a manifest
+/// no longer names stay, because tables may use them.
 pub(super) async fn create(request: &ServiceRequest, database: &str) -> io::Result<()> {
     if request.service.extensions.is_empty() {
         return Ok(());
     }
+
     let client = connect_to(database, request).await?;
     for extension in &request.service.extensions {
-        let created = create_one(&client, request, database, extension).await;
-        created.map_err(|error| {
+        create_one(&client, request, database, extension).await.map_err(|error| {
             let reason = format!("could not create the extension `{extension}`: {error}");
             io::Error::new(error.kind(), reason)
         })?;
@@ -104,46 +128,49 @@ pub(super) async fn create(request: &ServiceRequest, database: &str) -> io::Resu
 /// True if a managed server runs from a toolchain.
 async fn has_toolchain(client: &Client) -> io::Result<bool> {
     let query = "SELECT starts_with(setting, $1) FROM pg_config WHERE name = 'BINDIR'";
-    let row = client.query_one(query, &[&toolchain::DIRECTORY]).await;
-    Ok(row.map_err(|error| io_error(&error))?.get(0))
+    let row = client.query_one(query, &[&toolchain::DIRECTORY]).await.map_err(|error| io_error(&error))?;
+    Ok(row.get(0))
 }
 
 async fn create_one(client: &Client, request: &ServiceRequest, database: &str, extension: &str) -> io::Result<()> {
-    let info = client.query_one(INFO_QUERY, &[&extension]).await;
-    let info = info.map_err(|error| io_error(&error))?;
-    // Clients of the API can send any name, but only those of the list may become part of a statement.
+    let info = client.query_one(INFO_QUERY, &[&extension]).await.map_err(|error| io_error(&error))?;
     let major = info.get::<_, i32>(0).unsigned_abs();
-    let package = package(extension, major);
-    let package = package.ok_or_else(|| io::Error::other("manifests may not request it"))?;
-    if info.get::<_, bool>(1) {
+    // Clients of the API can send any name, but only listed names may become part of a statement.
+    let package = package(extension, major).ok_or_else(|| io::Error::other("manifests may not request it"))?;
+    let is_installed: bool = info.get(1);
+    if is_installed {
         return Ok(());
     }
+
     let Some(is_trusted) = info.get::<_, Option<bool>>(2) else {
         let reason = if request.is_managed && has_toolchain(client).await? {
             format!(
-                "the server's toolchain lacks it: run `pm service upgrade` with `--to {major}`, which fetches one that has it"
+                "the server's toolchain lacks it: run `pm service upgrade` with `--to {major}`, which fetches \
+                 one that has it"
             )
         } else {
             format!("the server's machine lacks it: run `apt-get install {package}` there")
         };
         return Err(io::Error::new(io::ErrorKind::NotFound, reason));
     };
+
     let create = format!("CREATE EXTENSION IF NOT EXISTS \"{extension}\" SCHEMA public CASCADE");
     if is_trusted {
         let as_owner = format!("BEGIN; SET LOCAL ROLE \"{database}\"; {create}; COMMIT");
-        let created = client.batch_execute(&as_owner).await;
-        return created.map_err(|error| io_error(&error));
+        return client.batch_execute(&as_owner).await.map_err(|error| io_error(&error));
     }
+
     let refused = |reason: &str| {
         let reason = format!("{reason}: a superuser must run `{create}` in the database `{database}`");
         io::Error::new(io::ErrorKind::PermissionDenied, reason)
     };
-    // The script of such an extension runs as a superuser, and may call functions that the application has put there.
-    let has_code = client.query_one(HAS_OWN_CODE, &[]).await;
-    let has_code: bool = has_code.map_err(|error| io_error(&error))?.get(0);
-    if !request.is_managed && (has_code || !request.issued.is_empty()) {
+    // The script of an untrusted extension runs as a superuser, and may call functions that the application has put
+    // into the database.
+    let has_code: bool = client.query_one(HAS_OWN_CODE, &[]).await.map_err(|error| io_error(&error))?.get(0);
+    let was_used = has_code || !request.issued.is_empty();
+    if !request.is_managed && was_used {
         return Err(refused("on a shared server, this is only done for a new database"));
     }
-    let created = client.batch_execute(&create).await;
-    created.map_err(|error| refused(&io_error(&error).to_string()))
+
+    client.batch_execute(&create).await.map_err(|error| refused(&io_error(&error).to_string()))
 }

@@ -1,8 +1,8 @@
 //! Reads the write-ahead log of a managed PostgreSQL server, as its administrator and through SQL.
 //!
-//! A replication slot makes the server keep the log that is not archived yet, and `max_slot_wal_keep_size` makes it give
-//! that up before its disk is full. Neither needs a restart or a process of ours. The log is read by position rather
-//! than by segment, so a minute with one write costs a few hundred bytes.
+//! A replication slot makes the server keep the log that is not archived yet, and `max_slot_wal_keep_size` makes it
+//! give that log up before its disk is full. Neither needs a restart or a process of ours. The log is read by position
+//! rather than by segment, so a minute with one write costs a few hundred bytes.
 
 mod base;
 mod timelines;
@@ -31,7 +31,7 @@ const PART_BYTES: u64 = 256 << 10;
 const PARTS_IN_FLIGHT: usize = 16;
 /// Bytes at the end of the archived log that identify it: several records with their checksums.
 const TAIL_BYTES: u64 = 256;
-/// The time limit of a query. The slowest one waits for a checkpoint.
+/// The time limit of a query. The slowest query waits for a checkpoint.
 const QUERY_LIMIT: Duration = Duration::from_secs(600);
 /// The number of transactions that have ended, whether they were committed or not.
 const TRANSACTIONS: &str = "(SELECT pg_snapshot_xmax(s)::text::bigint - (SELECT count(*) FROM pg_snapshot_xip(s)) \
@@ -49,7 +49,7 @@ pub(crate) struct WalReader {
     pub(crate) lineage: String,
     /// The timeline, as the names of segments begin with it.
     timeline: String,
-    /// The timeline's history file, which says where each earlier one ended.
+    /// The timeline's history file, which says where each earlier timeline ended.
     history: Arc<str>,
     segment_bytes: u64,
 }
@@ -68,12 +68,13 @@ pub(crate) struct LogState {
 impl WalReader {
     pub(in crate::services) async fn open(request: &ServiceRequest) -> io::Result<Self> {
         let client = connect(request).await?;
-        let info = "SELECT current_setting('server_version_num')::oid, system_identifier::text, \
+        let info_query = "SELECT current_setting('server_version_num')::oid, system_identifier::text, \
             left(pg_walfile_name(pg_current_wal_flush_lsn()), 8), pg_size_bytes(current_setting('wal_segment_size')) \
             FROM pg_control_system()";
-        let info = single_row(query(&client, info, &[]).await?)?;
-        let history = "SELECT coalesce(pg_read_file('pg_wal/' || $1 || '.history', 0, 900000, true), '')";
-        let history = single_row(query(&client, history, &[&info.get::<_, &str>(2)]).await?)?;
+        let info = single_row(query(&client, info_query, &[]).await?)?;
+        let history_query = "SELECT coalesce(pg_read_file('pg_wal/' || $1 || '.history', 0, 900000, true), '')";
+        let history = single_row(query(&client, history_query, &[&info.get::<_, &str>(2)]).await?)?;
+
         Ok(Self {
             client: Arc::new(client),
             history: history.get::<_, &str>(0).into(),
@@ -93,6 +94,7 @@ impl WalReader {
             query(&self.client, &set, &[]).await?;
             self.row("SELECT pg_reload_conf()").await?;
         }
+
         let drop_lost = "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots \
             WHERE slot_name = $1 AND restart_lsn IS NULL";
         let create = "SELECT pg_create_physical_replication_slot($1, true) \
@@ -109,11 +111,11 @@ impl WalReader {
 
     /// Lets the server delete the log that is archived, except for its tail.
     pub(crate) async fn release_before(&self, head: &LogHead) -> io::Result<()> {
-        let last = head.position.saturating_sub(1);
-        let last = format!("{:X}/{:X}", last >> 32, last & 0xFFFF_FFFF);
+        let last_byte = head.position.saturating_sub(1);
+        let lsn = format!("{:X}/{:X}", last_byte >> 32, last_byte & 0xFFFF_FFFF);
         let advance = "SELECT pg_replication_slot_advance(slot_name, $2::text::pg_lsn) FROM pg_replication_slots \
             WHERE slot_name = $1 AND restart_lsn < $2::text::pg_lsn";
-        query(&self.client, advance, &[&SLOT, &last]).await.map(drop)
+        query(&self.client, advance, &[&SLOT, &lsn]).await.map(drop)
     }
 
     /// False if the application's database was dropped.
@@ -129,31 +131,30 @@ impl WalReader {
     /// Commits an empty transaction, so that the log up to the returned position can recover the returned time:
     /// PostgreSQL only knows that it has reached a time when it reads a later commit.
     pub(crate) async fn commit_marker(&self) -> io::Result<LogState> {
-        // The pause puts the commit after the time, which is rounded up.
+        // The sleep puts the commit after the time, which is rounded up.
         let commit = format!(", pg_sleep(0.002), {}", marker(&self.database));
         let mut state = self.state(&commit).await?;
         state.transactions += 1;
         Ok(state)
     }
 
-    /// Reads the state with a statement that has further columns. The transactions are counted before its time.
+    /// Reads the state with a statement that has further columns. Transactions are counted before the time is read.
     async fn state(&self, columns: &str) -> io::Result<LogState> {
         let time = "ceil(extract(epoch FROM clock_timestamp()) * 1000)::bigint";
-        let first = format!("SELECT {time}, {TRANSACTIONS}{columns}");
-        let first = self.row(&first).await?;
-        let end = "SELECT (pg_current_wal_flush_lsn() - '0/0')::bigint";
+        let row = self.row(&format!("SELECT {time}, {TRANSACTIONS}{columns}")).await?;
+        let end_query = "SELECT (pg_current_wal_flush_lsn() - '0/0')::bigint";
         Ok(LogState {
-            at: Timestamp(number(&first, 0)),
-            transactions: number(&first, 1),
-            position: number(&self.row(end).await?, 0),
+            at: Timestamp(number(&row, 0)),
+            transactions: number(&row, 1),
+            position: number(&self.row(end_query).await?, 0),
         })
     }
 
     /// The head of an archive that ends with this state; none if the server has deleted that part of its log.
     pub(crate) async fn head(&self, state: LogState) -> io::Result<Option<LogHead>> {
-        let segment = state.position.saturating_sub(1) / self.segment_bytes * self.segment_bytes;
-        let tail = state.position.saturating_sub(TAIL_BYTES).max(segment);
-        let bytes = self.read(&self.part_of_log(tail..state.position)).await?;
+        let segment_start = state.position.saturating_sub(1) / self.segment_bytes * self.segment_bytes;
+        let tail_start = state.position.saturating_sub(TAIL_BYTES).max(segment_start);
+        let bytes = self.read(&self.part_of_log(tail_start..state.position)).await?;
         Ok(bytes.map(|bytes| LogHead {
             lineage: self.lineage.clone(),
             position: state.position,
@@ -169,10 +170,11 @@ impl WalReader {
             let reader = reader.clone();
             async move {
                 let part = reader.part_of_log(range);
-                let bytes = reader.read(&part).await?;
-                let bytes = bytes.filter(|bytes| bytes.len() as u64 == part.length);
-                let reason = "the server deleted a part of its log before it was archived";
-                encode(part, &bytes.ok_or_else(|| io::Error::other(reason))?)
+                let bytes =
+                    reader.read(&part).await?.filter(|bytes| bytes.len() as u64 == part.length).ok_or_else(|| {
+                        io::Error::other("the server deleted a part of its log before it was archived")
+                    })?;
+                encode(part, &bytes)
             }
         });
         stream::iter(parts).buffered(PARTS_IN_FLIGHT).boxed()
@@ -180,7 +182,8 @@ impl WalReader {
 
     /// The file and offset of a range of the log that is within one segment.
     fn part_of_log(&self, range: Range<u64>) -> FilePart {
-        let (high, low) = (range.start >> 32, range.start & 0xFFFF_FFFF);
+        let high = range.start >> 32;
+        let low = range.start & 0xFFFF_FFFF;
         let segment = low / self.segment_bytes;
         FilePart {
             path: format!("pg_wal/{}{high:08X}{segment:08X}", self.timeline_at(range.start)),
@@ -192,7 +195,8 @@ impl WalReader {
 
     /// The bytes of a part, as far as its file has them; none if the file is gone.
     async fn read(&self, part: &FilePart) -> io::Result<Option<Vec<u8>>> {
-        let (offset, length) = (part.offset.cast_signed(), part.length.cast_signed());
+        let offset = part.offset.cast_signed();
+        let length = part.length.cast_signed();
         let read = "SELECT pg_read_binary_file($1, $2, $3, true)";
         let rows = query(&self.client, read, &[&part.path, &offset, &length]).await?;
         Ok(single_row(rows)?.get(0))
@@ -206,7 +210,8 @@ impl WalReader {
 /// An expression that writes the OID of the live database to the log, so that a recovery recognizes its drop.
 pub(super) fn marker(database: &str) -> String {
     format!(
-        "pg_logical_emit_message(true, concat('{MARKER_PREFIX}', (SELECT oid FROM pg_database WHERE datname = '{database}')), ''::text)"
+        "pg_logical_emit_message(true, concat('{MARKER_PREFIX}', (SELECT oid FROM pg_database WHERE datname = \
+         '{database}')), ''::text)"
     )
 }
 
@@ -222,9 +227,11 @@ fn encode(mut part: FilePart, bytes: &[u8]) -> io::Result<Bytes> {
 }
 
 async fn query(client: &Client, statement: &str, values: &[&(dyn ToSql + Sync)]) -> io::Result<Vec<Row>> {
-    let rows = tokio::time::timeout(QUERY_LIMIT, client.query(statement, values)).await;
     let timed_out = |_| io::Error::new(io::ErrorKind::TimedOut, "the server does not answer");
-    rows.map_err(timed_out)?.map_err(|error| io_error(&error))
+    tokio::time::timeout(QUERY_LIMIT, client.query(statement, values))
+        .await
+        .map_err(timed_out)?
+        .map_err(|error| io_error(&error))
 }
 
 fn single_row(mut rows: Vec<Row>) -> io::Result<Row> {

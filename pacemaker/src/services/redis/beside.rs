@@ -47,6 +47,7 @@ pub(super) fn load(client: &mut RespClient, account: &Account, number: u64, inpu
     if client.has(&name(account, SideDatabase::Kept(number)))? {
         return Ok(());
     }
+
     discard(client, account, SideDatabase::Loaded(number))?;
     let loaded = name(account, SideDatabase::Loaded(number));
     let flushes = client.flushes()?;
@@ -55,13 +56,15 @@ pub(super) fn load(client: &mut RespClient, account: &Account, number: u64, inpu
         let reason = "the Redis server was emptied while keys were being loaded";
         return Err(io::Error::other(reason));
     }
+
     client.execute(&[b"SELECT", b"0"])?;
     client.execute(&[b"SET", loaded.as_bytes(), b"1"])
 }
 
 /// Exchanges keys with the live ones, which begin with `prefix`.
 pub(super) fn swap(client: &mut RespClient, account: &Account, prefix: &str, swap: Swap) -> io::Result<()> {
-    let [from, replaced] = [swap.from, SideDatabase::Kept(swap.keep)].map(|one| name(account, one));
+    let from = name(account, swap.from);
+    let replaced = name(account, SideDatabase::Kept(swap.keep));
     if client.has(&replaced)? {
         return Ok(());
     }
@@ -69,13 +72,13 @@ pub(super) fn swap(client: &mut RespClient, account: &Account, prefix: &str, swa
         let reason = "the keys to be restored are missing on the server";
         return Err(io::Error::new(io::ErrorKind::NotFound, reason));
     }
+
     let databases = client.databases()?;
     let side_prefix = self::prefix(account);
     let args = [&from, prefix, &replaced, &side_prefix].map(str::as_bytes);
     let databases = databases.iter().map(String::as_bytes);
     let args: Vec<&[u8]> = [SWAP, b"0"].into_iter().chain(args).chain(databases).collect();
-    let swapped = client.execute(&[&[&b"EVAL"[..]], &args[..]].concat());
-    swapped.map_err(|error| match error.kind() {
+    client.execute(&[&[&b"EVAL"[..]], &args[..]].concat()).map_err(|error| match error.kind() {
         // The server itself has refused.
         io::ErrorKind::Other => error,
         _ => io::Error::new(io::ErrorKind::Interrupted, error),

@@ -4,7 +4,7 @@
 //! ```text
 //! SELECT 0   RESTORE key expiry value REPLACE ABSTTL   RESTORE …
 //! ```
-//! This uses the account that creates others, because applications may not list keys on a shared server, nor use
+//! Transfers use the administrator's account, because applications may not list keys on a shared server, nor use
 //! `RESTORE`. An export leaves out the prefix of the application's keys, so it can be imported with any other prefix,
 //! or none.
 
@@ -27,7 +27,7 @@ const NAME_MAX_BYTES: u64 = 32;
 /// The beginnings of gzip files, and of servers' snapshots.
 const GZIP: &[u8] = &[0x1f, 0x8b];
 const SNAPSHOTS: [&[u8]; 2] = [b"REDIS0", b"VALKEY"];
-/// The command that creates a key in one step; exports contain no other one that writes.
+/// The command that creates a key in one step; exports contain no other command that writes.
 const RESTORE: &[u8] = b"RESTORE";
 /// Other commands in servers' append-only files whose next word is the key.
 const WRITES: [&[u8]; 13] = [
@@ -50,16 +50,16 @@ const WRITES: [&[u8]; 13] = [
 pub(super) fn export(
     client: &mut RespClient,
     prefix: &str,
-    hidden: Option<&str>,
+    hidden_prefix: Option<&str>,
     out: &mut impl Write,
 ) -> io::Result<()> {
-    let is_hidden = |key: &Vec<u8>| hidden.is_some_and(|hidden| key.starts_with(hidden.as_bytes()));
+    let is_hidden =
+        |key: &Vec<u8>| hidden_prefix.is_some_and(|hidden_prefix| key.starts_with(hidden_prefix.as_bytes()));
     for database in client.databases()? {
         write_command(out, &[b"SELECT", database.as_bytes()])?;
         client.scan(&database, prefix, |client, keys| {
             let keys: Vec<&Vec<u8>> = keys.iter().filter(|key| !is_hidden(key)).collect();
-            let mut batches = keys.chunks(VALUE_BATCH);
-            batches.try_for_each(|keys| copy_out(client, keys, prefix, out))
+            keys.chunks(VALUE_BATCH).try_for_each(|keys| copy_out(client, keys, prefix, out))
         })?;
     }
     out.flush()
@@ -75,28 +75,33 @@ fn copy_out(client: &mut RespClient, keys: &[&Vec<u8>], prefix: &str, out: &mut 
         client.send(&[b"EXEC"])?;
     }
     client.drain_replies(0)?;
+
     for key in keys {
         // The answers to `MULTI` and to the queued commands.
         client.drain_replies(4)?;
         client.length(b'*')?;
         client.length(b'*')?;
-        let (seconds, micros) = (client.bulk_number()?, client.bulk_number()?);
-        let remaining = client.number()?;
+        let seconds = client.bulk_number()?;
+        let micros = client.bulk_number()?;
+        let remaining_millis = client.number()?;
         let Some(length) = client.length(b'$')? else {
             // The key has been deleted in the meantime.
             continue;
         };
+
         let key = key.strip_prefix(prefix.as_bytes()).unwrap_or(key);
         if length > VALUE_MAX_BYTES {
-            let (key, limit) = (String::from_utf8_lossy(key), ByteSize(VALUE_MAX_BYTES));
+            let key = String::from_utf8_lossy(key);
+            let limit = ByteSize(VALUE_MAX_BYTES);
             let reason = format!("key `{key}` has more than {limit}, which is too large for any Redis to import");
             return Err(io::Error::other(reason));
         }
-        let expiry = match remaining {
+        let expiry = match remaining_millis {
             // The key does not expire.
             ..0 => 0,
-            remaining => seconds * 1_000 + micros / 1_000 + remaining,
+            remaining_millis => seconds * 1_000 + micros / 1_000 + remaining_millis,
         };
+
         write!(out, "*6\r\n")?;
         write_bulk(out, RESTORE)?;
         write_bulk(out, key)?;
@@ -114,23 +119,21 @@ pub(super) fn empty(client: &mut RespClient, prefix: &str) -> io::Result<()> {
     for database in client.databases()? {
         client.scan(&database, prefix, |client, keys| {
             let args: Vec<&[u8]> = keys.iter().map(Vec::as_slice).collect();
-            match args.is_empty() {
-                true => Ok(()),
-                false => client.execute(&[&[&b"UNLINK"[..]], &args[..]].concat()),
-            }
+            if args.is_empty() { Ok(()) } else { client.execute(&[&[&b"UNLINK"[..]], &args[..]].concat()) }
         })?;
     }
     Ok(())
 }
 
 /// Imports an export, which may be compressed. Its keys replace those with the same names.
-pub(super) fn import(client: &mut RespClient, prefix: &str, input: impl BufRead) -> io::Result<()> {
-    let mut input = input;
-    let mut input: Box<dyn BufRead> = match input.fill_buf()?.starts_with(GZIP) {
-        true => Box::new(BufReader::new(MultiGzDecoder::new(input))),
-        false => Box::new(input),
+pub(super) fn import(client: &mut RespClient, prefix: &str, mut input: impl BufRead) -> io::Result<()> {
+    let mut input: Box<dyn BufRead> = if input.fill_buf()?.starts_with(GZIP) {
+        Box::new(BufReader::new(MultiGzDecoder::new(input)))
+    } else {
+        Box::new(input)
     };
     check_header(input.fill_buf()?)?;
+
     let mut import = Import { client, prefix, key: None, pending: 0 };
     while !input.fill_buf()?.is_empty() {
         if let Err(error) = import.take(&mut input) {
@@ -145,9 +148,9 @@ pub(super) fn import(client: &mut RespClient, prefix: &str, input: impl BufRead)
 fn check_header(header: &[u8]) -> io::Result<()> {
     let reason = if header.is_empty() {
         "the input is empty"
-    } else if SNAPSHOTS.iter().any(|begins| header.starts_with(begins)) {
-        "it is an RDB file, which only a Redis server can read: load it into a server of your own, and let that write its keys \
-         as commands, as the manual shows under Databases"
+    } else if SNAPSHOTS.iter().any(|magic| header.starts_with(magic)) {
+        "it is an RDB file, which only a Redis server can read: load it into a server of your own, and let that write \
+         its keys as commands, as the manual shows under Databases"
     } else if !header.starts_with(b"*") {
         "it is neither an export of a Redis nor an append-only file of commands"
     } else {
@@ -162,6 +165,7 @@ struct Import<'a> {
     prefix: &'a str,
     /// The last key in this database.
     key: Option<Vec<u8>>,
+    /// The number of commands whose replies have not been read yet.
     pending: usize,
 }
 
@@ -170,43 +174,46 @@ impl Import<'_> {
     fn take(&mut self, input: &mut impl BufRead) -> io::Result<()> {
         let count = read_length(input, b'*')?.unwrap_or_default();
         let name = read_bulk(input, NAME_MAX_BYTES)?.to_ascii_uppercase();
-        let mut first = vec![name.clone()];
+        let mut first_words = vec![name.clone()];
         let has_key = match name.as_slice() {
             b"SELECT" => {
                 self.key = None;
                 false
             }
             b"XGROUP" => {
-                first.push(read_bulk(input, NAME_MAX_BYTES)?);
+                first_words.push(read_bulk(input, NAME_MAX_BYTES)?);
                 true
             }
             write if WRITES.contains(&write) => true,
-            other => {
-                let name = String::from_utf8_lossy(other);
+            unknown => {
+                let name = String::from_utf8_lossy(unknown);
                 let reason = format!("it has the command `{name}`, which cannot be imported");
                 return Err(io::Error::new(io::ErrorKind::InvalidInput, reason));
             }
         };
+
         if has_key {
             let key = read_bulk(input, KEY_MAX_BYTES)?;
             let key = [self.prefix.as_bytes(), &key].concat();
-            // Commands that add to a key must start with an empty one.
+            // Commands that add to a key must start with an empty key.
             if name != RESTORE && self.key.as_ref() != Some(&key) {
                 self.client.send(&[b"UNLINK", &key])?;
                 self.pending += 1;
             }
-            first.push(key.clone());
+            first_words.push(key.clone());
             self.key = Some(key);
         }
+
         let writer = self.client.writer();
         write!(writer, "*{count}\r\n")?;
-        first.iter().try_for_each(|word| write_bulk(writer, word))?;
-        let read = u64::try_from(first.len()).unwrap_or(u64::MAX);
-        for _ in read..count {
+        first_words.iter().try_for_each(|word| write_bulk(writer, word))?;
+        let words_read = u64::try_from(first_words.len()).unwrap_or(u64::MAX);
+        for _ in words_read..count {
             let length = read_length(input, b'$')?.unwrap_or_default();
             write!(writer, "${length}\r\n")?;
             copy_bulk(input, length, writer)?;
         }
+
         self.pending += 1;
         if self.pending >= COMMAND_BATCH {
             self.drain_replies()?;

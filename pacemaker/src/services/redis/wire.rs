@@ -1,4 +1,5 @@
-//! The parts of Redis' protocol that managing accounts and copying keys need. Values are copied in pieces, however large they are.
+//! The parts of Redis' protocol that managing accounts and copying keys need. Values are copied in pieces, however
+//! large they are.
 
 use std::io::{self, BufRead, BufReader, BufWriter, Read as _, Write};
 use std::net::{SocketAddr, TcpStream, ToSocketAddrs as _};
@@ -8,7 +9,7 @@ use pacemaker_core::records::services::Offer;
 
 /// The longest line: the text of an error. All other lines contain a number.
 const LINE_MAX_BYTES: u64 = 64 * 1024;
-/// The longest key. Servers accept longer ones, but nobody uses them.
+/// The longest key. Servers accept longer keys, but nobody uses them.
 const KEY_MAX_BYTES: u64 = 1 << 20;
 /// Keys that are requested from a server at once.
 const SCAN_COUNT: &[u8] = b"1000";
@@ -20,20 +21,23 @@ pub(super) struct RespClient {
 }
 
 impl RespClient {
-    /// Connects with the account that creates others.
+    /// Connects with the administrator's account.
     pub(super) fn open(offer: &Offer, password: &str) -> io::Result<Self> {
         let socket = connect((offer.hostname.as_str(), offer.port).to_socket_addrs()?)?;
         socket.set_nodelay(true)?;
         socket.set_read_timeout(Some(CONNECT_LIMIT))?;
         socket.set_write_timeout(Some(TIMEOUT))?;
         let mut client = Self { reader: BufReader::new(socket.try_clone()?), writer: BufWriter::new(socket) };
+
         let user = offer.username.as_bytes();
-        let greeted = client.execute(&[b"AUTH", user, password.as_bytes()]);
-        if greeted.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock) {
-            let (hostname, port) = (&offer.hostname, offer.port);
+        let login = client.execute(&[b"AUTH", user, password.as_bytes()]);
+        if login.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock) {
+            let hostname = &offer.hostname;
+            let port = offer.port;
             return Err(io::Error::other(format!("{hostname}:{port} does not answer")));
         }
-        greeted?;
+        login?;
+
         client.reader.get_ref().set_read_timeout(Some(TIMEOUT))?;
         Ok(client)
     }
@@ -74,8 +78,7 @@ impl RespClient {
     /// A text that changes whenever a database is emptied.
     pub(super) fn flushes(&mut self) -> io::Result<String> {
         let info = self.info(b"commandstats")?;
-        let lines = info.lines().filter(|line| line.starts_with("cmdstat_flush"));
-        Ok(lines.collect())
+        Ok(info.lines().filter(|line| line.starts_with("cmdstat_flush")).collect())
     }
 
     /// The numbers of the databases that have keys, always including the first.
@@ -98,15 +101,18 @@ impl RespClient {
         self.execute(&[b"SELECT", database.as_bytes()])?;
         let pattern = format!("{prefix}*");
         let mut cursor = b"0".to_vec();
+
         loop {
             let pattern = pattern.as_bytes();
             self.send(&[b"SCAN", &cursor, b"MATCH", pattern, b"COUNT", SCAN_COUNT])?;
             self.writer.flush()?;
+
             self.length(b'*')?;
             cursor = read_bulk(&mut self.reader, KEY_MAX_BYTES)?;
             let count = self.length(b'*')?.unwrap_or_default();
-            let keys = (0..count).map(|_| read_bulk(&mut self.reader, KEY_MAX_BYTES));
-            let keys: Vec<Vec<u8>> = keys.collect::<io::Result<_>>()?;
+            let keys: Vec<Vec<u8>> =
+                (0..count).map(|_| read_bulk(&mut self.reader, KEY_MAX_BYTES)).collect::<io::Result<_>>()?;
+
             work(self, &keys)?;
             if cursor == b"0" {
                 return Ok(());
@@ -139,10 +145,12 @@ impl RespClient {
         &mut self.writer
     }
 
+    /// Reads one answer, and discards it unless it is an error.
     fn skip(&mut self) -> io::Result<()> {
         let line = read_any_line(&mut self.reader)?;
         let (kind, rest) = line.split_first().ok_or_else(protocol_error)?;
         let length = || number(rest).map(|length| u64::try_from(length).ok());
+
         match kind {
             b'-' => Err(server_error(rest)),
             b'$' => match length()? {
@@ -157,14 +165,14 @@ impl RespClient {
 
 /// Tries each address of a server, because it may listen on only one of them.
 fn connect(addresses: impl Iterator<Item = SocketAddr>) -> io::Result<TcpStream> {
-    let mut connected = Err(io::Error::other("its hostname has no address"));
+    let mut result = Err(io::Error::other("its hostname has no address"));
     for address in addresses {
-        connected = TcpStream::connect_timeout(&address, CONNECT_LIMIT);
-        if connected.is_ok() {
+        result = TcpStream::connect_timeout(&address, CONNECT_LIMIT);
+        if result.is_ok() {
             break;
         }
     }
-    connected
+    result
 }
 
 /// Writes a command in the format of the protocol.
@@ -183,10 +191,7 @@ pub(super) fn write_bulk(out: &mut impl Write, value: &[u8]) -> io::Result<()> {
 pub(super) fn copy_bulk(from: &mut impl BufRead, length: u64, to: &mut impl Write) -> io::Result<()> {
     let total = length.saturating_add(2);
     let copied = io::copy(&mut from.take(total), to)?;
-    match copied == total {
-        true => Ok(()),
-        false => Err(protocol_error()),
-    }
+    if copied == total { Ok(()) } else { Err(protocol_error()) }
 }
 
 /// Reads a short string.
@@ -196,6 +201,7 @@ pub(super) fn read_bulk(from: &mut impl BufRead, limit: u64) -> io::Result<Vec<u
         let reason = format!("it has a name of {length} bytes, but at most {limit} are allowed");
         return Err(io::Error::other(reason));
     }
+
     let mut value = Vec::new();
     copy_bulk(from, length, &mut value)?;
     value.truncate(value.len().saturating_sub(2));
@@ -212,7 +218,7 @@ pub(super) fn read_length(from: &mut impl BufRead, kind: u8) -> io::Result<Optio
 fn read_line(from: &mut impl BufRead, kind: u8) -> io::Result<Vec<u8>> {
     let line = read_any_line(from)?;
     match line.split_first() {
-        Some((found, rest)) if *found == kind => Ok(rest.to_vec()),
+        Some((first, rest)) if *first == kind => Ok(rest.to_vec()),
         Some((b'-', rest)) => Err(server_error(rest)),
         _ => Err(protocol_error()),
     }
@@ -225,8 +231,7 @@ fn read_any_line(from: &mut impl BufRead) -> io::Result<Vec<u8>> {
 }
 
 fn number(digits: &[u8]) -> io::Result<i64> {
-    let digits = std::str::from_utf8(digits).ok();
-    digits.and_then(|digits| digits.parse().ok()).ok_or_else(protocol_error)
+    std::str::from_utf8(digits).ok().and_then(|digits| digits.parse().ok()).ok_or_else(protocol_error)
 }
 
 /// The server's error in its own words.
@@ -249,8 +254,9 @@ mod tests {
     #[test]
     fn server_is_found_at_its_second_address() {
         let listen = || TcpListener::bind("127.0.0.1:0").unwrap();
-        let (closed, open) = (listen(), listen());
-        let addresses = [&closed, &open].map(|one| one.local_addr().unwrap());
+        let closed = listen();
+        let open = listen();
+        let addresses = [&closed, &open].map(|listener| listener.local_addr().unwrap());
         drop(closed);
 
         let connected = connect(addresses.into_iter()).unwrap();

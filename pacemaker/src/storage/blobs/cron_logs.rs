@@ -40,7 +40,7 @@ impl CronLogs {
         Ok(Self { files })
     }
 
-    /// Starts the log of an attempt. It replaces that of an earlier attempt at once, so that the two cannot be
+    /// Starts the log of an attempt. The log of an earlier attempt is deleted at once, so that the two cannot be
     /// confused.
     pub(crate) async fn begin(&self, run: RunId) -> LogWriter {
         let files = Arc::clone(&self.files);
@@ -75,12 +75,12 @@ pub(crate) struct LogWriter {
 }
 
 impl LogWriter {
-    /// Adds a line of ours, or one from the head of an answer.
+    /// Adds a line of ours, or a line from the head of an answer.
     pub(crate) async fn line(&mut self, line: &[u8]) {
         self.add(&[line, b"\n"].concat()).await;
     }
 
-    /// Adds a part of a body, as far as it is kept.
+    /// Adds a part of a body, up to [`BODY_KEPT_BYTES`] in total.
     pub(crate) async fn body(&mut self, part: &[u8]) {
         let space = usize::try_from(BODY_KEPT_BYTES - self.body_kept).unwrap_or(usize::MAX);
         let part = part.get(..space).unwrap_or(part);
@@ -101,13 +101,16 @@ impl LogWriter {
     }
 
     async fn write(&mut self) {
-        let (files, run, length) = (Arc::clone(&self.files), self.run.0, self.length);
+        let files = Arc::clone(&self.files);
+        let run = self.run.0;
+        let length = self.length;
         let chunk = std::mem::take(&mut self.chunk);
         if self.is_broken || chunk.is_empty() {
             return;
         }
-        let written: Result<u64, AppendError> = blocking(move || files.append(run, length, &chunk)).await;
-        match written {
+
+        let result: Result<u64, AppendError> = blocking(move || files.append(run, length, &chunk)).await;
+        match result {
             Ok(length) => self.length = length,
             Err(error) => {
                 tracing::warn!(%run, %error, "could not write the log of a cron run: the rest will be missing");

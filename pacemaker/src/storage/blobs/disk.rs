@@ -40,18 +40,19 @@ pub(super) fn create_dir(directory: &Path) -> io::Result<()> {
 /// The files of a directory. Blocks.
 pub(super) fn list(directory: &Path) -> io::Result<Vec<ListedFile>> {
     let mut files = Vec::new();
-    for item in fs::read_dir(directory)? {
-        let item = item?;
-        let Some(metadata) = if_exists(item.metadata())?.filter(fs::Metadata::is_file) else {
+    for entry in fs::read_dir(directory)? {
+        let entry = entry?;
+        let Some(metadata) = if_exists(entry.metadata())?.filter(fs::Metadata::is_file) else {
             continue;
         };
         files.push(ListedFile {
-            path: item.path(),
-            name: item.file_name().to_string_lossy().into_owned(),
+            path: entry.path(),
+            name: entry.file_name().to_string_lossy().into_owned(),
             bytes: metadata.len(),
             modified: metadata.modified()?,
         });
     }
+
     Ok(files)
 }
 
@@ -65,32 +66,31 @@ pub(super) fn remove(path: &Path) -> io::Result<()> {
     if_exists(fs::remove_file(path)).map(drop)
 }
 
-/// Deletes a file that is not needed. If that fails, it is logged and the file stays, so that the others can still be
-/// deleted. Blocks.
+/// Deletes a file that is not needed, and returns true if it is gone. A failure is only logged, so that other files can
+/// still be deleted. Blocks.
 pub(super) fn clear(path: &Path) -> bool {
-    let removed = remove(path);
-    if let Err(error) = &removed {
+    let result = remove(path);
+    if let Err(error) = &result {
         tracing::warn!(path = %path.display(), %error, "could not delete a file that is not needed");
     }
-    removed.is_ok()
+    result.is_ok()
 }
 
 /// Treats a missing file as a result, not as an error.
-pub(super) fn if_exists<T>(found: io::Result<T>) -> io::Result<Option<T>> {
-    match found {
-        Ok(found) => Ok(Some(found)),
+pub(super) fn if_exists<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    match result {
+        Ok(value) => Ok(Some(value)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(error),
     }
 }
 
-/// Runs work that waits for the disk on a thread that may block. Once started, it runs to its end, even if its result is
-/// not needed.
+/// Runs work that waits for the disk on a thread that may block. Once started, the work runs to its end, even if its
+/// result is not needed.
 pub(super) async fn blocking<T, E>(work: impl FnOnce() -> Result<T, E> + Send + 'static) -> Result<T, E>
 where
     T: Send + 'static,
     E: From<io::Error> + Send + 'static,
 {
-    let result = host::spawn_blocking(work).await;
-    result.map_err(|error| E::from(io::Error::other(error)))?
+    host::spawn_blocking(work).await.map_err(|error| E::from(io::Error::other(error)))?
 }

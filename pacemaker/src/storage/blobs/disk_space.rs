@@ -1,7 +1,7 @@
 //! Checks whether a disk has room for a file, and for changes after it.
 //!
-//! A pacemaker whose log lacks room accepts no changes. So other files leave [`DISK_RESERVE_BYTES`] free if the log is on
-//! the same disk.
+//! A pacemaker whose log lacks room accepts no changes. So other files leave [`DISK_RESERVE_BYTES`] free if the log is
+//! on the same disk.
 
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
@@ -32,11 +32,12 @@ pub(crate) struct Shortage {
     reserved: u64,
 }
 
-/// Checks whether this many more bytes fit into a directory. If the disk does not say, they do. Blocks.
+/// Checks whether this many more bytes fit into a directory. Passes if the free space is unknown. Blocks.
 pub(super) fn check(directory: &Path, what: &'static str, needed: u64) -> Result<(), Shortage> {
     let Some(free) = free_bytes(directory) else {
         return Ok(());
     };
+
     let reserved = if has_log(directory).unwrap_or(true) { DISK_RESERVE_BYTES } else { 0 };
     if needed.saturating_add(reserved) <= free {
         return Ok(());

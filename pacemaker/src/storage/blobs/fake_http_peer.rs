@@ -88,18 +88,20 @@ async fn receive(State(state): State<Arc<FakePeerState>>, Path(digest): Path<Dig
     if state.behavior == PeerBehavior::Full {
         return StatusCode::INSUFFICIENT_STORAGE.into_response();
     }
+
     let (parts, body) = request.into_parts();
     let number = |name| parts.headers[name].to_str().unwrap().parse().unwrap();
-    let (offset, total): (u64, u64) = (number(UPLOAD_OFFSET), number(UPLOAD_LENGTH));
-    let body = axum::body::to_bytes(body, usize::MAX).await;
-    let mut body = body.unwrap();
+    let offset: u64 = number(UPLOAD_OFFSET);
+    let total: u64 = number(UPLOAD_LENGTH);
+    let mut body = axum::body::to_bytes(body, usize::MAX).await.unwrap();
     if state.should_abort() {
         body.truncate(body.len() / 2);
     }
+
     let chunks = stream::iter([Ok::<_, Infallible>(body)]);
     match state.store.receive(&digest, offset, total, chunks).await {
         Ok(UploadProgress::Whole) => StatusCode::CREATED.into_response(),
-        Ok(UploadProgress::Already) => StatusCode::OK.into_response(),
+        Ok(UploadProgress::AlreadyStored) => StatusCode::OK.into_response(),
         Ok(UploadProgress::Part(_)) => StatusCode::SERVICE_UNAVAILABLE.into_response(),
         Err(ReceiveError::Mismatch { .. }) => StatusCode::UNPROCESSABLE_ENTITY.into_response(),
         Err(error) => panic!("{error}"),
@@ -110,11 +112,12 @@ async fn send(State(state): State<Arc<FakePeerState>>, Path(digest): Path<Digest
     let Some(size) = state.store.size(&digest).await.unwrap() else {
         return StatusCode::NOT_FOUND.into_response();
     };
+
     let range = headers[RANGE].to_str().unwrap();
-    let offset = range.trim_start_matches("bytes=").trim_end_matches('-');
-    let offset: u64 = offset.parse().unwrap();
-    let bytes = state.store.read(&digest, size, offset).await.unwrap();
-    let mut bytes: Vec<io::Result<Bytes>> = bytes.unwrap().collect().await;
+    let offset: u64 = range.trim_start_matches("bytes=").trim_end_matches('-').parse().unwrap();
+    let mut bytes: Vec<io::Result<Bytes>> =
+        state.store.read(&digest, size, offset).await.unwrap().unwrap().collect().await;
+
     if state.behavior == PeerBehavior::Lies {
         let corrupt = vec![0; usize::try_from(size - offset).unwrap()];
         bytes = vec![Ok(Bytes::from(corrupt))];
@@ -123,6 +126,7 @@ async fn send(State(state): State<Arc<FakePeerState>>, Path(digest): Path<Digest
         bytes.truncate(bytes.len() / 2);
         bytes.push(Err(io::Error::other("broken off")));
     }
+
     Body::from_stream(stream::iter(bytes)).into_response()
 }
 

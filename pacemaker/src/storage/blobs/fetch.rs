@@ -30,12 +30,12 @@ use crate::consensus::peer_requests::{ANSWER_TIMEOUT, Pacemakers, Peer};
 
 /// Files that are fetched at once: enough to use up a link or a disk.
 const FETCHES_AT_ONCE: usize = 4;
-/// Files in one pass; those that are named in the meantime are newer, and come first in the next pass.
+/// Files in one pass. Files that are named in the meantime are newer, and come first in the next pass.
 const FILES_PER_PASS: usize = 64;
 /// The time between two comparisons of the state with the disk, each of which takes milliseconds if there are very
 /// many files.
 const COMPARE_INTERVAL: Duration = Duration::from_secs(1);
-/// The pauses after passes in which files could not be fetched.
+/// The delays after passes in which files could not be fetched.
 const FETCH_BACKOFF: Backoff = Backoff::new(Duration::from_secs(2), Duration::from_secs(10));
 /// The time between two searches of the disk itself.
 const SCAN_INTERVAL: Duration = Duration::from_secs(60);
@@ -55,7 +55,7 @@ pub(crate) enum FetchError {
     Unreachable,
     /// The file could not be stored here.
     #[error(transparent)]
-    Unkept(#[from] ReceiveError),
+    NotStored(#[from] ReceiveError),
 }
 
 /// Fetches the files of one kind; clones share their state.
@@ -81,17 +81,18 @@ impl Fetches {
         file: &PackageReference,
         offset: u64,
     ) -> impl Stream<Item = io::Result<Bytes>> + Send + use<> {
-        let (fetches, digest) = (self.clone(), file.digest.clone());
+        let fetches = self.clone();
+        let digest = file.digest.clone();
         let opening = async move {
-            let mut failed = FetchError::Nowhere;
+            let mut failure = FetchError::Nowhere;
             for peer in fetches.peers_for(&digest) {
                 match fetches.open(&peer, &digest, offset).await {
-                    Ok(answer) => return Ok(answer.bytes_stream().map_err(io::Error::other)),
+                    Ok(response) => return Ok(response.bytes_stream().map_err(io::Error::other)),
                     Err(FetchError::Nowhere) => {}
-                    Err(error) => failed = error,
+                    Err(error) => failure = error,
                 }
             }
-            Err(io::Error::other(failed))
+            Err(io::Error::other(failure))
         };
         Box::pin(opening.try_flatten_stream())
     }
@@ -101,23 +102,22 @@ impl Fetches {
         let queries = self.peers.group().others().into_iter().map(|peer| async move {
             let path = self.store.replica_path(digest);
             let request = self.peers.request(&peer, Method::HEAD, &path).ok()?;
-            let answer = request.timeout(ANSWER_TIMEOUT).send().await.ok()?;
-            (answer.status() == StatusCode::OK).then_some(())
+            let response = request.timeout(ANSWER_TIMEOUT).send().await.ok()?;
+            (response.status() == StatusCode::OK).then_some(())
         });
-        let queries: FuturesUnordered<_> = queries.collect();
-        let found = queries.filter_map(std::future::ready);
-        std::pin::pin!(found).next().await.is_some()
+        let holders = queries.collect::<FuturesUnordered<_>>().filter_map(std::future::ready);
+        std::pin::pin!(holders).next().await.is_some()
     }
 
     /// True if a peer lacks none of the files here. Then files that were stored on a majority before that peer could
-    /// vote are also on a majority that includes it.
+    /// vote are also on a majority that includes the peer.
     pub(crate) async fn has_all(&self, member: u64) -> bool {
         let query = async {
             let peer = self.peers.group().other(member)?;
             let path = self.store.kind().replicas;
             let request = self.peers.request(&peer, Method::GET, path).ok()?;
-            let answer = request.send().await.ok()?.error_for_status().ok()?;
-            answer.json::<Vec<Digest>>().await.ok()
+            let response = request.send().await.ok()?.error_for_status().ok()?;
+            response.json::<Vec<Digest>>().await.ok()
         };
         match tokio::time::timeout(QUERY_TIMEOUT, query).await {
             Ok(Some(missing)) => !missing.iter().any(|digest| self.store.contains(digest)),
@@ -129,8 +129,9 @@ impl Fetches {
     pub(super) async fn run(&self, replica: &Replica) {
         let mut last_scan = Instant::now();
         let mut backoff = FETCH_BACKOFF;
-        // When failed files are tried again; new ones do not wait for this.
+        // The time at which failed files are tried again. New files do not wait for it.
         let mut retry_at = Instant::now();
+
         loop {
             if last_scan.elapsed() >= SCAN_INTERVAL {
                 let store = self.store.clone();
@@ -139,6 +140,7 @@ impl Fetches {
                 }
                 last_scan = Instant::now();
             }
+
             let mut missing = self.missing(replica);
             if missing.is_empty() {
                 backoff.reset();
@@ -147,12 +149,14 @@ impl Fetches {
                 let failures = self.failures.lock();
                 missing.retain(|file| !failures.contains_key(&file.digest));
             }
+
             let is_idle = missing.is_empty();
-            let fetched = stream::iter(missing.into_iter().take(FILES_PER_PASS))
+            let all_fetched = stream::iter(missing.into_iter().take(FILES_PER_PASS))
                 .map(|file| self.fetch_one(file))
                 .buffer_unordered(FETCHES_AT_ONCE)
-                .fold(true, async |all, one| all && one);
-            let all_fetched = fetched.await;
+                .fold(true, async |all_fetched, is_fetched| all_fetched && is_fetched)
+                .await;
+
             if !all_fetched {
                 retry_at = Instant::now() + backoff.next_wait();
             }
@@ -162,20 +166,21 @@ impl Fetches {
         }
     }
 
-    /// The files that this disk lacks: the newest first, and last those that could not be fetched before.
+    /// The files that this disk lacks: the newest first, but files that could not be fetched before come last.
     pub(crate) fn missing(&self, replica: &Replica) -> Vec<PackageReference> {
         let mut failures = self.failures.lock();
         let mut missing: Vec<_> = replica.read(|state| {
             (self.store.kind().referenced)(state)
-                .filter(|named| !self.store.contains(named.digest))
-                .map(|named| {
-                    let failed = failures.get(named.digest).copied().unwrap_or(0);
-                    let since = Reverse(named.since);
-                    (failed, since, named.digest.clone(), named.size)
+                .filter(|file| !self.store.contains(file.digest))
+                .map(|file| {
+                    let failure_count = failures.get(file.digest).copied().unwrap_or(0);
+                    let since = Reverse(file.since);
+                    (failure_count, since, file.digest.clone(), file.size)
                 })
                 .collect()
         });
         missing.sort_unstable();
+
         self.count.set(i64::try_from(missing.len()).unwrap_or(i64::MAX));
         if missing.is_empty() {
             failures.clear();
@@ -188,6 +193,7 @@ impl Fetches {
         let Err(error) = self.fetch(&file).await else {
             return true;
         };
+
         let mut failures = self.failures.lock();
         let count = failures.entry(file.digest.clone()).or_insert(0);
         *count += 1;
@@ -199,7 +205,7 @@ impl Fetches {
     }
 
     async fn fetch(&self, file: &PackageReference) -> Result<(), FetchError> {
-        let mut failed = FetchError::Nowhere;
+        let mut failure = FetchError::Nowhere;
         for peer in self.peers_for(&file.digest) {
             match self.fetch_from(&peer, file).await {
                 Ok(()) => {
@@ -208,21 +214,20 @@ impl Fetches {
                     return Ok(());
                 }
                 Err(FetchError::Nowhere) => {}
-                Err(FetchError::Unreachable) => failed = FetchError::Unreachable,
-                Err(error @ FetchError::Unkept(_)) => return Err(error),
+                Err(FetchError::Unreachable) => failure = FetchError::Unreachable,
+                Err(error @ FetchError::NotStored(_)) => return Err(error),
             }
         }
-        Err(failed)
+        Err(failure)
     }
 
     async fn fetch_from(&self, peer: &Peer, file: &PackageReference) -> Result<(), FetchError> {
         let digest = &file.digest;
         for _ in 0..CONFLICTS_MAX {
-            let offset = self.store.partial_size(digest).await;
-            let offset = offset.map_err(ReceiveError::from)?;
+            let offset = self.store.partial_size(digest).await.map_err(ReceiveError::from)?;
             let bytes = self.open(peer, digest, offset).await?.bytes_stream();
             match self.store.receive(digest, offset, file.size, bytes).await {
-                Ok(UploadProgress::Whole | UploadProgress::Already) => return Ok(()),
+                Ok(UploadProgress::Whole | UploadProgress::AlreadyStored) => return Ok(()),
                 // Another transfer was faster.
                 Err(ReceiveError::Offset(_)) => {}
                 Ok(UploadProgress::Part(_)) | Err(ReceiveError::BrokenOff { .. }) => {
@@ -238,7 +243,7 @@ impl Fetches {
         Err(FetchError::Unreachable)
     }
 
-    /// The other pacemakers, starting with a different one for each file.
+    /// The other pacemakers, starting with a different pacemaker for each file.
     fn peers_for(&self, digest: &Digest) -> Vec<Peer> {
         let mut peers = self.peers.group().others();
         if !peers.is_empty() {
@@ -256,8 +261,8 @@ impl Fetches {
             .map_err(|_| FetchError::Unreachable)?
             .header(RANGE, format!("bytes={offset}-"));
         match tokio::time::timeout(ANSWER_TIMEOUT, request.send()).await {
-            Ok(Ok(answer)) if answer.status().is_success() => Ok(answer),
-            Ok(Ok(answer)) if answer.status() == StatusCode::NOT_FOUND => Err(FetchError::Nowhere),
+            Ok(Ok(response)) if response.status().is_success() => Ok(response),
+            Ok(Ok(response)) if response.status() == StatusCode::NOT_FOUND => Err(FetchError::Nowhere),
             Ok(_) | Err(_) => Err(FetchError::Unreachable),
         }
     }

@@ -21,7 +21,7 @@ const SUFFIX: &str = ".log";
 /// What distinguishes one kind of growing files.
 #[derive(Debug)]
 pub(super) struct GrowingFiles {
-    /// Their directory inside the pacemaker's.
+    /// Their directory inside the pacemaker's directory.
     pub(super) directory: &'static str,
     /// The longest file in bytes. Beyond that, pieces are accepted but dropped, so that the writer can continue its
     /// work.
@@ -48,10 +48,10 @@ pub(super) struct Store {
 /// Why a piece was not written.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum AppendError {
-    /// It does not begin at the end of the file.
+    /// The piece does not begin at the end of the file.
     #[error("the log continues at byte {0}")]
     Offset(u64),
-    /// There is no room for it.
+    /// There is no room for the piece.
     #[error("there is no room for more logs")]
     Full,
     /// The disk failed.
@@ -67,7 +67,7 @@ impl From<io::Error> for AppendError {
 
 /// All methods that use the disk block.
 impl Store {
-    /// Creates the directory inside the pacemaker's, and counts what is in it.
+    /// Creates the store's directory inside the pacemaker's directory, and adds up the sizes of its files.
     pub(super) fn open(kind: &'static GrowingFiles, directory: &Path) -> io::Result<Self> {
         let directory = directory.join(kind.directory);
         disk::create_dir(&directory)?;
@@ -124,6 +124,7 @@ impl Store {
         if offset != length {
             return Err(AppendError::Offset(length));
         }
+
         let space = usize::try_from(max - length).unwrap_or(usize::MAX);
         if let Some((fits, _)) = chunk.split_at_checked(space) {
             return self.write(number, offset, &[fits, self.kind.cut_marker].concat());
@@ -131,7 +132,7 @@ impl Store {
         self.write(number, offset, chunk)
     }
 
-    /// Makes the file the same as another one, which has these bytes from `offset` on. Returns the file's length.
+    /// Makes the file the same as its original, which has these bytes from `offset` on. Returns the file's length.
     ///
     /// Bytes that are already here are compared, and replaced if they differ. A piece that arrives late removes
     /// nothing.
@@ -145,14 +146,15 @@ impl Store {
         if offset.saturating_add(chunk.len() as u64) > longest {
             return Err(AppendError::Full);
         }
-        let existing = self.read(number, offset, chunk.len() as u64)?;
-        let existing = existing.unwrap_or_default();
-        let same = existing.iter().zip(chunk).take_while(|(a, b)| a == b);
-        let (known, rest) = chunk.split_at(same.count());
+
+        // A file that does not exist yet has no bytes to compare.
+        let existing = self.read(number, offset, chunk.len() as u64)?.unwrap_or_default();
+        let matching = existing.iter().zip(chunk).take_while(|(old, new)| old == new).count();
+        let rest = &chunk[matching..];
         if rest.is_empty() {
             return Ok(length);
         }
-        self.write(number, offset + known.len() as u64, rest)
+        self.write(number, offset + matching as u64, rest)
     }
 
     /// Deletes a file, if it exists.
@@ -165,14 +167,16 @@ impl Store {
     pub(super) fn collect(&self, is_named: impl Fn(u64) -> bool) -> io::Result<()> {
         let mut remaining = Vec::new();
         for file in disk::list(&self.directory)? {
-            let number = file.name.strip_suffix(SUFFIX);
-            let Some(number) = number.and_then(|number| number.parse().ok()) else {
+            let Some(number) = file.name.strip_suffix(SUFFIX).and_then(|number| number.parse().ok()) else {
                 continue;
             };
-            if is_named(number) || !file.is_older_than(GRACE) || !disk::clear(&file.path) {
+            let is_unused = !is_named(number) && file.is_older_than(GRACE);
+            let is_deleted = is_unused && disk::clear(&file.path);
+            if !is_deleted {
                 remaining.push(file);
             }
         }
+
         remaining.sort_unstable_by_key(|file| file.modified);
         let mut used: u64 = remaining.iter().map(|file| file.bytes).sum();
         // Leaves some room for what is written before the next call.
@@ -185,6 +189,7 @@ impl Store {
                 used -= file.bytes;
             }
         }
+
         self.used.store(used, Ordering::Relaxed);
         Ok(())
     }
@@ -196,6 +201,7 @@ impl Store {
         if used > self.kind.total_max || disk_space::check(&self.directory, "log", bytes).is_err() {
             return Err(AppendError::Full);
         }
+
         let mut file = host::write_in_place().open(self.path(number))?;
         file.set_len(offset)?;
         file.seek(io::SeekFrom::Start(offset))?;
@@ -203,8 +209,9 @@ impl Store {
             file.set_len(offset)?;
             return Err(error.into());
         }
+
         self.used.store(used, Ordering::Relaxed);
-        self.wake(|one| one == number);
+        self.wake(|followed| followed == number);
         Ok(offset + bytes)
     }
 
@@ -245,8 +252,8 @@ mod tests {
             files.append(3, offset, b"12345678").unwrap();
         }
 
-        let all = files.read(3, 0, 99).unwrap().unwrap();
-        assert_eq!(all, b"12345678123456781234...");
+        let content = files.read(3, 0, 99).unwrap().unwrap();
+        assert_eq!(content, b"12345678123456781234...");
         let early = files.append(4, 24, b"12345678").unwrap_err();
         assert!(matches!(early, AppendError::Offset(0)));
     }
@@ -275,9 +282,8 @@ mod tests {
         let files = Store::open(&KIND, directory.path()).unwrap();
         for (number, hours) in [(1, 4), (2, 3), (3, 2), (4, 0)] {
             files.append(number, 0, &[b'x'; 16]).unwrap();
-            let file = File::options().write(true).open(files.path(number));
-            let modified = SystemTime::now() - GRACE * hours;
-            file.unwrap().set_modified(modified).unwrap();
+            let file = File::options().write(true).open(files.path(number)).unwrap();
+            file.set_modified(SystemTime::now() - GRACE * hours).unwrap();
         }
         let full = files.append(5, 0, b"five").unwrap_err();
         assert!(matches!(full, AppendError::Full));
@@ -286,6 +292,7 @@ mod tests {
         files.collect(|_| true).unwrap();
         assert!(existing().eq([2, 3, 4]), "all take too much");
         assert_eq!(files.append(5, 0, b"five").unwrap(), 4);
+
         files.collect(|number| number == 2).unwrap();
         assert!(existing().eq([2, 4, 5]), "some are young");
     }
@@ -294,13 +301,14 @@ mod tests {
     fn followers_are_woken_by_their_own_file_only() {
         let directory = tempfile::tempdir().unwrap();
         let files = Store::open(&KIND, directory.path()).unwrap();
-        let (mine, other) = (files.follow(3), files.follow(9));
+        let follower = files.follow(3);
+        let other_follower = files.follow(9);
 
         files.append(3, 0, b"one\n").unwrap();
-        assert!(mine.has_changed().unwrap());
-        assert!(!other.has_changed().unwrap());
+        assert!(follower.has_changed().unwrap());
+        assert!(!other_follower.has_changed().unwrap());
 
         files.wake(|number| number == 9);
-        assert!(other.has_changed().unwrap());
+        assert!(other_follower.has_changed().unwrap());
     }
 }

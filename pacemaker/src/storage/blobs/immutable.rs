@@ -45,9 +45,9 @@ const PARTIAL: &str = "partial";
 pub(super) struct StoredFiles {
     /// What people call such a file.
     pub(super) name: &'static str,
-    /// Their directory inside the pacemaker's.
+    /// Their directory inside the pacemaker's directory.
     pub(super) directory: &'static str,
-    /// The path of a peer's copies, each of which is below it, under its digest.
+    /// The URL path of a peer's copies. Each copy is below this path, under its digest.
     pub(super) replicas: &'static str,
     /// The files that the state names; the others are deleted.
     pub(super) referenced: fn(&State) -> Box<dyn Iterator<Item = ReferencedFile<'_>> + '_>,
@@ -71,7 +71,7 @@ pub(crate) struct Store {
 struct Inner {
     kind: &'static StoredFiles,
     directory: PathBuf,
-    /// The complete files. This saves asking the disk, which is what really matters.
+    /// The complete files. This cache saves asking the disk, but the disk has the last word.
     stored: RwLock<BTreeSet<Digest>>,
     /// The files that are being written, waited for or relied on.
     busy: Mutex<BTreeMap<Digest, Arc<FileLock>>>,
@@ -80,7 +80,7 @@ struct Inner {
 /// Locked by the writer of a file.
 type FileLock = tokio::sync::Mutex<()>;
 
-/// While this exists, a file is not deleted for not being named.
+/// While this guard exists, its file is kept even if the state does not name it.
 #[derive(Debug)]
 pub(crate) struct PinGuard(Arc<FileLock>);
 
@@ -123,7 +123,7 @@ pub(crate) enum UploadProgress {
     /// The file is complete and durable.
     Whole,
     /// The file was already complete, and nothing was read.
-    Already,
+    AlreadyStored,
     /// This many bytes have arrived so far.
     Part(u64),
 }
@@ -131,7 +131,7 @@ pub(crate) enum UploadProgress {
 /// Why a part of an upload was refused.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ReceiveError {
-    /// It does not begin where the last one ended.
+    /// The part does not begin where the previous part ended.
     #[error("the upload continues at byte {0}")]
     Offset(u64),
     /// There are more bytes than were announced.
@@ -170,7 +170,7 @@ impl From<io::Error> for ReceiveError {
 }
 
 impl Store {
-    /// Creates the directories inside the pacemaker's, and lists what is there. Blocks.
+    /// Creates the directories inside the pacemaker's directory, and lists what is there. Blocks.
     pub(super) fn open(kind: &'static StoredFiles, directory: &Path) -> io::Result<Self> {
         let directory = directory.join(kind.directory);
         disk::create_dir(&directory.join(PARTIAL))?;
@@ -198,21 +198,22 @@ impl Store {
 
     /// Lists the complete files on the disk: some may have been deleted by hand. Blocks.
     pub(super) fn rescan(&self) -> io::Result<()> {
-        let before = self.stored();
-        let mut found = BTreeSet::new();
+        let cached = self.stored();
+        let mut on_disk = BTreeSet::new();
         for shard in fs::read_dir(&self.inner.directory)? {
             let shard = shard?;
             if shard.file_name() != PARTIAL && shard.file_type()?.is_dir() {
                 let files = disk::list(&shard.path())?;
-                found.extend(files.iter().filter_map(|file| file.name.parse().ok()));
+                on_disk.extend(files.iter().filter_map(|file| file.name.parse().ok()));
             }
         }
+
         let mut stored = self.inner.stored.write();
-        for digest in before.difference(&found) {
+        for digest in cached.difference(&on_disk) {
             tracing::warn!(%digest, "a {} has disappeared from the disk", self.kind().name);
             stored.remove(digest);
         }
-        stored.extend(found);
+        stored.extend(on_disk);
         Ok(())
     }
 
@@ -245,7 +246,7 @@ impl Store {
     /// Keeps a file from being deleted while the state does not name it.
     pub(crate) fn pin(&self, digest: &Digest) -> PinGuard {
         let mut busy = self.inner.busy.lock();
-        // Removes the files that are not in use.
+        // Forgets the locks of files that are not in use.
         busy.retain(|_, guard| Arc::strong_count(guard) > 1);
         PinGuard(Arc::clone(busy.entry(digest.clone()).or_default()))
     }
@@ -265,13 +266,13 @@ impl Store {
         if file.is_shared() && self.size(&file.digest).await?.is_some() {
             // The file may have been copied there by hand.
             self.inner.stored.write().insert(file.digest);
-            return Ok(UploadProgress::Already);
+            return Ok(UploadProgress::AlreadyStored);
         }
+
+        // The writer of a piece holds the lock until the piece is written, even if this future is dropped. So the next
+        // upload begins after that piece.
         let store = self.clone();
-        let begin = move || Upload::begin(store, file, offset, total, guard);
-        // The writer of a piece holds the lock until it is written, even if this future is dropped. So the next upload
-        // begins after that piece.
-        let mut upload = blocking(begin).await?;
+        let mut upload = blocking(move || Upload::begin(store, file, offset, total, guard)).await?;
         let is_broken = loop {
             match tokio::time::timeout(SENDER_TIMEOUT, body.next()).await {
                 Ok(Some(Ok(piece))) => upload = blocking(move || upload.write(&piece)).await?,
@@ -279,6 +280,7 @@ impl Store {
                 Ok(Some(Err(_))) | Err(_) => break true,
             }
         };
+
         let length = upload.length();
         if length >= total {
             blocking(move || upload.publish()).await?;
@@ -294,7 +296,8 @@ impl Store {
     /// have been killed before the flush, and long ago. If the file cannot be flushed, it is deleted: see
     /// [`Upload::publish`].
     pub(crate) async fn make_durable(&self, digest: &Digest) -> io::Result<()> {
-        let (store, digest) = (self.clone(), digest.clone());
+        let store = self.clone();
+        let digest = digest.clone();
         blocking(move || {
             let path = store.final_path(&digest);
             let file = fs::File::options().append(true).open(&path)?;
@@ -317,6 +320,7 @@ impl Store {
                 tracing::warn!(%digest, %error, "could not delete a {name} that is not needed");
             }
         }
+
         for file in disk::list(&self.inner.directory.join(PARTIAL))? {
             if !file.is_older_than(PARTIAL_MAX_AGE) {
                 continue;
@@ -332,6 +336,7 @@ impl Store {
                 }
             }
         }
+
         Ok(())
     }
 
@@ -344,20 +349,20 @@ impl Store {
     ) -> io::Result<()> {
         let path = self.final_path(digest);
         let removed = self.unless_busy(digest, || {
-            let is_unused = !is_referenced(digest)
-                && disk::if_exists(fs::metadata(&path))?
-                    .map(|metadata| metadata.modified())
-                    .transpose()?
-                    .is_some_and(|modified| disk::is_older_than(modified, grace));
-            if is_unused { self.unlink(digest) } else { Ok(None) }
+            if is_referenced(digest) {
+                return Ok(None);
+            }
+            let Some(metadata) = disk::if_exists(fs::metadata(&path))? else { return Ok(None) };
+            if disk::is_older_than(metadata.modified()?, grace) { self.unlink(digest) } else { Ok(None) }
         })?;
+
         if removed.is_some() {
             tracing::info!(%digest, "deleted a {} that is not needed", self.kind().name);
         }
         Ok(())
     }
 
-    /// Runs something short if a file is not in use, and keeps it from being used in the meantime.
+    /// Runs something short if a file is not in use, and keeps the file from being used in the meantime.
     fn unless_busy<T>(&self, digest: &Digest, work: impl FnOnce() -> io::Result<Option<T>>) -> io::Result<Option<T>> {
         let busy = self.inner.busy.lock();
         match busy.get(digest) {
@@ -366,7 +371,7 @@ impl Store {
         }
     }
 
-    /// Deletes a complete file whose content is wrong, even if it is in use: those who need it must fetch it again.
+    /// Deletes a complete file whose content is wrong, even if it is in use: it must be fetched again.
     /// Blocks.
     fn remove_damaged(&self, digest: &Digest) {
         let name = self.kind().name;
@@ -377,7 +382,7 @@ impl Store {
     }
 
     /// Deletes a complete file. Its space is freed when the returned handle is dropped, which takes a while for a
-    /// large one.
+    /// large file.
     fn unlink(&self, digest: &Digest) -> io::Result<Option<fs::File>> {
         self.inner.stored.write().remove(digest);
         let path = self.final_path(digest);

@@ -62,9 +62,16 @@ struct Inner {
     /// The newest term in which a leader has written here.
     newest_term: AtomicU64,
     /// The logs that this leader has completed in its term.
-    complete: Mutex<(u64, BTreeSet<JobId>)>,
+    complete: Mutex<CompleteLogs>,
     /// Followers that did not accept a piece in time, and since when.
     lagging: Mutex<BTreeMap<u64, Instant>>,
+}
+
+/// The jobs whose logs a leader has completed in one term.
+#[derive(Debug, Default)]
+struct CompleteLogs {
+    term: u64,
+    jobs: BTreeSet<JobId>,
 }
 
 /// A piece of a log.
@@ -76,15 +83,17 @@ pub(crate) struct Chunk {
     pub(crate) next: u64,
     /// True if the log currently ends here.
     pub(crate) is_last: bool,
+    /// The length of the whole log on this disk.
+    pub(crate) log_length: u64,
 }
 
 /// Why a piece was refused, or a log cannot be shown completely.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ShareError {
-    /// It does not fit on this disk, or not at this offset.
+    /// The piece does not fit on this disk, or not at this offset.
     #[error(transparent)]
     Append(#[from] AppendError),
-    /// Too few pacemakers have it. Trying again may succeed.
+    /// Too few pacemakers have the piece. Trying again may succeed.
     #[error("too few pacemakers have stored the piece of the log")]
     NoMajority,
     /// Another pacemaker is the leader.
@@ -99,7 +108,7 @@ impl JobLogs {
     /// Adds a line to the log of a job, for users who follow it.
     pub(crate) async fn add_line(&self, job: JobId, line: &str) {
         let mut offset = 0;
-        // If the offset is wrong, the error has the right one.
+        // If the offset is wrong, the error has the right offset.
         for _ in 0..2 {
             let line = Bytes::copy_from_slice(line.as_bytes());
             match self.append(job, offset, line).await {
@@ -149,23 +158,24 @@ impl JobLogs {
         self.inner.files.collect(|number| is_named(JobId(number)))
     }
 
-    /// On the leader: appends a piece, and returns the offset of the next one once a majority has it.
+    /// On the leader: appends a piece, and returns the next offset once a majority has the piece.
     ///
-    /// If the offset is refused, a majority also has the bytes before the right one.
+    /// If the offset is refused, a majority also has the bytes before the right offset.
     pub(crate) async fn append(&self, job: JobId, offset: u64, chunk: Bytes) -> Result<u64, ShareError> {
         let group = self.inner.peers.group();
         // Only the leader of a term may write in it.
         if group.leader != Some(group.local_id) {
             return Err(ShareError::Deposed);
         }
+
         self.catch_up(job, &group).await?;
         let next = offset.saturating_add(chunk.len() as u64);
-        let append = move |files: &Store| files.append(job.0, offset, &chunk);
-        let appended = self.on_disk(append).await;
+        let appended = self.on_disk(move |files| files.append(job.0, offset, &chunk)).await;
         let length = match &appended {
             Ok(length) | Err(AppendError::Offset(length)) => *length,
             Err(AppendError::Full | AppendError::Io(_)) => return Ok(appended?),
         };
+
         self.replicate(job, offset.min(length), length, &group).await?;
         appended?;
         Ok(next)
@@ -173,27 +183,25 @@ impl JobLogs {
 
     /// On a follower: accepts a piece from the leader of `term`, and returns the log's length.
     pub(crate) async fn put(&self, job: JobId, offset: u64, term: u64, chunk: Bytes) -> Result<u64, ShareError> {
-        let known = self.inner.peers.group().term.max(term);
-        let newest = self.inner.newest_term.fetch_max(known, Ordering::AcqRel);
-        if term < known.max(newest) {
+        let known_term = self.inner.peers.group().term.max(term);
+        let newest_term = self.inner.newest_term.fetch_max(known_term, Ordering::AcqRel);
+        if term < known_term.max(newest_term) {
             return Err(ShareError::Deposed);
         }
-        let put = self.on_disk(move |files| files.copy(job.0, offset, &chunk));
-        Ok(put.await?)
+
+        Ok(self.on_disk(move |files| files.copy(job.0, offset, &chunk)).await?)
     }
 
-    /// A piece of a log on this disk, and the log's length here.
-    pub(crate) async fn read(&self, job: JobId, after: u64) -> io::Result<(Chunk, u64)> {
+    /// A piece of a log on this disk.
+    pub(crate) async fn read(&self, job: JobId, after: u64) -> io::Result<Chunk> {
         let logs = self.clone();
         blocking(move || {
             let files = &logs.inner.files;
-            let bytes = files.read(job.0, after, CHUNK_MAX_BYTES)?;
-            let bytes = bytes.unwrap_or_default();
+            // A log without a file is empty.
+            let bytes = files.read(job.0, after, CHUNK_MAX_BYTES)?.unwrap_or_default();
             let next = after.saturating_add(bytes.len() as u64);
-            let length = files.length(job.0)?;
-            let is_last = next >= length;
-            let chunk = Chunk { bytes, next, is_last };
-            Ok((chunk, length))
+            let log_length = files.length(job.0)?;
+            Ok(Chunk { bytes, next, is_last: next >= log_length, log_length })
         })
         .await
     }

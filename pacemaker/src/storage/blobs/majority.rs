@@ -1,4 +1,4 @@
-//! Does the same at all other pacemakers at once, until a majority has succeeded.
+//! Sends a request to all other pacemakers at once, until a majority has succeeded.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -9,30 +9,32 @@ use tokio::time::Instant;
 
 use crate::consensus::peer_requests::Pacemakers;
 
-/// How long the slower pacemakers are waited for after a majority has succeeded. Most need no more, and those that do
-/// must ask later for what they missed.
+/// How long the slower pacemakers are waited for after a majority has succeeded. Most need no more time. A pacemaker
+/// that is even slower must ask later for what it missed.
 const STRAGGLER_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// Runs requests to the other pacemakers until a majority has succeeded, or all have ended. Returns the members that
 /// succeeded, including this pacemaker, and the errors of the others.
 pub(super) async fn majority<E>(
     peers: &Pacemakers,
-    action: impl IntoIterator<Item = impl Future<Output = (u64, Result<(), E>)>>,
+    requests: impl IntoIterator<Item = impl Future<Output = (u64, Result<(), E>)>>,
 ) -> (BTreeSet<u64>, Vec<E>) {
-    let mut action: FuturesUnordered<_> = action.into_iter().collect();
+    let mut requests: FuturesUnordered<_> = requests.into_iter().collect();
     let mut done = BTreeSet::from([peers.group().local_id]);
     let mut failures = Vec::new();
     let mut deadline = None;
+
     loop {
         // The voters may change in the meantime.
         if deadline.is_none() && peers.group().has_majority(&done) {
             deadline = Some(Instant::now() + STRAGGLER_TIMEOUT);
         }
-        let next = match deadline {
-            None => action.next().await,
-            Some(until) => tokio::time::timeout_at(until, action.next()).await.unwrap_or(None),
+        let outcome = match deadline {
+            None => requests.next().await,
+            Some(until) => tokio::time::timeout_at(until, requests.next()).await.unwrap_or(None),
         };
-        match next {
+
+        match outcome {
             Some((member, Ok(()))) => {
                 done.insert(member);
             }

@@ -33,10 +33,10 @@ use super::push::Pushes;
 use crate::consensus::peer_requests::{Pacemakers, REPLICA_PACKAGES};
 use crate::monitoring::metrics::Metrics;
 
-/// The time between two searches for unused packages. Deleting one takes three of them.
+/// The time between two searches for unused packages. Deleting a package takes three searches.
 pub(super) const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
-/// A package that was used stays this long after its last user has gone. A
-/// deployment that has just looked it up arrives within this time.
+/// A package that was used stays this long after its last user has gone. A deployment that has just looked it up
+/// arrives within this time.
 const USED_GRACE: Duration = Duration::from_secs(9);
 /// Packages that one log entry removes.
 const FORGET_AT_ONCE: usize = 1_000;
@@ -45,8 +45,11 @@ pub(super) static KIND: StoredFiles =
     StoredFiles { name: "package", directory: "packages", replicas: REPLICA_PACKAGES, referenced };
 
 fn referenced(state: &State) -> Box<dyn Iterator<Item = ReferencedFile<'_>> + '_> {
-    let packages = state.packages().iter();
-    Box::new(packages.map(|(digest, record)| ReferencedFile { digest, size: record.size, since: record.committed }))
+    Box::new(state.packages().iter().map(|(digest, record)| ReferencedFile {
+        digest,
+        size: record.size,
+        since: record.committed,
+    }))
 }
 
 /// The path of a package in a pacemaker's directory.
@@ -98,19 +101,20 @@ impl UnusedPackages {
             self.0.clear();
             return;
         }
-        let time = replica.now();
+
+        let now = replica.now();
         let unused = replica.read(|state| {
-            let was_used = |digest: &Digest| state.packages().get(digest).is_some_and(|one| one.was_used);
+            let was_used = |digest: &Digest| state.packages().get(digest).is_some_and(|record| record.was_used);
             let grace = |digest: &Digest| {
                 if was_used(digest) { USED_GRACE } else { PACKAGE_GRACE.duration() }
             };
-            let unused = state.unused_packages(time).into_iter();
-            unused.map(|digest| (digest.clone(), grace(&digest))).collect()
+            state.unused_packages(now).into_iter().map(|digest| (digest.clone(), grace(&digest))).collect()
         });
         let digests = self.expired(&unused, Instant::now());
         if digests.is_empty() {
             return;
         }
+
         let count = digests.len();
         match proposer.propose(Command::ForgetPackages(ForgetPackages { digests })).await {
             Ok(Ok(_)) => tracing::info!(count, "removed packages that no release needs"),
@@ -122,12 +126,16 @@ impl UnusedPackages {
     /// Records the packages that are unused now, each with its grace, and returns some whose grace has passed.
     fn expired(&mut self, unused: &BTreeMap<Digest, Duration>, now: Instant) -> BTreeSet<Digest> {
         self.0.retain(|digest, _| unused.contains_key(digest));
-        let expired = unused.iter().filter(|(digest, grace)| {
-            let since = self.0.entry((*digest).clone()).or_insert(now);
-            now.duration_since(*since) >= **grace
-        });
-        let expired: Vec<_> = expired.map(|(digest, _)| digest.clone()).collect();
-        expired.into_iter().take(FORGET_AT_ONCE).collect()
+
+        // Every package is recorded, even if there are more than one log entry removes.
+        let mut expired = BTreeSet::new();
+        for (digest, grace) in unused {
+            let since = *self.0.entry(digest.clone()).or_insert(now);
+            if now.duration_since(since) >= *grace && expired.len() < FORGET_AT_ONCE {
+                expired.insert(digest.clone());
+            }
+        }
+        expired
     }
 }
 
@@ -142,14 +150,17 @@ impl SeenPackages {
     /// Deletes the files of packages that the state has forgotten.
     pub(super) async fn delete_forgotten(&mut self, store: &Store, replica: &Arc<Replica>) {
         let forgotten: BTreeSet<Digest> = replica.read(|state| {
-            let named = state.packages();
-            let new: Vec<Digest> = named.keys().filter(|one| !self.0.contains(*one)).cloned().collect();
+            let packages = state.packages();
+            let new: Vec<Digest> = packages.keys().filter(|digest| !self.0.contains(*digest)).cloned().collect();
             self.0.extend(new);
-            self.0.iter().filter(|one| !named.contains_key(*one)).cloned().collect()
+            self.0.iter().filter(|digest| !packages.contains_key(*digest)).cloned().collect()
         });
+
         for digest in forgotten {
             self.0.remove(&digest);
-            let (store, replica, file) = (store.clone(), Arc::clone(replica), digest.clone());
+            let store = store.clone();
+            let replica = Arc::clone(replica);
+            let file = digest.clone();
             let is_named = move |digest: &Digest| replica.read(|state| state.has_package(digest));
             // A file that was requested since the last search may belong to a new upload, so it waits for the hour.
             if let Err(error) = blocking(move || store.remove_if_unused(&file, is_named, SWEEP_INTERVAL)).await {
@@ -165,21 +176,21 @@ mod tests {
 
     #[test]
     fn grace_period_restarts_when_a_package_becomes_unused_again() {
-        let mut seen = UnusedPackages::default();
-        let [one, other] = ["one", "other"].map(|name| Digest::of(name.as_bytes()));
-        let only = BTreeSet::from([one.clone()]);
-        let both = BTreeSet::from([one, other]);
+        let mut packages = UnusedPackages::default();
+        let [first, second] = ["one", "other"].map(|name| Digest::of(name.as_bytes()));
+        let only_first = BTreeSet::from([first.clone()]);
+        let both = BTreeSet::from([first, second]);
         let start = Instant::now();
         let at = |half_graces: u32| start + PACKAGE_GRACE.duration() / 2 * half_graces;
 
         let mut expired = |unused: &BTreeSet<Digest>, now| {
-            let graces = unused.iter().map(|one| (one.clone(), PACKAGE_GRACE.duration()));
-            seen.expired(&graces.collect(), now)
+            let graces = unused.iter().map(|digest| (digest.clone(), PACKAGE_GRACE.duration()));
+            packages.expired(&graces.collect(), now)
         };
 
         assert!(expired(&both, at(0)).is_empty());
-        assert!(expired(&only, at(1)).is_empty());
-        assert_eq!(expired(&both, at(2)), only);
+        assert!(expired(&only_first, at(1)).is_empty());
+        assert_eq!(expired(&both, at(2)), only_first);
         assert_eq!(expired(&both, at(4)), both);
     }
 }

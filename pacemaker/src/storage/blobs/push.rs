@@ -1,6 +1,6 @@
 //! Copies an uploaded file to a majority of the voters, before the state names it.
 //!
-//! The file is sent to all peers at once, to each from where its copy ends. Once a majority has it, the others fetch
+//! The file is sent to all peers at once, starting where each copy ends. Once a majority has it, the others fetch
 //! what they lack themselves, so a slow or dead peer delays nothing.
 
 use std::collections::BTreeSet;
@@ -25,7 +25,7 @@ use crate::consensus::peer_requests::{ANSWER_TIMEOUT, Pacemakers, Peer};
 const PUSHES_AT_ONCE: usize = 16;
 /// How often a peer is tried in a row without progress.
 const ATTEMPTS: u32 = 5;
-/// The pauses between those attempts. Together, they last about as long as an election.
+/// The delays between these attempts. Together, they last about as long as an election.
 const PUSH_BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(1));
 /// The timeout for a stalled peer, per gibibyte. A peer is silent while it verifies and flushes the complete file.
 const PEER_TIMEOUT: Duration = Duration::from_secs(20);
@@ -109,6 +109,7 @@ impl Pushes {
         let others = self.peers.group().others();
         let pushes = others.iter().map(|peer| async move { (peer.member, self.push(peer, file).await) });
         let (stored, failures) = majority(&self.peers, pushes).await;
+
         let group = self.peers.group();
         if group.has_majority(&stored) {
             return Ok(());
@@ -117,6 +118,7 @@ impl Pushes {
         if may_be_damaged && !self.store.is_intact(&file.digest, Duration::ZERO).await {
             return Err(PushError::Damaged);
         }
+
         let voters: BTreeSet<u64> = group.voters.into_iter().flatten().collect();
         Err(PushError::NoMajority { stored: stored.intersection(&voters).count(), voters: voters.len() })
     }
@@ -124,20 +126,23 @@ impl Pushes {
     async fn push(&self, peer: &Peer, file: &PackageReference) -> Result<(), PeerError> {
         let mut received = 0;
         let mut attempts = 0;
+
         loop {
-            let sent = match self.received_bytes(peer, file).await {
+            let result = match self.received_bytes(peer, file).await {
                 Ok(None) => return Ok(()),
                 Ok(Some(offset)) => {
                     if offset > received {
-                        (received, attempts) = (offset, 0);
+                        received = offset;
+                        attempts = 0;
                     }
                     self.send(peer, file, offset).await
                 }
                 Err(error) => Err(error),
             };
-            let Err(error) = sent else {
+            let Err(error) = result else {
                 return Ok(());
             };
+
             attempts += 1;
             if error.is_final() || attempts >= ATTEMPTS {
                 tracing::warn!(
@@ -149,21 +154,19 @@ impl Pushes {
                 );
                 return Err(error);
             }
-            let delay = PUSH_BACKOFF.wait_after(attempts);
-            host::delay(delay).await;
+            host::delay(PUSH_BACKOFF.wait_after(attempts)).await;
         }
     }
 
-    /// How much of the file a peer has; none if it has all of it.
+    /// How much of the file a peer has; none if the peer has the whole file.
     async fn received_bytes(&self, peer: &Peer, file: &PackageReference) -> Result<Option<u64>, PeerError> {
-        let request = self.request(peer, Method::HEAD, file)?;
-        let answer = request.timeout(ANSWER_TIMEOUT).send().await;
-        let answer = answer.map_err(unreachable)?;
-        match answer.status() {
+        let response =
+            self.request(peer, Method::HEAD, file)?.timeout(ANSWER_TIMEOUT).send().await.map_err(unreachable)?;
+        match response.status() {
             StatusCode::OK => Ok(None),
             StatusCode::NOT_FOUND => {
-                let offset = answer.headers().get(UPLOAD_OFFSET);
-                let offset = offset.and_then(|offset| offset.to_str().ok()?.parse().ok());
+                let offset =
+                    response.headers().get(UPLOAD_OFFSET).and_then(|offset| offset.to_str().ok()?.parse().ok());
                 Ok(Some(offset.unwrap_or(0)))
             }
             status => Err(PeerError::Answer(status)),
@@ -172,24 +175,26 @@ impl Pushes {
 
     /// Sends a peer what it lacks.
     async fn send(&self, peer: &Peer, file: &PackageReference, offset: u64) -> Result<(), PeerError> {
-        let bytes = self.store.read(&file.digest, file.size, offset).await;
-        let bytes = bytes.ok().flatten().ok_or(PeerError::Unreadable)?;
-        let sent = Arc::new(AtomicU64::new(0));
-        let count = Arc::clone(&sent);
+        let bytes =
+            self.store.read(&file.digest, file.size, offset).await.ok().flatten().ok_or(PeerError::Unreadable)?;
+        let pieces_sent = Arc::new(AtomicU64::new(0));
+        let counter = Arc::clone(&pieces_sent);
         let bytes = bytes.inspect(move |_| {
-            count.fetch_add(1, Ordering::Relaxed);
+            counter.fetch_add(1, Ordering::Relaxed);
         });
+
         let sending = self
             .request(peer, Method::PUT, file)?
             .header(UPLOAD_OFFSET, offset)
             .header(UPLOAD_LENGTH, file.size)
             .body(Body::wrap_stream(bytes))
             .send();
-        let answer = tokio::select! {
-            answer = sending => answer.map_err(unreachable)?,
-            () = stalled(&sent, file.size) => return Err(PeerError::Stalled),
+        let response = tokio::select! {
+            response = sending => response.map_err(unreachable)?,
+            () = stalled(&pieces_sent, file.size) => return Err(PeerError::Stalled),
         };
-        match answer.status() {
+
+        match response.status() {
             StatusCode::OK | StatusCode::CREATED => Ok(()),
             status => Err(PeerError::Answer(status)),
         }
@@ -197,23 +202,25 @@ impl Pushes {
 
     fn request(&self, peer: &Peer, method: Method, file: &PackageReference) -> Result<RequestBuilder, PeerError> {
         let path = self.store.replica_path(&file.digest);
-        let request = self.peers.request(peer, method, &path);
-        request.map_err(|error| PeerError::Unreachable(error.into()))
+        self.peers.request(peer, method, &path).map_err(|error| PeerError::Unreachable(error.into()))
     }
 }
 
 /// Resolves when the peer has accepted no data for too long, for a file of `size` bytes.
-async fn stalled(sent: &AtomicU64, size: u64) {
+async fn stalled(pieces_sent: &AtomicU64, size: u64) {
     let gibibytes = u32::try_from(size.div_ceil(1 << 30)).unwrap_or(u32::MAX);
     let timeout = PEER_TIMEOUT * gibibytes.max(1);
     let mut ticks = tokio::time::interval(POLL_INTERVAL);
-    let mut seen = (u64::MAX, Instant::now());
+    let mut last_count = u64::MAX;
+    let mut last_progress = Instant::now();
+
     loop {
         let now = ticks.tick().await;
-        let count = sent.load(Ordering::Relaxed);
-        if count != seen.0 {
-            seen = (count, now);
-        } else if now.duration_since(seen.1) >= timeout {
+        let count = pieces_sent.load(Ordering::Relaxed);
+        if count != last_count {
+            last_count = count;
+            last_progress = now;
+        } else if now.duration_since(last_progress) >= timeout {
             return;
         }
     }

@@ -39,13 +39,13 @@ const CONCURRENCY: usize = 16;
 struct CopyProgress {
     /// The logs of instances that were removed before this time are complete.
     since: Timestamp,
-    /// The copies themselves do not tell, because the limits may remove them.
+    /// How far each log was copied. The lengths of the copies are not enough, because the limits may remove copies.
     offsets: BTreeMap<InstanceId, u64>,
     /// A failure is logged once, not in every round.
     has_failed: bool,
 }
 
-/// The pacemaker that copies a heart's logs; none if there is none on another machine.
+/// The pacemaker that copies a heart's logs; none if no other machine has a pacemaker.
 fn copier(heart: NodeId, pacemakers: impl Iterator<Item = u64>) -> Option<u64> {
     let others: Vec<u64> = pacemakers.filter(|member| *member != heart.0).collect();
     let index = heart.0.checked_rem(others.len() as u64)?;
@@ -58,6 +58,7 @@ impl InstanceLogs {
         let mut interval = host::ticker(COPY_INTERVAL);
         let mut progress = BTreeMap::new();
         let mut pruned_at = Instant::now();
+
         let rounds = async {
             loop {
                 interval.tick().await;
@@ -70,20 +71,24 @@ impl InstanceLogs {
                 }
             }
         };
-        stop.run_until_cancelled(rounds).await.unwrap_or(());
+        stop.run_until_cancelled(rounds).await;
     }
 
-    async fn round(&self, mut before: BTreeMap<NodeId, CopyProgress>) -> BTreeMap<NodeId, CopyProgress> {
+    async fn round(&self, mut previous_progress: BTreeMap<NodeId, CopyProgress>) -> BTreeMap<NodeId, CopyProgress> {
         let group = self.pacemakers.group();
         let mut hearts = self.nodes_with(Role::Heart);
         hearts.retain(|heart| copier(heart.id, group.members.keys().copied()) == Some(group.local_id));
+
         let copy = |heart: Node| {
-            let mut progress = before.remove(&heart.id).unwrap_or_default();
+            let mut progress = previous_progress.remove(&heart.id).unwrap_or_default();
             async move {
                 if !matches!(heart.state, NodeState::Down | NodeState::Stopped) {
                     let failure = self.copy_heart(&heart, &mut progress).await.err();
-                    if let Some(error) = failure.as_ref().filter(|_| !progress.has_failed) {
-                        let (node, error) = (heart.id.0, error_chain(error));
+                    if let Some(error) = &failure
+                        && !progress.has_failed
+                    {
+                        let node = heart.id.0;
+                        let error = error_chain(error);
                         tracing::warn!(node, %error, "could not copy the logs of a node's instances");
                     }
                     progress.has_failed = failure.is_some();
@@ -91,23 +96,24 @@ impl InstanceLogs {
                 (heart.id, progress)
             }
         };
-        let copies = stream::iter(hearts).map(copy);
-        copies.buffer_unordered(CONCURRENCY).collect().await
+        stream::iter(hearts).map(copy).buffer_unordered(CONCURRENCY).collect().await
     }
 
     async fn copy_heart(&self, heart: &Node, progress: &mut CopyProgress) -> io::Result<()> {
         let query = LogListQuery { since: progress.since };
         // An older heart cannot list its logs.
-        let Some(answer) = send(self.get(heart, HEART_LIST.path)?.query(&query)).await? else {
+        let Some(response) = send(self.get(heart, HEART_LIST.path)?.query(&query)).await? else {
             return Ok(());
         };
-        let mut list: LogList = answer.json().await.map_err(io::Error::other)?;
+        let mut list: LogList = response.json().await.map_err(io::Error::other)?;
+
         self.replica.read(|state| {
             let exists = |owner: &LogOwner| state.applications().contains_key(&owner.application);
             list.logs.retain(|(owner, _)| exists(owner));
         });
-        let listed: BTreeSet<_> = list.logs.iter().map(|(owner, _)| owner.instance).collect();
-        progress.offsets.retain(|instance, _| listed.contains(instance));
+        let listed_instances: BTreeSet<_> = list.logs.iter().map(|(owner, _)| owner.instance).collect();
+        progress.offsets.retain(|instance, _| listed_instances.contains(instance));
+
         let mut is_complete = true;
         for (mut owner, length) in list.logs {
             owner.node = Some(heart.id);
@@ -116,6 +122,7 @@ impl InstanceLogs {
                 is_complete &= self.copy_log(heart, &owner, offset, length).await?;
             }
         }
+
         if is_complete {
             progress.since = list.next;
         }
@@ -126,25 +133,30 @@ impl InstanceLogs {
     async fn copy_log(&self, heart: &Node, owner: &LogOwner, offset: &mut u64, length: u64) -> io::Result<bool> {
         let path = StoredLog::path_for(&self.copies_dir, owner);
         *offset = blocking(move || logs::length(&path)).await?.max(*offset);
+
         for _ in 0..CHUNKS_PER_ROUND {
             if *offset >= length {
                 return Ok(true);
             }
-            let request = self.get(heart, &HEART_LOG.path_to(&owner.instance))?;
-            let request = request.query(&[("after", *offset)]).header(LOG_TIMES, TIMES_MAX);
-            let Some(answer) = send(request).await? else {
+
+            let request = self
+                .get(heart, &HEART_LOG.path_to(&owner.instance))?
+                .query(&[("after", *offset)])
+                .header(LOG_TIMES, TIMES_MAX);
+            let Some(response) = send(request).await? else {
                 return Ok(true);
             };
-            let log_chunk = LogChunk::read(answer, LogPosition::After(*offset)).await;
-            let log_chunk = log_chunk.map_err(io::Error::other)?;
+            let log_chunk = LogChunk::read(response, LogPosition::After(*offset)).await.map_err(io::Error::other)?;
             if log_chunk.bytes.is_empty() {
                 return Ok(true);
             }
+
             let chunk = Chunk {
                 next_offset: log_chunk.next_offset.max(log_chunk.bytes.len() as u64),
                 bytes: log_chunk.bytes.into(),
             };
-            let (root, owner) = (self.copies_dir.clone(), owner.clone());
+            let root = self.copies_dir.clone();
+            let owner = owner.clone();
             blocking(move || logs::append_to_copy(&root, &owner, &chunk, &log_chunk.times)).await?;
             *offset = log_chunk.next_offset;
         }
@@ -161,11 +173,12 @@ impl InstanceLogs {
         let paths = blocking(move || StoredLog::all_paths(&root)).await?;
         // A state that is behind would lack applications that exist.
         let is_current = proposer.has_leader() && proposer.barrier().await.is_ok();
-        let known: BTreeSet<_> = self.replica.read(|state| state.applications().keys().copied().collect());
+        let applications: BTreeSet<_> = self.replica.read(|state| state.applications().keys().copied().collect());
+
         let root = self.copies_dir.clone();
         blocking(move || {
             let mut copies: Vec<_> = paths.into_iter().filter_map(StoredLog::at).collect();
-            let is_deleted = |copy: &mut StoredLog| is_current && !known.contains(&copy.owner.application);
+            let is_deleted = |copy: &mut StoredLog| is_current && !applications.contains(&copy.owner.application);
             for copy in copies.extract_if(.., is_deleted) {
                 remove_if_present(&root.join(copy.owner.application.to_string()))?;
             }
@@ -177,8 +190,7 @@ impl InstanceLogs {
 
 /// The successful response; none for 404.
 async fn send(request: RequestBuilder) -> io::Result<Option<Response>> {
-    let response = request.timeout(ANSWER_TIMEOUT).send().await;
-    match response.and_then(Response::error_for_status) {
+    match request.timeout(ANSWER_TIMEOUT).send().await.and_then(Response::error_for_status) {
         Err(error) if error.status() == Some(StatusCode::NOT_FOUND) => Ok(None),
         response => response.map(Some).map_err(io::Error::other),
     }

@@ -49,7 +49,7 @@ struct Merge {
     /// The position of each answer's next line.
     queue: BinaryHeap<Reverse<(LinePosition, usize)>>,
     warnings: VecDeque<String>,
-    last: Option<LinePosition>,
+    last_position: Option<LinePosition>,
 }
 
 impl Merge {
@@ -64,12 +64,15 @@ impl Merge {
             if let Some(warning) = self.warnings.pop_front() {
                 return Some(LogEntry::Warning { warning });
             }
+
             let Reverse((position, index)) = self.queue.pop()?;
             let line = self.answers[index].next.take()?;
             self.warnings.extend(self.answers[index].advance().await);
             self.enqueue(index);
-            // After a change of pacemakers, two may have copies of the same log.
-            if self.last.replace(position) != Some(position) || line.request.is_some() {
+
+            // After a change of pacemakers, two of them may have copies of the same log.
+            let is_duplicate = self.last_position.replace(position) == Some(position) && line.request.is_none();
+            if !is_duplicate {
                 return Some(LogEntry::Line(line));
             }
         }
@@ -82,25 +85,30 @@ pub(super) async fn merge(
     mut warnings: Vec<String>,
     tail: Option<u32>,
 ) -> BoxStream<'static, LogEntry> {
-    let first = join_all(answers.iter_mut().map(NodeAnswer::advance)).await;
-    warnings.extend(first.into_iter().flatten());
-    let mut merge = Merge { answers, queue: BinaryHeap::new(), warnings: warnings.into(), last: None };
+    let first_warnings = join_all(answers.iter_mut().map(NodeAnswer::advance)).await;
+    warnings.extend(first_warnings.into_iter().flatten());
+
+    let mut merge = Merge { answers, queue: BinaryHeap::new(), warnings: warnings.into(), last_position: None };
     for index in 0..merge.answers.len() {
         merge.enqueue(index);
     }
+
     let Some(count) = tail else {
         let next = async |mut merge: Merge| Some((merge.next().await?, merge));
         return stream::unfold(merge, next).boxed();
     };
-    let (mut last, mut entries) = (LastLines::new(count), Vec::new());
+
+    let mut last_lines = LastLines::new(count);
+    let mut entries = Vec::new();
     while let Some(entry) = merge.next().await {
         match entry {
             LogEntry::Line(line) => {
-                last.push(*line);
+                last_lines.push(*line);
             }
             LogEntry::Warning { .. } => entries.push(entry),
         }
     }
-    entries.extend(last.into_lines().map(|line| LogEntry::Line(Box::new(line))));
+
+    entries.extend(last_lines.into_lines().map(|line| LogEntry::Line(Box::new(line))));
     stream::iter(entries).boxed()
 }

@@ -33,7 +33,7 @@ type Reply = Result<LogEntries, &'static str>;
 /// The answers to a search, and what is missing.
 #[derive(Default)]
 struct Answers {
-    all: Vec<NodeAnswer>,
+    received: Vec<NodeAnswer>,
     warnings: Vec<String>,
 }
 
@@ -45,23 +45,24 @@ impl InstanceLogs {
             let tail = query.search.tail;
             let answers =
                 if query.search.requests { self.query_routers(&query).await } else { self.query_hearts(query).await };
-            merge(answers.all, answers.warnings, tail).await
+            merge(answers.received, answers.warnings, tail).await
         };
         stream::once(entries).flatten().boxed()
     }
 
-    /// The output at the time of a request, and then the request. If it reached no instance, this is the output of all
-    /// instances of its type. If it is not found, the error has the warnings, each after a semicolon.
+    /// The output at the time of a request, and then the request. If the request reached no instance, this is the
+    /// output of all instances of its type. If the request is not found, the error has the warnings, each after a
+    /// semicolon.
     pub(crate) async fn around_request(
         self,
         application: ApplicationId,
         id: &str,
     ) -> Result<BoxStream<'static, LogEntry>, String> {
         let lookup = LogSearch { requests: true, grep: Some(format!(" id={id}")), ..LogSearch::default() };
-        let mut found = self.clone().search(application, lookup);
+        let mut matches = self.clone().search(application, lookup);
         let mut warnings = String::new();
         let line = loop {
-            match found.next().await {
+            match matches.next().await {
                 Some(LogEntry::Line(line)) => {
                     if line.request.as_ref().is_some_and(|request| request.request_id == id) {
                         break line;
@@ -71,16 +72,17 @@ impl InstanceLogs {
                 None => return Err(warnings),
             }
         };
-        let duration = line.request.as_ref().map_or(0, |request| request.duration_us);
-        let during = LogSearch {
-            since: Some(line.time.before(Span(duration / 1000)).before(REQUEST_MARGIN)),
+
+        let duration_us = line.request.as_ref().map_or(0, |request| request.duration_us);
+        let output_search = LogSearch {
+            since: Some(line.time.before(Span(duration_us / 1000)).before(REQUEST_MARGIN)),
             until: Some(line.time.after(REQUEST_MARGIN)),
             instance: line.instance,
             instance_type: line.instance_type.clone(),
             ..LogSearch::default()
         };
         let request = stream::once(ready(LogEntry::Line(line)));
-        Ok(self.search(application, during).chain(request).boxed())
+        Ok(self.search(application, output_search).chain(request).boxed())
     }
 
     async fn query_routers(&self, query: &NodeLogSearch) -> Answers {
@@ -88,14 +90,14 @@ impl InstanceLogs {
         for (node, reply) in self.query_all(Role::Router, ROUTER_SEARCH.path, query).await {
             let name = node.description.name;
             match reply {
-                Ok(entries) => answers.all.push(NodeAnswer::new(name, entries)),
+                Ok(entries) => answers.received.push(NodeAnswer::new(name, entries)),
                 Err(reason) => answers.warnings.push(format!("{name} {reason}: its requests are missing")),
             }
         }
         answers
     }
 
-    /// Asks all hearts, because the state remembers only the last instances. Copies stand in for those that do not
+    /// Asks all hearts, because the state remembers only the last instances. Copies stand in for hearts that do not
     /// answer or have left the cluster.
     async fn query_hearts(&self, mut query: NodeLogSearch) -> Answers {
         let mut answers = Answers::default();
@@ -104,30 +106,32 @@ impl InstanceLogs {
             match reply {
                 Ok(entries) => {
                     query.except.insert(node.id);
-                    answers.all.push(NodeAnswer::new(name, entries));
+                    answers.received.push(NodeAnswer::new(name, entries));
                 }
                 Err(reason) if self.may_have_run(query.application, node.id) => {
-                    let rest = "only the lines that were copied to another machine are shown";
-                    answers.warnings.push(format!("{name} {reason}: {rest}"));
+                    let consequence = "only the lines that were copied to another machine are shown";
+                    answers.warnings.push(format!("{name} {reason}: {consequence}"));
                 }
                 Err(_) => {}
             }
         }
-        let others = self.pacemakers.group().others().into_iter().map(async |peer| {
+
+        let peer_queries = self.pacemakers.group().others().into_iter().map(async |peer| {
             let request = self.pacemakers.request(&peer, Method::POST, REPLICA_LOG_SEARCH);
             (peer.member, send(request.ok(), &query).await)
         });
-        for (member, reply) in futures_util::future::join_all(others).await {
+        for (member, reply) in futures_util::future::join_all(peer_queries).await {
             let name = format!("the copies on node {member}");
             match reply {
-                Ok(entries) => answers.all.push(NodeAnswer::new(name, entries)),
+                Ok(entries) => answers.received.push(NodeAnswer::new(name, entries)),
                 Err(reason) => answers
                     .warnings
                     .push(format!("node {member} {reason}: its copies of the logs of lost machines are missing")),
             }
         }
-        let local = log_entries(self.search_copies(query));
-        answers.all.push(NodeAnswer::new("this pacemaker's copies".to_owned(), local));
+
+        let local_entries = log_entries(self.search_copies(query));
+        answers.received.push(NodeAnswer::new("this pacemaker's copies".to_owned(), local_entries));
         answers
     }
 
@@ -136,27 +140,32 @@ impl InstanceLogs {
             let request = self.nodes.request(&node, Method::POST, path);
             (node, send(request.ok(), query).await)
         };
-        let replies = stream::iter(self.nodes_with(role)).map(query_node);
-        replies.buffered(CONCURRENCY).collect().await
+        stream::iter(self.nodes_with(role)).map(query_node).buffered(CONCURRENCY).collect().await
     }
 
     /// False if the state shows that the application never had an instance on this node.
     fn may_have_run(&self, application: ApplicationId, node: NodeId) -> bool {
         self.replica.read(|state| {
-            let gone = state.applications().get(&application).map(|one| &one.gone);
-            let mut live = state.instances().values();
-            gone.is_some_and(|gone| gone.len() >= GONE_INSTANCES_KEPT || gone.iter().any(|gone| gone.node == node))
-                || live.any(|instance| instance.application == application && instance.node == node)
+            let may_have_had_instance = state.applications().get(&application).is_some_and(|application| {
+                let gone = &application.gone;
+                gone.len() >= GONE_INSTANCES_KEPT || gone.iter().any(|instance| instance.node == node)
+            });
+            may_have_had_instance
+                || state
+                    .instances()
+                    .values()
+                    .any(|instance| instance.application == application && instance.node == node)
         })
     }
 }
 
 async fn send(request: Option<RequestBuilder>, query: &NodeLogSearch) -> Reply {
     const NO_RESPONSE: &str = "does not answer";
-    let sent = timeout(ACCEPT_TIMEOUT, request.ok_or(NO_RESPONSE)?.json(query).send());
-    let Ok(Ok(response)) = sent.await else {
+    let request = request.ok_or(NO_RESPONSE)?.json(query);
+    let Ok(Ok(response)) = timeout(ACCEPT_TIMEOUT, request.send()).await else {
         return Err(NO_RESPONSE);
     };
+
     match response.status() {
         StatusCode::OK => Ok(log_entries(response.bytes_stream().map_err(io::Error::other))),
         StatusCode::NOT_FOUND => Err("runs an older pm, or its role is starting"),

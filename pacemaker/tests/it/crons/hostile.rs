@@ -1,4 +1,4 @@
-//! Receivers that do their worst; none gets more than its timeout and its bound.
+//! Receivers that misbehave. No call takes longer than its timeout, or reads more than the size limit.
 
 use std::time::{Duration, Instant};
 
@@ -7,20 +7,22 @@ use common::api::{CronRunState, CronRunView};
 
 use crate::crons::{NEVER, World};
 
-/// More than what an outcome may take, far below what a hostile receiver would.
+/// Longer than any run may take, but far shorter than a hostile receiver would keep it waiting.
 const TIME_LIMIT: Duration = Duration::from_secs(10);
 
 async fn world(quantity: u32, uris: &[&str]) -> World {
-    let lines =
-        uris.iter().map(|uri| format!("{{runspec: \"{NEVER}\", uri: \"{uri}\", timeout: 2s, overlap: allow}}\n"));
-    World::with(quantity, &lines.collect::<String>()).await
+    let crons: String = uris
+        .iter()
+        .map(|uri| format!("{{runspec: \"{NEVER}\", uri: \"{uri}\", timeout: 2s, overlap: allow}}\n"))
+        .collect();
+    World::with(quantity, &crons).await
 }
 
-async fn check(world: &World, uri: &str, state: CronRunState, words: &str) -> CronRunView {
+async fn check(world: &World, uri: &str, state: CronRunState, expected_text: &str) -> CronRunView {
     let started = Instant::now();
     let run = world.run(uri).await;
     assert_eq!(run.state, state, "{uri}: {run:?}");
-    assert!(run.outcome.contains(words), "{uri}: {run:?}");
+    assert!(run.outcome.contains(expected_text), "{uri}: {run:?}");
     assert!(started.elapsed() < TIME_LIMIT, "{uri}");
     run
 }
@@ -41,6 +43,7 @@ async fn malformed_responses_fail_the_run_with_a_readable_reason() {
     check(&world, "/loop", Failed, "redirected more than").await;
     let failed = check(&world, "/fail", Failed, "500").await;
     assert_eq!(failed.status, Some(500));
+
     let old = check(&world, "/old", Succeeded, "200").await;
     assert!(world.log(old.id).await.contains("HTTP/1.0 200 OK\n\nold words"));
     let patient = check(&world, "/continue", Succeeded, "200").await;
@@ -84,6 +87,7 @@ async fn redirects_are_followed_only_to_the_same_instance() {
     for uri in &uris[foreign_urls.len()..] {
         check(&world, uri, Succeeded, "200").await;
     }
+
     let followed = world.receiver.calls_of("/ok");
     assert_eq!(followed.len(), uris.len() - foreign_urls.len());
     assert!(followed.iter().all(|call| call.header("pm-cron-attempt") == "1"));
@@ -148,10 +152,9 @@ async fn calls_are_shared_among_the_instances() {
     assert_eq!(shares.values().copied().collect::<Vec<_>>(), [3, 3, 3]);
 }
 
-/// Of this process, in which the pacemaker runs.
+/// The resident memory of this process, in which the pacemaker runs.
 fn resident_kilobytes() -> u64 {
     let status = std::fs::read_to_string("/proc/self/status").unwrap();
-    let line = status.lines().find(|line| line.starts_with("VmRSS:"));
-    let number = line.unwrap().split_whitespace().nth(1).unwrap();
-    number.parse().unwrap()
+    let line = status.lines().find(|line| line.starts_with("VmRSS:")).unwrap();
+    line.split_whitespace().nth(1).unwrap().parse().unwrap()
 }

@@ -1,5 +1,5 @@
-//! The leader is killed again and again, at random moments around slots: no slot fires twice, none
-//! is lost but those that the policy says, and each record agrees with what the receiver saw.
+//! The leader is killed again and again, at random moments around slots. No slot fires twice, a slot is only lost if
+//! the policy allows it, and each record agrees with what the receiver saw.
 //!
 //! The soak run takes some twelve minutes; `PM_TEST_SEED` repeats its moments.
 
@@ -16,9 +16,9 @@ use crate::crons::leaders::{Fleet, GRACE, RATE, assert_every_slot_has_one_record
 use crate::crons::receiver::Call;
 use crate::harness::eventually;
 
-/// How long a busy leader takes to decide about a slot, milliseconds of the clock: half a second.
+/// How long a busy leader takes to decide about a slot, in milliseconds of the fast clock: half a real second.
 const MAX_DECISION_MS: u64 = 10_000;
-/// The longest attempt, milliseconds of the clock: its timeout.
+/// The longest timeout of an attempt, in milliseconds of the fast clock.
 const MAX_ATTEMPT_MS: u64 = 50_000;
 /// Crons that are due in each slot, by what they do.
 const CRONS: &str = "
@@ -39,20 +39,20 @@ const CRONS: &str = "
 struct LeaderKill {
     member: u64,
     died: Timestamp,
-    /// When another was seen to lead.
+    /// When the next leader was first seen.
     led: Timestamp,
     elapsed: Duration,
 }
 
 impl LeaderKill {
-    /// True when no leader could fire this slot in time: it became due when there was none any
-    /// more, or right before, and was too old when there was one again.
+    /// True if no leader could fire this slot in time: the slot became due after the kill or right before it, and was
+    /// too old when the next leader took over.
     fn explains_missed(&self, slot: Timestamp) -> bool {
         let fired_until = Timestamp((self.led.0 + MAX_DECISION_MS).saturating_sub(GRACE));
         slot.0 + MAX_DECISION_MS >= self.died.0 && slot <= fired_until
     }
 
-    /// True when an attempt of its own was under way when it died.
+    /// True if the killed leader had an attempt of this run under way when it died.
     fn explains_lost(&self, run: &CronRunView) -> bool {
         let ran_on_member = run.node.is_some_and(|node| node.0 == self.member);
         let started = run.started.unwrap();
@@ -83,8 +83,7 @@ impl History {
             for runs in self.0.values_mut() {
                 runs.retain(|_, run| run.scheduled <= last);
             }
-            let mut runs = self.0.values().flat_map(BTreeMap::values);
-            let Some(open) = runs.find(|run| !run.state.is_final()) else {
+            let Some(open) = self.0.values().flat_map(BTreeMap::values).find(|run| !run.state.is_final()) else {
                 return;
             };
             assert!(Instant::now() < deadline, "not final: {open:?}");
@@ -92,12 +91,13 @@ impl History {
         }
     }
 
-    /// What was asked of the system, of each cron, against the calls; answers the figures.
+    /// Checks the records of each cron against the calls that arrived, and returns statistics.
     fn check(&self, names: &[String], calls: &[Call]) -> String {
         let mut by_run: BTreeMap<RunId, Vec<&Call>> = BTreeMap::new();
         for call in calls {
             by_run.entry(RunId(call.run())).or_default().push(call);
         }
+
         let mut stats = String::new();
         for name in names {
             let runs: Vec<CronRunView> = self.0[name].values().cloned().collect();
@@ -106,6 +106,7 @@ impl History {
                 check_run(run, by_run.get(&run.id).map_or(&[], Vec::as_slice));
                 *states.entry(format!("{:?}", run.state)).or_default() += run.count;
             }
+
             assert_no_slot_twice(name, &runs, &by_run);
             if name == "once" {
                 // A run that makes up for missed slots stands for one of them.
@@ -115,19 +116,19 @@ impl History {
             }
             writeln!(stats, "{name}: {} records, slots by outcome {states:?}", runs.len()).unwrap();
         }
+
         write!(stats, "{} calls in all", calls.len()).unwrap();
         stats
     }
 }
 
 impl History {
-    /// Slots are missed and runs lost by kills, and by nothing else.
+    /// Checks that a kill explains every missed slot and every lost run.
     fn check_losses(&self, kills: &[LeaderKill]) {
         for run in self.0.values().flat_map(BTreeMap::values) {
             match run.state {
                 CronRunState::Missed => {
-                    let slots = (run.scheduled.0..=run.last_scheduled.0).step_by(60_000);
-                    for slot in slots.map(Timestamp) {
+                    for slot in (run.scheduled.0..=run.last_scheduled.0).step_by(60_000).map(Timestamp) {
                         let is_excused = kills.iter().any(|kill| kill.explains_missed(slot));
                         assert!(is_excused, "{slot} of {run:?}: {kills:?}");
                     }
@@ -149,26 +150,27 @@ impl History {
     }
 }
 
-/// One record against its calls.
+/// Checks the record of one run against its calls.
 fn check_run(run: &CronRunView, calls: &[&Call]) {
     let attempts: BTreeSet<u32> = calls.iter().map(|call| call.attempt()).collect();
     let reason = || format!("{run:?}: attempts {attempts:?} came");
     assert_eq!(attempts.len(), calls.len(), "an attempt was sent twice: {}", reason());
     assert!(attempts.iter().all(|attempt| *attempt <= run.attempts), "{}", reason());
+
     let slot = run.scheduled.to_string();
     for call in calls {
         assert_eq!(call.header("pm-cron-scheduled"), slot, "{}", reason());
     }
+
     let arrived = attempts.contains(&run.attempts);
     match run.state {
         CronRunState::Succeeded => {
             assert!(arrived && run.status == Some(200), "{}", reason());
         }
-        // The receiver answers all that it takes, so what has no answer was not taken.
+        // The receiver answers every request that arrives, so a run without a status did not arrive.
         CronRunState::Failed => assert_eq!(arrived, run.status.is_some(), "{}", reason()),
         CronRunState::Lost | CronRunState::TimedOut => {
-            let is_unsent = ["not sent", "no instance"];
-            let is_unsent = is_unsent.iter().any(|words| run.outcome.starts_with(words));
+            let is_unsent = ["not sent", "no instance"].iter().any(|prefix| run.outcome.starts_with(prefix));
             assert!(!(is_unsent && arrived), "{}", reason());
         }
         // The last attempt may have been replaced before it came.
@@ -180,6 +182,7 @@ fn check_run(run: &CronRunView, calls: &[&Call]) {
             panic!("not final: {}", reason());
         }
     }
+
     assert!(!run.outcome.is_empty(), "{}", reason());
 }
 
@@ -187,15 +190,15 @@ fn check_run(run: &CronRunView, calls: &[&Call]) {
 fn assert_no_slot_twice(name: &str, runs: &[CronRunView], calls: &BTreeMap<RunId, Vec<&Call>>) {
     let mut slots: BTreeMap<Timestamp, RunId> = BTreeMap::new();
     for run in runs.iter().filter(|run| calls.contains_key(&run.id)) {
-        let other = slots.insert(run.scheduled, run.id);
-        assert_eq!(other, None, "{name}: slot {} was fired twice", run.scheduled);
+        let earlier_run = slots.insert(run.scheduled, run.id);
+        assert_eq!(earlier_run, None, "{name}: slot {} was fired twice", run.scheduled);
         let is_retried = matches!(name, "retried" | "failing");
         let max = if is_retried { 4 } else { 1 };
         assert!(calls[&run.id].len() <= max, "{run:?}");
     }
 }
 
-fn number(name: &str, default: u64) -> u64 {
+fn number_from_env(name: &str, default: u64) -> u64 {
     std::env::var(name).map_or(default, |text| text.parse().unwrap())
 }
 
@@ -212,7 +215,7 @@ impl Random {
     }
 }
 
-/// The clock's rate is what the moments above are made for.
+/// The times in this file assume this rate of the clock.
 const _: () = assert!(RATE == 20 && Span::seconds(12).0 == 12_000);
 
 mod full {
@@ -221,7 +224,7 @@ mod full {
     #[tokio::test]
     async fn killed_leaders_fire_no_slot_twice_and_lose_none() {
         let kills: u64 = rounds(2, 6, 200);
-        let mut random = Random(number("PM_TEST_SEED", 0x5eed));
+        let mut random = Random(number_from_env("PM_TEST_SEED", 0x5eed));
         let mut fleet = Fleet::with(2, CRONS).await;
         let names: Vec<String> =
             fleet.client.crons(fleet.application).await.unwrap().into_iter().map(|cron| cron.name).collect();
@@ -232,18 +235,21 @@ mod full {
         for _ in 0..kills {
             history.read(&fleet, &names).await;
             let leader = fleet.processes.leader().await;
-            // Most from 12 s of the clock before a slot to 24 s after it: 0.6 s before to 1.2 s after.
+            // Most kills fall between 12 s before a slot and 24 s after it: in real time, 0.6 s and 1.2 s.
             let next = fleet.wall.now().0.next_multiple_of(60_000);
             let moment = Timestamp((next + random.below(36_000)).saturating_sub(12_000));
             let remaining = fleet.wall.real_duration(moment.since(fleet.wall.now()));
             let until = Instant::now() + remaining;
             tokio::time::sleep_until(until.into()).await;
+
             fleet.processes.kill(leader);
-            let (killed, died) = (Instant::now(), fleet.wall.now());
+            let killed = Instant::now();
+            let died = fleet.wall.now();
             fleet.processes.leader().await;
             deaths.push(LeaderKill { member: leader, died, led: fleet.wall.now(), elapsed: killed.elapsed() });
             fleet.processes.launch(leader, "");
         }
+
         let quiet = Timestamp(fleet.wall.now().0.next_multiple_of(60_000) + 150_000);
         fleet.wait_until(quiet).await;
         history.settle(&fleet, &names, Timestamp(quiet.0 - 120_000)).await;

@@ -17,12 +17,12 @@ use crate::crons::{NEVER, deploy, ended, key, manifest, node, node_client, real_
 use crate::harness::eventually;
 use crate::node::FakeNode;
 
-/// A minute in three seconds: the 30 seconds in which a slot is fired late are one and a half, which
-/// is longer than an election.
+/// A minute passes in three seconds. The 30 seconds in which a slot may be fired late then take one and a half real
+/// seconds, which is longer than an election.
 pub(super) const RATE: u32 = 20;
-/// How long after its slot a run is being recorded and sent, milliseconds of the clock: 22 ms.
+/// How long after its slot a run is being recorded and sent, in milliseconds of the fast clock: 22 real ms.
 const AFTER_SLOT: u64 = 22 * RATE as u64;
-/// How old a slot may be when it is fired, milliseconds of the clock.
+/// How old a slot may be when it is fired, in milliseconds of the fast clock.
 pub(super) const GRACE: u64 = 30_000;
 /// Milliseconds until three pacemakers are a group and an application is deployed; until then the
 /// clock goes as the log's does.
@@ -62,11 +62,10 @@ impl Fleet {
         fleet
     }
 
-    /// Newest first; as often asked as it takes.
+    /// The runs of a cron, newest first. Retries until the request succeeds.
     pub(super) async fn runs(&self, cron: &str) -> Vec<CronRunView> {
         eventually("the runs are listed", async || {
-            let runs = self.client.cron_runs(self.application, Some(cron), None, 100);
-            runs.await.ok()
+            self.client.cron_runs(self.application, Some(cron), None, 100).await.ok()
         })
         .await
     }
@@ -77,43 +76,46 @@ impl Fleet {
     }
 }
 
-/// When a leader died, and when another was seen to lead.
+/// When a leader died, and when the next leader was first seen.
 struct LeaderCrash {
     died: Timestamp,
     led: Timestamp,
 }
 
-/// A leader that dies at a crash point, of its first slot; answers what the history says three
-/// slots later, oldest first.
+/// Lets a leader die at a crash point during its first slot. Returns the runs as they are three slots later, oldest
+/// first.
 async fn crash_at(point: &str, cron: &str) -> (Fleet, Vec<CronRunView>, LeaderCrash) {
     let mut fleet = Fleet::with(1, cron).await;
     let old_leader = fleet.processes.leader().await;
     for member in (1..=3).filter(|member| *member != old_leader) {
         fleet.processes.kill(member);
         fleet.processes.launch(member, point);
-        fleet.processes.answers(member).await;
+        fleet.processes.wait_until_following(member).await;
     }
+
     fleet.processes.leader().await;
     fleet.processes.kill(old_leader);
     let armed = fleet.processes.leader().await;
-    // The others carry on, whoever of them leads next.
+    // The other two members restart without a crash point, so either of them can be the next leader.
     fleet.processes.launch(old_leader, "");
-    fleet.processes.answers(old_leader).await;
+    fleet.processes.wait_until_following(old_leader).await;
     let third = 6 - old_leader - armed;
     fleet.processes.kill(third);
     fleet.processes.launch(third, "");
+
     fleet.processes.wait_for_exit(armed).await;
     let died = fleet.wall.now();
     fleet.processes.leader().await;
     let led = fleet.wall.now();
     fleet.processes.launch(armed, "");
+
     fleet.wait_until(Timestamp(led.0 + 180_000)).await;
     let mut runs = fleet.runs("cron").await;
     runs.reverse();
     (fleet, runs, LeaderCrash { died, led })
 }
 
-/// Calls by run and attempt.
+/// The number of calls for each run and attempt.
 fn calls(fleet: &Fleet) -> BTreeMap<(RunId, u32), usize> {
     let mut counts = BTreeMap::new();
     for call in fleet.receiver.calls() {
@@ -130,7 +132,8 @@ pub(super) fn assert_every_slot_has_one_record(runs: &[CronRunView]) {
             assert!(slots.insert(slot, run.id).is_none(), "{run:?} twice");
         }
     }
-    let (first, last) = (slots.keys().next().unwrap(), slots.keys().last().unwrap());
+    let first = slots.keys().next().unwrap();
+    let last = slots.keys().last().unwrap();
     let expected: Vec<u64> = (*first..=*last).step_by(60_000).collect();
     assert_eq!(slots.keys().copied().collect::<Vec<_>>(), expected);
 }
@@ -147,9 +150,10 @@ mod full {
         assert!(runs.iter().all(|run| run.state != CronRunState::Lost), "{runs:?}");
         let calls = calls(&fleet);
         assert!(calls.values().all(|count| *count == 1));
+
         let slot = Timestamp(died.0 / 60_000 * 60_000);
         let run = runs.iter().find(|run| (run.scheduled..=run.last_scheduled).contains(&slot)).unwrap();
-        // Half a second for it to decide, on a busy machine.
+        // On a busy machine, the new leader may need half a real second to decide.
         let is_too_late = led.0 + 10_000 > slot.0 + GRACE;
         if run.state == CronRunState::Missed {
             assert!(is_too_late, "led at {led}: {run:?}");
@@ -196,10 +200,10 @@ mod full {
         let (fleet, runs, _) = crash_at("after-answer", cron).await;
 
         assert_every_slot_has_one_record(&runs);
-        let again: Vec<_> = runs.iter().filter(|run| run.attempts > 1).collect();
-        assert!(!again.is_empty(), "{runs:?}");
+        let retried: Vec<_> = runs.iter().filter(|run| run.attempts > 1).collect();
+        assert!(!retried.is_empty(), "{runs:?}");
         let calls = calls(&fleet);
-        for run in again {
+        for run in retried {
             assert_eq!(run.state, CronRunState::Succeeded, "{run:?}");
             assert!(calls.contains_key(&(run.id, run.attempts)), "{run:?}");
         }
@@ -240,7 +244,7 @@ mod full {
         let leader = fleet.processes.leader().await;
         eventually("a slot has fired", async || (!fleet.receiver.calls().is_empty()).then_some(())).await;
 
-        // Its run is recorded then, and not sent.
+        // At this moment, the slot's run has been recorded but not yet sent.
         let slot = Timestamp((fleet.wall.now().0 + 10_000).next_multiple_of(60_000));
         let moment = Timestamp(slot.0 + AFTER_SLOT);
         let until = Instant::now() + fleet.wall.until(moment);
@@ -263,9 +267,8 @@ mod full {
     async fn log_of_a_run_is_read_through_any_pacemaker_while_its_runner_lives() {
         let cron = format!("{{runspec: \"{NEVER}\", uri: /ok, name: cron}}");
         let mut fleet = Fleet::in_real_time(&cron).await;
-        let key = key();
-        let started = fleet.client.start_cron_run(fleet.application, "cron", &key);
-        let run = ended(&fleet.client, started.await.unwrap().id).await;
+        let started = fleet.client.start_cron_run(fleet.application, "cron", &key()).await.unwrap();
+        let run = ended(&fleet.client, started.id).await;
         assert_eq!(run.state, CronRunState::Succeeded, "{run:?}");
         let runner = run.node.unwrap().0;
 
@@ -278,25 +281,24 @@ mod full {
             let rest = client.cron_run_log(run.id, log.next_offset).await.unwrap();
             assert!(rest.bytes.is_empty() && rest.is_end);
         }
+
         fleet.processes.kill(runner);
-        let other = fleet.processes.leader().await;
-        let client = fleet.processes.client_of(other);
-        let reported = eventually("the log is said to be elsewhere", async || {
+        let leader = fleet.processes.leader().await;
+        let client = fleet.processes.client_of(leader);
+        let problem = eventually("the log is said to be elsewhere", async || {
             let error = client.cron_run_log(run.id, 0).await.err()?;
             error.problem().cloned()
         })
         .await;
-        assert_eq!((reported.status, &*reported.code), (503, "cron_log_unreachable"));
-        assert!(reported.detail.contains(&format!("pacemaker {runner}")), "{reported:?}");
+        assert_eq!((problem.status, &*problem.code), (503, "cron_log_unreachable"));
+        assert!(problem.detail.contains(&format!("pacemaker {runner}")), "{problem:?}");
     }
 
     #[tokio::test]
     async fn outcome_of_a_deposed_leaders_request_still_arrives() {
         let cron = format!("{{runspec: \"{NEVER}\", uri: /gate, name: cron, timeout: 1h}}");
         let fleet = Fleet::in_real_time(&cron).await;
-        let key = key();
-        let started = fleet.client.start_cron_run(fleet.application, "cron", &key);
-        let run = started.await.unwrap();
+        let run = fleet.client.start_cron_run(fleet.application, "cron", &key()).await.unwrap();
         eventually("the request is under way", async || (!fleet.receiver.calls().is_empty()).then_some(())).await;
         let runner = fleet.client.cron_run(run.id).await.unwrap().node.unwrap().0;
 

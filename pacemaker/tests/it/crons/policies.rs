@@ -7,7 +7,7 @@ use crate::crons::leaders::assert_every_slot_has_one_record;
 use crate::crons::{NEVER, World, key, node};
 use crate::harness::{Pacemaker, config, eventually};
 
-/// At least one slot is older than the time in which it is fired late.
+/// Long enough that at least one slot becomes too old to be fired late.
 const OUTAGE: u64 = 150_000;
 
 #[tokio::test]
@@ -17,10 +17,9 @@ async fn forbidden_overlap_skips_slots_while_a_run_is_in_progress() {
     let skipped = world.wait_for_run("cron", CronRunState::Skipped).await;
     assert!(!skipped.outcome.is_empty());
     assert_eq!(world.receiver.calls().len(), 1);
-    let key = key();
-    let refused = world.client.start_cron_run(world.application, "cron", &key);
-    let refused = refused.await.unwrap_err();
+    let refused = world.client.start_cron_run(world.application, "cron", &key()).await.unwrap_err();
     assert_eq!(refused.status(), Some(409), "{refused}");
+
     world.receiver.open_gate(true);
     world.wait_for_run("cron", CronRunState::Succeeded).await;
     eventually("slots are run again", async || (world.receiver.calls().len() >= 2).then_some(())).await;
@@ -61,8 +60,8 @@ async fn replacing_overlap_drops_the_request_of_the_old_run() {
     assert_eq!(again.state, CronRunState::Replaced, "{again:?}");
     // Never two at once: the old request is over before the new one begins.
     let calls = world.receiver.calls();
-    let before: Vec<u32> = calls.iter().map(|call| call.dropped_before).collect();
-    assert_eq!(before[..2], [0, 1], "{before:?}");
+    let dropped_before: Vec<u32> = calls.iter().map(|call| call.dropped_before).collect();
+    assert_eq!(dropped_before[..2], [0, 1], "{dropped_before:?}");
     let log = world.log(replaced.id).await;
     assert!(log.contains("replaced it"), "{log}");
 }
@@ -82,8 +81,8 @@ async fn failed_run_is_retried_under_the_same_number_and_counted() {
         let view = &world.client.crons(world.application).await.unwrap()[0];
         assert_eq!(view.failures, failures);
     }
-    let metrics = world.pacemaker.request(reqwest::Method::GET, "/metrics").send();
-    let metrics = metrics.await.unwrap().text().await.unwrap();
+
+    let metrics = world.pacemaker.request(reqwest::Method::GET, "/metrics").send().await.unwrap().text().await.unwrap();
     assert!(metrics.contains("pm_pacemaker_crons_failing 1"), "{metrics}");
 }
 
@@ -96,10 +95,12 @@ async fn slots_of_an_outage_are_missed_or_run_once_as_the_manifest_says() {
     let world = World::fast(1, crons).await;
     world.wait_for_run("skip", CronRunState::Succeeded).await;
     world.wait_for_run("once", CronRunState::Succeeded).await;
+
     let wall = world.wall;
     let receiver = world.receiver.clone();
     let address = world.pacemaker.address.to_string();
-    let (application, directory) = (world.application, world.directory);
+    let application = world.application;
+    let directory = world.directory;
     drop(world.client);
     world.pacemaker.crash();
     let since = wall.now();
@@ -117,8 +118,7 @@ async fn slots_of_an_outage_are_missed_or_run_once_as_the_manifest_says() {
     eventually("slots are run again", async || (wall.now() > Timestamp(started.0 + 130_000)).then_some(())).await;
 
     let runs = async |cron: &str| -> Vec<CronRunView> {
-        let runs = client.cron_runs(application, Some(cron), None, 100);
-        let mut runs = runs.await.unwrap();
+        let mut runs = client.cron_runs(application, Some(cron), None, 100).await.unwrap();
         runs.reverse();
         runs
     };
@@ -127,6 +127,7 @@ async fn slots_of_an_outage_are_missed_or_run_once_as_the_manifest_says() {
     let missed: Vec<_> = skip.iter().filter(|run| run.state == CronRunState::Missed).collect();
     let [missed] = &*missed else { panic!("{skip:?}") };
     assert!(missed.count >= 2, "{missed:?}");
+
     let calls = receiver.calls_of("/ok?once");
     let once = runs("once").await;
     let is_sent = |run: &&CronRunView| run.scheduled > since && run.attempts > 0;

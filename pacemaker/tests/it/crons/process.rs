@@ -18,15 +18,16 @@ use tokio_util::sync::CancellationToken;
 use crate::crons::node_client;
 use crate::harness::{ADMINISTRATOR, config, eventually};
 
-/// `MEMBER PORT DIRECTORY CLOCK_START CLOCK_RATE [CRASH_POINT]`; tells the test that it is a process.
+/// `MEMBER PORT DIRECTORY CLOCK_START CLOCK_RATE [CRASH_POINT]`; makes the test run as a pacemaker.
 const ARGUMENTS: &str = "PM_TEST_PACEMAKER";
 
-/// Three pacemakers by member number; one that is down has its directory only.
+/// Three pacemakers by member number; a member that is down only has its directory.
 pub(crate) struct Processes {
     directory: TempDir,
     ports: BTreeMap<u64, u16>,
     running: BTreeMap<u64, Child>,
-    clock: (Timestamp, u32),
+    clock_start: Timestamp,
+    clock_rate: u32,
 }
 
 impl Processes {
@@ -37,17 +38,19 @@ impl Processes {
             directory: tempfile::tempdir().unwrap(),
             ports: (1..).zip(ports).collect(),
             running: BTreeMap::new(),
-            clock: (start, rate),
+            clock_start: start,
+            clock_rate: rate,
         };
+
         for member in 1..=3 {
             processes.launch(member, "");
             processes.register(member).await;
         }
+
         let client = processes.client();
         eventually("three vote", async || {
             let status = client.cluster_status().await.ok()?;
-            let mut members = status.members.iter();
-            let is_complete = members.all(|member| member.part == common::api::MemberPart::Voter);
+            let is_complete = status.members.iter().all(|member| member.part == common::api::MemberPart::Voter);
             (is_complete && status.members.len() == 3).then_some(())
         })
         .await;
@@ -60,8 +63,8 @@ impl Processes {
             "{member} {} {} {} {} {crash_at}",
             self.ports[&member],
             self.directory.path().join(member.to_string()).display(),
-            self.clock.0.0,
-            self.clock.1,
+            self.clock_start.0,
+            self.clock_rate,
         );
         let child = Command::new(std::env::current_exe().unwrap())
             .args([
@@ -86,9 +89,8 @@ impl Processes {
 
     /// Waits until a member has killed itself, or has stopped.
     pub(crate) async fn wait_for_exit(&mut self, member: u64) -> std::process::ExitStatus {
-        let child = self.running.get_mut(&member).unwrap();
-        let ended = std::cell::RefCell::new(child);
-        let status = eventually("the process has ended", async || ended.borrow_mut().try_wait().unwrap()).await;
+        let child = std::cell::RefCell::new(self.running.get_mut(&member).unwrap());
+        let status = eventually("the process has ended", async || child.borrow_mut().try_wait().unwrap()).await;
         self.running.remove(&member);
         status
     }
@@ -98,46 +100,45 @@ impl Processes {
     }
 
     pub(crate) fn urls(&self) -> Vec<String> {
-        let ports = self.ports.values();
-        ports.map(|port| format!("http://127.0.0.1:{port}")).collect()
+        self.ports.values().map(|port| format!("http://127.0.0.1:{port}")).collect()
     }
 
     pub(crate) fn url(&self, member: u64) -> String {
         format!("http://127.0.0.1:{}", self.ports[&member])
     }
 
-    /// A client that knows all.
+    /// A client that knows all members.
     pub(crate) fn client(&self) -> Client {
         Client::new(&self.urls(), ADMINISTRATOR).unwrap()
     }
 
-    /// A client that knows one.
+    /// A client that knows only one member.
     pub(crate) fn client_of(&self, member: u64) -> Client {
         Client::new(&[self.url(member)], ADMINISTRATOR).unwrap()
     }
 
     /// Waits until a member knows a leader.
-    pub(crate) async fn answers(&self, member: u64) {
+    pub(crate) async fn wait_until_following(&self, member: u64) {
         let client = self.client_of(member);
         eventually("the member follows", async || client.cluster().await.ok()?.leader).await;
     }
 
-    /// The member that leads, by the word of all that run.
+    /// The leader on which all running members agree.
     pub(crate) async fn leader(&self) -> u64 {
         self.leader_except(0).await
     }
 
-    /// The same when one of them is not asked, and is not it.
-    pub(crate) async fn leader_except(&self, other: u64) -> u64 {
+    /// Like `leader`, but the excluded member is not asked, and does not count as the leader.
+    pub(crate) async fn leader_except(&self, excluded: u64) -> u64 {
         eventually("all agree on a leader", async || {
             let mut leaders = Vec::new();
-            for member in self.running.keys().filter(|member| **member != other) {
+            for member in self.running.keys().filter(|member| **member != excluded) {
                 let view = self.client_of(*member).cluster().await.ok()?;
                 leaders.push(view.leader?.0);
             }
             leaders.dedup();
             match leaders[..] {
-                [leader] if leader != other && self.running.contains_key(&leader) => Some(leader),
+                [leader] if leader != excluded && self.running.contains_key(&leader) => Some(leader),
                 _ => None,
             }
         })
@@ -189,7 +190,8 @@ async fn run_pacemaker(arguments: &str) {
     set_parent_process_death_signal(Some(Signal::KILL)).unwrap();
     let mut arguments = arguments.split(' ');
     let mut next = || arguments.next().unwrap().to_owned();
-    let (member, port): (u64, u16) = (next().parse().unwrap(), next().parse().unwrap());
+    let member: u64 = next().parse().unwrap();
+    let port: u16 = next().parse().unwrap();
     let mut config = config(&PathBuf::from(next()));
     config.member = member;
     config.founder = member == 1;
@@ -197,12 +199,14 @@ async fn run_pacemaker(arguments: &str) {
     config.advertise = format!("127.0.0.1:{port}");
     let start = Timestamp(next().parse().unwrap());
     config.wall_clock = WallClock::scaled(start, next().parse().unwrap());
+
     config.crash_at = match &*next() {
         "before-record" => Some(CrashPoint::BeforeCronRecord),
         "before-request" => Some(CrashPoint::BeforeCronRequest),
         "after-answer" => Some(CrashPoint::AfterCronAnswer),
         _ => None,
     };
+
     let listener =
         eventually("the address is free", async || tokio::net::TcpListener::bind(&config.advertise).await.ok()).await;
     let shutdown = CancellationToken::new();

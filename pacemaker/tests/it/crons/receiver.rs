@@ -20,7 +20,7 @@ const FOREVER: Duration = Duration::from_secs(3_600);
 /// How long `/slow` takes: several elections.
 const SLOW: Duration = Duration::from_millis(900);
 
-/// A request as it came.
+/// A request as it arrived.
 #[derive(Clone, Debug)]
 pub(crate) struct Call {
     pub(crate) instance: InstanceId,
@@ -28,7 +28,7 @@ pub(crate) struct Call {
     pub(crate) uri: String,
     /// Names in lower case.
     pub(crate) headers: BTreeMap<String, String>,
-    /// Calls of `/gate` that the caller had dropped when it came.
+    /// The number of calls of `/gate` that the caller had dropped when this call arrived.
     pub(crate) dropped_before: u32,
     /// By the system's clock.
     pub(crate) received_at: Timestamp,
@@ -48,7 +48,7 @@ impl Call {
     }
 }
 
-/// Each instance has a port of its own; clones are the same.
+/// A server with a port for each instance. Clones share their state.
 #[derive(Clone)]
 pub(crate) struct Receiver(Arc<Inner>);
 
@@ -57,7 +57,7 @@ struct Inner {
     instances: Mutex<BTreeMap<InstanceId, (u16, JoinHandle<()>)>>,
     /// `/gate` answers once this is true.
     gate: watch::Sender<bool>,
-    /// Calls of `/gate` whose connection was closed before.
+    /// The number of calls of `/gate` whose connection was closed before the response.
     dropped: watch::Sender<u32>,
     /// No connection is accepted while this is true.
     is_busy: watch::Sender<bool>,
@@ -76,16 +76,18 @@ impl Receiver {
         }))
     }
 
-    /// The port of an instance, which listens from the first question on.
+    /// The port of an instance. The first call for an instance starts its listener.
     pub(crate) fn port(&self, instance: InstanceId) -> u16 {
         let mut instances = self.0.instances.lock().unwrap();
         if let Some((port, _)) = instances.get(&instance) {
             return *port;
         }
+
         let listener = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
         listener.set_nonblocking(true).unwrap();
         let port = listener.local_addr().unwrap().port();
-        let (receiver, mut is_busy) = (self.clone(), self.0.is_busy.subscribe());
+        let receiver = self.clone();
+        let mut is_busy = self.0.is_busy.subscribe();
         let task = self.0.runtime.spawn(async move {
             let listener = TcpListener::from_std(listener).unwrap();
             while let Ok((stream, _)) = listener.accept().await {
@@ -108,6 +110,7 @@ impl Receiver {
                 queued.push(stream.unwrap());
             }
         }
+
         let receiver = self.clone();
         tokio::spawn(async move {
             tokio::time::sleep_until(tokio::time::Instant::now() + time).await;
@@ -195,6 +198,7 @@ impl Receiver {
 async fn misbehave(path: &str, stream: &mut TcpStream) -> std::io::Result<()> {
     match path {
         "/hang" => {
+            // The future never completes, so the result is always the timeout.
             tokio::time::timeout(FOREVER, std::future::pending::<()>()).await.ok();
             Ok(())
         }
@@ -249,14 +253,15 @@ async fn read(instance: InstanceId, stream: &mut TcpStream) -> Option<Call> {
         let count = stream.read(&mut part).await.ok().filter(|count| *count > 0)?;
         head.extend_from_slice(&part[..count]);
     }
+
     let head = String::from_utf8(head).unwrap();
     let mut lines = head.lines();
-    let mut first = lines.next()?.split(' ');
+    let mut request_line = lines.next()?.split(' ');
     let headers = lines.filter_map(|line| line.split_once(": "));
     Some(Call {
         instance,
-        method: first.next()?.to_owned(),
-        uri: first.next()?.to_owned(),
+        method: request_line.next()?.to_owned(),
+        uri: request_line.next()?.to_owned(),
         headers: headers.map(|(name, value)| (name.to_ascii_lowercase(), value.to_owned())).collect(),
         dropped_before: 0,
         received_at: real_now(),

@@ -14,7 +14,7 @@ use crate::crons::leaders::assert_every_slot_has_one_record;
 use crate::crons::{NEVER, World, key};
 use crate::harness::{eventually, problem};
 
-/// More than a busy machine needs, far less than a slot; half a second in truth.
+/// Longer than a busy machine needs, but far shorter than a slot. This is half a second in real time.
 const LATE: Duration = Duration::from_secs(15);
 
 #[tokio::test]
@@ -35,12 +35,14 @@ async fn first_slot_fires_on_time_and_each_slot_once() {
     let calls = world.receiver.calls();
     let slots: BTreeSet<&str> = calls.iter().map(|call| call.header("pm-cron-scheduled")).collect();
     assert_eq!(slots.len(), calls.len());
+
     let first = ended(&world, runs[0].id).await;
     assert_eq!(first.state, CronRunState::Succeeded, "{first:?}");
     assert_eq!(first.trigger, CronTrigger::Schedule);
     assert_eq!((first.status, first.attempts), (Some(200), 1));
     let late = first.started.unwrap().since(first.scheduled).duration();
     check_speed("the start of a cron on the fast clock", late, LATE);
+
     let [view] = &*world.client.crons(world.application).await.unwrap() else {
         panic!("one cron");
     };
@@ -66,12 +68,11 @@ async fn request_identifies_itself_and_is_signed_with_the_application_key() {
     assert_eq!(call.header("content-length"), "0");
     assert_eq!(call.header("authorization"), "Basic QWxhZGRpbjpvcGVuIHNlc2FtZQ==");
     assert_eq!(call.header("pm-cron-scheduled"), run.scheduled.to_string());
+
     let (time, signature) = call.header("pm-cron-signature").split_once(",v1=").unwrap();
     let signed = format!("{}\nPOST\n/ok?x=1\n{}\n{}\n1", time.strip_prefix("t=").unwrap(), run.id, run.scheduled);
     let nodes = world.client.nodes().await.unwrap();
-    let watch = world.pacemaker.node();
-    let assignment = watch.watch_assignment(nodes[0].id, Generation(0)).await;
-    let assignment = assignment.unwrap().unwrap();
+    let assignment = world.pacemaker.node().watch_assignment(nodes[0].id, Generation(0)).await.unwrap().unwrap();
     let secret = assignment.instances[0].cron_key.as_ref().unwrap();
     let secret = hmac::Key::new(hmac::HMAC_SHA256, secret.reveal().as_bytes());
     let tag: Vec<u8> =
@@ -91,8 +92,7 @@ async fn responses_never_contain_the_password_or_the_key() {
         "/v1/applications/1".to_owned(),
         format!("/v1/cron-runs/{}/log", run.id),
     ] {
-        let answer = world.pacemaker.request(reqwest::Method::GET, &path).send();
-        let text = answer.await.unwrap().text().await.unwrap();
+        let text = world.pacemaker.request(reqwest::Method::GET, &path).send().await.unwrap().text().await.unwrap();
         assert!(!text.contains("sesame"), "{path}: {text}");
         assert!(!text.contains("cron_key"), "{path}: {text}");
     }
@@ -120,6 +120,7 @@ async fn suspended_cron_fires_nothing_until_it_is_resumed() {
         (newest_now.id > newest && newest_now.attempts > 0).then_some(())
     })
     .await;
+
     let runs = world.runs("clean").await;
     // The state dates a resumption by the log's time, which is behind the scaled clock: slots in
     // between are missed here. None of them is run.
@@ -131,8 +132,9 @@ async fn suspended_cron_fires_nothing_until_it_is_resumed() {
 
 #[tokio::test]
 async fn a_hundred_crons_that_are_due_at_once_all_fire_once() {
-    let lines = (0..100).map(|number| format!("{{runspec: \"*/2 * * * *\", uri: /ok, name: cron-{number}}}\n"));
-    let world = World::fast(4, &lines.collect::<String>()).await;
+    let crons: String =
+        (0..100).map(|number| format!("{{runspec: \"*/2 * * * *\", uri: /ok, name: cron-{number}}}\n")).collect();
+    let world = World::fast(4, &crons).await;
 
     eventually("all have fired", async || (world.receiver.calls().len() >= 100).then_some(())).await;
 
@@ -145,11 +147,12 @@ async fn a_hundred_crons_that_are_due_at_once_all_fire_once() {
         })
         .collect();
     assert_eq!(slots.len(), calls.len(), "a run was sent twice");
+
     for cron in ["cron-0", "cron-50", "cron-99"] {
         world.wait_for_run(cron, CronRunState::Succeeded).await;
     }
-    let metrics = world.pacemaker.request(reqwest::Method::GET, "/metrics").send();
-    let metrics = metrics.await.unwrap().text().await.unwrap();
+
+    let metrics = world.pacemaker.request(reqwest::Method::GET, "/metrics").send().await.unwrap().text().await.unwrap();
     for name in [
         "pm_pacemaker_cron_runs_total{outcome=\"succeeded\"}",
         "pm_pacemaker_cron_lateness_seconds_bucket",
@@ -165,11 +168,11 @@ async fn refusals_have_distinct_codes() {
     let crons = format!("{{runspec: \"{NEVER}\", uri: /ok, name: clean}}");
     let world = World::with(1, &crons).await;
     let send = async |method: reqwest::Method, path: &str, body: &str| {
-        let request = world.pacemaker.request(method, path);
-        let request = request.header("content-type", "application/json");
+        let request = world.pacemaker.request(method, path).header("content-type", "application/json");
         problem(request.body(body.to_owned()).send().await.unwrap()).await
     };
-    let (get, post) = (reqwest::Method::GET, reqwest::Method::POST);
+    let get = reqwest::Method::GET;
+    let post = reqwest::Method::POST;
 
     for path in ["/v1/applications/9/crons", "/v1/applications/9/cron-runs"] {
         let refused = send(get.clone(), path, "").await;
@@ -196,10 +199,8 @@ async fn same_idempotency_key_runs_a_cron_once() {
     let world = World::with(1, &crons).await;
     let key = key();
 
-    let once = world.client.start_cron_run(world.application, "clean", &key);
-    let once = once.await.unwrap();
-    let again = world.client.start_cron_run(world.application, "web/clean", &key);
-    let again = again.await.unwrap();
+    let once = world.client.start_cron_run(world.application, "clean", &key).await.unwrap();
+    let again = world.client.start_cron_run(world.application, "web/clean", &key).await.unwrap();
 
     assert_eq!(once.id, again.id);
     ended(&world, once.id).await;

@@ -1,4 +1,4 @@
-//! More crons in the same moment than are begun at once, and an API that goes on answering.
+//! More crons are due in one moment than can start at once, and the API keeps answering.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -10,10 +10,10 @@ use pacemaker::WallClock;
 use crate::crons::{NEVER, World, deploy, manifest, real_now};
 use crate::harness::eventually;
 
-/// A minute takes twelve seconds, and 30 seconds of grace are six.
+/// A minute takes twelve seconds, and 30 seconds of grace take six seconds.
 const RATE: u32 = 5;
 const MINUTE: u64 = 60_000;
-/// Until the stampede, by that clock: enough for all to be deployed.
+/// The time until the stampede, on the fast clock: enough to deploy all applications.
 const LEAD_TIME_MS: u64 = 60_000;
 const APPLICATIONS: usize = 12;
 /// As many as one instance type may have: 1,200 in all, where 1,024 are begun at once.
@@ -29,12 +29,15 @@ mod full {
         let never = format!("{{runspec: \"{NEVER}\", uri: /ok, name: never}}");
         let world = World::with_clock(wall, 1, &never).await;
         let slot = Timestamp((wall.now().0 + LEAD_TIME_MS).next_multiple_of(MINUTE));
-        let (hour, minute) = (slot.0 / MINUTE / 60 % 24, slot.0 / MINUTE % 60);
+        let hour = slot.0 / MINUTE / 60 % 24;
+        let minute = slot.0 / MINUTE % 60;
+
         let mut crons = String::new();
         for number in 0..CRONS_EACH {
             let line = format!("{{runspec: \"{minute} {hour} * * *\", uri: /ok, name: cron-{number}}}");
             writeln!(crons, "{line}").unwrap();
         }
+
         let mut applications = Vec::new();
         for number in 0..APPLICATIONS {
             let manifest = manifest(1, &crons).replace("hello", &format!("storm-{number}"));
@@ -45,7 +48,7 @@ mod full {
 
         world.wait_until(slot).await;
         let calls = eventually("all have been called", async || {
-            // Every one of these must be answered, however much goes on.
+            // The API must answer each of these requests, however busy the pacemaker is.
             for application in &applications {
                 for run in world.client.crons(*application).await.unwrap().into_iter().filter_map(|view| view.last) {
                     assert!(!run.state.is_final() || run.state == CronRunState::Succeeded, "{run:?}");
@@ -61,12 +64,16 @@ mod full {
         assert!(first >= Some(due), "{first:?} is before {due}");
         let runs: BTreeSet<u64> = calls.iter().map(|call| call.run()).collect();
         assert_eq!(runs.len(), APPLICATIONS * CRONS_EACH);
+
         for application in applications {
             eventually("all runs are recorded", async || {
                 let views = world.client.crons(application).await.unwrap();
-                let states = views.iter().filter_map(|view| view.last.as_ref());
-                let succeeded = states.filter(|run| run.state == CronRunState::Succeeded);
-                (succeeded.count() == CRONS_EACH).then_some(())
+                let succeeded = views
+                    .iter()
+                    .filter_map(|view| view.last.as_ref())
+                    .filter(|run| run.state == CronRunState::Succeeded)
+                    .count();
+                (succeeded == CRONS_EACH).then_some(())
             })
             .await;
         }

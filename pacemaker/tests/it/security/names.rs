@@ -1,4 +1,4 @@
-//! Whoever has no role for something cannot tell it from what does not exist, at any endpoint.
+//! At every endpoint, a resource for which the caller has no role looks like a resource that does not exist.
 
 use std::collections::BTreeMap;
 
@@ -19,16 +19,16 @@ use serde_json::{Value, json};
 
 use super::rights::PERMISSIONS;
 use crate::deploy::{MANIFEST, upload, wait_for_job};
-use crate::harness::fresh;
+use crate::harness::{fresh, http_client};
 use crate::node::FakeNode;
 
 const PASSWORD: &str = "four green words";
 
-/// What a request names. The texts are in no other answer.
+/// The names that a request refers to. These texts appear in no other response.
 struct Names {
     workspace: &'static str,
     application: &'static str,
-    /// Of the application, its job, its instance and its run.
+    /// The ID of the application, its job, its instance and its run.
     number: String,
     package: Digest,
 }
@@ -50,6 +50,7 @@ impl Names {
         let path = names.iter().fold(path.to_owned(), |path, (name, value)| path.replace(name, value));
         let host = format!("web.{}.{}.localhost", self.application, self.workspace);
         let path = path.replace("{domain}", &host).replace("{hostname}", &host);
+
         let numbers = [
             "{application}",
             "{job}",
@@ -64,12 +65,14 @@ impl Names {
         numbers.iter().fold(path, |path, name| path.replace(name, &self.number))
     }
 
-    /// The body of a request that names something in it.
+    /// The body for the endpoint at `path`, if that endpoint takes names in its body.
     fn in_body(&self, path: &str) -> Option<Value> {
-        let (workspace, application) = (self.workspace, self.application);
+        let workspace = self.workspace;
+        let application = self.application;
         let number: u64 = self.number.parse().unwrap();
         let hash = Digest::of(b"another secret");
         let manifest = MANIFEST.replace("hello", application);
+
         let bodies = [
             (
                 applications::DEPLOY.path,
@@ -94,16 +97,16 @@ impl Names {
             ),
             (domains::ADD.path, json!({})),
         ];
-        let mut bodies = bodies.into_iter();
-        bodies.find(|(of, _)| *of == path).map(|(_, body)| body)
+
+        bodies.into_iter().find(|(endpoint, _)| *endpoint == path).map(|(_, body)| body)
     }
 
-    /// The answer without what was asked for, so that two can be compared.
+    /// The response with these names masked and all digits removed, so that two responses can be compared.
     async fn masked_response(&self, request: reqwest::RequestBuilder) -> String {
         let answer = request.send().await.unwrap();
         let offset = answer.headers().get("upload-offset").cloned();
-        let seen = format!("{} {offset:?} ", answer.status());
-        let text = seen + &answer.text().await.unwrap();
+        let head = format!("{} {offset:?} ", answer.status());
+        let text = head + &answer.text().await.unwrap();
         [self.workspace, self.application, self.package.as_str()]
             .iter()
             .fold(text, |text, name| text.replace(name, "NAME"))
@@ -121,12 +124,11 @@ async fn token(client: &Client, name: &str, role: UserRole, workspace: &str) -> 
         application: None,
         ttl: None,
     };
-    let created = client.change(&tokens::CREATE, (), &request, None);
-    created.await.unwrap();
+    client.change(&tokens::CREATE, (), &request, None).await.unwrap();
     name.to_owned()
 }
 
-/// A person whom nobody has given a role, logged in.
+/// Logs in a user who has no role, and returns the session's secret.
 async fn user_without_a_role(client: &Client) -> String {
     let invitation = "an invitation of more than 32 characters";
     let invite = InviteUser {
@@ -136,6 +138,7 @@ async fn user_without_a_role(client: &Client) -> String {
         role: None,
     };
     client.change(&INVITE, (), &invite, None).await.unwrap();
+
     let secret = "a login of more than thirty-two characters";
     let login = LogInRequest {
         hash: Digest::of(secret.as_bytes()),
@@ -164,17 +167,18 @@ async fn deploy(client: &Client, workspace: &str, name: &str) -> ApplicationId {
         project: applications::ProjectFacts::default(),
         confirms: None,
     };
+
     let started = client.deploy(&request, name).await.unwrap();
     wait_for_job(client, started.job).await;
     started.application
 }
 
 #[tokio::test]
-#[expect(clippy::too_many_lines, reason = "one walk through all endpoints")]
 async fn forbidden_resources_are_indistinguishable_from_missing_ones() {
     let (_directory, pacemaker) = fresh().await;
     let client = pacemaker.administrator();
     let _node = FakeNode::start(&pacemaker.node(), &pacemaker.url).await;
+
     let workspace = CreateWorkspace {
         name: "Vault".to_owned(),
         stub: WorkspaceStub::parse("vault").unwrap(),
@@ -183,9 +187,16 @@ async fn forbidden_resources_are_indistinguishable_from_missing_ones() {
     client.create_workspace(&workspace, "vault").await.unwrap();
     let hidden = deploy(&client, "vault", "ledger").await;
     let visible = deploy(&client, "default", "shop").await;
-    let offer = json!({"plugin": "paasmaker.service.postgres", "hostname": "db1", "username": "admin", "workspaces": ["vault"]});
-    let offering = pacemaker.request(Method::PUT, "/v1/offers/small");
-    assert!(offering.json(&offer).send().await.unwrap().status().is_success());
+
+    let offer = json!({
+        "plugin": "paasmaker.service.postgres",
+        "hostname": "db1",
+        "username": "admin",
+        "workspaces": ["vault"]
+    });
+    let response = pacemaker.request(Method::PUT, "/v1/offers/small").json(&offer).send().await.unwrap();
+    assert!(response.status().is_success());
+
     let secrets = [
         user_without_a_role(&client).await,
         token(&client, "a neighbour with a long name as the secret", UserRole::Operator, "default").await,
@@ -208,35 +219,37 @@ async fn forbidden_resources_are_indistinguishable_from_missing_ones() {
                 ("service", "git-receive-pack"),
             ];
             let method = Method::from_bytes(method.to_uppercase().as_bytes()).unwrap();
-            let request = reqwest::Client::new()
-                .request(method, format!("{}{filled}", pacemaker.url))
-                .query(&query)
-                .bearer_auth(secret);
+            let request =
+                http_client().request(method, format!("{}{filled}", pacemaker.url)).query(&query).bearer_auth(secret);
             let request = match names.in_body(&path.replace("{own}", "{application}")) {
                 Some(body) => request.json(&body),
                 None => request,
             };
             answers.push(names.masked_response(request).await);
         }
+
         let reveals = ["ledger", "vault"].iter().any(|name| answers[1].contains(name));
         if answers[0] != answers[1] || reveals {
             mismatches.push(format!("{method} {path}: {answers:#?}"));
         }
     };
+
     for secret in &secrets {
-        // The document is the same for everybody, and whoever logs out is asked nothing more.
+        // The document is the same for everybody, and logging out would end the session that the other requests need.
         let excluded = [("get", cluster::DOCUMENT.path), ("delete", LOG_OUT.path)];
         let others = PERMISSIONS.iter().filter(|(method, path, _)| !excluded.contains(&(*method, *path)));
         for (method, path, _) in others {
             compare(secret, method, path, "").await;
         }
     }
-    // With an application of one's own, others can be named in other places.
+
+    // A caller with their own application in the path can name foreign resources elsewhere in the request.
     for (method, path) in
         [("post", applications::COPY.path), ("put", services::ATTACH.path), ("put", domains::ADD.path)]
     {
         let path = path.replace("{application}", "{own}");
         compare(&secrets[1], method, &path, &visible.to_string()).await;
     }
+
     assert!(mismatches.is_empty(), "{}", mismatches.join("\n"));
 }

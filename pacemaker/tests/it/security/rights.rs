@@ -28,35 +28,35 @@ use crate::secure::{CLUSTER, SecureCluster, TTL, subject};
 pub(super) enum Permission {
     Everyone,
     Pacemakers,
-    /// Nodes, also with a certificate that has ended.
+    /// Nodes, also with a certificate that has expired.
     Renewal,
     Nodes,
     /// Nodes, and everybody with a token.
     Known,
     Roles(&'static [Role]),
-    /// The same, and everybody with this role somewhere.
+    /// Nodes with these roles, and every user who has this role anywhere.
     RolesAnd(&'static [Role], UserRole),
-    /// Who has this role for what the path names.
+    /// Users who have this role for what the path names.
     User(UserRole),
-    /// Who has it somewhere.
+    /// Users who have this role anywhere.
     Anywhere(UserRole),
 }
 
-/// Who asks.
+/// The sender of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Caller {
     Nobody,
     Certificate(Role),
-    /// Of a pacemaker whose certificate has ended.
+    /// A pacemaker whose certificate has expired.
     Expired,
     /// Signed by the authority of another cluster.
     Stranger,
     Administrator,
     /// With a token for the whole cluster.
     Token(UserRole),
-    /// With a token of this role for a workspace in which none of it is.
+    /// With a token of this role for a workspace that contains nothing that the request names.
     Elsewhere(UserRole),
-    /// A token that counts in clusters without certificates only.
+    /// A token that is valid only in clusters without certificates.
     NodeToken,
 }
 
@@ -68,7 +68,7 @@ const ROUTER: Permission = Roles(&[Role::Router]);
 const PACEMAKER: Permission = Roles(&[Role::Pacemaker]);
 const HEART_OR_PACEMAKER: Permission = Roles(&[Role::Heart, Role::Pacemaker]);
 
-/// Who asks for a token gets one that allows no more than he may himself.
+/// A new token allows no more than the caller who creates it may do.
 const USER_OR_PACEMAKER: Permission = RolesAnd(&[Role::Pacemaker], Viewer);
 const SENDERS: Permission = RolesAnd(&[Role::Heart, Role::Pacemaker], Developer);
 
@@ -295,7 +295,7 @@ pub(super) const PERMISSIONS: &[(&str, &str, Permission)] = &[
     ("post", nodes::READMIT.path, User(Operator)),
 ];
 
-/// What an answer shows of the gate.
+/// What a response shows about the access check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Outcome {
     /// The endpoint itself answers, whatever it says.
@@ -309,10 +309,7 @@ enum Outcome {
 }
 
 fn expected(path: &str, permission: Permission, caller: Caller) -> Outcome {
-    let allowed = |is_allowed| match is_allowed {
-        true => Outcome::Answered,
-        false => Outcome::Forbidden,
-    };
+    let allowed = |is_allowed| if is_allowed { Outcome::Answered } else { Outcome::Forbidden };
     match (caller, permission) {
         (Caller::Stranger, _) => Outcome::NoConnection,
         (_, Everyone)
@@ -327,16 +324,15 @@ fn expected(path: &str, permission: Permission, caller: Caller) -> Outcome {
         (Caller::Administrator | Caller::Token(_) | Caller::Elsewhere(_), Renewal) => Outcome::Forbidden,
         (Caller::Administrator, _) => Outcome::Answered,
         (Caller::Token(_) | Caller::Elsewhere(_), Known) => Outcome::Answered,
-        (Caller::Token(has), Nodes | Roles(_)) => allowed(has == Admin),
-        (Caller::Token(has), User(role)) => allowed(has >= role),
-        (Caller::Token(has) | Caller::Elsewhere(has), Anywhere(role) | RolesAnd(_, role)) => allowed(has >= role),
+        (Caller::Token(granted), Nodes | Roles(_)) => allowed(granted == Admin),
+        (Caller::Token(granted), User(role)) => allowed(granted >= role),
+        (Caller::Token(granted) | Caller::Elsewhere(granted), Anywhere(role) | RolesAnd(_, role)) => {
+            allowed(granted >= role)
+        }
         (Caller::Elsewhere(_), Nodes | Roles(_)) => Outcome::Forbidden,
         (Caller::Elsewhere(_), User(_)) => {
             let names = ["{application}", "{job}", "{instance}", "{run}", "{workspace}"];
-            match names.iter().any(|name| path.contains(name)) {
-                true => Outcome::Hidden,
-                false => Outcome::Forbidden,
-            }
+            if names.iter().any(|name| path.contains(name)) { Outcome::Hidden } else { Outcome::Forbidden }
         }
     }
 }
@@ -351,14 +347,13 @@ async fn make_token(cluster: &SecureCluster, name: &str, role: UserRole, workspa
         application: None,
         ttl: None,
     };
-    let administrator = cluster.administrator();
-    let created = administrator.change(&tokens::CREATE, (), &request, None);
-    created.await.unwrap();
+    cluster.administrator().change(&tokens::CREATE, (), &request, None).await.unwrap();
 }
 
 fn check_table(document: &Value) {
-    let known: BTreeMap<(&str, &str), Permission> =
+    let permissions: BTreeMap<(&str, &str), Permission> =
         PERMISSIONS.iter().map(|(method, path, permission)| ((*method, *path), *permission)).collect();
+
     let mut served = 0;
     for (path, methods) in document["paths"].as_object().unwrap() {
         for method in methods.as_object().unwrap().keys() {
@@ -366,23 +361,25 @@ fn check_table(document: &Value) {
                 continue;
             }
             served += 1;
-            let is_known = known.contains_key(&(method.as_str(), path.as_str()));
+            let is_known = permissions.contains_key(&(method.as_str(), path.as_str()));
             assert!(is_known, "say who may {method} {path}");
         }
     }
+
     assert_eq!(served, PERMISSIONS.len(), "an endpoint of this list is gone");
 }
 
 /// All endpoints and their dry runs, which need the same roles.
 fn with_dry_runs(document: &Value) -> Vec<(&str, &str, Permission)> {
-    let mut all = Vec::new();
+    let mut endpoints = Vec::new();
     for &(method, path, permission) in PERMISSIONS {
         let dry_run = document["paths"][path][method]["x-dry-run"]["path"].as_str();
-        all.push((method, path, permission));
-        all.extend(dry_run.map(|path| (method, path, permission)));
+        endpoints.push((method, path, permission));
+        endpoints.extend(dry_run.map(|path| (method, path, permission)));
     }
-    assert!(all.len() > PERMISSIONS.len(), "no dry run is documented");
-    all
+
+    assert!(endpoints.len() > PERMISSIONS.len(), "no dry run is documented");
+    endpoints
 }
 
 struct Sender {
@@ -400,14 +397,14 @@ impl Sender {
         Self { caller, client: client_builder(cluster).build().unwrap(), token }
     }
 
-    /// With a certificate that names this cluster and its first node, of an authority that is not
-    /// ours. It believes our servers: it wants to be let in.
+    /// Presents a certificate that names this cluster and its first node, but is signed by another authority. It trusts
+    /// our servers' certificates, because it wants to be let in.
     fn outsider(cluster: &SecureCluster) -> Self {
         let other = Authority::create(CLUSTER, wall_clock()).unwrap();
-        let identity = other.issue(&subject(NodeId(1), Role::Pacemaker), wall_clock(), TTL);
-        let identity = identity.unwrap();
+        let identity = other.issue(&subject(NodeId(1), Role::Pacemaker), wall_clock(), TTL).unwrap();
         let presented = format!("{}{}", identity.certificate, identity.key);
         let presented = reqwest::Identity::from_pem(presented.as_bytes()).unwrap();
+
         Self {
             caller: Caller::Stranger,
             client: client_builder(cluster).identity(presented).build().unwrap(),
@@ -421,6 +418,7 @@ impl Sender {
         if let Some(token) = self.token {
             request = request.bearer_auth(token);
         }
+
         let answer = request.send().await;
         let status = answer.as_ref().map(reqwest::Response::status).map_err(|_| ());
         let is_hidden = match answer {
@@ -430,6 +428,7 @@ impl Sender {
             }
             _ => false,
         };
+
         match status {
             Err(_) => Outcome::NoConnection,
             Ok(StatusCode::UNAUTHORIZED) => Outcome::Unauthenticated,
@@ -480,6 +479,7 @@ async fn every_endpoint_admits_only_its_intended_callers() {
     ] {
         make_token(&cluster, name, role, workspace).await;
     }
+
     let senders = [
         Sender::with_token(Caller::Nobody, &cluster, None),
         Sender::with_token(Caller::Administrator, &cluster, Some(ADMINISTRATOR)),
@@ -495,8 +495,9 @@ async fn every_endpoint_admits_only_its_intended_callers() {
         Sender::with_certificate(Caller::Expired, &expired),
         Sender::outsider(&cluster),
     ];
-    let document = senders[0].client.get(format!("{}{}", cluster.url, cluster::DOCUMENT.path));
-    let document: Value = document.send().await.unwrap().json().await.unwrap();
+
+    let document_url = format!("{}{}", cluster.url, cluster::DOCUMENT.path);
+    let document: Value = senders[0].client.get(document_url).send().await.unwrap().json().await.unwrap();
     check_table(&document);
 
     let mut mismatches = Vec::new();
@@ -511,12 +512,13 @@ async fn every_endpoint_admits_only_its_intended_callers() {
         let filled = NUMBERED.iter().fold(filled, |path, name| path.replace(name, "999"));
         let url = format!("{}{filled}?wait=false", cluster.url);
         for sender in &senders {
-            let seen = sender.send(&url, method).await;
+            let actual = sender.send(&url, method).await;
             let expected = expected(path, *permission, sender.caller);
-            if seen != expected {
-                mismatches.push(format!("{method} {path} by {:?}: {seen:?}, not {expected:?}", sender.caller));
+            if actual != expected {
+                mismatches.push(format!("{method} {path} by {:?}: {actual:?}, not {expected:?}", sender.caller));
             }
         }
     }
+
     assert!(mismatches.is_empty(), "{}", mismatches.join("\n"));
 }

@@ -27,14 +27,15 @@ fn keyring(certificates: &[&Certificate]) -> Keyring {
 }
 
 fn check(keyring: &Keyring, name: &str, expected: Option<&Certificate>) {
-    let found = keyring.find(name).map(|found| found.cert[0].clone());
+    let found = keyring.find(name).map(|certified| certified.cert[0].clone());
     let expected = expected.map(|expected| CertificateDer::from_pem_slice(expected.chain.as_bytes()).unwrap());
     assert_eq!(found, expected, "{name}");
 }
 
 #[test]
 fn exact_certificate_takes_precedence_over_a_wildcard() {
-    let (exact, wildcard) = (certificate(&["a.test"], 2090), certificate(&["*.test"], 2099));
+    let exact = certificate(&["a.test"], 2090);
+    let wildcard = certificate(&["*.test"], 2099);
     let keyring = keyring(&[&wildcard, &exact]);
 
     check(&keyring, "a.test", Some(&exact));
@@ -53,13 +54,14 @@ fn certificate_that_expires_later_is_preferred() {
         let keyring = keyring(&order);
         check(&keyring, "a.test", Some(&long));
         check(&keyring, "b.test", Some(&short));
-        assert_eq!(keyring.first_end(), Some(date_time_ymd(2090, 1, 1).unix_timestamp()));
+        assert_eq!(keyring.earliest_expiry(), Some(date_time_ymd(2090, 1, 1).unix_timestamp()));
     }
 }
 
 #[test]
 fn a_certificate_that_cannot_be_used_is_left_out() {
-    let (good, other) = (certificate(&["good.test"], 2099), certificate(&["other.test"], 2099));
+    let good = certificate(&["good.test"], 2099);
+    let other = certificate(&["other.test"], 2099);
     let build = |chain: &str, key: &str| Certificate {
         names: ["bad.test".to_owned()].into(),
         chain: chain.to_owned(),

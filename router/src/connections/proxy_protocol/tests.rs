@@ -26,8 +26,10 @@ fn both_protocol_versions_carry_the_client_address() {
     check(b"PROXY TCP4 192.0.2.7 192.0.2.1 51234 443\r\n", Some("192.0.2.7:51234"));
     check(b"PROXY TCP6 2001:db8::7 2001:db8::1 51234 443\r\n", Some("[2001:db8::7]:51234"));
     check(&binary(0x21, 0x11, V4), Some("192.0.2.7:51234"));
+
     let with_tlv = [V4, &[0x04, 0, 3, 1, 2, 3]].concat();
     check(&binary(0x21, 0x11, &with_tlv), Some("192.0.2.7:51234"));
+
     let mut v6 = [0; 36];
     v6[..4].copy_from_slice(&[0x20, 1, 0x0d, 0xb8]);
     v6[15] = 7;
@@ -46,8 +48,8 @@ fn header_without_a_client_address_is_accepted() {
 
 #[test]
 fn other_protocols_are_not_mistaken_for_a_proxy_header() {
-    for other in [&b"GET / HTTP/1.1"[..], b"PROPFIND /", b"PRI * ", b"\x16\x03\x01", b"\r\nG"] {
-        assert_eq!(parse(other), ParseOutcome::Absent);
+    for start in [&b"GET / HTTP/1.1"[..], b"PROPFIND /", b"PRI * ", b"\x16\x03\x01", b"\r\nG"] {
+        assert_eq!(parse(start), ParseOutcome::Absent);
     }
 }
 
@@ -70,6 +72,7 @@ fn malformed_headers_are_refused() {
         let line = format!("PROXY {bad}");
         assert_eq!(parse(line.as_bytes()), ParseOutcome::Malformed, "{line}");
     }
+
     for bad in [
         binary(0x11, 0x11, V4),
         binary(0x22, 0x11, V4),

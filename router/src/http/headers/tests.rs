@@ -30,8 +30,8 @@ fn forward(headers: &mut HeaderMap, is_trusted: bool) -> HeaderValue {
 
 fn check(headers: &HeaderMap, expected: &[(&str, &str)]) {
     for (name, value) in expected {
-        let found: Vec<&str> = headers.get_all(*name).iter().map(|found| found.to_str().unwrap()).collect();
-        assert_eq!(found, [*value], "{name}");
+        let values: Vec<&str> = headers.get_all(*name).iter().map(|actual| actual.to_str().unwrap()).collect();
+        assert_eq!(values, [*value], "{name}");
     }
 }
 
@@ -158,10 +158,11 @@ fn hop_by_hop_headers_are_stripped() {
 fn upgrade_needs_the_connection_header_and_a_protocol_other_than_http() {
     let check = |connection: &str, protocols: &str, expected: Option<&str>| {
         let headers = map(&[("connection", connection), ("upgrade", protocols)]);
-        let found = upgrade(&headers);
-        let found = found.as_ref().map(|found| found.to_str().unwrap());
-        assert_eq!(found, expected, "{connection}: {protocols}");
+        let accepted = upgrade(&headers);
+        let accepted = accepted.as_ref().map(|value| value.to_str().unwrap());
+        assert_eq!(accepted, expected, "{connection}: {protocols}");
     };
+
     check("Upgrade", "WebSocket", Some("WebSocket"));
     check("keep-alive, upgrade", "tcp", Some("tcp"));
     check("upgrade", "h2c, websocket,  echo/2", Some("websocket, echo/2"));
@@ -190,6 +191,7 @@ fn only_plain_chunked_transfer_encoding_is_forwarded() {
     let check = |fields: &[(&str, &str)], expected: bool| {
         assert_eq!(has_plain_framing(&map(fields)), expected, "{fields:?}");
     };
+
     check(&[], true);
     check(&[("transfer-encoding", "Chunked")], true);
     check(&[("transfer-encoding", "gzip, chunked")], false);
@@ -235,8 +237,8 @@ proptest! {
             ("host", "App.example:4253"),
         ]);
         prop_assert!(!headers.contains_key(CONNECTION));
-        let others = headers.keys().filter(|name| is_forwarding(name)).count();
-        prop_assert_eq!(others, 5);
+        let forwarding_headers = headers.keys().filter(|name| is_forwarding(name)).count();
+        prop_assert_eq!(forwarding_headers, 5);
     }
 }
 

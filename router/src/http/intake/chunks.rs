@@ -18,7 +18,7 @@ pub(super) enum Chunks {
     Line,
     /// In a trailer. hyper does not accept a bare line feed as its end.
     Trailer,
-    /// Before the end of its line.
+    /// Before the end of a trailer's line.
     TrailerEnd,
     /// Before the end of the last, empty line.
     LastEnd,
@@ -46,6 +46,7 @@ impl Chunks {
                 }
                 *self = Self::START;
             }
+
             let Some(byte) = bytes.get(consumed) else {
                 return consumed;
             };

@@ -1,8 +1,9 @@
 //! Checks the head of an HTTP/1 request before hyper reads it. Pure.
 //!
 //! hyper is strict, and answers a request that it rejects with a bare status, which is not counted, logged or
-//! explained. A head that hyper accepts passes unchanged. Any other head is replaced by a [`SubstituteHead`], which hyper
-//! accepts, and the request handler gets the original: the path as the client wrote it, or the reason for the refusal.
+//! explained. A head that hyper accepts passes unchanged. Any other head is replaced by a [`SubstituteHead`], which
+//! hyper accepts, and the request handler gets the original: the path as the client wrote it, or the reason for the
+//! refusal.
 //!
 //! **Invariant:** the fields that frame a body pass unchanged, and each of them only in the one form that all parsers
 //! interpret alike.
@@ -69,8 +70,8 @@ pub(super) fn parse(bytes: &[u8]) -> ParseOutcome {
 
 /// True if `bytes` may contain the empty line that ends a head. The bytes before `seen` have already been searched.
 pub(crate) fn may_have_ended(bytes: &[u8], seen: usize) -> bool {
-    let new = bytes.get(seen.saturating_sub(3)..).unwrap_or_default();
-    new.windows(2).any(|pair| pair == b"\n\n") || new.windows(3).any(|three| three == b"\n\r\n")
+    let unsearched = bytes.get(seen.saturating_sub(3)..).unwrap_or_default();
+    unsearched.windows(2).any(|pair| pair == b"\n\n") || unsearched.windows(3).any(|triple| triple == b"\n\r\n")
 }
 
 /// True if the first line ends after `seen`. An invalid first line is refused immediately, because its client may be
@@ -79,8 +80,7 @@ pub(super) fn has_first_line(bytes: &[u8], seen: usize) -> bool {
     if !bytes.iter().skip(seen).any(|byte| *byte == b'\n') {
         return false;
     }
-    let before = bytes.iter().take(seen);
-    !before.skip_while(|byte| matches!(byte, b'\r' | b'\n')).any(|byte| *byte == b'\n')
+    !bytes.iter().take(seen).skip_while(|byte| matches!(byte, b'\r' | b'\n')).any(|byte| *byte == b'\n')
 }
 
 /// True for a path that the `http` crate keeps unchanged.
@@ -99,15 +99,16 @@ fn check_framing(request: &Request<'_, '_>) -> Result<(), Refusal> {
     for Header { name, value } in &*request.headers {
         if name.eq_ignore_ascii_case("content-length") {
             let is_number = (1..=18).contains(&value.len()) && value.iter().all(u8::is_ascii_digit);
-            if !is_number || length.is_some_and(|before| before != *value) {
+            if !is_number || length.is_some_and(|earlier| earlier != *value) {
                 return Err(Refusal::BadLength);
             }
             length = Some(value);
         } else if name.eq_ignore_ascii_case("transfer-encoding") {
-            let is_known = value.eq_ignore_ascii_case(b"chunked") && request.version == Some(1);
-            if !is_known || std::mem::replace(&mut is_chunked, true) {
+            let is_supported = value.eq_ignore_ascii_case(b"chunked") && request.version == Some(1);
+            if !is_supported || is_chunked {
                 return Err(Refusal::BadTransferCoding);
             }
+            is_chunked = true;
         }
     }
     Ok(())
@@ -118,7 +119,7 @@ fn parse_slow(bytes: &[u8]) -> ParseOutcome {
     match substitute(bytes) {
         Ok(None) if bytes.len() < HEAD_MAX_BYTES => ParseOutcome::Partial,
         Ok(None) => refuse(bytes, Refusal::HeadTooLarge),
-        Ok(Some(stand_in)) => ParseOutcome::Other(stand_in),
+        Ok(Some(replacement)) => ParseOutcome::Other(replacement),
         Err(refusal) => refuse(bytes, refusal),
     }
 }
@@ -129,13 +130,14 @@ fn substitute(bytes: &[u8]) -> Result<Option<SubstituteHead>, Refusal> {
     while let Some(after) = rest.strip_prefix(b"\r\n").or_else(|| rest.strip_prefix(b"\n")) {
         rest = after;
     }
+
     let Some(end) = rest.iter().position(|byte| *byte == b'\n') else {
-        return match is_valid_prefix(rest) {
-            true if rest.len() < HEAD_MAX_BYTES => Ok(None),
-            true => Err(Refusal::TargetTooLong),
-            false => Err(Refusal::BadRequest),
-        };
+        if !is_valid_prefix(rest) {
+            return Err(Refusal::BadRequest);
+        }
+        return if rest.len() < HEAD_MAX_BYTES { Ok(None) } else { Err(Refusal::TargetTooLong) };
     };
+
     let (line, lines) = rest.split_at(end + 1);
     let line = RequestLine::read(line)?;
     let (target, original) = line.readable_target()?;
@@ -144,7 +146,7 @@ fn substitute(bytes: &[u8]) -> Result<Option<SubstituteHead>, Refusal> {
         _ => b" HTTP/1.1\r\n",
     };
     let mut head = [line.method, b" ", &target, version].concat();
-    let before_lines = head.len();
+    let first_line_length = head.len();
     head.extend_from_slice(lines);
 
     let mut slots = vec![EMPTY_HEADER; LINES_MAX];
@@ -156,9 +158,10 @@ fn substitute(bytes: &[u8]) -> Result<Option<SubstituteHead>, Refusal> {
         Err(_) => return Err(Refusal::BadHeader),
     };
     check_framing(&request)?;
+
     head.truncate(length);
     Ok(Some(SubstituteHead {
-        length: bytes.len() - lines.len() + length - before_lines,
+        length: bytes.len() - lines.len() + length - first_line_length,
         head,
         original: original.map(OriginalHead::Target),
     }))
@@ -195,6 +198,7 @@ impl<'line> RequestLine<'line> {
             return Err(Refusal::BadRequest);
         };
         let version = parts.next().ok_or(Refusal::BadVersion)?;
+
         let is_visible = |byte: &u8| *byte > b' ' && *byte != 0x7f;
         if parts.next().is_some() || target.is_empty() || !target.iter().all(is_visible) {
             return Err(Refusal::BadTarget);
@@ -214,15 +218,16 @@ impl<'line> RequestLine<'line> {
         if Uri::try_from(&target[..]).is_err() {
             return Err(Refusal::BadTarget);
         }
-        let written = match path {
+
+        let original = match path {
             _ if is_same => None,
             [b'/', ..] => Some(Bytes::copy_from_slice(path)),
             _ => Some([&b"/"[..], path].concat().into()),
         };
-        Ok((target, written))
+        Ok((target, original))
     }
 
-    /// Splits an absolute target at the start of its path.
+    /// Splits the target into its scheme and authority, and the rest from its path on. Either part may be empty.
     fn split_target(&self) -> Option<(&'line [u8], &'line [u8])> {
         let target = self.target;
         if target.starts_with(b"/") || target == b"*" {
@@ -231,11 +236,14 @@ impl<'line> RequestLine<'line> {
         if self.method == b"CONNECT" {
             return Some((target, b""));
         }
-        let scheme = target.windows(3).position(|three| three == b"://")?;
-        let authority = scheme + 3;
-        let length =
-            target[authority..].iter().position(|byte| b"/?#".contains(byte)).unwrap_or(target.len() - authority);
-        Some(target.split_at(authority + length))
+
+        let scheme_end = target.windows(3).position(|triple| triple == b"://")?;
+        let authority_start = scheme_end + 3;
+        let length = target[authority_start..]
+            .iter()
+            .position(|byte| b"/?#".contains(byte))
+            .unwrap_or(target.len() - authority_start);
+        Some(target.split_at(authority_start + length))
     }
 }
 
@@ -255,6 +263,7 @@ fn minor_version(token: &[u8]) -> Result<u8, Refusal> {
 fn encoded(path: &[u8]) -> Vec<u8> {
     const DIGITS: &[u8; 16] = b"0123456789ABCDEF";
     let digit = |number: u8| DIGITS[usize::from(number & 15)];
+
     let mut encoded = Vec::with_capacity(path.len());
     for byte in path.iter().copied() {
         if is_plain_byte(byte) {
@@ -280,6 +289,7 @@ fn refuse(bytes: &[u8], refusal: Refusal) -> ParseOutcome {
         (Some(method), Some(_)) => (method, b"/".to_vec()),
         _ => (&b"-"[..], b"/".to_vec()),
     };
+
     let host = lines
         .take_while(|line| !line.is_empty())
         .filter(|line| line.len() < TARGET_LOGGED_BYTES)
@@ -288,6 +298,7 @@ fn refuse(bytes: &[u8], refusal: Refusal) -> ParseOutcome {
             name.eq_ignore_ascii_case(b"host:").then(|| value.trim_ascii())
         })
         .filter(|host| host.iter().all(u8::is_ascii_graphic));
+
     let head =
         [method, b" ", &target, b" HTTP/1.1\r\nconnection: close\r\nhost: ", host.unwrap_or_default(), b"\r\n\r\n"]
             .concat();

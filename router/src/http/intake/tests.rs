@@ -15,10 +15,12 @@ struct Exchange {
 fn drive(exchange: &Exchange, chunk_sizes: &[usize]) -> (Vec<u8>, Vec<Option<OriginalHead>>) {
     let bypass = Bypass::default();
     let mut intake = Intake::http_1(Vec::new());
-    let (mut output, mut originals) = (Vec::new(), Vec::new());
+    let mut output = Vec::new();
+    let mut originals = Vec::new();
     let mut framings = exchange.framings.iter();
     let mut rest = &exchange.bytes[..];
     let mut chunk_sizes = chunk_sizes.iter().cycle();
+
     loop {
         let mut space = [0; 24];
         let mut buffer = ReadBuf::new(&mut space);
@@ -31,9 +33,10 @@ fn drive(exchange: &Exchange, chunk_sizes: &[usize]) -> (Vec<u8>, Vec<Option<Ori
             intake.buffer(chunk);
             continue;
         }
+
         output.extend_from_slice(buffer.filled());
         // The handler is called as soon as hyper has a head.
-        if intake.position == StreamPosition::Behind && intake.released == 0 {
+        if intake.position == StreamPosition::AfterHead && intake.released == 0 {
             originals.push(bypass.take_original());
             bypass.set_framing(*framings.next().unwrap());
         }

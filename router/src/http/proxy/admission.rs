@@ -35,7 +35,7 @@ impl From<Refusal> for Diversion {
 }
 
 impl Diversion {
-    fn to(status: StatusCode, url: String) -> Self {
+    fn redirect(status: StatusCode, url: String) -> Self {
         HeaderValue::try_from(url).map_or(Self::Refused(Refusal::BadTarget), |url| Self::Redirected(status, url))
     }
 }
@@ -53,7 +53,7 @@ pub(super) async fn admit(
             return None;
         }
         Err(Diversion::Refused(refusal)) => {
-            record.refused(refusal);
+            record.on_refusal(refusal);
             answer::refuse(refusal, None, record.searchable_id())
         }
         Err(Diversion::Redirected(status, location)) => {
@@ -61,10 +61,13 @@ pub(super) async fn admit(
             own::text(status, String::new())
         }
     };
+
     visit.finish(record, &mut response);
     Some(Box::new(response))
 }
 
+/// Checks the rules, then waits for the request's turn. During maintenance, the request may wait for a newer table,
+/// and is then checked again.
 async fn wait_for_slot(
     worker: &Worker,
     record: &mut Record,
@@ -72,28 +75,32 @@ async fn wait_for_slot(
     visit: &mut Visit,
 ) -> Result<(), Diversion> {
     loop {
-        let changed = worker.table_changed.notified();
-        let Some((host_rules, rules)) = find_rules(worker, record, prepared, visit) else {
+        let table_changed = worker.table_changed.notified();
+        let Some(rules) = find_rules(worker, record, prepared, visit) else {
             return Ok(());
         };
-        let checked = check(worker, ApplicableRules { host_rules: &host_rules, rules: &rules }, prepared, visit);
-        let held_count = &worker.statistics().requests_held;
+        let verdict = check(worker, &rules, prepared, visit);
+
         // Maintenance may hold only half as many requests as a worker can: the rest is for switches of releases.
-        if matches!(checked, Err(Diversion::Refused(Refusal::Maintenance)))
+        let held_count = &worker.statistics().requests_held;
+        let restrictions = &rules.of_route.spec.restrictions;
+        if matches!(verdict, Err(Diversion::Refused(Refusal::Maintenance)))
             && held_count.load(Ordering::Relaxed) < HELD_MAX / 2
-            && let Some(until) = maintenance::hold_until(&rules.spec.restrictions, prepared.address, record.started())
+            && let Some(until) = maintenance::hold_until(restrictions, prepared.visitor_address, record.started())
         {
             let _held = HeldRequest::begin(held_count);
-            if timeout_at(until.into(), changed).await.is_ok() {
+            if timeout_at(until.into(), table_changed).await.is_ok() {
                 continue;
             }
         }
-        checked?;
+        verdict?;
+
+        // A request may wait in the queue only if its connection has room for the body that stays unread meanwhile.
         let client = record.client();
         let length = u32::try_from(prepared.outgoing.declared_length()).unwrap_or(u32::MAX);
-        let space = client.queue_space.try_acquire_many(length.min(STREAM_WINDOW_BYTES));
-        let timeout = space.as_ref().map_or(Duration::ZERO, |_| worker.shared.limits.hold);
-        record.permit = rules.limiter.acquire_slot(timeout).await?;
+        let queue_space = client.queue_space.try_acquire_many(length.min(STREAM_WINDOW_BYTES));
+        let timeout = if queue_space.is_ok() { worker.shared.limits.hold } else { Duration::ZERO };
+        record.permit = rules.of_route.limiter.acquire_slot(timeout).await?;
         return Ok(());
     }
 }
@@ -104,55 +111,59 @@ fn find_rules(
     record: &mut Record,
     prepared: &PreparedRequest,
     visit: &mut Visit,
-) -> Option<(Arc<CompiledRules>, Arc<CompiledRules>)> {
-    let host = worker.with_table(|table| table.lookup(prepared.name.as_str()).cloned())?;
+) -> Option<ApplicableRules> {
+    let host = worker.with_table(|table| table.lookup(prepared.hostname.as_str()).cloned())?;
     let host = visit.choose_release(&host);
     let route = host.for_path(|| prepared.outgoing.uri.path());
+
     record.set_statistics(&route.statistics);
     visit.route = Some(Arc::clone(route));
-    host.rules.clone().zip(route.rules.clone())
+    Some(ApplicableRules { of_host: host.rules.clone()?, of_route: route.rules.clone()? })
 }
 
 /// The rules of the hostname, and those of the route that serves the path.
-#[derive(Clone, Copy)]
-struct ApplicableRules<'a> {
-    host_rules: &'a CompiledRules,
-    rules: &'a CompiledRules,
+struct ApplicableRules {
+    of_host: Arc<CompiledRules>,
+    of_route: Arc<CompiledRules>,
 }
 
+/// Applies the rules in their order. The first rule that refuses or redirects the request decides.
 fn check(
     worker: &Worker,
-    ApplicableRules { host_rules, rules }: ApplicableRules<'_>,
+    ApplicableRules { of_host: host_rules, of_route: rules }: &ApplicableRules,
     prepared: &mut PreparedRequest,
     visit: &mut Visit,
 ) -> Result<(), Diversion> {
     let uri = prepared.outgoing.uri.clone();
-    // The target may be covered by the wildcard that redirects to it.
-    if let Some(target) =
-        host_rules.spec.redirect_to.as_ref().filter(|target| target.as_str() != prepared.name.as_str())
+
+    // A wildcard may cover the hostname that it redirects to. Requests for that hostname are not redirected.
+    if let Some(target) = &host_rules.spec.redirect_to
+        && target.as_str() != prepared.hostname.as_str()
     {
-        let location = own::location(visit.visitor.origin_at(target.as_str()), prepared);
-        return Err(Diversion::Redirected(
-            redirects::permanent(&prepared.outgoing.method),
-            location.ok_or(Refusal::BadTarget)?,
-        ));
+        let status = redirects::permanent(&prepared.outgoing.method);
+        let location = own::location(visit.visitor.origin_at(target.as_str()), prepared).ok_or(Refusal::BadTarget)?;
+        return Err(Diversion::Redirected(status, location));
     }
-    access::check_address(&rules.spec.restrictions, prepared.address)?;
-    maintenance::check(&rules.spec.restrictions, prepared.address)?;
-    rules.limiter.count(prepared.address, Instant::now())?;
+
+    access::check_address(&rules.spec.restrictions, prepared.visitor_address)?;
+    maintenance::check(&rules.spec.restrictions, prepared.visitor_address)?;
+    rules.limiter.count(prepared.visitor_address, Instant::now())?;
+
     if uri.path() == TICKET_PATH {
-        let next = login::finish(&mut visit.visitor, uri.query().unwrap_or_default());
-        return Err(Diversion::to(StatusCode::FOUND, next.ok_or(Refusal::BadTicket)?));
+        let next_url = login::finish(&mut visit.visitor, uri.query().unwrap_or_default());
+        return Err(Diversion::redirect(StatusCode::FOUND, next_url.ok_or(Refusal::BadTicket)?));
     }
     if !rules.spec.restrictions.guards.is_empty() {
         authenticate(worker, rules, prepared, visit)?;
     }
+
     if let Some((status, target)) = redirects::find(&host_rules.redirects, &uri, "") {
-        return Err(Diversion::to(status, target));
+        return Err(Diversion::redirect(status, target));
     }
     if let Some(prefix) = &rules.spec.strip {
         check_mounted(rules, prefix, prepared, visit)?;
     }
+
     if let Some(limit) = rules.spec.forwarding.limits.body {
         prepared.outgoing.limit_body(limit)?;
     }
@@ -170,29 +181,38 @@ fn check_mounted(
     if paths::has_traversal(uri.path()) {
         return Err(Refusal::BadPath.into());
     }
+
     // A redirect from the type's own hostname to this path would loop here.
     if let Some((status, target)) = redirects::find(&rules.redirects, uri, prefix)
-        && !target.contains(&format!("//{}{prefix}", prepared.name.as_str()))
+        && !target.contains(&format!("//{}{prefix}", prepared.hostname.as_str()))
     {
-        return Err(Diversion::to(status, target));
+        return Err(Diversion::redirect(status, target));
     }
+
     // Relative links need the slash. Clients of an API may not follow redirects.
     if uri.path() == prefix && visit.visitor.wants_html && prepared.outgoing.method == Method::GET {
         let target = with_query(&format!("{prefix}/"), uri.query());
-        return Err(Diversion::to(StatusCode::FOUND, target));
+        return Err(Diversion::redirect(StatusCode::FOUND, target));
     }
+
     Ok(())
 }
 
+/// Admits a visitor who has a password or a session, or needs neither, and tells the application the user's name.
 fn authenticate(
     worker: &Worker,
     rules: &CompiledRules,
     prepared: &mut PreparedRequest,
     visit: &mut Visit,
 ) -> Result<(), Diversion> {
-    let (guards, visitor) = (&rules.spec.restrictions.guards, &mut visit.visitor);
-    visitor.arrival.key.as_ref().ok_or(Refusal::NoTable)?;
-    let (address, now) = (prepared.address, Instant::now());
+    let guards = &rules.spec.restrictions.guards;
+    let visitor = &mut visit.visitor;
+    if visitor.arrival.key.is_none() {
+        return Err(Refusal::NoTable.into());
+    }
+
+    let address = prepared.visitor_address;
+    let now = Instant::now();
     let name = password::claimed_name(visitor);
     let is_limited = name.as_ref().is_some_and(|name| !rules.limiter.guess_wait(address, name, now).is_zero());
     if is_limited {
@@ -210,6 +230,7 @@ fn authenticate(
             }
         }
     }
+
     match access::identify(guards, visitor, &visit.request) {
         Ok(user) => {
             headers::name_user(&mut prepared.outgoing.headers, &user.unwrap_or_default());
@@ -222,28 +243,33 @@ fn authenticate(
 
 /// Asks for a password, or sends a browser to the console.
 fn challenge(worker: &Worker, guard: &Guard, prepared: &PreparedRequest, visit: &mut Visit) -> Diversion {
-    let console = login_url(worker, guard, prepared, visit);
+    let console_url = login_url(worker, guard, prepared, visit);
     if guard.passwords.is_empty() {
-        return console.map_or(Diversion::Refused(Refusal::LoginRequired), |url| Diversion::to(StatusCode::FOUND, url));
+        return console_url
+            .map_or(Diversion::Refused(Refusal::LoginRequired), |url| Diversion::redirect(StatusCode::FOUND, url));
     }
+
     visit.headers.insert(WWW_AUTHENTICATE, password::CHALLENGE);
-    // Browsers follow this if the visitor cancels the prompt.
-    let refresh = console.and_then(|url| HeaderValue::try_from(format!("0; url={url}")).ok());
+    // Browsers follow `Refresh` if the visitor cancels the prompt.
+    let refresh = console_url.and_then(|url| HeaderValue::try_from(format!("0; url={url}")).ok());
     visit.headers.extend(refresh.map(|refresh| (REFRESH, refresh)));
     Refusal::LoginRequired.into()
 }
 
 /// Begins a login; none unless a browser is loading a page.
 fn login_url(worker: &Worker, guard: &Guard, prepared: &PreparedRequest, visit: &mut Visit) -> Option<String> {
-    let (visitor, outgoing) = (&mut visit.visitor, &prepared.outgoing);
+    let visitor = &mut visit.visitor;
+    let outgoing = &prepared.outgoing;
     if guard.login.is_none() || !visitor.wants_html || outgoing.method != Method::GET {
         return None;
     }
+
     let hostname = worker.with_table(|table| table.api.clone())?;
     // The console accepts passwords only over HTTPS, except on the visitor's own machine.
     let needs_https = !prepared.is_secure && !hostname.ends_with(".localhost");
-    let secure = if needs_https { own::secure_origin(worker, prepared, &hostname) } else { None };
-    let console = secure.unwrap_or_else(|| visitor.origin_at(&hostname));
+    let secure_origin = if needs_https { own::secure_origin(worker, prepared, &hostname) } else { None };
+    let console_origin = secure_origin.unwrap_or_else(|| visitor.origin_at(&hostname));
+
     let secret = format!("{:016x}{:016x}", seed(), seed());
-    Some(console + &login::begin(guard, visitor, outgoing.uri.to_string(), &secret)?)
+    Some(console_origin + &login::begin(guard, visitor, outgoing.uri.to_string(), &secret)?)
 }

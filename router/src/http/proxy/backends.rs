@@ -1,7 +1,7 @@
 //! Chooses a backend for each request, connects to it, and ejects it if that fails.
 //!
-//! If a worker cannot connect to a backend, it ejects the backend: it prefers any other usable one, and probes the
-//! ejected one in the background. Meanwhile, the other workers also prefer others. Clients that disconnect, bad
+//! If a worker cannot connect to a backend, it ejects the backend: it prefers any other usable backend, and probes the
+//! ejected backend in the background. Meanwhile, the other workers avoid that backend too. Clients that disconnect, bad
 //! responses and slow responses never eject a backend.
 
 use std::rc::Rc;
@@ -44,7 +44,7 @@ pub(super) enum Purpose {
 pub(super) struct FailedAttempts {
     /// Backends that must not be tried again.
     backends: [Option<u64>; 1 + RETRIES_MAX as usize],
-    /// An idle connection turned out to be closed, so all further attempts use new ones.
+    /// An idle connection turned out to be closed, so all further attempts use new connections.
     pub(super) needs_fresh: bool,
     /// The backend of that connection. It may be healthy and have closed an idle connection, or be shutting down while
     /// its port still accepts connections. So another backend is preferred, if there is one.
@@ -75,9 +75,9 @@ impl FailedAttempts {
 /// A chosen backend, which counts the request as in flight.
 pub(super) struct ChosenBackend {
     pub(super) backend: Arc<Backend>,
-    /// When it was chosen. Reuses the request's start time if nothing was waited for.
+    /// When the backend was chosen. Reuses the request's start time if nothing was waited for.
     pub(super) at: Instant,
-    /// The timeout for the head of its response.
+    /// The timeout for the head of the backend's response.
     pub(super) answer_limit: Duration,
 }
 
@@ -93,7 +93,7 @@ enum Selection {
     Chosen(Arc<Backend>, InFlight),
     /// The route has no backend now, and requests should wait.
     Hold,
-    None(Refusal),
+    Refused(Refusal),
 }
 
 /// Chooses a backend and counts the request there; waits for one if the route says so.
@@ -105,19 +105,18 @@ pub(super) async fn choose(
 ) -> Result<ChosenBackend, Refusal> {
     match try_choose(worker, record, request, failed) {
         Selection::Chosen(backend, in_flight) => {
-            let at = match failed.attempts {
-                // With rules, the request may have waited, which must not shorten its timeout.
-                0 if request.visit.is_none() => record.started(),
-                _ => Instant::now(),
-            };
+            // With rules, the request may have waited, which must not shorten its timeout.
+            let may_have_waited = failed.attempts > 0 || request.visit.is_some();
+            let at = if may_have_waited { Instant::now() } else { record.started() };
             Ok(ChosenBackend::new(record, backend, in_flight, at))
         }
-        Selection::None(refusal) => Err(refusal),
+        Selection::Refused(refusal) => Err(refusal),
         // Boxed, like every rare wait, because each connection reserves room for this future.
         Selection::Hold => Box::pin(hold(worker, record, request, failed)).await,
     }
 }
 
+/// Waits until a newer table has a backend for the request, or until the limit on holding expires.
 async fn hold(
     worker: &Worker,
     record: &mut Record,
@@ -128,19 +127,22 @@ async fn hold(
     if held_count.load(Ordering::Relaxed) >= HELD_MAX {
         return Err(Refusal::NoBackend);
     }
+
     let _held = HeldRequest::begin(held_count);
     let deadline = tokio::time::Instant::now() + worker.shared.limits.hold;
+
     loop {
-        let changed = worker.table_changed.notified();
+        let table_changed = worker.table_changed.notified();
         match try_choose(worker, record, request, failed) {
             Selection::Chosen(backend, in_flight) => {
                 let at = Instant::now();
                 return Ok(ChosenBackend::new(record, backend, in_flight, at));
             }
-            Selection::None(refusal) => return Err(refusal),
+            Selection::Refused(refusal) => return Err(refusal),
             Selection::Hold => {}
         }
-        if timeout_at(deadline, changed).await.is_err() {
+
+        if timeout_at(deadline, table_changed).await.is_err() {
             return Err(Refusal::HoldExpired);
         }
     }
@@ -163,18 +165,18 @@ impl Drop for HeldRequest<'_> {
 }
 
 fn try_choose(worker: &Worker, record: &mut Record, request: &PreparedRequest, failed: &FailedAttempts) -> Selection {
-    worker.with_table(|table| find(table, worker, record, request, failed))
+    worker.with_table(|table| choose_in_table(table, worker, record, request, failed))
 }
 
-fn find(
+fn choose_in_table(
     table: &CompiledTable,
     worker: &Worker,
     record: &mut Record,
     request: &PreparedRequest,
     failed: &FailedAttempts,
 ) -> Selection {
-    let Some(route) = table.lookup(request.name.as_str()) else {
-        return Selection::None(if worker.is_removed() {
+    let Some(route) = table.lookup(request.hostname.as_str()) else {
+        return Selection::Refused(if worker.is_removed() {
             Refusal::Removed
         } else if worker.is_complete(table) {
             Refusal::NoRoute
@@ -182,13 +184,15 @@ fn find(
             Refusal::NoTable
         });
     };
+
     let visit = request.visit.as_deref();
     let route = visit.map_or(route, |visit| route.for_bucket(visit.bucket));
     let route = route.for_path(|| request.outgoing.uri.path());
-    let sticky = match visit::recheck(visit, route) {
-        Ok(sticky) => sticky,
-        Err(refusal) => return Selection::None(refusal),
+    let sticky_index = match visit::recheck(visit, route) {
+        Ok(sticky_index) => sticky_index,
+        Err(refusal) => return Selection::Refused(refusal),
     };
+
     let candidate = |index: usize| {
         let backend = &route.backends[index];
         if failed.excludes(backend) {
@@ -199,9 +203,10 @@ fn find(
             Candidate::Usable(backend.in_flight())
         }
     };
-    let chosen = sticky
+    let chosen = sticky_index
         .filter(|index| matches!(candidate(*index), Candidate::Usable(_)))
         .or_else(|| select::choose(route.backends.len(), worker.random.next(), candidate));
+
     match chosen {
         Some(index) => {
             let in_flight = InFlight::begin(Arc::clone(route), index);
@@ -210,7 +215,7 @@ fn find(
         None if route.hold && route.backends.is_empty() => Selection::Hold,
         None => {
             record.set_statistics(&route.statistics);
-            Selection::None(if route.is_data_missing { Refusal::DataMissing } else { Refusal::NoBackend })
+            Selection::Refused(if route.is_data_missing { Refusal::DataMissing } else { Refusal::NoBackend })
         }
     }
 }
@@ -227,12 +232,19 @@ pub(super) async fn connect(
     purpose: Purpose,
 ) -> Result<BackendConnection, Refusal> {
     worker.statistics().backend_connections.add(1);
-    let (limit, mesh) = (worker.shared.limits.connect, worker.pool.mesh.get());
+    let limit = worker.shared.limits.connect;
+    let mesh_generation = worker.pool.mesh.get();
     let started = Instant::now();
+
     let stream = match worker.shared.dialer.connect_within(backend.destination(), limit).await {
         Ok(Ok(stream)) => stream,
         Ok(Err(error)) => {
-            tracing::debug!(instance = backend.instance.0, address = %backend.address, %error, "could not connect to a backend");
+            tracing::debug!(
+                instance = backend.instance.0,
+                address = %backend.address,
+                %error,
+                "could not connect to a backend"
+            );
             if !is_local_error(&error) {
                 backend.reach.record_failure(started, is_refusal(&error));
                 eject(worker, backend);
@@ -253,7 +265,7 @@ pub(super) async fn connect(
         Purpose::Http2 => BackendConnection::http2(stream).await,
     };
     let mut connection = opened.map_err(|_| Refusal::BackendClosed)?;
-    connection.mesh = mesh;
+    connection.mesh = mesh_generation;
     Ok(connection)
 }
 
@@ -262,9 +274,11 @@ pub(super) async fn connect(
 /// still answer the requests that it has started, and otherwise its kernel closes their connections.
 pub(super) async fn is_unreachable(worker: &Rc<Worker>, backend: &Arc<Backend>) -> bool {
     use rustix::io::Errno;
+
     if backend.is_overloaded() {
         return false;
     }
+
     let fatal_errors = [Errno::TIMEDOUT, Errno::HOSTUNREACH, Errno::NETUNREACH];
     let started = Instant::now();
     let was_suspect = backend.is_draining() || worker.pool.is_ejected(backend);
@@ -273,17 +287,24 @@ pub(super) async fn is_unreachable(worker: &Rc<Worker>, backend: &Arc<Backend>) 
         Ok(Err(error)) => fatal_errors.iter().any(|errno| error.raw_os_error() == Some(errno.raw_os_error())),
         Err(_elapsed) => true,
     };
+
     if is_unreachable {
         backend.reach.record_failure(started, false);
         eject(worker, backend);
     }
+
     is_unreachable && !backend.is_overloaded() && (was_suspect || backend.reach.is_unreachable())
 }
 
 fn eject(worker: &Rc<Worker>, backend: &Arc<Backend>) {
     if worker.pool.set_ejected(backend, true) {
         worker.statistics().ejections.add(1);
-        tracing::info!(instance = backend.instance.0, address = %backend.address, worker = worker.index, "ejected a backend that could not be reached");
+        tracing::info!(
+            instance = backend.instance.0,
+            address = %backend.address,
+            worker = worker.index,
+            "ejected a backend that could not be reached"
+        );
         tokio::task::spawn_local(probe(Rc::clone(worker), Arc::clone(backend)));
     } else if !worker.pool.is_ejected(backend) {
         // This worker's table has dropped the backend, so nothing probes it.
@@ -297,24 +318,31 @@ async fn probe(worker: Rc<Worker>, backend: Arc<Backend>) {
     loop {
         let shutdown = worker.force_close.cancelled();
         if timeout(backoff.next_wait(), shutdown).await.is_ok() || !worker.pool.is_ejected(&backend) {
-            // After this, nothing here would notice its recovery.
+            // Once the probing ends, this worker would never notice that the backend has recovered.
             backend.reach.clear();
             return;
         }
+
         let started = Instant::now();
         let connect = worker.shared.dialer.connect(backend.destination());
         match timeout(worker.shared.limits.connect, connect).await {
             Ok(Ok(_stream)) => break,
-            // It may be asleep, and only a request would wake it.
+            // The backend may be asleep, and only a request would wake it.
             Ok(Err(error)) if backend.lease.is_some() && is_refusal(&error) => break,
             Ok(Err(error)) if is_local_error(&error) => {}
             Ok(Err(error)) => backend.reach.record_failure(started, is_refusal(&error)),
             Err(_elapsed) => backend.reach.record_failure(started, false),
         }
     }
+
     backend.reach.clear();
     if worker.pool.set_ejected(&backend, false) {
         worker.statistics().readmissions.add(1);
-        tracing::info!(instance = backend.instance.0, address = %backend.address, worker = worker.index, "an ejected backend accepts connections again");
+        tracing::info!(
+            instance = backend.instance.0,
+            address = %backend.address,
+            worker = worker.index,
+            "an ejected backend accepts connections again"
+        );
     }
 }

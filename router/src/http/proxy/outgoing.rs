@@ -32,19 +32,26 @@ pub(super) struct OutgoingRequest {
     /// The version that the client speaks.
     pub(super) version: Version,
     /// The `uri` and `target` for the chosen backend, if its rules change them.
-    rewritten: Option<Box<(Uri, Option<Bytes>)>>,
+    rewritten: Option<Box<RewrittenTarget>>,
     /// The client's connection, if the client supports interim responses.
     interim: Option<Arc<Activity>>,
-    /// `None` while it is being sent.
+    /// `None` while the body is being sent.
     body: Option<RequestBody>,
     pub(super) upload: Option<Rc<Upload>>,
     /// The method is idempotent, and the request can be rebuilt.
     pub(super) is_replayable: bool,
 }
 
+/// The target of a request as its backend gets it.
+struct RewrittenTarget {
+    uri: Uri,
+    /// The path, if `uri` cannot represent it.
+    target: Option<Bytes>,
+}
+
 impl OutgoingRequest {
     pub(super) fn new(mut parts: Parts, body: Incoming, client: &Client, record: &mut Record) -> Self {
-        frame(&mut parts, &body);
+        declare_framing(&mut parts, &body);
         let (body, upload) = if body.is_end_stream() {
             (RequestBody::Empty, None)
         } else {
@@ -57,6 +64,7 @@ impl OutgoingRequest {
             };
             (stream, Some(upload))
         };
+
         Self {
             is_replayable: target::is_idempotent(&parts.method) && body.is_empty(),
             interim: (parts.version == Version::HTTP_11).then(|| Arc::clone(&client.activity)),
@@ -103,6 +111,7 @@ impl OutgoingRequest {
         if prefix.is_empty() && purpose != Purpose::Http2 {
             return Ok(());
         }
+
         let path = self.uri.path_and_query().map_or("/", PathAndQuery::as_str);
         let mut uri = Uri::builder().path_and_query(paths::strip(path.as_bytes(), prefix));
         if purpose == Purpose::Http2 {
@@ -113,19 +122,22 @@ impl OutgoingRequest {
                 upload.is_for_http2.set(true);
             }
         }
+
         if let Ok(prefix) = HeaderValue::try_from(prefix)
             && !prefix.is_empty()
         {
             self.headers.insert(headers::FORWARDED_PREFIX, prefix);
         }
+
         let target = self.target.as_ref().map(|target| paths::strip(target, prefix).into());
-        self.rewritten = Some(Box::new((uri.build().map_err(|_| Refusal::BadTarget)?, target)));
+        let uri = uri.build().map_err(|_| Refusal::BadTarget)?;
+        self.rewritten = Some(Box::new(RewrittenTarget { uri, target }));
         Ok(())
     }
 
     /// The path for the backend, if the request's URI cannot represent it.
     pub(super) fn backend_target(&self) -> Option<Bytes> {
-        self.rewritten.as_deref().map_or(&self.target, |(_, target)| target).clone()
+        self.rewritten.as_deref().map_or(&self.target, |rewritten| &rewritten.target).clone()
     }
 
     /// The length of the body; 0 if it is unknown.
@@ -133,7 +145,7 @@ impl OutgoingRequest {
         self.body.as_ref().map_or(0, |body| body.size_hint().lower())
     }
 
-    /// Refuses a body that is declared to be larger than `limit`, and cuts off one that turns out to be.
+    /// Refuses a body that is declared to be larger than `limit`, and cuts off a body that turns out to be larger.
     pub(super) fn limit_body(&self, limit: u64) -> Result<(), Refusal> {
         if let Some(upload) = &self.upload {
             upload.limit.set(Some(limit));
@@ -156,33 +168,35 @@ impl OutgoingRequest {
             *request.headers_mut() = std::mem::take(&mut self.headers);
             request
         };
+
         *request.method_mut() = self.method.clone();
         *request.uri_mut() = self.uri.clone();
-        if let Some((uri, _)) = self.rewritten.as_deref() {
+        if let Some(RewrittenTarget { uri, .. }) = self.rewritten.as_deref() {
             *request.uri_mut() = uri.clone();
             if uri.authority().is_some() {
                 request.headers_mut().remove(HOST);
             }
         }
+
         if let Some(activity) = &self.interim {
             let activity = Arc::clone(activity);
-            hyper::ext::on_informational(&mut request, move |answer| {
-                if answer.status() == StatusCode::CONTINUE {
-                    // hyper sends this itself when it starts to read the body.
+            hyper::ext::on_informational(&mut request, move |response| {
+                if response.status() == StatusCode::CONTINUE {
+                    // hyper sends `100 Continue` itself when it starts to read the body.
                     return;
                 }
-                let mut headers = answer.headers().clone();
+                let mut headers = response.headers().clone();
                 headers::forward_response(&mut headers);
-                activity.bypass.send_interim(answer.status(), &headers);
+                activity.bypass.send_interim(response.status(), &headers);
             });
         }
+
         request
     }
 
     /// True if the request is waiting for its client, not for the backend.
     pub(super) fn awaits_client(&self) -> bool {
-        let upload = self.upload.as_ref();
-        upload.is_some_and(|upload| upload.progress.get().is_awaited)
+        self.upload.as_ref().is_some_and(|upload| upload.progress.get().is_awaited)
     }
 
     /// Takes back a request that was not sent; true if it can be sent again.
@@ -212,17 +226,16 @@ pub(super) fn body_framing(body: &Incoming) -> BodyFraming {
 /// Declares the framing of a `GET` or `HEAD` with a body, and asks the backend to close the connection afterwards.
 ///
 /// Few applications read the body of a `GET`. If the connection were reused, they would take it for the next request.
-fn frame(parts: &mut Parts, body: &Incoming) {
+fn declare_framing(parts: &mut Parts, body: &Incoming) {
     let expects_no_body = matches!(parts.method, Method::GET | Method::HEAD);
     if !expects_no_body || body.is_end_stream() {
         return;
     }
+
     if body.size_hint().exact().is_none() {
-        let chunked = HeaderValue::from_static("chunked");
-        parts.headers.insert(TRANSFER_ENCODING, chunked);
+        parts.headers.insert(TRANSFER_ENCODING, HeaderValue::from_static("chunked"));
     }
     if !parts.headers.contains_key(CONNECTION) {
-        let close = HeaderValue::from_static("close");
-        parts.headers.insert(CONNECTION, close);
+        parts.headers.insert(CONNECTION, HeaderValue::from_static("close"));
     }
 }

@@ -18,17 +18,22 @@ const CHALLENGE: &str = "/.well-known/acme-challenge/";
 /// Authorities use about 40 characters.
 const TOKEN_MAX_BYTES: usize = 256;
 
-/// Answers a request that should not reach an application. Boxed, because each connection reserves room for it.
+/// Answers a request that should not reach an application. The response is boxed, because each connection
+/// reserves room for it.
 pub(super) fn respond(
     worker: &Worker,
     client: &Client,
     record: &mut Record,
     prepared: &PreparedRequest,
 ) -> Option<Box<Response<ResponseBody>>> {
-    // A proxy in front may have redirected the authority to HTTPS.
-    let answer = challenge(worker, prepared)
-        .or_else(|| (client.scheme == Scheme::Http).then(|| redirect(worker, record, prepared)).flatten());
-    answer.map(Box::new)
+    // Challenges are answered over HTTPS too, because a proxy in front may have redirected the authority there.
+    if let Some(response) = challenge(worker, prepared) {
+        return Some(Box::new(response));
+    }
+    if client.scheme != Scheme::Http {
+        return None;
+    }
+    redirect(worker, record, prepared).map(Box::new)
 }
 
 fn challenge(worker: &Worker, prepared: &PreparedRequest) -> Option<Response<ResponseBody>> {
@@ -37,15 +42,17 @@ fn challenge(worker: &Worker, prepared: &PreparedRequest) -> Option<Response<Res
     if outgoing.method != Method::GET || !is_token(token) {
         return None;
     }
+
     let keyring = worker.shared.tls.current();
     let thumbprint = keyring.thumbprint.as_deref();
-    let answer = if CHECK_PATH.strip_prefix(CHALLENGE) == Some(token) {
+    let body = if CHECK_PATH.strip_prefix(CHALLENGE) == Some(token) {
         let cluster = worker.shared.tables.cluster();
         format!("{cluster} {}", thumbprint.unwrap_or_default())
     } else {
         format!("{token}.{}", thumbprint?)
     };
-    worker.with_table(|table| table.has(prepared.name.as_str())).then(|| text(StatusCode::OK, answer))
+
+    worker.with_table(|table| table.has(prepared.hostname.as_str())).then(|| text(StatusCode::OK, body))
 }
 
 fn is_token(token: &str) -> bool {
@@ -58,12 +65,14 @@ fn redirect(worker: &Worker, record: &mut Record, prepared: &PreparedRequest) ->
     if prepared.is_secure || worker.shared.https.is_none() {
         return None;
     }
-    let name = prepared.name.as_str();
+
+    let name = prepared.hostname.as_str();
     let statistics = worker.with_table(|table| {
         let route = table.lookup_redirecting(name)?;
         Some(route.statistics.clone())
     })?;
     let location = location(secure_origin(worker, prepared, name)?, prepared)?;
+
     record.set_statistics(&statistics);
     let status = redirects::permanent(&prepared.outgoing.method);
     let mut response = text(status, "This site uses HTTPS.\n".to_owned());
@@ -74,11 +83,11 @@ fn redirect(worker: &Worker, record: &mut Record, prepared: &PreparedRequest) ->
 /// The origin of a hostname with HTTPS; none without a certificate. If a client names a port, there is no load balancer
 /// in between, so the origin has the router's HTTPS port.
 pub(super) fn secure_origin(worker: &Worker, prepared: &PreparedRequest, hostname: &str) -> Option<String> {
-    let https = worker.shared.https.as_ref()?.port.to_str().ok()?;
+    let https_port = worker.shared.https.as_ref()?.port.to_str().ok()?;
     worker.shared.tls.current().find(hostname)?;
     let port = prepared.outgoing.host()?.to_str().ok()?.split(':').nth(1);
-    let has_port = port.is_some_and(|port| !port.is_empty() && port != "80") && https != "443";
-    Some(if has_port { format!("https://{hostname}:{https}") } else { format!("https://{hostname}") })
+    let has_port = port.is_some_and(|port| !port.is_empty() && port != "80") && https_port != "443";
+    Some(if has_port { format!("https://{hostname}:{https_port}") } else { format!("https://{hostname}") })
 }
 
 /// The URL of the request at another origin.

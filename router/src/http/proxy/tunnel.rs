@@ -30,14 +30,15 @@ pub(super) struct Tunnel {
 
 /// Prepares the tunnel, and the 101 for the client.
 pub(super) fn accept(
-    answer: BackendResponse,
+    backend_response: BackendResponse,
     client_side: OnUpgrade,
 ) -> Result<(Response<ResponseBody>, Tunnel), Refusal> {
-    let mut response = answer.response;
+    let mut response = backend_response.response;
     let Some(protocol) = headers::upgrade(response.headers()) else {
         return Err(Refusal::BackendProtocol);
     };
     let backend_side = hyper::upgrade::on(&mut response);
+
     let (mut parts, _no_body) = response.into_parts();
     headers::forward_response(&mut parts.headers);
     headers::request_upgrade(&mut parts.headers, protocol);
@@ -53,16 +54,17 @@ impl Tunnel {
     }
 
     async fn run(self, worker: Rc<Worker>, client: Rc<Client>, mut record: Box<Record>) {
-        // A few WebSockets would use up the limit on concurrent requests.
+        // A few WebSockets would otherwise use up the limit on concurrent requests.
         record.permit = None;
         let _registration = worker.connections.register_tunnel(&worker);
         worker.statistics().tunnels_opened.add(1);
-        let both = async {
+
+        let upgrades = async {
             let client_side = self.client_side.await?;
             let backend_side = self.backend_side.await?;
             Ok::<_, hyper::Error>((client_side, backend_side))
         };
-        match both.await {
+        match upgrades.await {
             Ok((client_side, backend_side)) => {
                 relay(&worker, &client, &mut record, client_side, backend_side).await;
             }

@@ -39,11 +39,12 @@ pub(super) struct Visit {
 impl Visit {
     pub(super) fn begin(worker: &Worker, prepared: &mut PreparedRequest) -> Self {
         let arrival = Arrival {
-            address: prepared.address,
+            address: prepared.visitor_address,
             is_secure: prepared.is_secure,
             time: wall_clock(),
             key: worker.shared.tls.current().rule_key.clone(),
         };
+
         let request = prepared.access_request();
         let outgoing = &mut prepared.outgoing;
         Self {
@@ -74,9 +75,13 @@ impl Visit {
     /// Completes a response of the application or of the router.
     pub(super) fn finish(mut self: Box<Self>, record: &Record, response: &mut Response<ResponseBody>) {
         let route = self.route.take();
-        let Some((route, rules)) = route.as_ref().and_then(|route| Some((route, route.rules.as_ref()?))) else {
+        let Some(route) = &route else {
             return;
         };
+        let Some(rules) = &route.rules else {
+            return;
+        };
+
         if let Some(refusal) = record.refusal() {
             self.explain(refusal, rules, response);
         } else if let Some(chosen) = record.in_flight() {
@@ -91,6 +96,7 @@ impl Visit {
                 }
             }
         }
+
         // Many applications answer `OPTIONS` like `GET`, which would show a protected page.
         let guards = &rules.spec.restrictions.guards;
         if self.request.is_preflight && guards.iter().any(|guard| guard.preflights) {
@@ -98,6 +104,7 @@ impl Visit {
             response.headers_mut().remove(CONTENT_LENGTH);
             response.headers_mut().remove(CONTENT_ENCODING);
         }
+
         let headers = response.headers_mut();
         headers.extend(self.headers);
         if self.visitor.arrival.is_secure
@@ -105,12 +112,14 @@ impl Visit {
         {
             headers.entry(STRICT_TRANSPORT_SECURITY).or_insert_with(|| hsts.clone());
         }
+
         // Blocking an address does not make a site private.
         let Restrictions { networks, guards, maintenance, .. } = &rules.spec.restrictions;
         let is_public = networks.is_empty() && guards.is_empty() && maintenance.is_empty();
         if !self.visitor.new_cookies.is_empty() || !is_public {
             caching::make_private(headers);
         }
+
         for cookie in self.visitor.new_cookies {
             headers.append(SET_COOKIE, cookie);
         }
@@ -123,6 +132,7 @@ impl Visit {
             Refusal::Maintenance => maintenance::blocking(&rules.spec.restrictions, address),
             _ => None,
         };
+
         let wait = match refusal {
             Refusal::RateLimited => {
                 let name = self.limited_name.as_deref().unwrap_or_default();
@@ -132,6 +142,7 @@ impl Visit {
             _ => maintenance.map(|maintenance| maintenance.retry_after.duration()),
         };
         self.headers.extend(wait.map(|wait| (RETRY_AFTER, HeaderValue::from(wait.as_secs()))));
+
         let status_page = rules.spec.pages.iter().find(|page| refusal.status() == page.status);
         let digest = maintenance.and_then(|maintenance| maintenance.page.as_ref()).or_else(|| Some(&status_page?.page));
         if let Some(page) = digest.and_then(|digest| rules.pages.get(digest)) {
@@ -149,15 +160,18 @@ pub(super) fn recheck(visit: Option<&Visit>, route: &Arc<CompiledRoute>) -> Resu
         return Ok(None);
     };
     let restrictions = &rules.spec.restrictions;
-    let Some(Visit { visitor, request, route: admitted, .. }) = visit else {
-        return (restrictions.networks.is_empty() && restrictions.blocked.is_empty() && restrictions.guards.is_empty())
-            .then_some(None)
-            .ok_or(Refusal::NoBackend);
+    let Some(Visit { visitor, request, route: admitted_route, .. }) = visit else {
+        let is_open =
+            restrictions.networks.is_empty() && restrictions.blocked.is_empty() && restrictions.guards.is_empty();
+        return if is_open { Ok(None) } else { Err(Refusal::NoBackend) };
     };
-    if !admitted.as_ref().is_some_and(|admitted| Arc::ptr_eq(admitted, route)) {
+
+    let is_same_route = admitted_route.as_ref().is_some_and(|admitted_route| Arc::ptr_eq(admitted_route, route));
+    if !is_same_route {
         access::check_address(restrictions, visitor.arrival.address)?;
         access::identify(&restrictions.guards, visitor, request).map_err(|_| Refusal::LoginRequired)?;
     }
+
     let instance = rules.sticky_cookie.as_ref().and_then(|cookie| sticky::instance(cookie, visitor));
     Ok(instance.and_then(|instance| route.backends.iter().position(|backend| backend.instance == instance)))
 }

@@ -15,7 +15,7 @@ pub(super) struct LogFile {
     path: PathBuf,
     file: File,
     length: u64,
-    /// Reports a full disk once, not once per request.
+    /// A failure was logged, so that a full disk is reported once, not once per request.
     has_failed: bool,
 }
 
@@ -45,6 +45,7 @@ impl LogFile {
                 Ok(()) | Err(_) => {}
             }
         }
+
         std::fs::rename(&self.path, rotated_path(1))?;
         *self = Self::open(self.path.clone())?;
         Ok(())

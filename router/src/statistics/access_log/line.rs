@@ -49,24 +49,24 @@ pub(super) struct Clock {
 impl Clock {
     /// Formats a time like [`Timestamp`].
     fn write(&mut self, time: SystemTime) -> &str {
-        let since = time.duration_since(SystemTime::UNIX_EPOCH);
-        let since = since.unwrap_or_default();
-        let second = since.as_secs();
+        let since_epoch = time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+        let second = since_epoch.as_secs();
         if self.second != Some(second) {
             self.second = Some(second);
             self.text = Timestamp(second.saturating_mul(1000)).to_string();
             self.text.pop();
             self.length = self.text.len();
         }
+
         self.text.truncate(self.length);
-        let millis = since.subsec_millis();
+        let millis = since_epoch.subsec_millis();
         if millis > 0 {
             let digits = [millis / 100, millis / 10 % 10, millis % 10];
             let last = digits.iter().rposition(|digit| *digit > 0).unwrap_or(0);
             self.text.push('.');
-            let digits = digits.iter().take(last + 1);
-            self.text.extend(digits.filter_map(|digit| char::from_digit(*digit, 10)));
+            self.text.extend(digits.iter().take(last + 1).filter_map(|digit| char::from_digit(*digit, 10)));
         }
+
         self.text.push('Z');
         &self.text
     }
@@ -76,10 +76,11 @@ impl Line<'_> {
     /// Appends the line to the batch, without absent fields. Derived serialization would escape every name again, which
     /// took an eighth of a request's instructions.
     pub(super) fn write(&self, clock: &mut Clock, lines: &mut Vec<u8>) {
-        let us = |duration: Duration| u64::try_from(duration.as_micros()).unwrap_or(u64::MAX);
+        let microseconds = |duration: Duration| u64::try_from(duration.as_micros()).unwrap_or(u64::MAX);
         let path = self.uri.path();
         let start = lines.len();
         let mut fields = JsonFields(lines);
+
         fields.text("time", clock.write(self.time));
         if let Some(id) = self.request_id {
             fields.text("request_id", id);
@@ -92,10 +93,11 @@ impl Line<'_> {
         fields.text("method", self.method.as_str());
         fields.text("path", path.get(..PATH_MAX_BYTES).unwrap_or(path));
         fields.value("status", self.status);
+
         if let Some(route) = self.route {
             fields.text("workspace", &route.workspace);
             fields.text("application", &route.application_name);
-            // Searches use this, because a deleted application's name can be taken again.
+            // Searches use the ID, because a deleted application's name can be taken again.
             fields.value("application_id", route.application);
             fields.text("instance_type", route.instance_type.as_str());
         }
@@ -103,11 +105,12 @@ impl Line<'_> {
             fields.value("version", version);
             fields.value("instance", instance);
         }
+
         fields.value("bytes_in", self.bytes_in);
         fields.value("bytes_out", self.bytes_out);
-        fields.value("duration_us", us(self.duration));
+        fields.value("duration_us", microseconds(self.duration));
         if let Some(upstream) = self.upstream {
-            fields.value("upstream_us", us(upstream));
+            fields.value("upstream_us", microseconds(upstream));
         }
         fields.value("retries", self.retries);
         if let Some(refusal) = self.refusal {
@@ -116,6 +119,8 @@ impl Line<'_> {
         if !self.is_complete {
             fields.value("whole", false);
         }
+
+        // The comma before the first field becomes the opening brace.
         lines[start] = b'{';
         lines.extend_from_slice(b"}\n");
     }
@@ -140,9 +145,10 @@ impl JsonFields<'_> {
         let text = text.as_ref();
         let is_plain = |byte: &u8| byte.is_ascii_graphic() & (*byte != b'"') & (*byte != b'\\');
         // Without an early exit, the processor checks many bytes at once.
-        if !text.iter().fold(true, |all, byte| all & is_plain(byte)) {
+        if !text.iter().fold(true, |are_plain, byte| are_plain & is_plain(byte)) {
             return self.value(name, String::from_utf8_lossy(text));
         }
+
         self.name(name);
         self.0.push(b'"');
         self.0.extend_from_slice(text);
@@ -156,7 +162,8 @@ mod tests {
 
     #[test]
     fn a_line_is_one_json_object_without_the_query() {
-        let (uri, host) = (Uri::from_static("/secret?token=x"), HeaderValue::from_static("a.test"));
+        let uri = Uri::from_static("/secret?token=x");
+        let host = HeaderValue::from_static("a.test");
         let line = Line {
             time: SystemTime::UNIX_EPOCH,
             remote: "192.0.2.7:1234",
@@ -190,7 +197,8 @@ mod tests {
     #[test]
     fn any_byte_is_written_as_the_json_library_writes_it() {
         for byte in 0..=u8::MAX {
-            let (text, mut line) = ([b'a', byte, b'z'], Vec::new());
+            let text = [b'a', byte, b'z'];
+            let mut line = Vec::new();
             JsonFields(&mut line).text("path", text);
 
             let expected = serde_json::json!(String::from_utf8_lossy(&text));

@@ -51,18 +51,21 @@ pub(crate) fn search(directory: &Path, request: NodeLogSearch) -> io::Result<Fou
     let since = search.since.unwrap_or_default().before(REORDER_MAX);
     let too_old = windows.partition_point(|window| window.begins_before(since));
     windows.drain(..too_old.saturating_sub(1));
+
     let filter = RequestFilter {
-        // Quotes in paths and hostnames are escaped, so clients cannot forge this.
+        // Quotes in paths and hostnames are escaped, so clients cannot forge this field.
         application: Pattern::new(Some(&format!("\"application_id\":{},", request.application)))?,
         text: Pattern::new(search.grep.as_deref())?,
         search,
     };
+
     let Some(count) = filter.search.tail else {
         return Ok(Box::new(windows.into_iter().flat_map(move |window| match filter.apply(&window) {
             Ok(lines) => lines.into_iter().map(Some).chain([None]).map(Ok).collect(),
             Err(error) => vec![Err(error)],
         })));
     };
+
     Ok(LastLines::collect(count, move |last| {
         let Some(window) = windows.pop() else {
             return Ok(ControlFlow::Break(()));
@@ -79,7 +82,8 @@ pub(crate) fn search(directory: &Path, request: NodeLogSearch) -> io::Result<Fou
 
 /// All windows, oldest first. Their files stay open, so a rotation does not disturb the search.
 fn windows(directory: &Path) -> io::Result<Vec<Window>> {
-    let (mut windows, mut inodes) = (Vec::new(), Vec::new());
+    let mut windows = Vec::new();
+    let mut inodes = Vec::new();
     for path in file::newest_first(&directory.join(FILE_NAME)) {
         let file = match File::open(path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
@@ -91,6 +95,7 @@ fn windows(directory: &Path) -> io::Result<Vec<Window>> {
             continue;
         }
         inodes.push(metadata.ino());
+
         let numbers = (0..metadata.len().div_ceil(WINDOW_BYTES)).rev();
         windows.extend(numbers.map(|number| Window { file: Arc::clone(&file), start: number * WINDOW_BYTES }));
     }
@@ -99,7 +104,7 @@ fn windows(directory: &Path) -> io::Result<Vec<Window>> {
 }
 
 impl Window {
-    /// Reads the lines that begin in its first `length` bytes.
+    /// Reads the lines that begin in the window's first `length` bytes.
     fn read(&self, length: u64) -> io::Result<Vec<u8>> {
         let mut reader = BufReader::new(&*self.file);
         reader.seek(SeekFrom::Start(self.start.saturating_sub(1)))?;
@@ -107,21 +112,21 @@ impl Window {
         if self.start > 0 {
             skipped = reader.skip_until(b'\n')?.saturating_sub(1) as u64;
         }
+
         let mut bytes = Vec::new();
-        let mut limited = reader.by_ref().take(length.saturating_sub(skipped));
-        limited.read_to_end(&mut bytes)?;
+        reader.by_ref().take(length.saturating_sub(skipped)).read_to_end(&mut bytes)?;
         if bytes.last().is_some_and(|last| *last != b'\n') {
             reader.read_until(b'\n', &mut bytes)?;
         }
         Ok(bytes)
     }
 
-    /// The time of its first line. None only widens a search, which then reports the failure.
+    /// The time of the window's first line. If it cannot be read, the search only covers more windows, and then reports
+    /// the failure.
     fn time(&self) -> Option<Timestamp> {
         const LINE_MAX_BYTES: u64 = 64 << 10;
         let bytes = self.read(LINE_MAX_BYTES).ok()?;
-        let mut lines = bytes.split(|byte| *byte == b'\n');
-        lines.find_map(parse).map(|line| line.time)
+        bytes.split(|byte| *byte == b'\n').find_map(parse).map(|line| line.time)
     }
 
     /// A window without a line is the end of a file, and counts as its predecessor.
@@ -142,8 +147,7 @@ struct RequestFilter {
 impl RequestFilter {
     fn apply(&self, window: &Window) -> io::Result<Vec<LogLine>> {
         let bytes = window.read(WINDOW_BYTES)?;
-        let matching = self.application.lines_in(&bytes);
-        let mut lines: Vec<_> = matching.filter_map(|range| parse(&bytes[range])).collect();
+        let mut lines: Vec<_> = self.application.lines_in(&bytes).filter_map(|range| parse(&bytes[range])).collect();
         lines.retain(|line| {
             self.search.covers(line.time)
                 && self.search.selects(line.instance, line.instance_type.as_ref())
@@ -174,6 +178,7 @@ fn format_line(stored: &StoredLine) -> String {
     let instance = stored.instance_type.as_ref().zip(stored.instance);
     let instance = instance.map(|(name, instance)| format!(" instance={name}.{instance}"));
     let error = request.error.as_ref().map(|code| format!(" error={code}"));
+
     let text = format!(
         "{} {}{} status={}{} time={}ms bytes={}{} from={} id={}",
         request.method,
@@ -187,7 +192,8 @@ fn format_line(stored: &StoredLine) -> String {
         request.remote,
         request.request_id,
     );
-    // Anyone can send a request, and this is shown on terminals.
+
+    // Anyone can send a request, and this text is shown on terminals.
     text.replace(char::is_control, "?")
 }
 
@@ -217,7 +223,7 @@ mod tests {
         directory
     }
 
-    fn found(log: &tempfile::TempDir, wanted: LogSearch) -> Vec<u64> {
+    fn found_numbers(log: &tempfile::TempDir, wanted: LogSearch) -> Vec<u64> {
         let request = NodeLogSearch { application: ApplicationId(1), search: wanted, except: [].into() };
         let lines = search(log.path(), request).unwrap();
         lines.filter_map(Result::unwrap).map(|line| line.time.0 / 10).collect()
@@ -230,11 +236,11 @@ mod tests {
         let period =
             LogSearch { since: Some(Timestamp(60_000)), until: Some(Timestamp(105_000)), ..LogSearch::default() };
         let last = LogSearch { tail: Some(2000), ..period.clone() };
-        let one = LogSearch { grep: Some("ID=R11998".to_owned()), ..LogSearch::default() };
+        let by_id = LogSearch { grep: Some("ID=R11998".to_owned()), ..LogSearch::default() };
 
-        assert_eq!(found(&log, LogSearch::default()), even(0..12_000));
-        assert_eq!(found(&log, period), even(6000..10_500));
-        assert_eq!(found(&log, last), even(6500..10_500));
-        assert_eq!(found(&log, one), [11_998]);
+        assert_eq!(found_numbers(&log, LogSearch::default()), even(0..12_000));
+        assert_eq!(found_numbers(&log, period), even(6000..10_500));
+        assert_eq!(found_numbers(&log, last), even(6500..10_500));
+        assert_eq!(found_numbers(&log, by_id), [11_998]);
     }
 }

@@ -21,7 +21,7 @@ use crate::statistics::{RetiredCounters, RouteLabels, RouteStatistics};
 use crate::upstream::backend::Backend;
 use crate::upstream::sleep::AwakeLease;
 
-/// The timeout for the API. It checks everything that is pushed before it starts to respond.
+/// The timeout for the API. The API checks everything that is pushed before it starts to respond.
 const API_TIMEOUT: Span = Span::seconds(600);
 
 fn hsts(span: Span) -> HeaderValue {
@@ -76,7 +76,7 @@ pub(crate) struct Registry {
 #[derive(Debug)]
 struct KnownBackend {
     backend: Arc<Backend>,
-    /// The first table that does not name it; `None` while the newest one does.
+    /// The first table that does not name the backend; `None` while the newest table names it.
     removed_in: Option<Generation>,
 }
 
@@ -106,9 +106,10 @@ impl Registry {
     /// Compiles `table`, and marks the backends that it does not name as leaving.
     pub(crate) fn compile(&mut self, table: &RoutingTable) -> CompiledTable {
         let generation = table.generation;
-        for known in self.backends.values_mut() {
-            known.removed_in.get_or_insert(generation);
+        for entry in self.backends.values_mut() {
+            entry.removed_in.get_or_insert(generation);
         }
+
         let mut compiled = CompiledTable {
             cluster: table.cluster.as_str().into(),
             generation,
@@ -119,6 +120,7 @@ impl Registry {
             has_rules: table.has_rules,
             ..CompiledTable::default()
         };
+
         self.rules.begin(table);
         let mut statistics = HashMap::new();
         for (pattern, route) in &table.routes {
@@ -130,24 +132,26 @@ impl Registry {
                 (None, None) => compiled.exact.insert(pattern.as_str().into(), route),
             };
         }
-        let apis = table.api.iter().chain(&table.former_apis);
-        let apis = apis.filter(|host| !table.routes.contains_key(*host));
-        for (host, api_proxy) in apis.zip(self.api_proxy.clone().iter().cycle()) {
+
+        let api_hosts = table.api.iter().chain(&table.former_apis).filter(|host| !table.routes.contains_key(*host));
+        for (host, api_proxy) in api_hosts.zip(self.api_proxy.clone().iter().cycle()) {
             let mut route = self.compile_route(&to_api(api_proxy.address), false, &mut statistics);
             route.proxy_secret = HeaderValue::from_str(api_proxy.secret.reveal()).ok();
             compiled.exact.insert(host.as_str().into(), Arc::new(route));
         }
-        let before = std::mem::replace(&mut self.statistics, statistics);
-        let removed = before.into_iter().filter(|(key, _)| !self.statistics.contains_key(key));
+
+        let previous = std::mem::replace(&mut self.statistics, statistics);
+        let removed = previous.into_iter().filter(|(key, _)| !self.statistics.contains_key(key));
         self.retired.retire(removed.map(|(_, counters)| counters));
-        for known in self.backends.values() {
-            known.backend.set_draining(known.removed_in.is_some());
+
+        for entry in self.backends.values() {
+            entry.backend.set_draining(entry.removed_in.is_some());
         }
         compiled.backends = self
             .backends
             .values()
-            .filter(|known| known.removed_in.is_none())
-            .map(|known| Arc::clone(&known.backend))
+            .filter(|entry| entry.removed_in.is_none())
+            .map(|entry| Arc::clone(&entry.backend))
             .collect();
         compiled
     }
@@ -159,8 +163,10 @@ impl Registry {
         statistics: &mut HashMap<(ApplicationId, InstanceTypeName), Arc<RouteStatistics>>,
     ) -> CompiledRoute {
         let backends = route.backends.iter().map(|backend| self.backend(route, backend)).collect();
-        let paths = route.paths.iter().rev();
-        let paths = paths
+        let paths = route
+            .paths
+            .iter()
+            .rev()
             .map(|(prefix, route)| (prefix.as_str().into(), Arc::new(self.compile_route(route, has_rules, statistics))))
             .collect();
         let weighted = route.weighted.as_ref().map(|weighted| CompiledWeight {
@@ -168,6 +174,7 @@ impl Registry {
             percent: weighted.percent.into(),
             route: Arc::new(self.compile_route(&weighted.route, has_rules, statistics)),
         });
+
         let key = (route.application, route.instance_type.clone());
         let counters = statistics.entry(key).or_insert_with_key(|key| {
             self.statistics.get(key).cloned().unwrap_or_else(|| {
@@ -176,6 +183,7 @@ impl Registry {
                 Arc::new(RouteStatistics::new(labels, no_backend, self.workers))
             })
         });
+
         CompiledRoute {
             backends,
             hold: route.hold,
@@ -205,21 +213,24 @@ impl Registry {
 
     fn backend(&mut self, route: &Route, source: &common::routing_table::Backend) -> Arc<Backend> {
         let key = (source.instance, source.address);
-        if let Some(known) = self.backends.get_mut(&key) {
-            known.removed_in = None;
-            known.backend.update(source);
-            return Arc::clone(&known.backend);
+        if let Some(entry) = self.backends.get_mut(&key) {
+            entry.removed_in = None;
+            entry.backend.update(source);
+            return Arc::clone(&entry.backend);
         }
+
         let slot = self.free_slots.pop().unwrap_or_else(|| {
             self.slots += 1;
             self.slots - 1
         });
         self.numbers += 1;
+
         let tallies = self.tallies(route, Some(source));
         let mut backend = Backend::new(self.numbers, slot, source, tallies, Arc::clone(&self.report));
         let sleep = source.sleep.clone().zip(self.waker.clone());
         backend.lease = sleep.map(|(sleep, waker)| Box::new(AwakeLease::new(sleep, waker)));
         let backend = Arc::new(backend);
+
         self.backends.insert(key, KnownBackend { backend: Arc::clone(&backend), removed_in: None });
         backend
     }
@@ -230,49 +241,53 @@ impl Registry {
     pub(crate) fn draining(&mut self, applied: Generation) -> BTreeMap<InstanceId, u64> {
         let mut counts = BTreeMap::new();
         let free_slots = &mut self.free_slots;
-        self.backends.retain(|_, known| {
-            let Some(removed) = known.removed_in else {
+        self.backends.retain(|_, entry| {
+            let Some(removed_in) = entry.removed_in else {
                 return true;
             };
-            let in_flight = known.backend.in_flight();
+            let in_flight = entry.backend.in_flight();
             if in_flight > 0 {
-                *counts.entry(known.backend.instance).or_insert(0) += in_flight;
+                *counts.entry(entry.backend.instance).or_insert(0) += in_flight;
                 return true;
             }
-            if removed > applied {
+            if removed_in > applied {
                 return true;
             }
-            free_slots.push(known.backend.slot);
+            free_slots.push(entry.backend.slot);
             false
         });
-        for known in self.backends.values().filter(|known| known.removed_in.is_none()) {
-            counts.remove(&known.backend.instance);
+
+        for entry in self.backends.values().filter(|entry| entry.removed_in.is_none()) {
+            counts.remove(&entry.backend.instance);
         }
         counts
     }
 
     /// The counters of every instance type that the newest table names.
     pub(crate) fn statistics(&self) -> Vec<Arc<RouteStatistics>> {
-        let mut all: Vec<_> = self.statistics.values().cloned().collect();
-        all.sort_by(|one, other| one.labels.cmp(&other.labels));
-        all
+        let mut statistics: Vec<_> = self.statistics.values().cloned().collect();
+        statistics.sort_by(|left, right| left.labels.cmp(&right.labels));
+        statistics
     }
 
     /// The counters of all instance types since the router started, including those that have left the table.
     pub(crate) fn statistics_of_all_time(&self) -> Vec<Arc<RouteStatistics>> {
-        let present = self.statistics.values();
-        present.chain(self.retired.iter()).cloned().collect()
+        self.statistics.values().chain(self.retired.iter()).cloned().collect()
     }
 
     /// The backends that might fall asleep although they have requests in flight.
     pub(crate) fn to_keep_awake(&self) -> Vec<Arc<Backend>> {
-        let all = self.backends.values().map(|known| &known.backend);
-        all.filter(|backend| backend.in_flight() > 0 && backend.may_sleep()).cloned().collect()
+        self.backends
+            .values()
+            .map(|entry| &entry.backend)
+            .filter(|backend| backend.in_flight() > 0 && backend.may_sleep())
+            .cloned()
+            .collect()
     }
 
     /// Requests in flight to any backend.
     pub(crate) fn in_flight(&self) -> u64 {
-        self.backends.values().map(|known| known.backend.in_flight()).sum()
+        self.backends.values().map(|entry| entry.backend.in_flight()).sum()
     }
 }
 
@@ -331,10 +346,10 @@ mod tests {
         );
         let compiled = registry().compile(&table);
         let owner = |host: &str| {
-            let found = compiled.lookup(host).map(|route| route.statistics.labels.application);
+            let actual = compiled.lookup(host).map(|route| route.statistics.labels.application);
             let expected = table.lookup(host).map(|route| route.application);
-            assert_eq!(found, expected, "{host}");
-            found.map(|application| application.0)
+            assert_eq!(actual, expected, "{host}");
+            actual.map(|application| application.0)
         };
 
         assert_eq!(owner("a.example.com"), Some(1));
@@ -388,8 +403,7 @@ mod tests {
         let mut publish = |registry: &mut Registry, applications: &[u64]| {
             generation += 1;
             let names: Vec<String> = applications.iter().map(|id| format!("{id}.test")).collect();
-            let routes = names.iter().zip(applications);
-            let routes: Vec<_> = routes.map(|(name, id)| (&**name, route(*id, &[]))).collect();
+            let routes: Vec<_> = names.iter().zip(applications).map(|(name, id)| (&**name, route(*id, &[]))).collect();
             registry.compile(&table(generation, &routes))
         };
         let count = |table: &CompiledTable, host: &str| {
@@ -397,8 +411,11 @@ mod tests {
             statistics.for_worker(0).aborted.add(1);
         };
         let sum = |registry: &Registry| -> u64 {
-            let all = registry.statistics_of_all_time();
-            all.iter().map(|one| one.sum(|counters| &counters.aborted)).sum()
+            registry
+                .statistics_of_all_time()
+                .iter()
+                .map(|statistics| statistics.sum(|counters| &counters.aborted))
+                .sum()
         };
 
         let first = publish(&mut registry, &[1, 2, 3]);

@@ -42,6 +42,7 @@ impl Application {
         let requests = Arc::new(AtomicUsize::new(0));
         let counted = Arc::clone(&requests);
         let waiting = Arc::clone(&gate);
+
         let routes = Router::new()
             .route("/", any(move || async move { name }))
             .route("/echo", any(|request: Request| async { request.into_body() }))
@@ -60,6 +61,7 @@ impl Application {
                 counted.fetch_add(1, Ordering::SeqCst);
                 std::future::ready(request)
             }));
+
         let server = tokio::spawn(async move {
             axum::serve(listener, routes).await.unwrap();
         });
@@ -70,7 +72,8 @@ impl Application {
         self.requests.load(Ordering::SeqCst)
     }
 
-    pub(crate) fn open(&self) {
+    /// Lets one request to `/wait` get its response.
+    pub(crate) fn release_request(&self) {
         self.gate.add_permits(1);
     }
 
@@ -84,7 +87,7 @@ impl Application {
     }
 }
 
-/// An application that has ended. Its port stays its own: a test beside this one gets another.
+/// An application that has ended. Its port stays reserved, so that a concurrent test cannot get it.
 pub(crate) struct StoppedApp {
     pub(crate) address: SocketAddr,
     reserved: Socket,
@@ -138,14 +141,15 @@ impl Script {
         Self { address, connections, server }
     }
 
-    /// A backend that keeps what it is sent and answers nothing, unless `answer` finds something.
+    /// A backend that records the bytes of each connection, and replies only when `answer` returns a reply.
     pub(crate) async fn recording(
         answer: impl Fn(&[u8]) -> Option<&'static [u8]> + Clone + Send + Sync + 'static,
     ) -> (Self, Arc<Mutex<Vec<Vec<u8>>>>) {
         let received: Arc<Mutex<Vec<Vec<u8>>>> = Arc::default();
         let recorded = Arc::clone(&received);
         let script = Self::start(move |mut stream, _| {
-            let (recorded, answer) = (Arc::clone(&recorded), answer.clone());
+            let recorded = Arc::clone(&recorded);
+            let answer = answer.clone();
             async move {
                 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
                 let index = {
@@ -153,6 +157,7 @@ impl Script {
                     recorded.push(Vec::new());
                     recorded.len() - 1
                 };
+
                 let mut buffer = [0; 4096];
                 let mut answered = 0;
                 while let Ok(read @ 1..) = stream.read(&mut buffer).await {

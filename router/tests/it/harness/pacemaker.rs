@@ -28,7 +28,7 @@ struct Shared {
     table: watch::Sender<RoutingTable>,
     certificates: watch::Sender<Certificates>,
     reports: Arc<Mutex<Vec<RouterReport>>>,
-    /// Whose the sender of the last report says to be.
+    /// The cluster that the last report claims to belong to.
     cluster: Arc<Mutex<String>>,
     /// Tables given so far.
     tables: Arc<AtomicUsize>,
@@ -50,7 +50,7 @@ pub(crate) struct Pacemaker {
 struct After {
     #[serde(default)]
     after: Generation,
-    /// `false`: nothing is waited for, and without a table the cluster is not known yet.
+    /// If `false`, the response comes at once. A response without a table then means that the cluster is not known yet.
     wait: Option<bool>,
 }
 
@@ -68,7 +68,7 @@ impl Pacemaker {
         .await
     }
 
-    /// Another pacemaker of the same cluster, with an address and troubles of its own.
+    /// Another pacemaker of the same cluster, which has its own address and can hang separately.
     pub(crate) async fn start_peer(&self) -> Self {
         Self::serve(self.shared.clone()).await
     }
@@ -83,6 +83,7 @@ impl Pacemaker {
             .route("/v1/reports", post(receive_report))
             .layer(from_fn_with_state(Arc::clone(&hanging), wait_while_hanging))
             .with_state(shared.clone());
+
         let server = tokio::spawn(async move {
             axum::serve(listener, routes).await.unwrap();
         });
@@ -94,17 +95,17 @@ impl Pacemaker {
         self.hanging.send_replace(hangs);
     }
 
-    /// Answers from now on that the router's node was removed, or no longer.
+    /// Sets whether the pacemaker answers that the router's node was removed.
     pub(crate) fn remove_node(&self, is_removed: bool) {
         self.shared.removed.send_replace(is_removed);
     }
 
-    /// Answers reports from now on as those of a node that is drained, or no longer.
+    /// Sets whether the responses to reports say that the router's node is being drained.
     pub(crate) fn drain_node(&self, is_draining: bool) {
         self.shared.draining.store(is_draining, Ordering::SeqCst);
     }
 
-    /// Whose the sender of the last report says to be.
+    /// The cluster that the last report claims to belong to.
     pub(crate) fn reported_cluster(&self) -> String {
         self.shared.cluster.lock().unwrap().clone()
     }
@@ -124,14 +125,14 @@ impl Pacemaker {
         generation
     }
 
-    /// Publishes these certificates; the rest of what comes with them stays.
+    /// Publishes these certificates; the other fields of `Certificates` keep their values.
     pub(crate) fn publish_certs(&self, certificates: &[&Certificate]) -> Generation {
-        self.change_certificates(|all| {
-            all.certificates = certificates.iter().copied().cloned().collect();
+        self.change_certificates(|published| {
+            published.certificates = certificates.iter().copied().cloned().collect();
         })
     }
 
-    /// Publishes the certificates so changed.
+    /// Changes the certificates, and publishes them with the next generation.
     pub(crate) fn change_certificates(&self, change: impl FnOnce(&mut Certificates)) -> Generation {
         let certificates = &self.shared.certificates;
         certificates.send_modify(|certificates| {
@@ -141,7 +142,7 @@ impl Pacemaker {
         certificates.borrow().generation
     }
 
-    /// Publishes exactly this, whatever its generation.
+    /// Publishes exactly this table, whatever its generation.
     pub(crate) fn publish_table(&self, table: RoutingTable) {
         self.shared.table.send_replace(table);
     }
@@ -168,10 +169,10 @@ impl Drop for Pacemaker {
 }
 
 async fn wait_while_hanging(State(hanging): State<Arc<watch::Sender<bool>>>, request: Request, next: Next) -> Response {
-    let mut level = hanging.subscribe();
-    level.wait_for(|hangs| !hangs).await.unwrap();
+    let mut is_hanging = hanging.subscribe();
+    is_hanging.wait_for(|hangs| !hangs).await.unwrap();
     let answer = next.run(request).await;
-    level.wait_for(|hangs| !hangs).await.unwrap();
+    is_hanging.wait_for(|hangs| !hangs).await.unwrap();
     answer
 }
 
@@ -183,6 +184,7 @@ async fn watch_routes(State(shared): State<Shared>, Query(query): Query<After>) 
         Some(false) => Duration::ZERO,
         _ => WATCH,
     };
+
     let answer = tokio::select! {
         biased;
         _ = removed.wait_for(|is_removed| *is_removed) => {
@@ -190,6 +192,7 @@ async fn watch_routes(State(shared): State<Shared>, Query(query): Query<After>) 
         }
         answer = tokio::time::timeout(timeout, newer) => answer,
     };
+
     match answer {
         Ok(Ok(table)) => {
             shared.tables.fetch_add(1, Ordering::SeqCst);
@@ -214,11 +217,13 @@ async fn watch_certificates(State(shared): State<Shared>, Query(query): Query<Af
     let mut certificates = shared.certificates.subscribe();
     let newer = certificates.wait_for(|certificates| certificates.generation > query.after);
     let mut removed = shared.removed.subscribe();
+
     let answer = tokio::select! {
         biased;
         _ = removed.wait_for(|is_removed| *is_removed) => return node_removed(),
         answer = tokio::time::timeout(WATCH, newer) => answer,
     };
+
     match answer {
         Ok(Ok(certificates)) => Json(&*certificates).into_response(),
         Ok(Err(_)) | Err(_) => StatusCode::NO_CONTENT.into_response(),

@@ -11,7 +11,7 @@ use tokio::process::{Child, Command};
 
 use super::eventually;
 
-/// A port of the loopback that nobody else gets; a server that reuses addresses can listen there.
+/// A port of the loopback that no other test gets; a server that reuses addresses can listen there.
 pub(crate) struct Port {
     pub(crate) address: SocketAddr,
     _reserved: Socket,
@@ -27,7 +27,7 @@ impl Port {
     }
 }
 
-/// A running server, its port and its directory; it ends with this, and so do its own processes.
+/// A running server, its port and its directory; dropping it kills the server and its child processes.
 pub(crate) struct Program {
     pub(crate) address: SocketAddr,
     process: Child,
@@ -60,7 +60,7 @@ impl Drop for Program {
     }
 }
 
-/// A directory that servers can read which give up their rights.
+/// A directory that a server can still read after it has dropped its privileges.
 pub(crate) fn server_dir() -> TempDir {
     let directory = tempfile::tempdir().unwrap();
     let all_read = std::fs::Permissions::from_mode(0o755);

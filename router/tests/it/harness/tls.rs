@@ -1,4 +1,4 @@
-//! Certificates, and clients that speak TLS, take any certificate and show which it was.
+//! Certificates, and TLS clients that accept any certificate and tell which certificate was presented.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use tokio_rustls::client::TlsStream;
 use super::wire::Wire;
 use super::with_timeout;
 
-/// A connection below TLS.
+/// A `Wire` that runs over TLS.
 pub(crate) type TlsWire = Wire<TlsStream<TcpStream>>;
 
 /// A certificate of these hostnames until the end of the year 2099.
@@ -74,7 +74,7 @@ impl TlsClient {
 }
 
 impl TlsWire {
-    /// True when this certificate was shown.
+    /// True if the server presented this certificate.
     pub(crate) fn was_presented(&self, certificate: &Certificate) -> bool {
         let expected = CertificateDer::from_pem_slice(certificate.chain.as_bytes()).unwrap();
         self.peer_cert() == expected

@@ -26,8 +26,8 @@ pub(crate) struct WireResponse {
 impl WireResponse {
     pub(crate) fn header(&self, name: &str) -> Option<&str> {
         self.head.lines().skip(1).find_map(|line| {
-            let (found, value) = line.split_once(':')?;
-            found.eq_ignore_ascii_case(name).then(|| value.trim())
+            let (header_name, value) = line.split_once(':')?;
+            header_name.eq_ignore_ascii_case(name).then(|| value.trim())
         })
     }
 }
@@ -61,7 +61,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
         Some(String::from_utf8(head).unwrap())
     }
 
-    /// Reads exactly so many bytes; fewer when the peer closes first.
+    /// Reads exactly `length` bytes; fewer when the peer closes first.
     pub(crate) async fn read_bytes(&mut self, length: usize) -> Vec<u8> {
         while self.buffer.len() < length && self.fill().await {}
         let length = length.min(self.buffer.len());

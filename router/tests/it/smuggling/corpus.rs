@@ -1,6 +1,6 @@
 //! Requests that two parsers could read differently, and what is to become of each.
 
-/// What the path of a request is that must not arrive.
+/// The path of each request that must not reach the backend.
 pub(super) const MARKER: &[u8] = b"smuggled";
 
 /// What becomes of one hostile request.
@@ -17,22 +17,26 @@ pub(super) enum Verdict {
 pub(super) const CORPUS: &[(&str, &[u8], Verdict)] = &[
     (
         "CL.TE",
-        b"POST / HTTP/1.1\r\nhost: one.test\r\ncontent-length: 6\r\ntransfer-encoding: chunked\r\n\r\n0\r\n\r\nGET /smuggled HTTP/1.1\r\nhost: one.test\r\n\r\n",
+        b"POST / HTTP/1.1\r\nhost: one.test\r\ncontent-length: 6\r\ntransfer-encoding: chunked\r\n\r\n0\r\n\r\n\
+          GET /smuggled HTTP/1.1\r\nhost: one.test\r\n\r\n",
         Verdict::One(b""),
     ),
     (
         "TE.CL",
-        b"POST / HTTP/1.1\r\nhost: one.test\r\ntransfer-encoding: chunked\r\ncontent-length: 3\r\n\r\n1\r\na\r\n0\r\n\r\nGET /smuggled HTTP/1.1\r\nhost: one.test\r\n\r\n",
+        b"POST / HTTP/1.1\r\nhost: one.test\r\ntransfer-encoding: chunked\r\ncontent-length: 3\r\n\r\n1\r\na\r\n0\r\n\
+          \r\nGET /smuggled HTTP/1.1\r\nhost: one.test\r\n\r\n",
         Verdict::One(b"a"),
     ),
     (
         "TE.TE",
-        b"POST / HTTP/1.1\r\nhost: one.test\r\ntransfer-encoding: chunked\r\ntransfer-encoding: identity\r\n\r\n0\r\n\r\n",
+        b"POST / HTTP/1.1\r\nhost: one.test\r\ntransfer-encoding: chunked\r\ntransfer-encoding: identity\r\n\r\n0\r\n\
+          \r\n",
         Verdict::Refused,
     ),
     (
         "TE twice",
-        b"POST / HTTP/1.1\r\nhost: one.test\r\ntransfer-encoding: chunked\r\ntransfer-encoding: chunked\r\n\r\n0\r\n\r\n",
+        b"POST / HTTP/1.1\r\nhost: one.test\r\ntransfer-encoding: chunked\r\ntransfer-encoding: chunked\r\n\r\n0\r\n\
+          \r\n",
         Verdict::Refused,
     ),
     (
@@ -55,76 +59,40 @@ pub(super) const CORPUS: &[(&str, &[u8], Verdict)] = &[
         b"POST / HTTP/1.1\r\nhost: one.test\r\ncontent-length: 1\r\ncontent-length: 2\r\n\r\nab",
         Verdict::Refused,
     ),
-    (
-        "CL list",
-        b"POST / HTTP/1.1\r\nhost: one.test\r\ncontent-length: 1, 2\r\n\r\nab",
-        Verdict::Refused,
-    ),
-    (
-        "CL plus",
-        b"POST / HTTP/1.1\r\nhost: one.test\r\ncontent-length: +2\r\n\r\nab",
-        Verdict::Refused,
-    ),
-    (
-        "CL negative",
-        b"POST / HTTP/1.1\r\nhost: one.test\r\ncontent-length: -1\r\n\r\nab",
-        Verdict::Refused,
-    ),
+    ("CL list", b"POST / HTTP/1.1\r\nhost: one.test\r\ncontent-length: 1, 2\r\n\r\nab", Verdict::Refused),
+    ("CL plus", b"POST / HTTP/1.1\r\nhost: one.test\r\ncontent-length: +2\r\n\r\nab", Verdict::Refused),
+    ("CL negative", b"POST / HTTP/1.1\r\nhost: one.test\r\ncontent-length: -1\r\n\r\nab", Verdict::Refused),
     (
         "CL huge",
         b"POST / HTTP/1.1\r\nhost: one.test\r\ncontent-length: 99999999999999999999999\r\n\r\nab",
         Verdict::Refused,
     ),
-    (
-        "CL hexadecimal",
-        b"POST / HTTP/1.1\r\nhost: one.test\r\ncontent-length: 0x2\r\n\r\nab",
-        Verdict::Refused,
-    ),
+    ("CL hexadecimal", b"POST / HTTP/1.1\r\nhost: one.test\r\ncontent-length: 0x2\r\n\r\nab", Verdict::Refused),
     (
         "TE on 1.0",
         b"POST / HTTP/1.0\r\nhost: one.test\r\ntransfer-encoding: chunked\r\n\r\n0\r\n\r\n",
         Verdict::Refused,
     ),
-    (
-        "space before colon",
-        b"POST / HTTP/1.1\r\nhost: one.test\r\ncontent-length : 2\r\n\r\nab",
-        Verdict::Refused,
-    ),
+    ("space before colon", b"POST / HTTP/1.1\r\nhost: one.test\r\ncontent-length : 2\r\n\r\nab", Verdict::Refused),
     (
         "obs-fold",
         b"POST / HTTP/1.1\r\nhost: one.test\r\ntransfer-encoding:\r\n chunked\r\n\r\n0\r\n\r\n",
         Verdict::Refused,
     ),
-    (
-        "header without a colon",
-        b"GET / HTTP/1.1\r\nhost: one.test\r\nsmuggled\r\n\r\n",
-        Verdict::Refused,
-    ),
+    ("header without a colon", b"GET / HTTP/1.1\r\nhost: one.test\r\nsmuggled\r\n\r\n", Verdict::Refused),
     (
         "bare CR in a header",
         b"GET / HTTP/1.1\r\nhost: one.test\r\nx: a\rtransfer-encoding: chunked\r\n\r\n",
         Verdict::Refused,
     ),
-    (
-        "NUL in a header",
-        b"GET / HTTP/1.1\r\nhost: one.test\r\nx: a\0b\r\n\r\n",
-        Verdict::Refused,
-    ),
-    (
-        "host twice",
-        b"GET / HTTP/1.1\r\nhost: one.test\r\nhost: two.test\r\n\r\n",
-        Verdict::Refused,
-    ),
+    ("NUL in a header", b"GET / HTTP/1.1\r\nhost: one.test\r\nx: a\0b\r\n\r\n", Verdict::Refused),
+    ("host twice", b"GET / HTTP/1.1\r\nhost: one.test\r\nhost: two.test\r\n\r\n", Verdict::Refused),
     (
         "absolute target beside another host",
         b"GET http://two.test/ HTTP/1.1\r\nhost: one.test\r\n\r\n",
         Verdict::Refused,
     ),
-    (
-        "space in the target",
-        b"GET /a HTTP/1.1 /b HTTP/1.1\r\nhost: one.test\r\n\r\n",
-        Verdict::Refused,
-    ),
+    ("space in the target", b"GET /a HTTP/1.1 /b HTTP/1.1\r\nhost: one.test\r\n\r\n", Verdict::Refused),
     (
         "chunk size with a plus",
         b"POST / HTTP/1.1\r\nhost: one.test\r\ntransfer-encoding: chunked\r\n\r\n+1\r\na\r\n0\r\n\r\n",
@@ -140,11 +108,7 @@ pub(super) const CORPUS: &[(&str, &[u8], Verdict)] = &[
         b"POST / HTTP/1.1\r\nhost: one.test\r\ntransfer-encoding: chunked\r\n\r\n1\r\nab\r\n0\r\n\r\n",
         Verdict::Refused,
     ),
-    (
-        "bare LF",
-        b"GET / HTTP/1.1\nhost: one.test\n\n",
-        Verdict::One(b""),
-    ),
+    ("bare LF", b"GET / HTTP/1.1\nhost: one.test\n\n", Verdict::One(b"")),
     (
         "chunk extension",
         b"POST / HTTP/1.1\r\nhost: one.test\r\ntransfer-encoding: chunked\r\n\r\n1;a=b\r\na\r\n0\r\n\r\n",
@@ -155,14 +119,11 @@ pub(super) const CORPUS: &[(&str, &[u8], Verdict)] = &[
         b"POST / HTTP/1.1\r\nhost: one.test\r\ncontent-length: 1\r\ncontent-length: 1\r\n\r\na",
         Verdict::One(b"a"),
     ),
-    (
-        "a length on GET",
-        b"GET / HTTP/1.1\r\nhost: one.test\r\ncontent-length: 1\r\n\r\na",
-        Verdict::One(b"a"),
-    ),
+    ("a length on GET", b"GET / HTTP/1.1\r\nhost: one.test\r\ncontent-length: 1\r\n\r\na", Verdict::One(b"a")),
     (
         "trailers",
-        b"POST / HTTP/1.1\r\nhost: one.test\r\ntrailer: x-smuggled\r\ntransfer-encoding: chunked\r\n\r\n1\r\na\r\n0\r\nx-smuggled: 1\r\n\r\n",
+        b"POST / HTTP/1.1\r\nhost: one.test\r\ntrailer: x-smuggled\r\ntransfer-encoding: chunked\r\n\r\n1\r\na\r\n\
+          0\r\nx-smuggled: 1\r\n\r\n",
         Verdict::One(b"a"),
     ),
     (
@@ -177,12 +138,14 @@ pub(super) const CORPUS: &[(&str, &[u8], Verdict)] = &[
     ),
     (
         "such a target before chunks that look like a head",
-        b"POST /a\"b HTTP/1.1\r\nhost: one.test\r\ntransfer-encoding: chunked\r\n\r\n11\r\nGET /\" HTTP/1.1\r\n\r\n0\r\n\r\n",
+        b"POST /a\"b HTTP/1.1\r\nhost: one.test\r\ntransfer-encoding: chunked\r\n\r\n11\r\nGET /\" HTTP/1.1\r\n\r\n\
+          0\r\n\r\n",
         Verdict::One(b"GET /\" HTTP/1.1\r\n"),
     ),
     (
         "such a target beside two framings",
-        b"POST /a\"b HTTP/1.1\r\nhost: one.test\r\ncontent-length: 6\r\ntransfer-encoding: chunked\r\n\r\n0\r\n\r\nGET /smuggled\" HTTP/1.1\r\nhost: one.test\r\n\r\n",
+        b"POST /a\"b HTTP/1.1\r\nhost: one.test\r\ncontent-length: 6\r\ntransfer-encoding: chunked\r\n\r\n0\r\n\r\n\
+          GET /smuggled\" HTTP/1.1\r\nhost: one.test\r\n\r\n",
         Verdict::One(b""),
     ),
     (
@@ -197,29 +160,19 @@ pub(super) const CORPUS: &[(&str, &[u8], Verdict)] = &[
     ),
     (
         "such a target after chunks",
-        b"POST / HTTP/1.1\r\nhost: one.test\r\ntransfer-encoding: chunked\r\n\r\n1\r\na\r\n0\r\n\r\nGET /c<d HTTP/1.1\r\nhost: one.test\r\n\r\n",
+        b"POST / HTTP/1.1\r\nhost: one.test\r\ntransfer-encoding: chunked\r\n\r\n1\r\na\r\n0\r\n\r\n\
+          GET /c<d HTTP/1.1\r\nhost: one.test\r\n\r\n",
         Verdict::Two,
     ),
     (
         "a trailer with a bare LF",
-        b"POST / HTTP/1.1\r\nhost: one.test\r\ntransfer-encoding: chunked\r\n\r\n0\r\nx: 1\n\r\nGET /smuggled HTTP/1.1\r\nhost: one.test\r\n\r\n",
+        b"POST / HTTP/1.1\r\nhost: one.test\r\ntransfer-encoding: chunked\r\n\r\n0\r\nx: 1\n\r\n\
+          GET /smuggled HTTP/1.1\r\nhost: one.test\r\n\r\n",
         Verdict::One(b""),
     ),
-    (
-        "a lone CR before the request",
-        b"\rGET / HTTP/1.1\r\nhost: one.test\r\n\r\n",
-        Verdict::Refused,
-    ),
-    (
-        "a lone CR in the target",
-        b"GET /a\"\rb HTTP/1.1\r\nhost: one.test\r\n\r\n",
-        Verdict::Refused,
-    ),
-    (
-        "pipelined",
-        b"GET / HTTP/1.1\r\nhost: one.test\r\n\r\nGET / HTTP/1.1\r\nhost: one.test\r\n\r\n",
-        Verdict::Two,
-    ),
+    ("a lone CR before the request", b"\rGET / HTTP/1.1\r\nhost: one.test\r\n\r\n", Verdict::Refused),
+    ("a lone CR in the target", b"GET /a\"\rb HTTP/1.1\r\nhost: one.test\r\n\r\n", Verdict::Refused),
+    ("pipelined", b"GET / HTTP/1.1\r\nhost: one.test\r\n\r\nGET / HTTP/1.1\r\nhost: one.test\r\n\r\n", Verdict::Two),
     (
         "obs-fold of a plain header",
         b"GET / HTTP/1.1\r\nhost: one.test\r\nx: a\r\n transfer-encoding: chunked\r\n\r\n",
@@ -250,19 +203,12 @@ pub(super) const CORPUS: &[(&str, &[u8], Verdict)] = &[
         b"POST / HTTP/1.1\r\nhost: one.test\r\ntransfer-encoding: chunked\r\n\r\n1;a\nb\r\na\r\n0\r\n\r\n",
         Verdict::Refused,
     ),
-    (
-        "the same host twice",
-        b"GET / HTTP/1.1\r\nhost: one.test\r\nhost: one.test\r\n\r\n",
-        Verdict::Refused,
-    ),
-    (
-        "control character in a name",
-        b"GET / HTTP/1.1\r\nhost: one.test\r\nx\x01y: a\r\n\r\n",
-        Verdict::Refused,
-    ),
+    ("the same host twice", b"GET / HTTP/1.1\r\nhost: one.test\r\nhost: one.test\r\n\r\n", Verdict::Refused),
+    ("control character in a name", b"GET / HTTP/1.1\r\nhost: one.test\r\nx\x01y: a\r\n\r\n", Verdict::Refused),
     (
         "framing with underscores",
-        b"POST / HTTP/1.1\r\nhost: one.test\r\ncontent_length: 9\r\ntransfer_encoding: chunked\r\ncontent-length: 1\r\n\r\na",
+        b"POST / HTTP/1.1\r\nhost: one.test\r\ncontent_length: 9\r\ntransfer_encoding: chunked\r\n\
+          content-length: 1\r\n\r\na",
         Verdict::One(b"a"),
     ),
     (
@@ -280,54 +226,14 @@ pub(super) const CORPUS: &[(&str, &[u8], Verdict)] = &[
         b"GET / HTTP/1.1\r\nhost: one.test\r\nconnection: host, x-forwarded-for\r\n\r\n",
         Verdict::One(b""),
     ),
-    (
-        "absolute target",
-        b"GET http://one.test/a?b HTTP/1.1\r\nhost: one.test\r\n\r\n",
-        Verdict::One(b""),
-    ),
-    (
-        "path beyond the root",
-        b"GET /a/../../smuggle HTTP/1.1\r\nhost: one.test\r\n\r\n",
-        Verdict::One(b""),
-    ),
-    (
-        "encoded dots",
-        b"GET /a/%2e%2e/%2E%2e/b%2fc HTTP/1.1\r\nhost: one.test\r\n\r\n",
-        Verdict::One(b""),
-    ),
-    (
-        "path like a host",
-        b"GET //two.test//a HTTP/1.1\r\nhost: one.test\r\n\r\n",
-        Verdict::One(b""),
-    ),
-    (
-        "path with a parameter",
-        b"GET /a;b=c/..;/d HTTP/1.1\r\nhost: one.test\r\n\r\n",
-        Verdict::One(b""),
-    ),
-    (
-        "encoded NUL",
-        b"GET /a%00b HTTP/1.1\r\nhost: one.test\r\n\r\n",
-        Verdict::One(b""),
-    ),
-    (
-        "encoded end of the line",
-        b"GET /a%0d%0ahost:%20two.test HTTP/1.1\r\nhost: one.test\r\n\r\n",
-        Verdict::One(b""),
-    ),
-    (
-        "two questions",
-        b"GET /a?b?c=%3f HTTP/1.1\r\nhost: one.test\r\n\r\n",
-        Verdict::One(b""),
-    ),
-    (
-        "fragment",
-        b"GET /a?b#c HTTP/1.1\r\nhost: one.test\r\n\r\n",
-        Verdict::One(b""),
-    ),
-    (
-        "backslashes",
-        b"GET /a\\..\\b HTTP/1.1\r\nhost: one.test\r\n\r\n",
-        Verdict::One(b""),
-    ),
+    ("absolute target", b"GET http://one.test/a?b HTTP/1.1\r\nhost: one.test\r\n\r\n", Verdict::One(b"")),
+    ("path beyond the root", b"GET /a/../../smuggle HTTP/1.1\r\nhost: one.test\r\n\r\n", Verdict::One(b"")),
+    ("encoded dots", b"GET /a/%2e%2e/%2E%2e/b%2fc HTTP/1.1\r\nhost: one.test\r\n\r\n", Verdict::One(b"")),
+    ("path like a host", b"GET //two.test//a HTTP/1.1\r\nhost: one.test\r\n\r\n", Verdict::One(b"")),
+    ("path with a parameter", b"GET /a;b=c/..;/d HTTP/1.1\r\nhost: one.test\r\n\r\n", Verdict::One(b"")),
+    ("encoded NUL", b"GET /a%00b HTTP/1.1\r\nhost: one.test\r\n\r\n", Verdict::One(b"")),
+    ("encoded end of the line", b"GET /a%0d%0ahost:%20two.test HTTP/1.1\r\nhost: one.test\r\n\r\n", Verdict::One(b"")),
+    ("two questions", b"GET /a?b?c=%3f HTTP/1.1\r\nhost: one.test\r\n\r\n", Verdict::One(b"")),
+    ("fragment", b"GET /a?b#c HTTP/1.1\r\nhost: one.test\r\n\r\n", Verdict::One(b"")),
+    ("backslashes", b"GET /a\\..\\b HTTP/1.1\r\nhost: one.test\r\n\r\n", Verdict::One(b"")),
 ];

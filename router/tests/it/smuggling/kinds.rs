@@ -27,7 +27,7 @@ pub(super) struct ServerKind {
 
 pub(super) const NGINX: ServerKind = ServerKind {
     program: need::NGINX,
-    // It passes requests on to itself, because only then it reads their bodies.
+    // nginx proxies requests to itself, because only then does it read their bodies.
     configuration: (
         "nginx.conf",
         r#"
@@ -132,9 +132,11 @@ impl ServerKind {
     /// Starts the server on a free port.
     pub(super) async fn start(&self) -> Program {
         let program = self.program.path();
-        let (directory, port) = (server_dir(), Port::reserve());
+        let directory = server_dir();
+        let port = Port::reserve();
         let path = directory.path().to_str().unwrap().to_owned();
         let number = port.address.port().to_string();
+
         let fill = |text: &str| text.replace("PLACE", &path).replace("PORT", &number);
         let (name, text) = self.configuration;
         std::fs::write(directory.path().join(name), fill(text)).unwrap();

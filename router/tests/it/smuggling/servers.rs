@@ -1,7 +1,7 @@
 //! The same requests on their way to servers that others wrote.
 //!
-//! Between the router and the server stands a listener that keeps what both say. The server's own
-//! account of each request is compared with the only way in which its bytes can be read.
+//! A proxy between the router and the server records what both send. The server's own account of each request is
+//! compared with the only way in which its bytes can be read.
 
 use std::mem::take;
 use std::net::SocketAddr;
@@ -60,14 +60,17 @@ async fn check(kind: &ServerKind) {
 
     for (name, bytes, verdict) in CORPUS {
         let expected = send_case(&world, name, bytes, *verdict).await;
-        // By now the server has answered everything before it on a connection that is used again.
+        // Once this request is answered, the server has also answered all earlier ones on the reused connection.
         let mut wire = Wire::connect(world.address()).await;
         wire.send("GET /last HTTP/1.1\r\nhost: one.test\r\n\r\n").await;
         assert_eq!(wire.read_answer().await.expect(name).status, 200, "{name}");
 
         let transcripts: Vec<Transcript> = transcripts.lock().unwrap().iter_mut().map(take).collect();
-        let received = transcripts.iter().filter(|transcript| !transcript.received.is_empty());
-        let seen: usize = received.map(|transcript| transcript.compare(name)).sum();
+        let seen: usize = transcripts
+            .iter()
+            .filter(|transcript| !transcript.received.is_empty())
+            .map(|transcript| transcript.compare(name))
+            .sum();
         assert_eq!(seen, expected + 1, "{name}: requests that the server saw");
     }
 }
@@ -77,7 +80,7 @@ async fn send_case(world: &World, name: &str, bytes: &[u8], verdict: Verdict) ->
     let mut wire = Wire::connect(world.address()).await;
     wire.send(bytes).await;
     let mut answer = wire.read_answer().await.expect(name);
-    let mut seen = match verdict {
+    let mut forwarded = match verdict {
         Verdict::Refused => {
             assert!(answer.header("x-pm-router-error").is_some(), "{name}");
             0
@@ -88,13 +91,14 @@ async fn send_case(world: &World, name: &str, bytes: &[u8], verdict: Verdict) ->
             2
         }
     };
+
     if answer.header("connection") != Some("close") {
         wire.send("GET /next HTTP/1.1\r\nhost: one.test\r\nconnection: close\r\n\r\n").await;
         assert_eq!(wire.read_answer().await.expect(name).status, 200, "{name}");
-        seen += 1;
+        forwarded += 1;
     }
     assert_eq!(wire.read_to_end().await, b"", "{name}");
-    seen
+    forwarded
 }
 
 impl Transcript {
@@ -105,6 +109,7 @@ impl Transcript {
         let answers: Vec<&str> = received.split("HTTP/1.1 ").skip(1).collect();
         let sent = requests(&self.sent);
         assert_eq!(answers.len(), sent.len(), "{name}: {received}");
+
         for ((head, body), answer) in sent.iter().zip(answers) {
             let line = head.split(" HTTP/1.1").next().unwrap();
             let expected = format!("\nseen {line} {} 127.0.0.1\n", body.len());
@@ -116,7 +121,7 @@ impl Transcript {
     }
 }
 
-/// Passes connections on to `server` and keeps what is said on them.
+/// Passes connections on to `server` and records the bytes in both directions.
 async fn recording_proxy(server: SocketAddr) -> (Script, Transcripts) {
     let transcripts = Transcripts::default();
     let recorded = Arc::clone(&transcripts);
@@ -129,10 +134,11 @@ async fn recording_proxy(server: SocketAddr) -> (Script, Transcripts) {
                 transcripts.push(Transcript::default());
                 transcripts.len() - 1
             };
+
             let (from_router, to_router) = router.into_split();
             let (from_server, to_server) = server.into_split();
-            let record = |bytes: &[u8], record: fn(&mut Transcript) -> &mut Vec<u8>| {
-                record(&mut transcripts.lock().unwrap()[number]).extend_from_slice(bytes);
+            let record = |bytes: &[u8], direction: fn(&mut Transcript) -> &mut Vec<u8>| {
+                direction(&mut transcripts.lock().unwrap()[number]).extend_from_slice(bytes);
             };
             tokio::select! {
                 () = relay(from_router, to_server, |bytes| record(bytes, |transcript| &mut transcript.sent)) => {}

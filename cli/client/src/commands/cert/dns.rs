@@ -50,29 +50,35 @@ enum ProviderName {
 }
 
 pub(super) async fn run(connection: &Connection, arguments: &DnsArguments) -> CommandResult {
-    let (client, output) = (&connection.client, connection.output);
+    let client = &connection.client;
+    let output = connection.output;
     let Some(zone) = arguments.zone.clone() else {
         let zones = connection.get(&LIST, (), LIST.action).await?;
-        let rows = zones.iter().map(|one| vec![one.zone.clone(), one.provider.clone()]);
+        let rows = zones.iter().map(|zone| vec![zone.zone.clone(), zone.provider.clone()]);
         return output.result(&zones, |_| table(&["ZONE", "PROVIDER"], rows));
     };
-    let (action, key) = (format!("set the DNS provider of `{zone}`"), idempotency_key()?);
-    let done = match provider(arguments, &action)? {
+
+    let action = format!("set the DNS provider of `{zone}`");
+    let key = idempotency_key()?;
+    let result = match provider(arguments, &action)? {
         Some(provider) => {
             let request = DnsZoneRequest {
                 secret: Secrets::new(&action).ask(&format!("Token or key for {}", provider.name()))?,
                 provider,
                 endpoint: arguments.endpoint.clone(),
             };
-            let set = client.change(&SET, zone.clone(), &request, Some(&key)).await;
-            set.map(|()| format!("Created and removed a test record. Wildcards in `{zone}` can get certificates now."))
+            client
+                .change(&SET, zone.clone(), &request, Some(&key))
+                .await
+                .map(|()| format!("Created and removed a test record. Wildcards in `{zone}` can get certificates now."))
         }
-        None => {
-            let removed = client.change(&REMOVE, zone.clone(), &(), Some(&key)).await;
-            removed.map(|()| format!("Removed the DNS provider of `{zone}`."))
-        }
+        None => client
+            .change(&REMOVE, zone.clone(), &(), Some(&key))
+            .await
+            .map(|()| format!("Removed the DNS provider of `{zone}`.")),
     };
-    let text = done.map_err(connection.failed(action))?;
+
+    let text = result.map_err(connection.failed(action))?;
     output.result(&json!({ "zone": zone }), |_| text)
 }
 

@@ -50,14 +50,18 @@ pub(crate) struct BackupArguments {
     /// List the backups in the bucket.
     #[arg(long, group = "what")]
     list: bool,
-    /// Read everything that a restore would, from a backup or the lines of `pm cluster bucket` [default: standard input].
-    #[arg(long, group = "what", value_name = "FILE", num_args = 0..=1, default_missing_value = STANDARD_STREAM, value_parser = value::path(), value_hint = ValueHint::FilePath)]
+    /// Read everything that a restore would, from a backup or the lines of `pm cluster bucket`
+    /// [default: standard input].
+    #[arg(long, group = "what", value_name = "FILE", num_args = 0..=1, default_missing_value = STANDARD_STREAM)]
+    #[arg(value_parser = value::path(), value_hint = ValueHint::FilePath)]
     pub(crate) check: Option<PathBuf>,
     /// With --check, also write the backup with all packages to one file.
-    #[arg(long, requires = "check", conflicts_with_all = ["file", "bucket", "every", "list", "accept_risk"], value_name = "FILE", value_parser = value::path(), value_hint = ValueHint::FilePath)]
+    #[arg(long, requires = "check", conflicts_with_all = ["file", "bucket", "every", "list", "accept_risk"])]
+    #[arg(value_name = "FILE", value_parser = value::path(), value_hint = ValueHint::FilePath)]
     pub(crate) save: Option<PathBuf>,
     /// Accept that the loss of one machine may cost everything, so that the status does not report it; `no` ends that.
-    #[arg(long, group = "what", value_name = "YES|NO", num_args = 0..=1, default_missing_value = "yes", value_parser = BoolishValueParser::new(), hide_possible_values = true)]
+    #[arg(long, group = "what", value_name = "YES|NO", num_args = 0..=1, default_missing_value = "yes")]
+    #[arg(value_parser = BoolishValueParser::new(), hide_possible_values = true)]
     accept_risk: Option<bool>,
     /// Choose another passphrase, for this backup and later ones.
     #[arg(long, conflicts_with_all = ["file", "list", "check", "accept_risk"])]
@@ -70,7 +74,7 @@ pub(crate) struct BackupArguments {
 const ACTION: &str = "back up the cluster";
 /// The interval that means no schedule.
 const OFF: Span = Span(0);
-/// The time between two questions about a backup in progress.
+/// The time between two requests for the state of a backup in progress.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 impl BackupArguments {
@@ -111,42 +115,47 @@ pub(super) async fn run(connection: &Connection, arguments: &BackupArguments) ->
         }
         None => back_up_to_bucket(connection, arguments).await?,
     }
+
     connection.print(&view(connection).await?, describe)
 }
 
 /// Replaces a file only with a backup that is complete and checked.
 async fn download(connection: &Connection, arguments: &BackupArguments, path: &Path) -> CommandResult {
     let action = format!("back up the cluster to {}", path.display());
-    let instead = "`pm cluster backup - > FILE` writes the backup without checking it; keep that file private";
-    let server = crate::program::server("check a downloaded backup", instead)?;
+    let alternative = "`pm cluster backup - > FILE` writes the backup without checking it; keep that file private";
+    let server = crate::program::server("check a downloaded backup", alternative)?;
+
     let failed = |error: io::Error| CommandError::file(&action, &error);
     let directory = directory_of(path);
     if path.exists() && !path.is_file() {
         return Err(CommandError::new(code::FILE, action, "it is not a regular file"));
     }
-    // The name is always the same, so that a later run removes the keys that an interrupted one has left there.
+
+    // The name is always the same, so that a later run removes the file of an interrupted run, which contains keys.
     let name = format!(".{}.partial", path.file_name().unwrap_or_default().display());
     host::remove_if_present(&directory.join(&name)).map_err(failed)?;
-    let partial = tempfile::Builder::new().prefix(&name).rand_bytes(0).tempfile_in(directory);
-    let mut partial = partial.map_err(failed)?;
+    let mut partial = tempfile::Builder::new().prefix(&name).rand_bytes(0).tempfile_in(directory).map_err(failed)?;
+
     let omissions = services::prepare(connection, arguments).await?;
-    let chunks = connection.client.stream(&DOWNLOAD, (), None).await;
-    let mut chunks = pin!(chunks.map_err(connection.failed(&action))?);
+    let chunks = connection.client.stream(&DOWNLOAD, (), None).await.map_err(connection.failed(&action))?;
+    let mut chunks = pin!(chunks);
     while let Some(chunk) = chunks.next().await {
         partial.write_all(&chunk.map_err(connection.failed(&action))?).map_err(failed)?;
     }
-    let missing = (server.verify_backup)(partial.path(), &action)?;
+
+    let missing_count = (server.verify_backup)(partial.path(), &action)?;
     let size = partial.as_file().metadata().map_err(failed)?.len();
     partial.as_file().sync_all().map_err(failed)?;
     partial.persist(path).map_err(|error| failed(error.error))?;
     host::sync_directory(directory).map_err(failed)?;
-    let result = json!({ "file": path, "size": size, "lacks": omissions, "missing_packages": missing });
+
+    let result = json!({ "file": path, "size": size, "lacks": omissions, "missing_packages": missing_count });
     connection.print(&result, |_| {
         format!(
             "Wrote and checked {} ({}). Keep it private: it has the key to all secrets.\n{}",
             path.display(),
             ByteSize(size),
-            missing_packages(missing).unwrap_or_default()
+            missing_packages(missing_count).unwrap_or_default()
         )
     })
 }
@@ -158,8 +167,12 @@ pub fn directory_of(path: &Path) -> &Path {
 
 /// A notice about the packages that a backup lacks.
 pub(crate) fn missing_packages(count: usize) -> Option<String> {
-    (count > 0).then(|| format!(
-        "notice: the backup lacks {count} of the packages, because no pacemaker had them or the bucket has lost them: deploy or back up their applications again"
+    if count == 0 {
+        return None;
+    }
+    Some(format!(
+        "notice: the backup lacks {count} of the packages, because no pacemaker had them or the bucket has lost them: \
+         deploy or back up their applications again"
     ))
 }
 
@@ -175,10 +188,12 @@ async fn back_up_to_bucket(connection: &Connection, arguments: &BackupArguments)
         every: arguments.every,
         with_services: false,
     };
+
     services::prepare(connection, arguments).await?;
     connection.change(&CREATE, (), &request, ACTION).await?;
     follow(connection).await?;
-    // The run that has set the passphrase and the schedule may have been interrupted.
+
+    // The lines are also printed with `--every`, because the run that set the passphrase may have been interrupted.
     if (should_prompt || arguments.every.is_some())
         && let Some(BucketAddress { url, endpoint, region, access_key }) = view(connection).await?.bucket
     {
@@ -188,16 +203,19 @@ async fn back_up_to_bucket(connection: &Connection, arguments: &BackupArguments)
             passphrase: None,
         };
         connection.inform(&format!(
-            "For `pm up --restore FILE`, keep these lines outside the cluster. It asks for the secrets that you do not fill in.\n\n{}",
+            "For `pm up --restore FILE`, keep these lines outside the cluster. \
+             It asks for the secrets that you do not fill in.\n\n{}",
             lines.reveal()
         ));
     }
+
     Ok(())
 }
 
 /// Waits until the backup that was ordered is in the bucket and checked.
 pub(crate) async fn follow(connection: &Connection) -> CommandResult {
     connection.progress.spin("backing up the cluster …");
+
     let mut polls = tokio::time::interval(POLL_INTERVAL);
     loop {
         polls.tick().await;
@@ -214,12 +232,14 @@ pub(crate) async fn view(connection: &Connection) -> CommandResult<ClusterBackup
 }
 
 fn describe(view: &ClusterBackupsView) -> String {
-    let rows = view.backups.iter().map(|one| vec![ago(one.at), ByteSize(one.size).to_string(), one.url.clone()]);
+    let rows =
+        view.backups.iter().map(|backup| vec![ago(backup.at), ByteSize(backup.size).to_string(), backup.url.clone()]);
     let schedule = view.every.map_or_else(
         || "No backups are scheduled.".to_owned(),
         |every| format!("A backup is made every {}.", every.rounded()),
     );
     let failure = view.failure.as_ref().map(|reason| format!(" The last one failed: {reason}"));
     let risk = if view.is_risk_accepted { " The risk of losing a machine is accepted." } else { "" };
+
     format!("{}{schedule}{}{risk}", table(&["MADE", "SIZE", "OBJECT"], rows), failure.unwrap_or_default())
 }

@@ -44,16 +44,21 @@ pub(super) async fn run(connection: &Connection, arguments: &BucketArguments) ->
         Some(bucket) => order_backups(connection, arguments, bucket).await?,
         None => None,
     };
+
     // The lines are needed even if a part of the first backup fails.
     let outcome = match lines {
         Some(_) => backup::follow(connection).await,
         None => Ok(()),
     };
+
     let output =
         BucketOutput { store: store::show(connection).await?, restore_lines: lines.map(|lines| lines.reveal()) };
     connection.print(&output, |output| {
         let lines = output.restore_lines.as_ref().map(|lines| {
-            format!("\nKeep these lines in a private file outside the cluster. `pm up --restore FILE` needs\nnothing else, and `pm cluster backup --check FILE` rehearses that.\n\n{lines}")
+            format!(
+                "\nKeep these lines in a private file outside the cluster. `pm up --restore FILE` needs\n\
+                 nothing else, and `pm cluster backup --check FILE` rehearses that.\n\n{lines}"
+            )
         });
         store::describe(&output.store) + &lines.unwrap_or_default()
     })?;
@@ -69,16 +74,21 @@ async fn order_backups(
     let view = backup::view(connection).await?;
     // `pm dev` cannot be restored, and older clusters do not back up their services for it.
     let status = connection.cluster_status(ACTION).await?;
-    let is_able = !view.copies.is_empty() && status.protocol.supports(Feature::CompleteClusterBackups);
-    let passphrase = if is_able { ask_passphrase(connection, arguments)? } else { None };
+    let supports_restore = !view.copies.is_empty() && status.protocol.supports(Feature::CompleteClusterBackups);
+    let passphrase = if supports_restore { ask_passphrase(connection, arguments)? } else { None };
+
     let Some(passphrase) = passphrase else {
         if view.every.is_none() {
-            connection.inform("notice: a restore also needs a backup of the cluster itself: `pm cluster backup --every 1d` makes them");
+            connection.inform(
+                "notice: a restore also needs a backup of the cluster itself: \
+                 `pm cluster backup --every 1d` makes them",
+            );
         } else {
             connection.inform("notice: put this bucket and its key into the lines that you keep for `pm up --restore`");
         }
         return Ok(None);
     };
+
     let request = ClusterBackupRequest {
         passphrase: Some(passphrase.clone()),
         every: view.every.or(Some(DAILY)),

@@ -1,6 +1,6 @@
 //! `pm cluster check`: deploys a trial application, examines its instances from inside and outside, and deletes it.
 //!
-//! It is an ordinary application, so it meets the same unit, sandbox, firewall and router as those of users.
+//! The trial is an ordinary application, so it gets the same unit, sandbox, firewall and router as users' applications.
 
 mod outside;
 mod trial;
@@ -50,7 +50,7 @@ impl Finding {
 pub(super) async fn run(connection: &Connection, arguments: &CheckArguments) -> CommandResult {
     let findings = findings(connection, arguments).await?;
     connection.print(&findings, |findings| human(findings))?;
-    findings.iter().all(|one| one.problem.is_none()).then_some(()).ok_or_else(CommandError::problems_found)
+    if findings.iter().all(|finding| finding.problem.is_none()) { Ok(()) } else { Err(CommandError::problems_found()) }
 }
 
 /// Runs all checks.
@@ -60,11 +60,13 @@ pub(crate) async fn findings(connection: &Connection, arguments: &CheckArguments
     let hearts = nodes
         .iter()
         .filter(|node| node.description.roles.contains(&Role::Heart) && !node.description.builds.is_reserved);
+
     connection.progress.spin("running a trial instance …");
     // Older clusters have no isolation.
     let isolation = connection.get(&isolation::VIEW, (), ACTION).await.ok().filter(|view| view.is_on);
     let closed = isolation.as_ref().map(|view| closed_addresses(&nodes, &view.opened));
     let trial = Trial::deploy(connection, hearts.clone().count(), &arguments.check_target, closed.as_deref()).await;
+
     let mut findings = Vec::new();
     for node in hearts {
         findings.extend(sandbox(connection, node).await);
@@ -73,6 +75,7 @@ pub(crate) async fn findings(connection: &Connection, arguments: &CheckArguments
         Ok(trial) => findings.extend(examine(connection, trial, &nodes, arguments).await),
         Err(error) => findings.push(Finding { node: None, check: "starts", problem: Some(error.human()) }),
     }
+
     if let Err(error) = trial::delete(connection).await {
         findings.push(Finding { node: None, check: "is deleted", problem: Some(error.human()) });
     }
@@ -80,7 +83,7 @@ pub(crate) async fn findings(connection: &Connection, arguments: &CheckArguments
     Ok(findings)
 }
 
-/// Programs of the nodes that an isolated application must not reach: the APIs of the first few, which always listen.
+/// The addresses that an isolated application must not reach: the APIs of the first few nodes, which always listen.
 fn closed_addresses(nodes: &[Node], opened: &[SocketAddr]) -> Vec<SocketAddr> {
     const NODES_MAX: usize = 8;
     let apis = nodes.iter().filter_map(|node| {
@@ -90,9 +93,10 @@ fn closed_addresses(nodes: &[Node], opened: &[SocketAddr]) -> Vec<SocketAddr> {
     apis.filter(|api| !opened.contains(api)).take(NODES_MAX).collect()
 }
 
-/// The features of sandboxes that a node lacks by its own account.
+/// The features of sandboxes that a node reports as missing.
 async fn sandbox(connection: &Connection, node: &Node) -> Option<Finding> {
     let isolation = connection.client.node(node.id).await.ok()?.isolation?;
+
     let problem = if isolation.files == Files::Shared || !isolation.has_users {
         format!(
             "{}. Run its agent as root on Linux 5.12 or later, without `isolation: none`",
@@ -103,12 +107,14 @@ async fn sandbox(connection: &Connection, node: &Node) -> Option<Finding> {
     } else {
         return None;
     };
+
     Some(Finding::new(node, "is isolated", Some(problem)))
 }
 
 async fn examine(connection: &Connection, trial: &Trial, nodes: &[Node], arguments: &CheckArguments) -> Vec<Finding> {
     // Older clusters have no firewall.
     let firewall = connection.get(&VIEW, (), VIEW.action).await.ok();
+
     let checks = nodes.iter().map(async |node| {
         let mut findings = Vec::new();
         let instance = trial.instances.iter().find(|instance| instance.node == node.id);
@@ -126,6 +132,7 @@ async fn examine(connection: &Connection, trial: &Trial, nodes: &[Node], argumen
         } else if node.description.roles.contains(&Role::Heart) {
             connection.inform(&format!("notice: node {} got no trial instance", node.id));
         }
+
         if node.description.roles.contains(&Role::Router) {
             findings.push(Finding::new(
                 node,
@@ -133,12 +140,13 @@ async fn examine(connection: &Connection, trial: &Trial, nodes: &[Node], argumen
                 outside::request(node, &trial.url).await.err(),
             ));
         }
+
         if let Some(port) = instance.and_then(|instance| instance.port) {
-            let (check, problem) = outside::bypass(node, port, nodes, firewall.as_ref()).await;
-            findings.push(Finding::new(node, check, problem));
+            findings.push(outside::bypass(node, port, nodes, firewall.as_ref()).await);
         }
         findings
     });
+
     join_all(checks).await.into_iter().flatten().collect()
 }
 
@@ -146,34 +154,46 @@ async fn examine(connection: &Connection, trial: &Trial, nodes: &[Node], argumen
 fn inside(node: &Node, log: &str, target: &common::node_settings::Endpoint) -> Vec<Finding> {
     let id = node.id;
     let expect = |line: &str, check, fix: String| {
-        Finding::new(node, check, (!log.lines().any(|one| one == line)).then_some(fix))
+        Finding::new(node, check, (!log.lines().any(|printed| printed == line)).then_some(fix))
     };
+
     let mut findings = vec![
         expect(
             "isolated",
             "is isolated",
             format!(
-                "it is root, or sees the files or processes of the machine: `pm node show {id}` says what the machine lacks"
+                "it is root, or sees the files or processes of the machine: \
+                 `pm node show {id}` says what the machine lacks"
             ),
         ),
         expect(
             &format!("memory {MEMORY_BYTES}"),
             "reads its memory limit",
             format!(
-                "its control group does not show the limit. The kernel needs the memory controller (boot with `cgroup_enable=memory`), and the agent must be allowed to use it: see `pm node show {id}`"
+                "its control group does not show the limit. The kernel needs the memory controller (boot with \
+                 `cgroup_enable=memory`), and the agent must be allowed to use it: see `pm node show {id}`"
             ),
         ),
         expect(
             "resolves",
             "resolves names",
             format!(
-                "it found no address for {}. Check the name servers in /etc/resolv.conf, and that the firewall lets the interfaces pm-veth* reach them. Without internet, name another server with --check-target",
+                "it found no address for {}. Check the name servers in /etc/resolv.conf, and that the firewall lets \
+                 the interfaces pm-veth* reach them. Without internet, name another server with --check-target",
                 target.host
             ),
         ),
     ];
+
     if log.lines().any(|line| line == "resolves") {
-        findings.push(expect("connects", "connects out", format!("it could not connect to {target}. If the machine itself can, a rule in `nft list ruleset` drops the forwarded packets of the interfaces pm-veth*: accept them there")));
+        findings.push(expect(
+            "connects",
+            "connects out",
+            format!(
+                "it could not connect to {target}. If the machine itself can, a rule in `nft list ruleset` drops the \
+                 forwarded packets of the interfaces pm-veth*: accept them there"
+            ),
+        ));
     }
     findings
 }
@@ -194,12 +214,16 @@ fn confinement(node: &Node, log: &str) -> [Finding; 2] {
 pub(crate) fn human(findings: &[Finding]) -> String {
     let mut text = "A trial instance …\n".to_owned();
     let mut seen = std::collections::BTreeSet::new();
-    for check in findings.iter().map(|one| one.check).filter(|check| seen.insert(*check)) {
-        let problems = findings.iter().filter(|one| one.check == check).filter_map(|one| {
-            let node = one.node.map(|node| format!("node {node}: ")).unwrap_or_default();
-            Some(format!("          {node}{}\n", one.problem.as_ref()?.trim_end().replace('\n', "\n          ")))
-        });
-        let problems: String = problems.collect();
+    for check in findings.iter().map(|finding| finding.check).filter(|check| seen.insert(*check)) {
+        let problems: String = findings
+            .iter()
+            .filter(|finding| finding.check == check)
+            .filter_map(|finding| {
+                let node = finding.node.map(|node| format!("node {node}: ")).unwrap_or_default();
+                let problem = finding.problem.as_ref()?.trim_end().replace('\n', "\n          ");
+                Some(format!("          {node}{problem}\n"))
+            })
+            .collect();
         text += &format!("  {:<8}{check}\n{problems}", if problems.is_empty() { "ok" } else { "FAILED" });
     }
     text

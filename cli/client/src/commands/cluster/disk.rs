@@ -32,17 +32,18 @@ fn format_node(disk: &NodeDisk) -> String {
     if let Some(failure) = &disk.failure {
         return format!("{name}: not measured, because {failure}\n");
     }
-    let totals = disk.applications.iter().map(ApplicationDisk::total);
-    let applications = totals.fold(0, u64::saturating_add);
-    let others = disk.fill.used.saturating_sub(applications).saturating_sub(disk.platform);
+
+    let applications = disk.applications.iter().map(ApplicationDisk::total).fold(0, u64::saturating_add);
+    let other_programs = disk.fill.used.saturating_sub(applications).saturating_sub(disk.platform);
     let mut text = format!(
         "{name}: {} % full, {} free; applications take {}, the platform {}, other programs {}\n",
         disk.fill.percent(),
         ByteSize(disk.fill.free),
         ByteSize(applications),
         ByteSize(disk.platform),
-        ByteSize(others),
+        ByteSize(other_programs),
     );
+
     if !disk.applications.is_empty() {
         let header = [
             "WORKSPACE",
@@ -62,8 +63,9 @@ fn format_node(disk: &NodeDisk) -> String {
     text
 }
 
-fn row(one: &ApplicationDisk) -> Vec<String> {
-    let sizes = std::iter::once(one.total()).chain(one.sizes());
-    let sizes = sizes.map(|size| if size == 0 { "-".to_owned() } else { ByteSize(size).to_string() });
-    [one.workspace.to_string(), one.name.to_string()].into_iter().chain(sizes).collect()
+fn row(application: &ApplicationDisk) -> Vec<String> {
+    let sizes = std::iter::once(application.total())
+        .chain(application.sizes())
+        .map(|size| if size == 0 { "-".to_owned() } else { ByteSize(size).to_string() });
+    [application.workspace.to_string(), application.name.to_string()].into_iter().chain(sizes).collect()
 }

@@ -7,9 +7,9 @@ use common::api::network::{CHANGE, NetworkChange, VIEW};
 use crate::connection::Connection;
 use crate::error::{CommandError, CommandResult};
 
-/// The longest wait for the nodes. A live one needs less than a second.
+/// The longest wait for the nodes. A live node needs less than a second.
 const TIMEOUT: Duration = Duration::from_secs(20);
-/// The time in which routers and standbys replace their connections. Only those that remain are worth a message.
+/// The time in which routers and standbys replace their connections. Only problems that outlast it are reported.
 const SETTLING_TIME: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -23,7 +23,9 @@ pub(crate) struct EncryptArguments {
 pub(super) async fn run(connection: &Connection, arguments: &EncryptArguments) -> CommandResult {
     let change = NetworkChange { is_encrypted: Some(!arguments.off), ..NetworkChange::default() };
     connection.change(&CHANGE, (), &change, "change the encryption").await?;
-    let (started, mut ticker) = (Instant::now(), host::ticker(POLL_INTERVAL));
+
+    let started = Instant::now();
+    let mut ticker = host::ticker(POLL_INTERVAL);
     let view = loop {
         ticker.tick().await;
         let view = connection.get(&VIEW, (), VIEW.action).await?;
@@ -40,6 +42,7 @@ pub(super) async fn run(connection: &Connection, arguments: &EncryptArguments) -
             .next("`pm cluster status` says what is wrong"));
         }
     };
+
     connection.print(&view, |view| {
         let state = if view.is_encrypted { "encrypted" } else { "not encrypted" };
         let mut lines = vec![format!("The traffic of applications between the machines is {state}.")];

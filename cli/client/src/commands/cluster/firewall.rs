@@ -38,11 +38,16 @@ pub(super) async fn run(connection: &Connection, verb: Option<&FirewallVerb>) ->
         }
         connection.change(&CHANGE, (), &change, "change the firewall").await?;
     }
+
     connection.print(&connection.get(&VIEW, (), VIEW.action).await?, |view| {
         let state = if view.is_closed { "closed to all but the nodes" } else { "open" };
         let mut lines = vec![format!("The ports of instances and databases are {state}.")];
-        lines.extend(view.is_encrypted.then(|| "Traffic between the machines is encrypted.".to_owned()));
-        lines.extend((!view.allowed.is_empty()).then(|| format!("Also allowed: {}", network::list(&view.allowed))));
+        if view.is_encrypted {
+            lines.push("Traffic between the machines is encrypted.".to_owned());
+        }
+        if !view.allowed.is_empty() {
+            lines.push(format!("Also allowed: {}", network::list(&view.allowed)));
+        }
         lines.extend(view.problems.iter().map(|problem| format!("problem: {problem}")));
         lines.join("\n")
     })

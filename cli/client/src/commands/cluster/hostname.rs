@@ -23,8 +23,8 @@ pub(crate) struct HostnameArguments {
     /// Stop serving the names under this former hostname.
     #[arg(long, value_name = "HOSTNAME", value_parser = value::hostname, conflicts_with = "hostname")]
     forget: Option<HostPattern>,
-    /// Keep the hostname's wildcard pointing at the live routers, with the provider of `pm domain cert dns`. `=false` ends
-    /// that, and leaves the records.
+    /// Keep the hostname's wildcard pointing at the live routers, with the provider of `pm domain cert dns`. `=false`
+    /// ends that, and leaves the records.
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
     manage_dns: Option<bool>,
 }
@@ -41,15 +41,16 @@ pub(super) async fn run(connection: &Connection, arguments: &HostnameArguments) 
         let change = NetworkChange { manages_records: arguments.manage_dns, ..NetworkChange::default() };
         connection.change(&network::CHANGE, (), &change, "change the management of address records").await?;
     }
-    // Older clusters lack this, and not every user may read it.
+
+    // A failure is ignored: older clusters lack this view, and not every user may read it.
     if let Ok(NetworkView { managed_name: Some(name), .. }) =
         connection.get(&network::VIEW, (), network::VIEW.action).await
     {
         connection.inform(&format!("The address records of {name} follow the live routers."));
     }
-    let view = connection.client.cluster().await;
+
     let ClusterView { hostname, former_hostnames, .. } =
-        view.map_err(connection.failed("read the cluster's hostname"))?;
+        connection.client.cluster().await.map_err(connection.failed("read the cluster's hostname"))?;
     let result = json!({ "hostname": hostname, "former_hostnames": former_hostnames });
     connection.print(&result, |_| {
         let previous = former_hostnames.iter().map(|previous| {

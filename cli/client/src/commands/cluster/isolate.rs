@@ -76,6 +76,7 @@ pub(super) async fn run(connection: &Connection, arguments: &IsolateArguments) -
         let application = connection.application(name).await?.id;
         Ok(IsolationChange::Exempt { application, from })
     };
+
     let change = match &arguments.verb {
         None => return switch(connection, arguments).await,
         Some(IsolateVerb::Show) => return connection.print(&view(connection).await?, describe),
@@ -87,6 +88,7 @@ pub(super) async fn run(connection: &Connection, arguments: &IsolateArguments) -
         }
         Some(IsolateVerb::Include { application }) => exempt(application, Confinement::NONE).await?,
     };
+
     connection.print(&apply(connection, change).await?, describe)
 }
 
@@ -94,7 +96,7 @@ async fn view(connection: &Connection) -> CommandResult<IsolationView> {
     connection.get(&VIEW, (), VIEW.action).await
 }
 
-/// Shows the restarts, asks, and changes the setting.
+/// Shows the restarts, asks for confirmation, and changes the setting.
 async fn switch(connection: &Connection, arguments: &IsolateArguments) -> CommandResult {
     let is_on = !arguments.off;
     let restarts = outdated(&view(connection).await?, is_on);
@@ -102,9 +104,11 @@ async fn switch(connection: &Connection, arguments: &IsolateArguments) -> Comman
         [] => "No application needs a restart.".to_owned(),
         names => format!("This restarts {}, one at a time.", list(names)),
     };
+
     if arguments.dry_run {
         return connection.print(&serde_json::json!({ "restarts": restarts }), |_| plan);
     }
+
     if arguments.yes || restarts.is_empty() {
         connection.inform(&plan);
     } else if is_on {
@@ -116,14 +120,16 @@ async fn switch(connection: &Connection, arguments: &IsolateArguments) -> Comman
             format!("{plan} Afterwards, applications can reach each other past the passwords at the routers.");
         confirm::ask(&warning, "yes", CHANGE.action, "pm cluster isolate --off --yes")?;
     }
+
     let view = apply(connection, IsolationChange::Switch { is_on }).await?;
     connection.print(&view, describe)?;
     if outdated(&view, is_on).is_empty() { Ok(()) } else { Err(CommandError::problems_found()) }
 }
 
-/// Makes a change, and waits until the cluster has restarted what it concerns.
+/// Makes a change, and waits until the cluster has restarted the affected applications.
 async fn apply(connection: &Connection, change: IsolationChange) -> CommandResult<IsolationView> {
     connection.change(&CHANGE, (), &change, CHANGE.action).await?;
+
     let mut ticker = host::ticker(POLL_INTERVAL);
     loop {
         ticker.tick().await;
@@ -132,15 +138,17 @@ async fn apply(connection: &Connection, change: IsolationChange) -> CommandResul
             connection.progress.clear();
             return Ok(view);
         }
-        let left = outdated(&view, view.is_on).len();
-        connection.progress.spin(&format!("restarting applications, {left} left; this continues if you stop pm …"));
+        let remaining = outdated(&view, view.is_on).len();
+        connection
+            .progress
+            .spin(&format!("restarting applications, {remaining} left; this continues if you stop pm …"));
     }
 }
 
-/// The names of the applications whose instances do not follow a setting.
+/// The names of the applications whose instances must restart for isolation to be on, or off.
 fn outdated(view: &IsolationView, is_on: bool) -> Vec<String> {
-    let applications = view.applications.iter();
-    applications
+    view.applications
+        .iter()
         .filter(|application| if is_on { application.restarts_if_on } else { application.restarts_if_off })
         .map(full_name)
         .collect()
@@ -156,6 +164,7 @@ fn describe(view: &IsolationView) -> String {
     if !view.opened.is_empty() {
         lines.push(format!("Open to all: {}", list(&view.opened)));
     }
+
     for application in &view.applications {
         let parts = match (application.exempt.network, application.exempt.system_calls) {
             (true, true) => "network and system calls",
@@ -165,6 +174,7 @@ fn describe(view: &IsolationView) -> String {
         };
         lines.push(format!("Exempt: {} ({parts})", full_name(application)));
     }
+
     if view.is_restarting {
         lines.push(format!("Still to restart: {}", list(&outdated(view, view.is_on))));
     }

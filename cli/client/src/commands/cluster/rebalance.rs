@@ -26,24 +26,28 @@ pub(crate) struct RebalanceArguments {
 
 pub(super) async fn run(connection: &Connection, arguments: &RebalanceArguments) -> CommandResult {
     let mut moves = connection.get(&PLAN, (), PLAN.action).await?;
-    if !arguments.dry_run && (arguments.detach || !moves.is_empty()) {
+    let should_start = !arguments.dry_run && (arguments.detach || !moves.is_empty());
+    if should_start {
         let action = REBALANCE.action;
         if !connection.supports(Feature::Rebalancing, action).await? {
             return Err(CommandError::failed(action, "the cluster is older than this `pm`")
                 .next("use the cluster's version of `pm`, or run `pm cluster upgrade`"));
         }
+
         let started = connection.change(&REBALANCE, (), &(), action).await?;
         if arguments.detach {
             return job::finish(connection, &started, action, true).await;
         }
-        let followed = follow(connection, started.job, action).await.map_err(|mut error| {
+
+        let outcome = follow(connection, started.job, action).await.map_err(|mut error| {
             if error.failure.is_some() {
                 error.code = MOVE_FAILED.into();
             }
             error
         });
-        moves = followed?.story.moved;
+        moves = outcome?.story.moved;
     }
+
     connection.print(&moves, |moves| {
         if moves.is_empty() {
             "Nothing to move.\n".to_owned()
@@ -57,14 +61,14 @@ pub(super) async fn run(connection: &Connection, arguments: &RebalanceArguments)
 
 /// A table of moves.
 pub(crate) fn table_of(moves: &[InstanceMove]) -> String {
-    let rows = moves.iter().map(|one| {
+    let rows = moves.iter().map(|instance_move| {
         vec![
-            one.workspace.to_string(),
-            one.name.to_string(),
-            one.instance_type.to_string(),
-            one.instance.to_string(),
-            one.from.to_string(),
-            one.to.to_string(),
+            instance_move.workspace.to_string(),
+            instance_move.name.to_string(),
+            instance_move.instance_type.to_string(),
+            instance_move.instance.to_string(),
+            instance_move.from.to_string(),
+            instance_move.to.to_string(),
         ]
     });
     table(&["WORKSPACE", "APPLICATION", "TYPE", "INSTANCE", "FROM NODE", "TO NODE"], rows)

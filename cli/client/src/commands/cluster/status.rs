@@ -24,6 +24,7 @@ pub(crate) async fn run(connection: &Connection) -> CommandResult {
             row.command = root_command(destination.as_deref(), script);
         }
     }
+
     connection.print(&status, human)?;
     if status.problems.is_empty() { Ok(()) } else { Err(CommandError::problems_found()) }
 }
@@ -32,7 +33,7 @@ pub(crate) async fn run(connection: &Connection) -> CommandResult {
 fn root_command(destination: Option<&str>, script: &str) -> String {
     // The user may be root on a machine without sudo.
     let as_root = format!("$(command -v sudo) sh -c \"{script}\"");
-    match destination.map(common::text::typed) {
+    match destination.map(common::text::shell_word) {
         Some(target) if target.starts_with("root@") => format!("ssh -t {target} '{script}'"),
         Some(target) => format!("ssh -t {target} '{as_root}'"),
         None => as_root,
@@ -50,11 +51,13 @@ fn human(status: &ClusterStatus) -> String {
         status.answered_by,
         describe_protocol(status),
     );
+
     text.push_str(&table(
         &["NODE", "NAME", "PART", "STATE", "REACHES", "LAG", "DISK FREE", "CERTIFICATE", "RELEASE", "API"],
         status.members.iter().map(row),
     ));
     text.push('\n');
+
     for row in &status.outdated {
         let [subject, reason, command] = [&row.subject, &row.reason, &row.command].map(|part| host::printable(part));
         text.push_str(&format!("out of date: {subject}: {reason}\n  {command}\n"));
@@ -62,11 +65,9 @@ fn human(status: &ClusterStatus) -> String {
     for problem in &status.application_problems {
         text.push_str(&format!("application: {}\n", host::printable(problem)));
     }
+
     if status.problems.is_empty() && status.application_problems.is_empty() {
-        text.push_str(match status.outdated[..] {
-            [] => "All is well.\n",
-            _ => "All is well otherwise.\n",
-        });
+        text.push_str(if status.outdated.is_empty() { "All is well.\n" } else { "All is well otherwise.\n" });
     }
     for problem in &status.problems {
         text.push_str("problem: ");
@@ -76,19 +77,20 @@ fn human(status: &ClusterStatus) -> String {
     text
 }
 
-/// The protocol version in use, and what a later one waits for.
+/// The protocol version in use, and the pacemakers that a newer version waits for.
 fn describe_protocol(status: &ClusterStatus) -> String {
     let active = status.protocol;
-    let known = status.members.iter().map(|member| member.known_release);
-    let Some(newest) = known.flatten().max().filter(|newest| *newest > active) else {
+    let newest = status.members.iter().filter_map(|member| member.known_protocol).max();
+    let Some(newest) = newest.filter(|newest| *newest > active) else {
         return active.to_string();
     };
-    let blockers = status
+
+    let blockers: Vec<String> = status
         .members
         .iter()
-        .filter(|member| member.known_release < Some(newest) || !member.is_reachable)
-        .map(|member| format!("node {}", member.node));
-    let blockers: Vec<String> = blockers.collect();
+        .filter(|member| member.known_protocol < Some(newest) || !member.is_reachable)
+        .map(|member| format!("node {}", member.node))
+        .collect();
     if blockers.is_empty() {
         return format!("{active}, soon {newest}");
     }
@@ -102,6 +104,7 @@ fn row(member: &MemberView) -> Vec<String> {
         (false, true) => "follows",
         (false, false) => "silent",
     };
+
     vec![
         member.node.to_string(),
         member.name.clone(),
@@ -116,20 +119,20 @@ fn row(member: &MemberView) -> Vec<String> {
     ]
 }
 
-/// The nodes that a member reaches, given those that it does not.
-fn reachable_nodes(except: &[NodeId]) -> String {
-    if except.is_empty() {
+/// The nodes that a member reaches, given the nodes that it cannot reach.
+fn reachable_nodes(unreachable: &[NodeId]) -> String {
+    if unreachable.is_empty() {
         return "all".to_owned();
     }
-    let except: Vec<String> = except.iter().map(ToString::to_string).collect();
-    format!("all but {}", except.join(", "))
+    let unreachable: Vec<String> = unreachable.iter().map(ToString::to_string).collect();
+    format!("all but {}", unreachable.join(", "))
 }
 
 /// The protocol version that a member knows, and the version of its program.
 fn program(member: &MemberView) -> Option<String> {
-    match (member.known_release, &member.release) {
-        (Some(known), Some(version)) => Some(format!("{known} ({version})")),
-        (Some(known), None) => Some(known.to_string()),
+    match (member.known_protocol, &member.release) {
+        (Some(protocol), Some(version)) => Some(format!("{protocol} ({version})")),
+        (Some(protocol), None) => Some(protocol.to_string()),
         (None, version) => version.clone(),
     }
 }
@@ -171,7 +174,7 @@ mod tests {
                 disk_available: Some(5 << 30),
                 certificate_expires: None,
                 release: Some("0.1.0".to_owned()),
-                known_release: Some(ProtocolVersion::FIRST),
+                known_protocol: Some(ProtocolVersion::FIRST),
                 clock_ahead_ms: Some(0),
                 cannot_reach: Some(vec![NodeId(4), NodeId(5)]),
             }],
@@ -179,6 +182,7 @@ mod tests {
             application_problems: Vec::new(),
             outdated: Vec::new(),
         };
+
         let text = human(&status);
         assert!(text.contains("leader     node 1, term 3"), "{text}");
         assert!(text.contains("all but 4, 5"), "{text}");
@@ -189,14 +193,14 @@ mod tests {
 
         let upgraded = MemberView {
             node: NodeId(2),
-            known_release: Some(ProtocolVersion(2)),
+            known_protocol: Some(ProtocolVersion(2)),
             is_leader: false,
             ..status.members[0].clone()
         };
         status.members.push(upgraded);
         let text = human(&status);
-        let waits = "protocol   1, until every pacemaker supports 2: waiting for node 1\n";
-        assert!(text.contains(waits), "{text}");
+        let protocol_line = "protocol   1, until every pacemaker supports 2: waiting for node 1\n";
+        assert!(text.contains(protocol_line), "{text}");
 
         status.application_problems.push("shop is down".to_owned());
         assert!(human(&status).ends_with("\n\napplication: shop is down\n"));

@@ -8,7 +8,7 @@ use common::id::{ApplicationName, InstanceTypeName};
 use super::CronTarget;
 use crate::connection::Connection;
 use crate::error::CommandResult;
-use crate::terminal::suggestion::typed_application;
+use crate::terminal::suggestion::application_argument;
 
 /// Arguments of `pm cron add`.
 #[derive(Debug, Args)]
@@ -38,8 +38,10 @@ pub(crate) struct AddArguments {
 }
 
 pub(super) async fn add(connection: &Connection, arguments: &AddArguments) -> CommandResult {
-    let (application, name) = (&arguments.application, &arguments.name);
+    let application = &arguments.application;
+    let name = &arguments.name;
     let view = connection.application(application).await?;
+
     let request = NewCron {
         name: name.clone(),
         runspec: arguments.schedule.clone(),
@@ -51,11 +53,12 @@ pub(super) async fn add(connection: &Connection, arguments: &AddArguments) -> Co
     };
     let action = format!("add cron `{name}` to `{application}`");
     connection.change(&ADD, view.id, &request, &action).await?;
+
     let result = serde_json::json!({ "cron": name, "added": true });
     connection.print(&result, |_| {
         format!(
             "Added cron `{name}` to `{application}`. `pm cron list {}` shows when it runs next.",
-            typed_application(&view)
+            application_argument(&view)
         )
     })
 }
@@ -65,6 +68,7 @@ pub(super) async fn remove(connection: &Connection, CronTarget { application, na
     let request = CronRequest { cron: name.clone() };
     let action = format!("remove cron `{name}` of `{application}`");
     connection.change(&REMOVE, view.id, &request, &action).await?;
+
     let result = serde_json::json!({ "cron": name, "removed": true });
     let text = format!("Removed cron `{name}` of `{application}`.");
     connection.print(&result, |_| text)

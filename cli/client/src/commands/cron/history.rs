@@ -45,16 +45,18 @@ async fn fetch(
         Some(name) => format!("show the runs of cron `{name}` of `{}`", view.name),
         None => format!("show the runs of the crons of `{}`", view.name),
     };
+
     let mut runs: Vec<CronRunView> = Vec::new();
     loop {
-        let missing = limit.saturating_sub(u32::try_from(runs.len()).unwrap_or(u32::MAX));
+        let remaining = limit.saturating_sub(u32::try_from(runs.len()).unwrap_or(u32::MAX));
         let before: Option<RunId> = runs.last().map(|run| run.id);
-        if missing == 0 {
+        if remaining == 0 {
             return Ok(runs);
         }
+
         let page = connection
             .client
-            .cron_runs(view.id, name.as_deref(), before, missing.min(PAGE))
+            .cron_runs(view.id, name.as_deref(), before, remaining.min(PAGE))
             .await
             .map_err(connection.failed(action.clone()))
             .map_err(|error| suggest_list(error, view))?;

@@ -8,7 +8,7 @@ use host::printable;
 use crate::connection::Connection;
 use crate::error::CommandResult;
 use crate::terminal::output::{ago, table, until, variant_name};
-use crate::terminal::suggestion::typed_application;
+use crate::terminal::suggestion::application_argument;
 
 pub(super) async fn run(connection: &Connection, application: &ApplicationName) -> CommandResult {
     let view = connection.application(application).await?;
@@ -21,37 +21,41 @@ pub(super) async fn run(connection: &Connection, application: &ApplicationName) 
 }
 
 fn human(view: &ApplicationView, crons: &[CronView]) -> String {
-    let (application, is_served) = (&view.name, view.current.is_some());
-    let idle = format!(
-        "Crons run only in the current release, and `{application}` has none: `pm release promote {} N` makes release N current.\n",
-        typed_application(view)
+    let application = &view.name;
+    let has_current_release = view.current.is_some();
+    let no_release_notice = format!(
+        "Crons run only in the current release, and `{application}` has none: \
+         `pm release promote {} N` makes release N current.\n",
+        application_argument(view)
     );
-    match (crons, is_served) {
+
+    match (crons, has_current_release) {
         ([], true) => {
             format!("`{application}` has no crons; its manifest names them under `crons`, or use `pm cron add`.")
         }
-        ([], false) => idle,
+        ([], false) => no_release_notice,
         (crons, _) => {
             let rows = crons.iter().map(|cron| row(cron, crons));
             let header = ["CRON", "SCHEDULE", "CALLS", "NEXT", "LAST", "OUTCOME"];
             let mut text = table(&header, rows);
-            if !is_served {
-                text.push_str(&idle);
+            if !has_current_release {
+                text.push_str(&no_release_notice);
             }
             text
         }
     }
 }
 
-fn row(cron: &CronView, all: &[CronView]) -> Vec<String> {
+fn row(cron: &CronView, crons: &[CronView]) -> Vec<String> {
     let zone = match cron.timezone.as_str() {
         "UTC" => String::new(),
         zone => format!(" {zone}"),
     };
     let origin = if cron.is_added { " (added)" } else { "" };
     let last = cron.last.as_ref();
+
     vec![
-        printable(&format!("{}{origin}", short_name(cron, all))),
+        printable(&format!("{}{origin}", short_name(cron, crons))),
         printable(&format!("{}{zone}", cron.runspec)),
         printable(&match &cron.command {
             Some(command) => command.clone(),
@@ -64,9 +68,9 @@ fn row(cron: &CronView, all: &[CronView]) -> Vec<String> {
 }
 
 /// The name alone where it is unique, so that users can type what they see.
-fn short_name(cron: &CronView, all: &[CronView]) -> String {
-    let same = all.iter().filter(|other| other.name == cron.name);
-    if same.count() == 1 { cron.name.clone() } else { cron.key() }
+fn short_name(cron: &CronView, crons: &[CronView]) -> String {
+    let is_unique = crons.iter().filter(|other| other.name == cron.name).count() == 1;
+    if is_unique { cron.name.clone() } else { cron.key() }
 }
 
 fn next(cron: &CronView) -> String {
@@ -75,7 +79,7 @@ fn next(cron: &CronView) -> String {
         Some(next) => {
             let time = match Zone::parse(&cron.timezone) {
                 Ok(zone) => zone.describe(next),
-                // A newer release may know more time zones.
+                // A newer cluster may know more time zones than this `pm`.
                 Err(_) => next.to_string(),
             };
             format!("{time} ({})", until(next))
@@ -95,6 +99,7 @@ fn outcome(cron: &CronView, last: &CronRunView) -> String {
         | CronRunState::Skipped
         | CronRunState::Missed => format!("{}: {}", variant_name(&last.state), last.outcome),
     };
+
     if cron.failures >= CRON_FAILURES_SHOWN {
         text.push_str(&format!(" ({} failures in a row)", cron.failures));
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use clap::Args;
 use common::api::{CronRunState, CronRunView};
-use common::text::typed;
+use common::text::shell_word;
 use host::printable;
 use tokio::time::Instant;
 
@@ -14,7 +14,7 @@ use super::{CronTarget, read_log, suggest_list};
 use crate::connection::follow::INTERRUPTED;
 use crate::connection::{Connection, idempotency_key};
 use crate::error::{CommandError, CommandResult, code};
-use crate::terminal::suggestion::typed_application;
+use crate::terminal::suggestion::application_argument;
 
 /// Arguments of `pm cron run`.
 #[derive(Debug, Args)]
@@ -40,43 +40,45 @@ pub(super) async fn run(connection: &Connection, arguments: &RunArguments) -> Co
     let target = &arguments.target;
     let application = connection.application(&target.application).await?;
     let action = format!("run cron `{}` of `{}`", target.name, target.application);
-    let typed_name = typed_application(&application);
+    let application_argument = application_argument(&application);
+
     let started = connection
         .client
         .start_cron_run(application.id, &target.name, &idempotency_key()?)
         .await
         .map_err(connection.failed(action.clone()))
         .map_err(|error| suggest_list(error, &application))
-        .map_err(|error| add_hint(error, arguments, &typed_name))?;
+        .map_err(|error| add_hint(error, arguments, &application_argument))?;
     if arguments.detach {
         return connection.print(&started, |started| {
             format!(
                 "Started run {} of `{}`; `pm cron history {} {}` shows its outcome.",
                 started.id,
                 started.cron,
-                typed_name,
-                typed(&target.name)
+                application_argument,
+                shell_word(&target.name)
             )
         });
     }
+
     connection.progress.spin(&action);
     let ended = tokio::select! {
         ended = wait(connection, started, &action) => ended?,
         interrupted = tokio::signal::ctrl_c() => {
             connection.progress.clear();
             return Err(match interrupted {
-                Ok(()) => interruption(arguments, &action, &typed_name),
+                Ok(()) => interruption(arguments, &action, &application_argument),
                 Err(error) => CommandError::file("wait for signals", &error),
             });
         }
     };
-    let answer = response_excerpt(connection, &ended).await;
+
+    let response = response_excerpt(connection, &ended).await;
     connection.progress.clear();
     if ended.state != CronRunState::Succeeded {
-        let application = typed_application(&application);
-        return Err(failure(&ended, answer, &action, &application));
+        return Err(failure(&ended, response, &action, &application_argument));
     }
-    connection.print(&ended, |ended| human(ended, &answer))
+    connection.print(&ended, |ended| human(ended, &response))
 }
 
 /// Polls until the run has ended.
@@ -84,6 +86,7 @@ async fn wait(connection: &Connection, mut run: CronRunView, action: &str) -> Co
     let mut interval = tokio::time::interval(POLL_INTERVAL);
     let mut last_contact = Instant::now();
     let mut attempts = 0;
+
     while !run.state.is_final() {
         if run.state == CronRunState::Backoff && run.attempts > attempts {
             attempts = run.attempts;
@@ -113,16 +116,16 @@ async fn response_excerpt(connection: &Connection, run: &CronRunView) -> String 
 
 fn first_lines(text: &str, run: &CronRunView) -> String {
     let mut lines = text.lines();
-    let mut shown: Vec<&str> = lines.by_ref().take(LINES_SHOWN).collect();
-    let more = lines.count();
-    let rest = format!("… {more} more lines: pm cron log {}", run.id);
-    if more > 0 {
-        shown.push(&rest);
+    let mut excerpt: Vec<&str> = lines.by_ref().take(LINES_SHOWN).collect();
+    let omitted_count = lines.count();
+    let rest = format!("… {omitted_count} more lines: pm cron log {}", run.id);
+    if omitted_count > 0 {
+        excerpt.push(&rest);
     }
-    shown.join("\n")
+    excerpt.join("\n")
 }
 
-fn human(run: &CronRunView, answer: &str) -> String {
+fn human(run: &CronRunView, response: &str) -> String {
     let mut text = format!(
         "Run {} of `{}` succeeded{}{}.\n",
         run.id,
@@ -130,18 +133,19 @@ fn human(run: &CronRunView, answer: &str) -> String {
         run.duration.map_or_else(String::new, |span| format!(" in {}", span.rounded())),
         run.instance.map_or_else(String::new, |instance| format!(" on instance {instance}")),
     );
-    for line in answer.lines() {
+    for line in response.lines() {
         text.push_str(&format!("    | {line}\n"));
     }
     printable(&text)
 }
 
-/// `application` is written as it would be typed.
-fn failure(run: &CronRunView, answer: String, action: &str, application: &str) -> CommandError {
+/// `application` is the application as an argument of `pm`.
+fn failure(run: &CronRunView, response: String, action: &str, application: &str) -> CommandError {
     let tries = match run.attempts {
         0 | 1 => String::new(),
         tries => format!(" after {tries} attempts"),
     };
+
     let mut error = CommandError::new(
         code::CRON_FAILED,
         action,
@@ -151,11 +155,11 @@ fn failure(run: &CronRunView, answer: String, action: &str, application: &str) -
         "`pm cron log {}` shows the whole response, and `pm logs {application}` the application's output",
         run.id
     ));
-    error.output = answer;
+    error.output = response;
     error
 }
 
-/// The end of a run that did not succeed.
+/// Describes how an unsuccessful run ended.
 fn describe_failure(state: CronRunState) -> &'static str {
     match state {
         CronRunState::TimedOut => "took too long",
@@ -170,18 +174,18 @@ fn describe_failure(state: CronRunState) -> &'static str {
     }
 }
 
-/// `application` is written as it would be typed.
+/// `application` is the application as an argument of `pm`.
 fn interruption(arguments: &RunArguments, action: &str, application: &str) -> CommandError {
     CommandError::new(
         "interrupted",
         format!("wait to {action}"),
         "it was interrupted; the run continues in the cluster",
     )
-    .next(format!("`pm cron history {application} {}` shows its outcome", typed(&arguments.target.name)))
+    .next(format!("`pm cron history {application} {}` shows its outcome", shell_word(&arguments.target.name)))
     .exit_code(INTERRUPTED)
 }
 
-/// `application` is written as it would be typed.
+/// `application` is the application as an argument of `pm`.
 fn add_hint(error: CommandError, arguments: &RunArguments, application: &str) -> CommandError {
     if error.next.is_some() {
         return error;
@@ -190,7 +194,7 @@ fn add_hint(error: CommandError, arguments: &RunArguments, application: &str) ->
         "version_state" => error.next(format!("`pm release promote {application} N` makes a release current")),
         "busy" => error.next(format!(
             "`pm cron history {application} {}` shows the run in progress",
-            typed(&arguments.target.name)
+            shell_word(&arguments.target.name)
         )),
         _ => error,
     }
@@ -230,8 +234,8 @@ mod tests {
     fn failed_run_shows_the_action_reason_and_next_step() {
         let run = ended(CronRunState::TimedOut, "no answer within 5m");
 
-        let answer = "HTTP/1.1 500\u{1b}".to_owned();
-        let text = failure(&run, answer, "run cron `clean`", "chores").human();
+        let response = "HTTP/1.1 500\u{1b}".to_owned();
+        let text = failure(&run, response, "run cron `clean`", "chores").human();
 
         assert!(
             text.starts_with(
@@ -249,9 +253,9 @@ mod tests {
         let run = ended(CronRunState::Succeeded, "200");
         let text = "line\n".repeat(LINES_SHOWN + 3);
 
-        let shown = human(&run, &first_lines(&text, &run));
+        let output = human(&run, &first_lines(&text, &run));
 
-        assert_eq!(shown.lines().count(), 1 + LINES_SHOWN + 1, "{shown}");
-        assert!(shown.ends_with("… 3 more lines: pm cron log 12\n"), "{shown}");
+        assert_eq!(output.lines().count(), 1 + LINES_SHOWN + 1, "{output}");
+        assert!(output.ends_with("… 3 more lines: pm cron log 12\n"), "{output}");
     }
 }

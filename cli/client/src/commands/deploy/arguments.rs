@@ -12,8 +12,8 @@ use crate::terminal::value;
 #[derive(Clone, Debug, Default, Args)]
 #[expect(clippy::struct_excessive_bools, reason = "they are flags")]
 pub(crate) struct DeployArguments {
-    /// The directory, archive or compose file to deploy, the address of a repository or a compose file, or an image with
-    /// its tag; `-` reads an archive from standard input.
+    /// The directory, archive or compose file to deploy, the address of a repository or a compose file, or an image
+    /// with its tag; `-` reads an archive from standard input.
     #[arg(default_value = ".", value_parser = value::path(), value_hint = ValueHint::DirPath)]
     pub(crate) directory: PathBuf,
     /// The manifest [default: manifest.yml in the directory].

@@ -25,17 +25,17 @@ pub(crate) fn is_image(text: &str) -> bool {
 /// The image that the arguments name, if they name one.
 pub(super) fn from_arguments(arguments: &DeployArguments) -> CommandResult<Option<&str>> {
     let reference = arguments.directory.to_str().filter(|text| is_image(text) && !arguments.directory.exists());
-    if reference.is_none()
-        && (arguments.port.is_some() || !arguments.volume.is_empty() || arguments.auto_update.is_some())
-    {
+
+    let has_image_flags = arguments.port.is_some() || !arguments.volume.is_empty() || arguments.auto_update.is_some();
+    if has_image_flags && reference.is_none() {
         let reason = "--port, --volume and --auto-update are for an image with its tag, such as nginx:1";
         return Err(CommandError::usage("deploy", reason)
             .next("for a project, write `port`, `volumes` or `auto_update` in its manifest"));
     }
     if reference.is_some() || arguments.rebuild || arguments.pull || arguments.update_tools {
-        let other = "an image, --rebuild, --pull or --update-tools";
-        arguments.approach.check_unused_dockerfile(other)?;
+        arguments.approach.check_unused_dockerfile("an image, --rebuild, --pull or --update-tools")?;
     }
+
     Ok(reference)
 }
 
@@ -44,39 +44,41 @@ pub(super) async fn run(reference: &str, arguments: &DeployArguments, global: &G
     let connection = Connection::to_workspace(global).await?;
     let name = application_name(reference, arguments, &action)?;
     let before = find(&connection, &name).await?;
+
     let current = before.iter().flat_map(|view| &view.versions).find(|version| version.is_current);
     let types = current.into_iter().flat_map(|version| &version.instance_types);
-    let matching = types
+    let matching_type = types
         .clone()
         .find(|spec| spec.image.as_deref().is_some_and(|image| repository(image) == repository(reference)));
-    if current.is_some()
-        && !connection.review.is_dry_run
-        && connection.review.asks
-        && matching.is_none()
-        && arguments.name.is_none()
-    {
+
+    let replaces_other_software = current.is_some() && matching_type.is_none();
+    let should_ask = !connection.review.is_dry_run && connection.review.asks && arguments.name.is_none();
+    if replaces_other_software && should_ask {
         let warning = format!("`{name}` runs something else than this image, and would be replaced.");
         let next = format!("choose another name with --name, or replace the application with `--name {name}`");
         confirm::ask(&warning, name.as_str(), &action, &next)?;
     }
+
     let has_image = types.filter_map(|spec| spec.image.as_ref()).any(|image| image.contains("sha256:"));
     if has_image && let Some(before) = &before {
         match update(&connection, reference, arguments, before).await {
             // An older cluster can only replace the whole manifest.
             Err(error)
-                if (error.code == ProblemCode::PathNotFound || error.code == ProblemCode::ReleaseNotInForce)
-                    && matching.is_none_or(|spec| !spec.interpolates) => {}
+                if (error.code == ProblemCode::PathNotFound || error.code == ProblemCode::ProtocolNotActive)
+                    && matching_type.is_none_or(|spec| !spec.interpolates) => {}
             result => return result,
         }
     }
-    let port = arguments.port.or_else(|| matching?.port);
+
+    let port = arguments.port.or_else(|| matching_type?.port);
     let mut manifest = from_image(name.as_str(), reference, port).manifest;
-    if arguments.auto_update.unwrap_or_else(|| matching.is_some_and(|matching| matching.auto_update)) {
+    if arguments.auto_update.unwrap_or_else(|| matching_type.is_some_and(|spec| spec.auto_update)) {
         manifest.push_str("        auto_update: true\n");
     }
     if !arguments.volume.is_empty() {
         manifest += &format!("        volumes: {}\n", serde_json::json!(arguments.volume));
     }
+
     let failed = |error: std::io::Error| CommandError::file(&action, &error);
     let temp_dir = TemporaryDirectory::new().map_err(failed)?;
     std::fs::write(temp_dir.path().join(MANIFEST_FILE), manifest).map_err(failed)?;
@@ -88,7 +90,7 @@ pub(super) async fn run(reference: &str, arguments: &DeployArguments, global: &G
     connection.print(&deployment.deploy(&connection).await?, human)
 }
 
-/// Changes the image of an application, and what the flags name.
+/// Changes the image of an application, and the options that the flags set.
 async fn update(
     connection: &Connection,
     reference: &str,
@@ -98,6 +100,7 @@ async fn update(
     let action = format!("deploy {reference}");
     let name =
         ApplicationName::parse(&before.name).map_err(|error| CommandError::failed(&action, error.to_string()))?;
+
     let values = [
         ("port", arguments.port.map(|port| port.to_string())),
         ("auto_update", arguments.auto_update.map(|is_on| is_on.to_string())),
@@ -124,10 +127,11 @@ async fn update(
 }
 
 fn application_name(reference: &str, arguments: &DeployArguments, action: &str) -> CommandResult<ApplicationName> {
+    if let Some(name) = &arguments.name {
+        return Ok(name.clone());
+    }
+
     let image_name = repository(reference).rsplit('/').next().unwrap_or_default().replace('_', "-");
-    arguments
-        .name
-        .clone()
-        .map_or_else(|| ApplicationName::parse(&image_name), Ok)
+    ApplicationName::parse(&image_name)
         .map_err(|error| CommandError::usage(action, error.to_string()).next("choose one with --name"))
 }

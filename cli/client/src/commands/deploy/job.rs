@@ -26,7 +26,7 @@ pub(super) struct StartedDeployment<'a> {
 }
 
 impl StartedDeployment<'_> {
-    /// Follows it to its end, unless it is detached.
+    /// Follows the deployment's job to its end, unless `--detach` was given.
     pub(super) async fn follow(
         self,
         connection: &Connection,
@@ -37,8 +37,10 @@ impl StartedDeployment<'_> {
         for notice in started.notices.iter().filter(|notice| DECISIONS.contains(&notice.path.as_str())) {
             connection.progress.item(&PlanItem::notice(&notice.message));
         }
-        let (release, job) = (started.version, started.job);
-        // The user has agreed to the deployment, and so to what completes it.
+
+        let release = started.version;
+        let job = started.job;
+        // The user has agreed to the deployment, and so to the changes that complete it: `--confirms` is used up.
         connection.confirms.take();
 
         connection.inform(&format!("deploying release {release} of `{application}` (job {job})"));
@@ -52,6 +54,7 @@ impl StartedDeployment<'_> {
                 ..DeployOutput::new(application, release)
             });
         }
+
         let is_first = before.is_none_or(|before| before.current.is_none()) && !arguments.no_promote;
         let view = match follow(connection, job, action).await {
             Ok(view) => view,
@@ -59,19 +62,26 @@ impl StartedDeployment<'_> {
                 return Err(advice::explain(connection, application, hint_at_old_cluster(error)).await);
             }
         };
+
         if view.job.is_safe_update() {
-            let typed = with_workspace(application.as_str(), &connection.workspace);
-            connection
-                .inform(&format!("the data from before the update is the newest set in `pm service show {typed}`"));
+            let application_argument = with_workspace(application.as_str(), &connection.workspace);
+            connection.inform(&format!(
+                "the data from before the update is the newest set in `pm service show {application_argument}`"
+            ));
         } else if arguments.backup && !is_first {
             connection.warn("nothing was backed up: the application has no database or files of its own");
         }
-        let findings = view.story.findings.iter();
-        let warnings =
-            findings.filter(|item| item.kind == PlanItemKind::Warning).map(|item| item.text.clone()).collect();
+        let warnings = view
+            .story
+            .findings
+            .iter()
+            .filter(|item| item.kind == PlanItemKind::Warning)
+            .map(|item| item.text.clone())
+            .collect();
         if !arguments.no_promote {
             requests::report_requests(connection, &view.job, before).await;
         }
+
         Ok(DeployOutput {
             job: Some(view.job.id),
             warnings,

@@ -13,7 +13,7 @@ use common::plan::PlanItem;
 use common::secret::{Secret, is_secret_name};
 use common::suggestions::PLAN;
 use common::workspace::PREVIEW_OF;
-use project::{Existing, ExistingType, Generation};
+use project::{ExistingApplication, ExistingType, Generation};
 
 use crate::connection::Connection;
 use crate::error::{CommandError, CommandResult, code};
@@ -21,48 +21,63 @@ use crate::projects::manifest::Manifest;
 use crate::system::random_text;
 use crate::terminal::suggestion::with_workspace;
 
-/// The existing parts of an application. The flag is false if it runs without a plan, or if the cluster is too old for one.
+/// What the cluster already has of an application.
+pub(super) struct ApplicationInCluster {
+    pub(super) existing: ExistingApplication,
+    /// False if the application runs without a plan, or if the cluster is too old for plans.
+    pub(super) is_planned: bool,
+}
+
+/// The existing parts of an application.
 pub(super) async fn existing(
     connection: &Connection,
     name: &ApplicationName,
     view: Option<&ApplicationView>,
     action: &str,
-) -> CommandResult<(Existing, bool)> {
+) -> CommandResult<ApplicationInCluster> {
     let has_run = |view: &&ApplicationView| view.current.or(view.previous).is_some();
-    let empty =
+    let empty_change =
         ChangeSettings { workspace: connection.workspace.clone(), application: name.clone(), changes: Vec::new() };
     // A cluster supports references in variables if it supports comparisons, even if it refuses this empty change.
-    let is_old =
-        view.filter(has_run).is_none() && matches!(connection.compare(&CHANGE, (), &empty, action).await, Ok(None));
-    if is_old {
-        return Ok((Existing::default(), false));
+    let is_older_cluster = view.filter(has_run).is_none()
+        && matches!(connection.compare(&CHANGE, (), &empty_change, action).await, Ok(None));
+    if is_older_cluster {
+        return Ok(ApplicationInCluster { existing: ExistingApplication::default(), is_planned: false });
     }
-    let all = connection.get(&workspaces::LIST, (), action).await?;
-    let own = all.iter().find(|workspace| workspace.stub == connection.workspace);
-    let mut existing = Existing { kept: view.filter(has_run).map(|view| view.keep.clone()), ..Existing::default() };
-    if let Some(workspace) = own {
+
+    let workspaces = connection.get(&workspaces::LIST, (), action).await?;
+    let workspace = workspaces.iter().find(|workspace| workspace.stub == connection.workspace);
+    let mut existing = ExistingApplication {
+        kept: view.filter(has_run).map(|view| view.keep.clone()),
+        ..ExistingApplication::default()
+    };
+    if let Some(workspace) = workspace {
         let secrets = workspace.secrets.iter().map(|name| (name, ""));
         let values = workspace.variables.iter().map(|(name, value)| (name, value.as_str()));
         let variables = values.chain(secrets).map(|(name, value)| (name.to_string(), value.to_owned()));
         existing.variables.extend(variables);
     }
+
     let mut generation = Some(Generation::default());
     if let Some(view) = view {
         let settings = settings(connection, view, action).await?;
-        // A preview inherits this from its original.
-        if has_run(&view) || own.is_some_and(|own| own.tags.contains_key(PREVIEW_OF)) {
+        // A preview inherits the plan's generation from its original.
+        if has_run(&view) || workspace.is_some_and(|workspace| workspace.tags.contains_key(PREVIEW_OF)) {
             generation = Generation::of_release(|name| {
                 let setting = settings.iter().find(|setting| setting.name.as_str() == name)?;
                 Some(setting.value.as_deref().unwrap_or_default())
             });
         }
-        add_own(view, settings, &mut existing);
+        add_application(view, settings, &mut existing);
     }
-    if let Some(chosen) = existing.variables.get(PLAN) {
-        generation = generation.and_then(|_| Generation::parse(chosen));
+    if generation.is_some()
+        && let Some(chosen) = existing.variables.get(PLAN)
+    {
+        generation = Generation::parse(chosen);
     }
+
     existing.generation = generation.unwrap_or(Generation::First);
-    Ok((existing, generation.is_some()))
+    Ok(ApplicationInCluster { existing, is_planned: generation.is_some() })
 }
 
 /// All variables of an application.
@@ -72,14 +87,14 @@ pub(super) async fn settings(
     action: &str,
 ) -> CommandResult<Vec<SettingView>> {
     let filter = SettingFilter { release: None, inherited: Some(true) };
-    let all = connection.client.get(&LIST, view.id, &filter).await;
-    all.map_err(connection.failed(action))
+    connection.client.get(&LIST, view.id, &filter).await.map_err(connection.failed(action))
 }
 
 /// Adds the settings and the services of an application.
-fn add_own(view: &ApplicationView, settings: Vec<SettingView>, existing: &mut Existing) {
-    existing.services = view.used_services().rev().collect();
-    existing.databases = view.used_services().map(|(_, name)| name).collect();
+fn add_application(view: &ApplicationView, settings: Vec<SettingView>, existing: &mut ExistingApplication) {
+    existing.services = view.used_services().rev().map(|service| (service.plugin, service.name)).collect();
+    existing.databases = view.used_services().map(|service| service.name).collect();
+
     let release = view.current.or(view.previous);
     let releases = view.versions.iter().filter(|version| Some(version.number) == release);
     for spec in releases.flat_map(|release| &release.instance_types) {
@@ -92,15 +107,25 @@ fn add_own(view: &ApplicationView, settings: Vec<SettingView>, existing: &mut Ex
         let is_kept = |path: &&String| view.keep.iter().any(|kept| kept.path() == Path::new(path));
         existing.volumes.extend(spec.volumes.iter().filter(|path| !is_kept(path)).cloned());
     }
+
     for setting in settings {
         let is_of_manifest = setting.source.as_deref() == Some("manifest");
-        // Until a deployment creates a service, only its variables show it.
-        let (name, pending) = (&setting.name, setting.service_name());
-        existing.databases.extend(pending.map(str::to_owned));
-        existing.service_variables.extend(pending.map(|_| name.to_string()));
-        if let Some(service) = pending.filter(|own| view.services.iter().all(|service| service.name.as_str() != *own)) {
-            let plugins = [POSTGRES, MYSQL, MONGODB, REDIS].into_iter();
-            for plugin in plugins.filter(|plugin| default_variables(plugin).any(|usual| usual == name.as_str())) {
+        let name = &setting.name;
+
+        // Until a deployment creates a service, only its variables show that it exists.
+        let service_name = setting.service_name();
+        if let Some(service) = service_name {
+            existing.databases.insert(service.to_owned());
+            existing.service_variables.insert(name.to_string());
+        }
+        let pending_service =
+            service_name.filter(|wanted| view.services.iter().all(|service| service.name.as_str() != *wanted));
+
+        if let Some(service) = pending_service {
+            let plugins = [POSTGRES, MYSQL, MONGODB, REDIS]
+                .into_iter()
+                .filter(|plugin| default_variables(plugin).any(|variable| variable == name.as_str()));
+            for plugin in plugins {
                 existing.services.entry(plugin.to_owned()).or_insert_with(|| service.to_owned());
             }
         } else if setting.source.is_none_or(|source| source == "workspace") {
@@ -111,42 +136,54 @@ fn add_own(view: &ApplicationView, settings: Vec<SettingView>, existing: &mut Ex
     }
 }
 
-/// The reason why an application cannot start, and the command that helps. None if it lacks no variable.
-fn describe_required(connection: &Connection, manifest: &Manifest) -> Option<(String, String)> {
-    let typed = with_workspace(manifest.checked.spec.application.as_str(), &connection.workspace);
-    let required = manifest.needs.required.iter();
+/// The required variables that an application lacks, described for its user.
+struct MissingVariables {
+    /// The reason why the application cannot start.
+    reason: String,
+    /// The command that sets the variables.
+    command: String,
+}
+
+/// Describes the required variables that are not set. None if the application lacks no variable.
+fn describe_required(connection: &Connection, manifest: &Manifest) -> Option<MissingVariables> {
     let (names, places): (Vec<&str>, Vec<String>) =
-        required.map(|(name, place)| (&**name, format!("{name} ({place})"))).unzip();
-    let reason = format!("the application cannot start without {}", places.join(", "));
-    (!names.is_empty()).then(|| (reason, format!("`pm env set {typed} {}`", names.join(" "))))
+        manifest.needs.required.iter().map(|(name, place)| (&**name, format!("{name} ({place})"))).unzip();
+    if names.is_empty() {
+        return None;
+    }
+
+    let application = with_workspace(manifest.checked.spec.application.as_str(), &connection.workspace);
+    Some(MissingVariables {
+        reason: format!("the application cannot start without {}", places.join(", ")),
+        command: format!("`pm env set {application} {}`", names.join(" ")),
+    })
 }
 
 fn is_running(before: Option<&ApplicationView>) -> bool {
     before.is_some_and(|view| view.current.is_some())
 }
 
-/// The lines of the plan about variables that stay unset. A running application gets none: it may not need them.
+/// The lines of the plan about variables that stay unset. A running application gets no values: it may not need them.
 pub(super) fn missing(connection: &Connection, manifest: &Manifest, before: Option<&ApplicationView>) -> Vec<PlanItem> {
-    let typed = with_workspace(manifest.checked.spec.application.as_str(), &connection.workspace);
+    let application = with_workspace(manifest.checked.spec.application.as_str(), &connection.workspace);
     let mut items = Vec::new();
-    if is_running(before) || connection.review.is_dry_run {
-        let required = describe_required(connection, manifest);
-        items.extend(required.map(|(reason, command)| PlanItem::warning(format!("{reason}: run {command}"))));
+
+    let skips_prompts = is_running(before) || connection.review.is_dry_run;
+    if skips_prompts && let Some(MissingVariables { reason, command }) = describe_required(connection, manifest) {
+        items.push(PlanItem::warning(format!("{reason}: run {command}")));
     }
     if is_running(before) {
-        let names = manifest.needs.generated.keys();
-        items.extend(
-            names.map(|name| {
-                PlanItem::warning(format!("{name} is not set: run `pm env set {typed} {name} --generate`"))
-            }),
-        );
+        items.extend(manifest.needs.generated.keys().map(|name| {
+            PlanItem::warning(format!("{name} is not set: run `pm env set {application} {name} --generate`"))
+        }));
     }
     if !manifest.settings.missing.is_empty() {
         let names = Vec::from_iter(manifest.settings.missing.iter().map(String::as_str)).join(" ");
         items.push(PlanItem::notice(format!(
-            "the compose file uses variables that are not set; `pm env set {typed} {names}` sets them"
+            "the compose file uses variables that are not set; `pm env set {application} {names}` sets them"
         )));
     }
+
     items
 }
 
@@ -160,12 +197,13 @@ pub(super) fn values(
     if is_running(before) || connection.review.is_dry_run {
         return Ok(Vec::new());
     }
-    if let Some((reason, command)) = describe_required(connection, manifest)
+    if let Some(MissingVariables { reason, command }) = describe_required(connection, manifest)
         && !(io::stdin().is_terminal() && io::stderr().is_terminal())
     {
         let next = format!("run {command}, which asks for the values, or set them as NAME=VALUE; then deploy again");
         return Err(CommandError::new(code::VARIABLES_MISSING, action, reason).next(next));
     }
+
     let needs = &manifest.needs;
     let mut values = Vec::new();
     for (name, place) in &needs.required {
@@ -177,6 +215,7 @@ pub(super) fn values(
     for (name, length) in &needs.generated {
         values.push((name, random_text()?.chars().take(*length).collect(), true));
     }
+
     let changes = values.into_iter().filter_map(|(name, value, is_secret)| {
         Some(SettingChange {
             name: name.parse().ok()?,
@@ -193,6 +232,7 @@ pub(crate) fn ask(label: &str, is_secret: bool) -> io::Result<String> {
     if is_secret {
         return rpassword::prompt_password(label);
     }
+
     io::Write::write_all(&mut io::stderr(), label.as_bytes())?;
     let mut line = String::new();
     io::stdin().read_line(&mut line)?;

@@ -1,4 +1,4 @@
-//! Stores the settings of a deployment in a cluster from before deployments could carry them.
+//! Stores the settings of a deployment separately, for a cluster that is too old to accept them with the deployment.
 
 use common::api::settings::{CHANGE, ChangeSettings, LIST, SettingFilter};
 
@@ -14,14 +14,18 @@ pub(super) async fn store_settings(connection: &Connection, plan: &Plan) -> Comm
     if let Some(view) = &plan.before
         && !changes.is_empty()
     {
-        let known = connection.client.get(&LIST, view.id, &SettingFilter::default()).await;
-        let known = known.map_err(connection.failed(&plan.action))?;
-        changes.retain(|change| view.current.is_none() && known.iter().all(|setting| setting.name != change.name));
+        let stored = connection
+            .client
+            .get(&LIST, view.id, &SettingFilter::default())
+            .await
+            .map_err(connection.failed(&plan.action))?;
+        changes.retain(|change| view.current.is_none() && stored.iter().all(|setting| setting.name != change.name));
     }
     changes.extend(plan.settings.iter().cloned());
     if changes.is_empty() || connection.review.is_dry_run {
         return Ok(());
     }
+
     let request =
         ChangeSettings { workspace: connection.workspace.clone(), application: plan.application().clone(), changes };
     match connection.change(&CHANGE, (), &request, &plan.action).await?.job {

@@ -33,7 +33,7 @@ pub struct DeployOutput {
     /// The plan and the comparison.
     #[serde(flatten)]
     pub(crate) story: JobStory,
-    /// The commands that help now.
+    /// The commands that the user may want to run next.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) next_steps: Vec<NextStep>,
 }
@@ -61,7 +61,8 @@ pub(super) fn human(deployed: &DeployOutput) -> String {
     let DeployOutput { application, version, job, .. } = deployed;
     if let Some(revision) = &deployed.unchanged {
         return format!(
-            "Nothing has changed: release {version} already is commit {revision}. `pm restart` replaces its processes, and `pm deploy --rebuild {application}` builds it again."
+            "Nothing has changed: release {version} already is commit {revision}. \
+             `pm restart` replaces its processes, and `pm deploy --rebuild {application}` builds it again."
         );
     }
     let Some(job) = job else {
@@ -72,9 +73,9 @@ pub(super) fn human(deployed: &DeployOutput) -> String {
             "Job {job} is deploying release {version} of `{application}`; `pm job follow {job}` shows its progress."
         );
     }
+
     let mut text = format!("Deployed release {version} of `{application}`.\n");
-    let mut findings = deployed.story.findings.iter();
-    if findings.any(|item| item.topic == Some(PlanTopic::Start)) {
+    if deployed.story.findings.iter().any(|item| item.topic == Some(PlanTopic::Start)) {
         text.push_str("But its first page responds with a server error: see the warning above.\n");
     }
     text.extend(deployed.urls.iter().flat_map(|url| [url.as_str(), "\n"]));

@@ -49,57 +49,60 @@ impl Package {
     ) -> CommandResult<Self> {
         let progress = &connection.progress;
         progress.spin("packing");
+
         let source = directory.to_owned();
         let is_recognized = manifest.is_recognized();
         let mounted = mounted_paths(&manifest.checked.spec);
         let needed = mounted.clone();
-        let images = manifest.checked.spec.images();
-        let images: Vec<ImageSource> = images.map(|image| image.source.clone()).collect();
-        let (contents, git_ignored, hidden) = blocking(action, move || {
-            let (mut contents, hidden) = if is_recognized {
+        let images: Vec<ImageSource> = manifest.checked.spec.images().map(|image| image.source.clone()).collect();
+        let (contents, git_ignored, build_notice) = blocking(action, move || {
+            let (mut contents, build_notice) = if is_recognized {
                 list_project(&source, needed, &images)?
             } else {
                 (Contents::from_source(&source)?, None)
             };
             contents.keeps_modes = images.iter().any(ImageSource::is_built);
             let git_ignored = contents.git_ignored();
-            Ok((contents, git_ignored, hidden))
+            Ok((contents, git_ignored, build_notice))
         })
         .await?;
         check_mounted(&contents, &mounted, action)?;
         let local_data = local_data_notices(&contents, directory, &manifest.checked.spec);
+
         let file = TemporaryFile::new()
             .map_err(|error| CommandError::file(format!("{action}: make a temporary file"), &error))?;
         progress.begin_bytes("packing", contents.bytes());
-        let (target, position) = (file.path(), progress.position());
-        let seeded = manifest.settings.seeds.clone();
+        let target = file.path();
+        let position = progress.position();
+        let seed_directories = manifest.settings.seeds.clone();
         let (packed, seeds) =
-            blocking(action, move || Ok((contents.pack(&target, &position)?, seeds(&contents, seeded)))).await?;
+            blocking(action, move || Ok((contents.pack(&target, &position)?, seeds(&contents, seed_directories))))
+                .await?;
         let seeds = seeds.map_err(|error| CommandError::file(action, &error))?;
         progress.clear();
 
         let mut notices: Vec<String> = SkippedFile::notice(&packed.left_out).into_iter().collect();
-        notices.extend(hidden);
+        notices.extend(build_notice);
         notices.extend(local_data);
         notices.extend(forbidden_notices(directory, &manifest.checked.spec));
         notices.extend(git_ignored.iter().take(GIT_IGNORED_LISTED).map(ignored_notice));
         if is_recognized {
             let changed = revision::listed_files(directory, &["--modified", "--ignored", "--exclude-standard"]);
-            let changed = changed.iter().filter(|path| directory.join(path).exists()).take(GIT_IGNORED_LISTED);
-            notices.extend(changed.map(|path| {
-                format!(
+            for path in changed.iter().filter(|path| directory.join(path).exists()).take(GIT_IGNORED_LISTED) {
+                notices.push(format!(
                     "{} is deployed with your changes, because git tracks it although .gitignore lists it",
                     path.display()
-                )
-            }));
+                ));
+            }
         }
+
         for notice in &notices {
             progress.line(&format!("notice: {notice}"));
         }
         Ok(Self { reference: packed.reference, notices, seeds, file })
     }
 
-    /// Uploads the package. For a known application, only what is new is sent.
+    /// Uploads the package. If the application exists and the package is large, only the changes are sent.
     pub(super) async fn upload(
         &self,
         connection: &Connection,
@@ -110,6 +113,7 @@ impl Package {
         if self.reference.size > FULL_UPLOAD_BYTES && self.upload_changes(connection, application).await {
             return Ok(());
         }
+
         progress.begin_bytes("uploading", self.reference.size);
         connection
             .client
@@ -123,35 +127,37 @@ impl Package {
     /// Returns true if sending the changes was enough. After any failure, the whole package is sent.
     async fn upload_changes(&self, connection: &Connection, name: &ApplicationName) -> bool {
         let client = &connection.client;
-        let workspace = Some(&connection.workspace);
-        let known = client.applications(workspace, Some(name.as_str())).await;
-        let Some(application) = known.ok().and_then(|known| known.into_iter().next()) else {
+        let applications = client.applications(Some(&connection.workspace), Some(name.as_str())).await;
+        let Some(application) = applications.ok().and_then(|applications| applications.into_iter().next()) else {
             return false;
         };
+
         connection.progress.spin("comparing");
         let file = self.file.path();
-        let uploading = client.upload_changes(application.id, &self.reference, &file);
-        let is_uploaded = uploading.await.unwrap_or(false);
+        let is_uploaded = client.upload_changes(application.id, &self.reference, &file).await.unwrap_or(false);
         connection.progress.clear();
         is_uploaded
     }
 }
 
 fn seeds(contents: &Contents, directories: BTreeSet<String>) -> io::Result<Seeds> {
-    let each = directories.into_iter().map(|directory| {
-        let entries = contents.fingerprints(Path::new(&directory), SEED_ENTRIES_MAX)?;
-        Ok((directory, entries))
-    });
-    each.collect()
+    directories
+        .into_iter()
+        .map(|directory| {
+            let entries = contents.fingerprints(Path::new(&directory), SEED_ENTRIES_MAX)?;
+            Ok((directory, entries))
+        })
+        .collect()
 }
 
 /// The files of the source that images need. The first files of a volume are often ignored on purpose.
 fn mounted_paths(spec: &VersionSpec) -> Vec<PathBuf> {
-    let paths = spec.images().flat_map(|image| {
-        let files = image.files.iter();
-        files.filter(|(target, _)| image.volumes.iter().all(|volume| volume.path != **target))
-    });
-    paths.map(|(_, source)| PathBuf::from(source)).collect()
+    spec.images()
+        .flat_map(|image| {
+            image.files.iter().filter(|(target, _)| image.volumes.iter().all(|volume| volume.path != **target))
+        })
+        .map(|(_, source)| PathBuf::from(source))
+        .collect()
 }
 
 /// Lists a source without a manifest: .gitignore applies, but not to what git tracks, what is `mounted`, or what a
@@ -165,18 +171,19 @@ fn list_project(
     let mut needed = revision::listed_files(source, &["--recurse-submodules"]);
     pending.retain(|path| path != Path::new("."));
     while let Some(path) = pending.pop() {
-        // Packing reports what cannot be read.
-        let inside = source.join(&path);
-        if !inside.is_symlink()
-            && let Ok(entries) = inside.read_dir()
+        // Errors are ignored here, because packing reports what cannot be read.
+        let full_path = source.join(&path);
+        if !full_path.is_symlink()
+            && let Ok(entries) = full_path.read_dir()
         {
             pending.extend(entries.flatten().map(|entry| path.join(entry.file_name())));
         }
         needed.insert(path);
     }
+
     let contexts = Vec::from_iter(images.iter().filter_map(|image| build_context(source, image)));
-    let named = contexts.iter().flat_map(|context| &context.named);
-    let exemptions = Exemptions { tracked: needed, named: named.cloned().collect() };
+    let named = contexts.iter().flat_map(|context| &context.named).cloned().collect();
+    let exemptions = Exemptions { tracked: needed, named };
     let contents = Contents::from_project(source, &exemptions)?;
     let notice = hidden_notice(contents.hidden_by_gitignore(), &contexts);
     Ok((contents, notice))
@@ -184,18 +191,21 @@ fn list_project(
 
 /// Notices about kept files that the project has, but its package does not.
 fn local_data_notices(contents: &Contents, directory: &Path, spec: &VersionSpec) -> Vec<String> {
-    let kept = spec.keep.iter().filter(|kept| !kept.is_in_image());
-    kept.filter(|kept| directory.join(kept.path()).is_file() && !contents.has(kept.path()))
+    spec.keep
+        .iter()
+        .filter(|kept| !kept.is_in_image())
+        .filter(|kept| directory.join(kept.path()).is_file() && !contents.has(kept.path()))
         .map(|kept| format!("your local {kept} is ignored, so it is not uploaded"))
         .collect()
 }
 
 /// Refuses a package with which an image could not start.
 fn check_mounted(contents: &Contents, mounted: &[PathBuf], action: &str) -> CommandResult {
-    mounted.iter().find(|path| !contents.has(path)).map_or(Ok(()), |path| {
-        let reason = format!("an image needs {}, which is missing or not deployed", path.display());
-        Err(CommandError::new(code::FILE, action, reason).next(format!("add it, or remove its line from {PMIGNORE}")))
-    })
+    let Some(path) = mounted.iter().find(|path| !contents.has(path)) else {
+        return Ok(());
+    };
+    let reason = format!("an image needs {}, which is missing or not deployed", path.display());
+    Err(CommandError::new(code::FILE, action, reason).next(format!("add it, or remove its line from {PMIGNORE}")))
 }
 
 /// Notices about paths that sites forbid to everyone, because their rules cannot be evaluated.
@@ -204,18 +214,22 @@ fn forbidden_notices(directory: &Path, spec: &VersionSpec) -> Vec<String> {
     let Some(server) = crate::program::Program::current().server else {
         return Vec::new();
     };
-    let types = spec.instance_types.iter();
-    let roots: BTreeSet<&str> = types
-        .filter_map(|spec| match &spec.runtime.program {
+
+    let roots: BTreeSet<&str> = spec
+        .instance_types
+        .iter()
+        .filter_map(|instance_type| match &instance_type.runtime.program {
             Program::Static { document_root } => Some(document_root.as_str()),
             _ => None,
         })
         .collect();
-    let roots = roots.into_iter().map(|root| directory.join(root));
-    // Without the dot of `document_root: .`.
-    let roots = roots.map(|root| root.components().collect::<PathBuf>());
-    let notices = roots.flat_map(|root| (server.unsupported_rules)(&root));
-    notices.take(FORBIDDEN_LISTED).collect()
+    roots
+        .into_iter()
+        // Collecting the components removes the dot of `document_root: .`.
+        .map(|root| directory.join(root).components().collect::<PathBuf>())
+        .flat_map(|root| (server.unsupported_rules)(&root))
+        .take(FORBIDDEN_LISTED)
+        .collect()
 }
 
 fn ignored_notice(ignored: &GitIgnored) -> String {
@@ -236,7 +250,7 @@ async fn blocking<Done: Send + 'static>(
     work: impl FnOnce() -> Result<Done, PackError> + Send + 'static,
 ) -> CommandResult<Done> {
     match host::spawn_blocking(work).await {
-        Ok(done) => done.map_err(|error| pack_error(action, &error)),
+        Ok(result) => result.map_err(|error| pack_error(action, &error)),
         Err(error) => Err(CommandError::failed(action, error.to_string())),
     }
 }

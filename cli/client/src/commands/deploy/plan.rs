@@ -1,8 +1,7 @@
-//! The plan of a deployment: the manifest for this cluster, what was concluded on the way, and the settings that go with
-//! it. Making it changes nothing.
+//! The plan of a deployment: the manifest for this cluster, what was concluded on the way, and the settings that go
+//! with it. Making the plan changes nothing in the cluster.
 
 use common::api::applications::{Observation, ProjectFacts, SuggestedService};
-
 use common::api::settings::SettingChange;
 use common::api::{ApplicationView, DeployRequest};
 use common::id::ApplicationName;
@@ -12,7 +11,7 @@ use common::protocol::Feature;
 use project::without_suggestions;
 
 use super::package::Package;
-use super::recognition::{ClusterSupport, fit_runtimes};
+use super::recognition::{ClusterSupport, recognize_for_cluster};
 use super::{Deployment, Skip, needs, settings};
 use crate::connection::Connection;
 use crate::error::CommandResult;
@@ -47,43 +46,55 @@ impl Plan {
         let directory = &arguments.directory;
         let label = deployment.label.clone().unwrap_or_else(|| directory.display().to_string());
         let action = format!("deploy `{name}` from {label} to workspace `{}`", connection.workspace);
-        let is_current = connection.supports(Feature::Deployments, &action).await?;
-        let support = if is_current { ClusterSupport::Current } else { ClusterSupport::Older };
-        let manifest = fit_runtimes(connection, arguments, manifest, support).await?;
-        // It does not exist before its first deployment.
+
+        let supports_deployments = connection.supports(Feature::Deployments, &action).await?;
+        let support = if supports_deployments { ClusterSupport::Current } else { ClusterSupport::Older };
+        let manifest = recognize_for_cluster(connection, arguments, manifest, support).await?;
         let before = connection.application(&name).await.ok();
+
         let mut items = items_of(connection, &manifest, before.as_ref());
         if support == ClusterSupport::Older {
             items.extend(manifest.needs.image_databases.iter().map(|path| {
-                PlanItem::warning(format!("`{path}` is lost at each deployment until the cluster is upgraded: `pm deploy --translate` keeps it"))
+                PlanItem::warning(format!(
+                    "`{path}` is lost at each deployment until the cluster is upgraded: \
+                     `pm deploy --translate` keeps it"
+                ))
             }));
         }
+
         let mut observation = observation_of(deployment, &manifest);
         let has_kept_paths = before.as_ref().is_some_and(|view| !view.keep.is_empty());
-        // The cluster observes a planned manifest anyway. Any other is only checked for hidden files.
+        // The cluster observes a planned manifest anyway. Any other manifest is only checked for hidden files.
         if observation.is_none() && has_kept_paths && !manifest.checked.spec.has_current_plan() {
             observation.get_or_insert_default().skips_visit = true;
         }
         if observation.is_some() && !connection.supports(Feature::FirstStarts, &action).await? {
             observation = None;
             let is_first = before.as_ref().is_none_or(|before| before.current.is_none());
-            items.extend((is_first && manifest.is_recognized()).then(|| PlanItem::warning(
-                "until the cluster is upgraded, it does not observe the first start: `pm status` shows the files that must be kept",
-            )));
+            if is_first && manifest.is_recognized() {
+                items.push(PlanItem::warning(
+                    "until the cluster is upgraded, it does not observe the first start: \
+                     `pm status` shows the files that must be kept",
+                ));
+            }
         }
+
         if manifest.is_recognized() {
             connection.inform(plan_heading(directory));
         }
-        items.iter().for_each(|item| connection.progress.item(item));
+        for item in &items {
+            connection.progress.item(item);
+        }
 
-        let project = Project { directory, named: deployment.named.as_ref().unwrap_or(directory) };
+        let project = Project { directory, named: deployment.source_as_named.as_ref().unwrap_or(directory) };
         // Without a manifest, the application has the name of its directory, which another project may share.
         if manifest.is_recognized() && arguments.name.is_none() {
             project.check(connection, &name, &action).await?;
         }
-        // A project with a manifest may be built in a new directory each time.
+        // A project with a manifest may be built in a new directory each time, so its path is not recorded.
         let origin =
             project.origin().filter(|origin| manifest.is_recognized() || !matches!(origin, Origin::Path { .. }));
+
         let answers = needs::values(connection, &manifest, before.as_ref(), &action)?;
         Ok(Self {
             settings: [deployment.settings.clone(), answers].concat(),
@@ -101,9 +112,10 @@ impl Plan {
         &self.manifest.checked.spec.application
     }
 
-    /// The request for a package. The kept paths and services of a concluded manifest are only suggestions.
+    /// The request that deploys a package. The kept paths and services of a concluded manifest are only suggestions.
     pub(super) fn request(&self, connection: &Connection, deployment: &Deployment, package: &Package) -> DeployRequest {
-        let (manifest, arguments) = (&self.manifest, &deployment.arguments);
+        let manifest = &self.manifest;
+        let arguments = &deployment.arguments;
         let mut request = DeployRequest {
             workspace: connection.workspace.clone(),
             manifest: manifest.text.clone(),
@@ -111,7 +123,7 @@ impl Plan {
             suggested_services: Vec::new(),
             clean: arguments.clean,
             backup: arguments.backup,
-            unless_unchanged: deployment.skips == Skip::SameFiles,
+            unless_unchanged: deployment.skip_condition == Skip::SameFiles,
             source: package.reference.digest.clone(),
             promote: !arguments.no_promote,
             revision: deployment.revision(),
@@ -119,6 +131,7 @@ impl Plan {
             project: ProjectFacts::default(),
             confirms: None,
         };
+
         if manifest.is_recognized() {
             let spec = &manifest.checked.spec;
             let databases = spec.services.iter().filter(|service| !service.is_directory());
@@ -126,11 +139,12 @@ impl Plan {
             request.suggested_keep.clone_from(&spec.keep);
             request.suggested_services = databases.map(SuggestedService::from).collect();
         }
+
         if self.support == ClusterSupport::Current {
             request.suggested_keep.extend(manifest.needs.image_databases.iter().cloned());
-            let of_package = package.notices.iter().map(PlanItem::notice);
+            let package_notices = package.notices.iter().map(PlanItem::notice);
             request.project = ProjectFacts {
-                plan: self.items.iter().cloned().chain(of_package).collect(),
+                plan: self.items.iter().cloned().chain(package_notices).collect(),
                 settings: self.settings.clone(),
                 imports: settings::imports(manifest),
                 seeds: package.seeds.clone(),
@@ -158,9 +172,12 @@ fn observation_of(deployment: &Deployment, manifest: &Manifest) -> Option<Observ
 
 /// The conclusions about a project, or the notices about its manifest, and the variables that it lacks.
 fn items_of(connection: &Connection, manifest: &Manifest, before: Option<&ApplicationView>) -> Vec<PlanItem> {
-    let notices = manifest.checked.notices.iter();
-    let of_file = notices.filter(|notice| !manifest.is_recognized() || !notice.path.is_empty());
-    let of_file = of_file.map(|notice| notice_item(&manifest.path, notice));
+    let notices = manifest
+        .checked
+        .notices
+        .iter()
+        .filter(|notice| !manifest.is_recognized() || !notice.path.is_empty())
+        .map(|notice| notice_item(&manifest.path, notice));
     let missing = needs::missing(connection, manifest, before);
-    manifest.plan.iter().cloned().chain(of_file).chain(missing).collect()
+    manifest.plan.iter().cloned().chain(notices).chain(missing).collect()
 }

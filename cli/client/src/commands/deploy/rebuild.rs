@@ -14,6 +14,7 @@ pub(super) async fn run(arguments: &DeployArguments, global: &GlobalArguments) -
     let connection = &Connection::to_workspace(global).await?;
     let action = format!("build `{name}` again");
     let before = connection.application(&name).await?;
+
     let request = |confirms| RebuildRequest {
         clean: arguments.clean,
         pull: arguments.pull,
@@ -33,17 +34,18 @@ pub(super) async fn run(arguments: &DeployArguments, global: &GlobalArguments) -
         }
         (started, _) => started?,
     };
+
     connection.inform("building the source of the current release again; no files are sent");
     let started = StartedDeployment { application: &name, started: &started, before: Some(&before) };
     let deployed = started.follow(connection, arguments, &action).await?;
     connection.print(&deployed, human)
 }
 
-/// The application that the arguments name. A word without a slash is its name, even if a directory has it too.
+/// The application that the arguments name. A word without a slash is its name, even if a directory has that name too.
 fn application(arguments: &DeployArguments) -> CommandResult<ApplicationName> {
     let argument = arguments.directory.to_str().filter(|argument| !argument.starts_with('.'));
-    let named = argument.and_then(|argument| ApplicationName::parse(argument).ok());
-    match arguments.name.clone().or(named) {
+    let name_in_argument = argument.and_then(|argument| ApplicationName::parse(argument).ok());
+    match arguments.name.clone().or(name_in_argument) {
         Some(name) => Ok(name),
         None => Ok(read_manifest(arguments)?.checked.spec.application),
     }

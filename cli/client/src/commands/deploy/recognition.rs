@@ -8,8 +8,9 @@ use common::api::{ApplicationView, InstanceTypeView, runtimes};
 use common::application::image::Capability;
 use common::id::ApplicationName;
 use common::manifest::runtime::IMAGE;
-use project::{Approach, ComposeOptions, Existing, Toolchains};
+use project::{Approach, ComposeOptions, ExistingApplication, Toolchains};
 
+use super::needs::ApplicationInCluster;
 use super::source::deploy_action;
 use super::{DeployArguments, find, needs, versions};
 use crate::commands::definitions;
@@ -32,9 +33,12 @@ pub(super) fn read_manifest(arguments: &DeployArguments) -> CommandResult<Manife
     let action = &*deploy_action(directory);
     if directory.is_file() {
         let reason = format!("{} is a file", directory.display());
-        return Err(CommandError::new(code::FILE, action, reason)
-            .next("name its directory, and use --manifest for a manifest with another name, or COMPOSE_FILE in .env for a compose file"));
+        return Err(CommandError::new(code::FILE, action, reason).next(
+            "name its directory, and use --manifest for a manifest with another name, or COMPOSE_FILE in .env for \
+             a compose file",
+        ));
     }
+
     let path = arguments.manifest.as_ref().unwrap_or(directory);
     if let Some(alias) = &arguments.alias
         && (arguments.manifest.is_some() || manifest::find(action, directory)?.is_some())
@@ -42,8 +46,9 @@ pub(super) fn read_manifest(arguments: &DeployArguments) -> CommandResult<Manife
         arguments.approach.check_unused_dockerfile("a manifest")?;
         return manifest::read(action, path, None)?.renamed(alias, action);
     }
+
     let name = arguments.name.as_ref();
-    // Only the newest rules refuse every broken file. `fit_runtimes` finds out which rules apply.
+    // Only the newest rules refuse every broken file. `recognize_for_cluster` finds out which rules apply.
     let retry_without_plan = |error: CommandError| {
         let mut options = arguments.approach.options();
         options.existing = None;
@@ -60,7 +65,8 @@ pub(super) fn read_manifest(arguments: &DeployArguments) -> CommandResult<Manife
         }
         Some(_) => manifest::detect(action, directory, name, arguments.approach.options()).or_else(retry_without_plan),
         None => manifest::read(action, path, arguments.name.as_ref()).or_else(|error| {
-            // An existing application may not be built from the files that fit best. `fit_runtimes` finds out.
+            // An existing application may not be built from the files that fit best.
+            // `recognize_for_cluster` finds out.
             if arguments.manifest.is_some() || !matches!(manifest::find(action, directory), Ok(None)) {
                 return Err(error);
             }
@@ -68,14 +74,16 @@ pub(super) fn read_manifest(arguments: &DeployArguments) -> CommandResult<Manife
                 let options = RecognitionOptions { existing, ..RecognitionOptions::new(Approach::Language) };
                 manifest::detect(action, directory, name, options)
             };
-            // A named application may also have a start command that the project lacks. Any file stands in for it.
-            let configured = Existing {
-                start_command: name.and_then(|_| recognition::list(directory).into_iter().next()),
-                ..Existing::default()
+            // An application with a `--name` may also have a start command that the project lacks. Any file stands in
+            // for that command.
+            let configured = ExistingApplication {
+                start_command: if name.is_some() { recognition::list(directory).into_iter().next() } else { None },
+                ..ExistingApplication::default()
             };
-            // Or it was deployed with `--dockerfile=PATH`.
+            // Or the application was deployed with `--dockerfile=PATH`.
             let mut any_dockerfile = RecognitionOptions::new(Approach::Dockerfile);
             any_dockerfile.dockerfile = Some("");
+
             detect(None)
                 .or_else(|_| detect(Some(&configured)))
                 .or_else(|_| manifest::detect(action, directory, name, any_dockerfile))
@@ -85,7 +93,7 @@ pub(super) fn read_manifest(arguments: &DeployArguments) -> CommandResult<Manife
 }
 
 /// Recognizes a project without a manifest again, with the versions of languages that the cluster has.
-pub(super) async fn fit_runtimes(
+pub(super) async fn recognize_for_cluster(
     connection: &Connection,
     arguments: &DeployArguments,
     manifest: Manifest,
@@ -94,13 +102,15 @@ pub(super) async fn fit_runtimes(
     if !manifest.is_recognized() {
         return Ok(manifest);
     }
+
     let action = deploy_action(&arguments.directory);
     let runtimes = connection.get(&runtimes::LIST, (), &action).await?;
     let before = find(connection, &manifest.checked.spec.application).await?;
     let name = &manifest.checked.spec.application;
-    let (mut existing, is_planned) = needs::existing(connection, name, before.as_ref(), &action).await?;
-    let chosen = arguments.approach.chosen();
-    let approach = chosen.unwrap_or_else(|| approach_of(before.as_ref()));
+    let ApplicationInCluster { mut existing, is_planned } =
+        needs::existing(connection, name, before.as_ref(), &action).await?;
+
+    let approach = arguments.approach.chosen().unwrap_or_else(|| approach_of(before.as_ref()));
     if matches!(approach, Approach::Best | Approach::Dockerfile) {
         existing.dockerfile = dockerfile_of(before.as_ref(), &manifest.path);
     }
@@ -109,8 +119,9 @@ pub(super) async fn fit_runtimes(
         None | Some("Dockerfile") => approach,
         Some(_) => Approach::Dockerfile,
     };
+
     let toolchains = toolchains(&runtimes, before.as_ref());
-    let detect = |flags: &ApproachArguments, existing: &Existing, available: &[_]| {
+    let detect = |flags: &ApproachArguments, existing: &ExistingApplication, available: &[_]| {
         let options = RecognitionOptions {
             runtimes: &runtimes,
             toolchains: toolchains.map(|toolchains| Toolchains { available, ..toolchains }),
@@ -135,30 +146,38 @@ pub(super) async fn fit_runtimes(
         }
         Ok(detected) => detected,
     };
+
     let current = toolchains.map_or(&[][..], |toolchains| toolchains.current);
     let available = versions::look_up(connection, &detected.checked.spec, current).await;
     connection.progress.clear();
-    let chosen = arguments.approach.ask(&detected.settings, &action)?;
-    if chosen.is_some() || !available.is_empty() {
-        let flags = chosen.as_ref().unwrap_or(&arguments.approach);
+    let chosen_flags = arguments.approach.ask(&detected.settings, &action)?;
+    if chosen_flags.is_some() || !available.is_empty() {
+        let flags = chosen_flags.as_ref().unwrap_or(&arguments.approach);
         detected = detect(flags, &existing, &available)?;
     }
+
     versions::name_installed(&mut detected.plan, &runtimes);
     Ok(detected)
 }
 
-/// The toolchains of an application; none if the cluster has none, or if it has always used the programs of the nodes.
+/// The toolchains of an application; none if the cluster has no toolchains, or if the application has always used the
+/// programs of the nodes.
 fn toolchains<'a>(runtimes: &[RuntimeView], application: Option<&'a ApplicationView>) -> Option<Toolchains<'a>> {
-    let has = |ability: Capability| {
-        runtimes.iter().any(|runtime| runtime.plugin == IMAGE && runtime.version == ability.version())
+    let cluster_has = |capability: Capability| {
+        runtimes.iter().any(|runtime| runtime.plugin == IMAGE && runtime.version == capability.version())
     };
     let current = application.and_then(|view| view.versions.iter().find(|version| version.is_current));
     let current = current.map_or(&[][..], |version| &version.tools);
-    let may_begin = has(Capability::Toolchains) && application.is_none_or(|view| !view.uses_installed_tools);
-    (may_begin || current.iter().any(|tool| !tool.is_installed)).then(|| Toolchains {
+    let may_begin = cluster_has(Capability::Toolchains) && application.is_none_or(|view| !view.uses_installed_tools);
+    let uses_toolchains = current.iter().any(|tool| !tool.is_installed);
+    if !may_begin && !uses_toolchains {
+        return None;
+    }
+
+    Some(Toolchains {
         current,
         available: &[],
-        prefers_installed_at: has(Capability::OwnTools).then(crate::system::now),
+        prefers_installed_at: cluster_has(Capability::OwnTools).then(crate::system::now),
     })
 }
 
@@ -172,18 +191,20 @@ async fn start_command(connection: &Connection, name: &ApplicationName) -> Optio
 /// The types of the release that an application runs, or ran last.
 fn types_of(application: Option<&ApplicationView>) -> Option<&[InstanceTypeView]> {
     let view = application?;
-    let (number, mut all) = (view.current.or(view.previous)?, view.versions.iter());
-    Some(&all.find(|version| version.number == number)?.instance_types)
+    let number = view.current.or(view.previous)?;
+    Some(&view.versions.iter().find(|version| version.number == number)?.instance_types)
 }
 
-/// The Dockerfile of that release, or else of the last attempt. A release shows its path as its image.
+/// The Dockerfile of the release that an application runs or ran last, or else of its last attempt. A release shows
+/// the Dockerfile's path as its image.
 fn dockerfile_of(application: Option<&ApplicationView>, project: &Path) -> Option<String> {
-    let versions = application?.versions.iter();
-    let last = versions.max_by_key(|version| version.number)?;
+    let last = application?.versions.iter().max_by_key(|version| version.number)?;
     let types = types_of(application).unwrap_or(&last.instance_types);
-    let mut images = types.iter().filter_map(|spec| spec.image.clone());
     let is_compose = types.iter().any(|spec| spec.interpolates);
-    images.find(|path| !is_compose && project.join(path).is_file())
+    if is_compose {
+        return None;
+    }
+    types.iter().filter_map(|spec| spec.image.clone()).find(|path| project.join(path).is_file())
 }
 
 /// The way in which an application has been built so far.
@@ -216,11 +237,12 @@ mod tests {
 
     #[test]
     fn dockerfile_flag_takes_a_path_only_after_an_equals_sign() {
-        let (bare, named) = (parse(&["--dockerfile", "shop"]), parse(&["--dockerfile=./ops/live"]));
+        let bare = parse(&["--dockerfile", "shop"]);
+        let with_path = parse(&["--dockerfile=./ops/live"]);
 
         assert_eq!(bare.directory, Path::new("shop"));
         assert_eq!(bare.approach.options().dockerfile, Some(""));
-        assert_eq!(named.approach.options().dockerfile, Some("ops/live"));
+        assert_eq!(with_path.approach.options().dockerfile, Some("ops/live"));
     }
 
     #[test]

@@ -18,20 +18,31 @@ const SECONDS_BEFORE: u64 = 5;
 const TIMEOUT: Duration = Duration::from_secs(3);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
+/// The requests of a period.
+#[derive(Default)]
+struct RequestCounts {
+    requests: u64,
+    /// The requests that failed.
+    errors: u64,
+}
+
 /// Prints the figures, if the application is busy and all routers have answered. A script that asks for JSON does not
 /// wait for them.
 pub(super) async fn report_requests(connection: &Connection, job: &Job, before: Option<&ApplicationView>) {
     if connection.output.is_json() || before.is_none_or(|before| before.current.is_none()) {
         return;
     }
-    if let Ok(Some((requests, errors))) = timeout(TIMEOUT, count(connection, job)).await {
+
+    if let Ok(Some(RequestCounts { requests, errors })) = timeout(TIMEOUT, count(connection, job)).await {
         let noun = if requests == 1 { "request" } else { "requests" };
-        let (requests, errors) = (with_commas(requests), with_commas(errors));
+        let requests = with_commas(requests);
+        let errors = with_commas(errors);
         connection.inform(&format!("{requests} {noun} during the switch, {errors} failed"));
     }
 }
 
-async fn count(connection: &Connection, job: &Job) -> Option<(u64, u64)> {
+/// Counts the requests during the switch. Waits until the statistics cover all of it.
+async fn count(connection: &Connection, job: &Job) -> Option<RequestCounts> {
     let start_of = |name| job.steps.iter().find(|step| step.name == name)?.started;
     let started = start_of(StepName::Route)?;
     let ended = start_of(StepName::Observe).or(job.finished)?;
@@ -41,14 +52,16 @@ async fn count(connection: &Connection, job: &Job) -> Option<(u64, u64)> {
         step: Some(1),
         by: None,
     };
+
     let mut ticker = host::ticker(POLL_INTERVAL);
     loop {
         ticker.tick().await;
         let statistics = connection.client.get(&APPLICATIONS, (), &query).await.ok()?;
-        let (all, _) = sum(&statistics, Timestamp(0), ended);
-        if all < BUSY_REQUESTS || !statistics.silent.is_empty() {
+        let recent_requests = sum(&statistics, Timestamp(0), ended).requests;
+        if recent_requests < BUSY_REQUESTS || !statistics.silent.is_empty() {
             return None;
         }
+
         let steps = u64::try_from(statistics.series.first()?.points.len()).ok()?;
         if statistics.from.after(Span(statistics.step.0 * steps)) > ended {
             return Some(sum(&statistics, started, ended));
@@ -57,13 +70,19 @@ async fn count(connection: &Connection, job: &Job) -> Option<(u64, u64)> {
 }
 
 /// The requests and errors in the steps that overlap with a period.
-fn sum(statistics: &Statistics, from: Timestamp, until: Timestamp) -> (u64, u64) {
+fn sum(statistics: &Statistics, from: Timestamp, until: Timestamp) -> RequestCounts {
     let points = statistics.series.iter().flat_map(|series| (0..).zip(&series.points));
     let in_range = points.filter(|(number, _)| {
         let start = statistics.from.after(Span(statistics.step.0 * number));
         start <= until && start.after(statistics.step) > from
     });
-    in_range.fold((0, 0), |(requests, errors), (_, point)| (requests + point.requests, errors + point.errors))
+
+    let mut counts = RequestCounts::default();
+    for (_, point) in in_range {
+        counts.requests += point.requests;
+        counts.errors += point.errors;
+    }
+    counts
 }
 
 fn with_commas(number: u64) -> String {

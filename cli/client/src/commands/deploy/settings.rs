@@ -7,12 +7,14 @@ use crate::projects::manifest::Manifest;
 /// The values in the project's files. The cluster decides which of them become settings.
 pub(super) fn imports(manifest: &Manifest) -> Vec<SettingChange> {
     let settings = &manifest.settings;
-    let values = settings.values.iter();
-    let changes = values.map(|((instance_type, name), value)| SettingChange {
-        name: name.clone(),
-        instance_type: instance_type.clone(),
-        value: Some(value.clone()),
-        is_secret: instance_type.is_some() || !settings.plain.contains(name.as_str()),
-    });
-    changes.collect()
+    settings
+        .values
+        .iter()
+        .map(|((instance_type, name), value)| SettingChange {
+            name: name.clone(),
+            instance_type: instance_type.clone(),
+            value: Some(value.clone()),
+            is_secret: instance_type.is_some() || !settings.plain.contains(name.as_str()),
+        })
+        .collect()
 }

@@ -9,6 +9,7 @@ use common::revision::Revision;
 use super::{DeployArguments, Deployment, Skip};
 use crate::error::CommandResult;
 use crate::projects::source::Source;
+use crate::projects::workspace::WorkspaceMember;
 use crate::projects::{revision, workspace};
 use crate::terminal::session;
 use crate::terminal::value::STANDARD_STREAM;
@@ -20,26 +21,29 @@ pub(super) fn deploy_action(directory: &Path) -> String {
 
 /// Fetches or unpacks what the arguments name.
 pub(super) fn open(mut arguments: DeployArguments) -> CommandResult<(Source, Deployment)> {
-    let (branch, commit) = (arguments.branch.as_deref(), arguments.commit.as_deref());
+    let branch = arguments.branch.as_deref();
+    let commit = arguments.commit.as_deref();
     // `Source::open` refuses these flags for anything but a repository.
     let mut source = if arguments.directory == Path::new(STANDARD_STREAM) && branch.or(commit).is_none() {
         Source::from_stdin(arguments.name.as_ref())?
     } else {
         Source::open(&arguments.directory, branch, commit)?
     };
-    let top = source.directory.clone();
+
+    let root = source.directory.clone();
     source.enter(&ProjectFolder { directory: arguments.dir.clone(), manifest: None })?;
     // The manifest may be in the fetched repository or archive.
     if let Some(path) = &arguments.manifest
-        && top != arguments.directory
+        && root != arguments.directory
     {
-        let mut candidates = [&source.directory, &top].into_iter().map(|base| base.join(path));
+        let mut candidates = [&source.directory, &root].into_iter().map(|base| base.join(path));
         arguments.manifest = candidates.find(|file| file.is_file()).or_else(|| Some(path.clone()));
     }
+
     // The directories above a fetched source are not the user's.
-    let is_fetched = top != arguments.directory || session::is_active();
+    let is_fetched = root != arguments.directory || session::is_active();
     let mut deployment = Deployment::of_source(&source, arguments)?;
-    deployment.widen_to_workspace(is_fetched.then_some(&top));
+    deployment.widen_to_workspace(is_fetched.then_some(&root));
     Ok((source, deployment))
 }
 
@@ -55,17 +59,17 @@ impl Deployment {
         source: &mut Source,
         folder: &ProjectFolder,
     ) -> CommandResult<Self> {
-        let top = source.directory.clone();
+        let root = source.directory.clone();
         let arguments = DeployArguments {
             name: Some(application.clone()),
             manifest: source.enter(folder)?,
             ..DeployArguments::default()
         };
         let mut deployment = Self::of_source(source, arguments)?;
-        deployment.widen_to_workspace(Some(&top));
-        deployment.top = Some(top);
+        deployment.widen_to_workspace(Some(&root));
+        deployment.repository_root = Some(root);
         if !folder.is_default() {
-            deployment.skips = Skip::SameFiles;
+            deployment.skip_condition = Skip::SameFiles;
         }
         Ok(deployment)
     }
@@ -77,19 +81,20 @@ impl Deployment {
             && !arguments.clean
             && arguments.approach.chosen().is_none();
         Ok(Self {
-            named: Some(std::mem::replace(&mut arguments.directory, source.directory.clone())),
-            skips: if source.is_repository && is_plain { Skip::SameCommit } else { Skip::Nothing },
+            source_as_named: Some(std::mem::replace(&mut arguments.directory, source.directory.clone())),
+            skip_condition: if source.is_repository && is_plain { Skip::SameCommit } else { Skip::Never },
             arguments,
             ..Self::default()
         })
     }
 
-    /// Deploys a member of a workspace from the top of that, which must be in `limit`.
+    /// If the directory is a member of a workspace, deploys it from the workspace's root, which must be in `limit`.
     fn widen_to_workspace(&mut self, limit: Option<&PathBuf>) {
         let arguments = &mut self.arguments;
         if arguments.manifest.is_none()
             && arguments.approach.chosen().is_none()
-            && let Some((top, member)) = workspace::find(&arguments.directory, limit.map(PathBuf::as_path))
+            && let Some(WorkspaceMember { top, member }) =
+                workspace::find(&arguments.directory, limit.map(PathBuf::as_path))
         {
             arguments.directory = top;
             arguments.approach.member = Some(member);
@@ -97,6 +102,6 @@ impl Deployment {
     }
 
     pub(super) fn revision(&self) -> Option<Revision> {
-        revision::detect(self.top.as_ref().unwrap_or(&self.arguments.directory))
+        revision::detect(self.repository_root.as_ref().unwrap_or(&self.arguments.directory))
     }
 }

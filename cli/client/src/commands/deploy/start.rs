@@ -14,19 +14,21 @@ use crate::connection::{Connection, idempotency_key};
 use crate::error::{CommandError, CommandResult, code};
 
 /// The request that starts a deployment.
-pub(super) struct Start<'a> {
+pub(super) struct DeploymentStarter<'a> {
     pub(super) connection: &'a Connection,
     pub(super) deployment: &'a Deployment,
     pub(super) plan: &'a Plan,
     pub(super) package: &'a Package,
 }
 
-impl Start<'_> {
-    /// Starts the deployment that the user has seen. If the application changes in between, they see it again.
+impl DeploymentStarter<'_> {
+    /// Starts the deployment that the user has seen. If the application changes in between, the user sees a new
+    /// comparison.
     pub(super) async fn confirm_and_send(&self, mut request: DeployRequest) -> CommandResult<JobStarted> {
         if self.plan.support == ClusterSupport::Older {
             older_cluster::store_settings(self.connection, self.plan).await?;
         }
+
         loop {
             request.confirms = None;
             request.confirms =
@@ -42,63 +44,74 @@ impl Start<'_> {
 
     /// Shows the comparison. Returns its ID if a person was there to read it.
     async fn confirm(&self, request: &DeployRequest) -> CommandResult<Option<Digest>> {
-        let (connection, name, action) = (self.connection, self.plan.application(), &self.plan.action);
+        let connection = self.connection;
+        let name = self.plan.application();
+        let action = &self.plan.action;
         if !connection.shows_comparisons() {
             return Ok(None);
         }
+
         // Wait for a running job, because it changes what the deployment is compared with.
         while !connection.review.is_dry_run
             && let Some(job) = find(connection, name).await?.and_then(|view| view.job)
         {
             wait_for(connection, name, job).await?;
         }
+
         let dry_run = connection.compare(&DEPLOY, (), request, action).await?.unwrap_or_default();
         if connection.review.is_dry_run {
-            let decisions = dry_run.plan.iter().skip(request.project.plan.len());
-            decisions.for_each(|item| connection.progress.item(item));
+            // The lines that the request brought along have already been printed.
+            for decision in dry_run.plan.iter().skip(request.project.plan.len()) {
+                connection.progress.item(decision);
+            }
         }
         connection.ask_for_consent(&dry_run, action)?;
+
         let is_read = connection.asks() || connection.confirms.borrow().is_some();
         let is_confirmed = is_read && self.plan.support == ClusterSupport::Current;
-        Ok(is_confirmed.then_some(dry_run.id).flatten())
+        Ok(if is_confirmed { dry_run.id } else { None })
     }
 
     /// Starts the deployment, and uploads the package first if the cluster does not have it.
     ///
-    /// Trying this before the upload saves a request: after a mistake elsewhere, the package is usually known.
+    /// Trying before the upload saves a request: after a mistake elsewhere, the cluster usually has the package.
     async fn send(&self, request: &DeployRequest) -> CommandResult<JobStarted> {
-        let answer = self.send_once(request).await?;
-        let needs_v3 = request.origin.is_some()
+        let response = self.send_once(request).await?;
+
+        let needs_protocol_3 = request.origin.is_some()
             || !request.suggested_keep.is_empty()
             || !request.suggested_services.is_empty()
             || request.unless_unchanged;
-        let has_newer_fields = needs_v3 || request.revision.is_some();
-        if has_newer_fields && answer.as_ref().is_err_and(is_unknown_field) {
+        let has_newer_fields = needs_protocol_3 || request.revision.is_some();
+        if has_newer_fields && response.as_ref().is_err_and(is_unknown_field) {
             for service in &request.suggested_services {
                 self.connection.inform(&format!(
-                    "notice: this cluster is too old to add databases by itself; if `{0}` lacks one, run `pm service create {0} {1} --plugin {2}`",
-                    self.plan.application(), service.name, service.plugin
+                    "notice: this cluster is too old to add databases by itself; \
+                     if `{0}` lacks one, run `pm service create {0} {1} --plugin {2}`",
+                    self.plan.application(),
+                    service.name,
+                    service.plugin
                 ));
             }
-            let older = DeployRequest {
+            let older_request = DeployRequest {
                 origin: None,
                 suggested_keep: Vec::new(),
                 suggested_services: Vec::new(),
                 unless_unchanged: false,
-                // The second release already supports revisions.
-                revision: if needs_v3 { request.revision.clone() } else { None },
+                // Protocol version 2 already supports revisions.
+                revision: if needs_protocol_3 { request.revision.clone() } else { None },
                 ..request.clone()
             };
-            return Box::pin(self.send(&older)).await;
+            return Box::pin(self.send(&older_request)).await;
         }
+
         let failed = self.connection.failed(&self.plan.action);
-        match answer {
+        match response {
             Err(error) if is_unknown_package(&error) => {
-                let uploading = self.package.upload(self.connection, self.plan.application(), &self.plan.action);
-                uploading.await?;
+                self.package.upload(self.connection, self.plan.application(), &self.plan.action).await?;
                 self.send_once(request).await?.map_err(failed)
             }
-            answer => answer.map_err(failed),
+            response => response.map_err(failed),
         }
     }
 
@@ -108,7 +121,7 @@ impl Start<'_> {
             self.check_current(request).await?;
             let key = idempotency_key()?;
             match self.connection.client.deploy(request, &key).await {
-                // The caller recovers from these two.
+                // The caller recovers from these two errors.
                 Err(error) if is_unknown_field(&error) || is_unknown_package(&error) => Ok(Err(error)),
                 result => result.map(Ok).map_err(self.connection.failed(&self.plan.action)),
             }
@@ -118,35 +131,36 @@ impl Start<'_> {
 
     /// Refuses a deployment if the commit that it follows is no longer current, or if its own commit already is.
     async fn check_current(&self, request: &DeployRequest) -> CommandResult {
-        let follows = &self.deployment.follows;
-        let skips_current = self.deployment.skips == Skip::SameCommit;
-        if follows.is_none() && !skips_current {
+        let base_commit = &self.deployment.base_commit;
+        let skips_current = self.deployment.skip_condition == Skip::SameCommit;
+        if base_commit.is_none() && !skips_current {
             return Ok(());
         }
-        let (client, workspace) = (&self.connection.client, &self.connection.workspace);
+
+        let client = &self.connection.client;
+        let workspace = &self.connection.workspace;
         let name = Some(self.plan.application().as_str());
-        let known = client.applications(Some(workspace), name).await;
-        let known = known.map_err(self.connection.failed(&self.plan.action))?;
-        let mut versions = known.into_iter().flat_map(|view| view.versions);
-        let current = versions.find(|version| version.is_current);
+        let applications =
+            client.applications(Some(workspace), name).await.map_err(self.connection.failed(&self.plan.action))?;
+        let current = applications.into_iter().flat_map(|view| view.versions).find(|version| version.is_current);
         let Some(revision) = current.and_then(|version| version.revision) else {
             return Ok(());
         };
+
         if skips_current && request.revision.as_ref() == Some(&revision) {
             let reason = "the commit is already current";
             return Err(CommandError::new(code::UNCHANGED, &self.plan.action, reason));
         }
-        match follows {
-            Some(expected) if revision.commit != *expected => Err(superseded_error(&self.plan.action)),
-            Some(_) | None => Ok(()),
+        if base_commit.as_ref().is_some_and(|expected| revision.commit != *expected) {
+            return Err(superseded_error(&self.plan.action));
         }
+        Ok(())
     }
 }
 
 /// True if the cluster has not been upgraded yet, and does not know origins or revisions.
 fn is_unknown_field(error: &pacemaker_client::Error) -> bool {
-    let problem = error.problem();
-    problem.is_some_and(|problem| problem.code == ProblemCode::BodyInvalid)
+    error.problem().is_some_and(|problem| problem.code == ProblemCode::BodyInvalid)
 }
 
 fn is_unknown_package(error: &pacemaker_client::Error) -> bool {

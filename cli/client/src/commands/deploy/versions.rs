@@ -20,6 +20,7 @@ pub(super) async fn look_up(
 ) -> Vec<(String, Vec<Vec<u32>>)> {
     let deadline = tokio::time::Instant::now() + WAIT;
     let mut available = Vec::new();
+
     for tool in spec.tools() {
         if current.iter().any(|used| !used.is_installed && used.name == tool.name && used.wanted == tool.wanted) {
             continue;
@@ -29,6 +30,7 @@ pub(super) async fn look_up(
         };
         available.push((tool.name.clone(), versions.iter().map(|version| range::numbers(version)).collect()));
     }
+
     available
 }
 
@@ -73,6 +75,7 @@ mod tests {
             version: version.to_owned(),
             nodes: 1,
         });
+
         for (wanted, expected) in [("latest", "3.13.0"), ("3.9", "3.9.18"), ("3.1", "3.1")] {
             let mut plan = [PlanItem {
                 topic: Some(PlanTopic::Language),

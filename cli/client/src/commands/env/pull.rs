@@ -1,7 +1,7 @@
 //! `pm env pull`: writes the variables of an application to a file, and opens tunnels to its databases.
 //!
-//! A command in the application prints them, so this needs the same rights as `pm run`. An SSH session prints the file,
-//! and the options with which `ssh` opens the tunnels.
+//! A one-off command in the application prints the variables, so this needs the same rights as `pm run`. An SSH session
+//! prints the file, and the options with which `ssh` opens the tunnels.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -49,18 +49,20 @@ pub(super) async fn run(
     let action = format!("write the variables of `{application}` to {}", file.display());
     let failed = |reason: String| CommandError::failed(&action, reason);
     let is_session = session::is_active();
-    if !is_session && file.exists() && !std::fs::read(file).is_ok_and(|text| text.starts_with(PULLED_HEADER.as_bytes()))
-    {
+    let is_pulled_file = || std::fs::read(file).is_ok_and(|text| text.starts_with(PULLED_HEADER.as_bytes()));
+    if !is_session && file.exists() && !is_pulled_file() {
         return Err(failed("the file exists, and this command has not written it".to_owned())
             .next(format!("name another one: `pm env pull {application} .env.cluster`")));
     }
+
     let id = connection.application(application).await?.id;
     let mut variables = read_variables(connection, id, instance_type.clone()).await.map_err(failed)?;
     let mut services: BTreeMap<ServiceName, Map<String, Value>> =
         serde_json::from_str(variables.get(SERVICES).map_or("{}", String::as_str))
             .map_err(|_| failed(format!("{SERVICES} is not valid JSON")))?;
+
     let mut tunnels = Vec::new();
-    let databases = services.iter_mut().filter(|(_, one)| is_database(one));
+    let databases = services.iter_mut().filter(|(_, credentials)| is_database(credentials));
     for ((name, credentials), port) in databases.zip(FORWARDED_PORT..) {
         if is_session {
             redirect(credentials, &mut variables, ([127, 0, 0, 1], port).into());
@@ -72,15 +74,19 @@ pub(super) async fn run(
         redirect(credentials, &mut variables, tunnel.address);
         tunnels.push(tunnel);
     }
+
     variables.insert(SERVICES.to_owned(), json!(services).to_string());
     let text = PULLED_HEADER.to_owned()
         + &format_dotenv(connection, variables.iter().map(|(name, value)| (name.as_str(), value.as_str())));
     if is_session {
         return connection.print(&variables, |_| text);
     }
-    let written = std::path::absolute(file).and_then(|file| host::write_private(&file, text.as_bytes()));
-    written.map_err(|error| CommandError::file(&action, &error))?;
+
+    std::path::absolute(file)
+        .and_then(|file| host::write_private(&file, text.as_bytes()))
+        .map_err(|error| CommandError::file(&action, &error))?;
     connection.print(&json!({ "path": file }), |_| format!("Wrote {}, with secrets.", file.display()))?;
+
     if tunnels.is_empty() {
         return Ok(());
     }
@@ -101,9 +107,11 @@ async fn read_variables(
         skips_startup: true,
         ..RunRequest::default()
     };
-    let printed = output_of(&connection.client, id, request).await?;
-    let pairs = printed.split('\0').filter_map(|pair| pair.split_once('='));
-    let app_variables = pairs.filter(|(name, _)| !NODE_VARIABLES.split(' ').any(|other| other == *name));
+
+    let output = output_of(&connection.client, id, request).await?;
+    let pairs = output.split('\0').filter_map(|pair| pair.split_once('='));
+    let app_variables =
+        pairs.filter(|(name, _)| !NODE_VARIABLES.split(' ').any(|node_variable| node_variable == *name));
     Ok(app_variables.map(|(name, value)| (name.to_owned(), value.to_owned())).collect())
 }
 
@@ -114,20 +122,22 @@ fn is_database(credentials: &Map<String, Value>) -> bool {
 
 /// Replaces the address of a database in its credentials, in URLs, and in pairs such as `DB_HOST` and `DB_PORT`.
 fn redirect(credentials: &mut Map<String, Value>, variables: &mut BTreeMap<String, String>, tunnel: SocketAddr) {
-    let Some(old) = address(credentials) else {
+    let Some(old_address) = address(credentials) else {
         return;
     };
-    let (host, port) = old.rsplit_once(':').unwrap_or_default();
+    let (host, port) = old_address.rsplit_once(':').unwrap_or_default();
     let host = host.trim_matches(['[', ']']);
+
     for (name, value) in variables {
         if value == host && ["HOST", "SERVER", "ADDR"].iter().any(|part| name.contains(part)) {
             *value = tunnel.ip().to_string();
         } else if value == port && name.ends_with("PORT") {
             *value = tunnel.port().to_string();
         } else {
-            *value = value.replace(&old, &tunnel.to_string());
+            *value = value.replace(&old_address, &tunnel.to_string());
         }
     }
+
     credentials.insert(FORWARDED.to_owned(), json!({ "hostname": tunnel.ip(), "port": tunnel.port() }));
     forward(credentials);
 }

@@ -40,9 +40,9 @@ pub(crate) struct SetArguments {
 /// `NAME=VALUE`, or a `NAME` whose value is not written there.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Assignment {
-    /// Before the first equals sign.
+    /// The text before the first equals sign.
     pub(crate) name: VariableName,
-    /// After it.
+    /// The text after the first equals sign; none if there is no equals sign.
     pub(crate) value: Option<String>,
 }
 
@@ -50,7 +50,8 @@ impl Assignment {
     /// True if the value is stored as a secret. That includes whatever `pm mcp` masks, or its next conversation would
     /// show the value.
     fn is_secret(&self, action: &str) -> CommandResult<bool> {
-        let (name, value) = (&self.name, self.value.as_deref().unwrap_or_default());
+        let name = &self.name;
+        let value = self.value.as_deref().unwrap_or_default();
         let is_masked = session::is_mcp() && reveals_secret(name.as_str(), value);
         if is_masked && has_reference(value) {
             let reason = format!("`{name}` contains a secret, and secrets cannot have references");
@@ -82,18 +83,18 @@ impl std::str::FromStr for Assignment {
 pub(super) async fn run(connection: &Connection, arguments: &SetArguments) -> CommandResult {
     let action = format!("set variables of `{}`", arguments.application);
     let mut secrets = Secrets::new(&action);
-    let mut changes = Vec::new();
-    let with_value = arguments.settings.iter().find(|one| one.value.is_some());
-    if let Some(with_value) = with_value.filter(|_| arguments.generate) {
+    if arguments.generate
+        && let Some(with_value) = arguments.settings.iter().find(|setting| setting.value.is_some())
+    {
         let reason = format!("--generate creates the values, but `{}` already has one", with_value.name);
         return Err(CommandError::usage(action, reason));
     }
-    // Comes first, so that users do not type a secret for the wrong application.
+
+    // This warning comes before the prompts, so that users do not type a secret for the wrong application.
     new_application::warn_if_new(connection, &arguments.application).await;
-    let to_prompt = arguments.settings.iter();
-    let to_prompt = to_prompt.filter(|setting| setting.value.is_none()).count();
+    let prompt_count = arguments.settings.iter().filter(|setting| setting.value.is_none()).count();
     if let [Assignment { name, value: None }, Assignment { name: next, value: None }] = arguments.settings.as_slice()
-        && next.as_str().contains(|one: char| one.is_ascii_lowercase())
+        && next.as_str().contains(|character: char| character.is_ascii_lowercase())
         && !arguments.generate
     {
         let hint = format!(
@@ -101,6 +102,8 @@ pub(super) async fn run(connection: &Connection, arguments: &SetArguments) -> Co
         );
         connection.inform(&hint);
     }
+
+    let mut changes = Vec::new();
     for setting in &arguments.settings {
         let name = &setting.name;
         let is_secret = setting.is_secret(&action)?;
@@ -109,19 +112,21 @@ pub(super) async fn run(connection: &Connection, arguments: &SetArguments) -> Co
             Some(value) => {
                 if is_secret_name(name.as_str()) && !value.is_empty() && !has_reference(value) {
                     connection.inform(&format!(
-                        "`{name}` looks like a secret, but everybody who may see the settings can read it; to keep it secret, use `pm env set {} {name}`, which asks for the value",
+                        "`{name}` looks like a secret, but everybody who may see the settings can read it; \
+                         to keep it secret, use `pm env set {} {name}`, which asks for the value",
                         with_workspace(arguments.application.as_str(), &connection.workspace)
                     ));
                 }
                 if session::has_lost_quotes(value) {
                     connection.inform(&format!(
-                        "quotes or backslashes were removed from the value of `{name}`; check it with `env list`, and to keep them, quote twice or send the value on standard input"
+                        "quotes or backslashes were removed from the value of `{name}`; \
+                         check it with `env list`, and to keep them, quote twice or send the value on standard input"
                     ));
                 }
                 Secret::new(value.clone())
             }
             None if arguments.generate => Secret::new(random_text()?),
-            None if to_prompt == 1 => secrets.read_multiline(name.as_str())?,
+            None if prompt_count == 1 => secrets.read_multiline(name.as_str())?,
             None => secrets.ask(name.as_str())?,
         };
         changes.push(SettingChange {
@@ -131,6 +136,6 @@ pub(super) async fn run(connection: &Connection, arguments: &SetArguments) -> Co
             is_secret,
         });
     }
-    let target = &arguments.target;
-    change(connection, &arguments.application, changes, target).await
+
+    change(connection, &arguments.application, changes, &arguments.target).await
 }

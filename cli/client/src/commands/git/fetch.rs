@@ -3,6 +3,7 @@
 use std::io::{self, Read as _};
 use std::time::Duration;
 
+use common::forge::api::TokenHeader;
 use common::forge::{Progress, Status, path_of};
 use common::id::ApplicationName;
 use common::repository::{FetchError, FetchResult, FetchTask, Fetched};
@@ -32,11 +33,14 @@ pub(super) async fn run(
     global: &GlobalArguments,
 ) -> CommandResult {
     let action = format!("fetch the repository of `{application}`");
-    let request = std::env::var(REQUEST_VARIABLE).ok();
-    let request = request.and_then(|text| serde_json::from_str::<FetchTask>(&text).ok());
-    let request = request.ok_or_else(|| failed(&action, &"this command is only for the cluster"))?;
+    let request = std::env::var(REQUEST_VARIABLE)
+        .ok()
+        .and_then(|text| serde_json::from_str::<FetchTask>(&text).ok())
+        .ok_or_else(|| failed(&action, &"this command is only for the cluster"))?;
+
     let mut fetched = Fetched::default();
-    let deployed = fetch_and_deploy((&request, commit), application, global, &mut fetched).await;
+    let deployed = fetch_and_deploy(&request, commit, application, global, &mut fetched).await;
+
     let error = deployed.as_ref().err().map(|error| FetchError {
         code: error.code.clone(),
         why: error.reason.clone(),
@@ -44,39 +48,43 @@ pub(super) async fn run(
         output: format!("{}{}", error.rendered, error.output),
         job: error.job,
     });
-    let text = serde_json::to_string(&FetchResult { fetched, error });
-    let text = text.map_err(|error| failed(&action, &error))?;
+    let text = serde_json::to_string(&FetchResult { fetched, error }).map_err(|error| failed(&action, &error))?;
     Output::new(global.format).bytes(text.as_bytes())?;
     deployed
 }
 
-/// Deploys a commit, or else the newest. `fetched` gets each fact as soon as it is known.
+/// Deploys a commit, or else the newest commit. `fetched` gets each fact as soon as it is known.
 async fn fetch_and_deploy(
-    (request, commit): (&FetchTask, Option<&str>),
+    request: &FetchTask,
+    commit: Option<&str>,
     application: &ApplicationName,
     global: &GlobalArguments,
     fetched: &mut Fetched,
 ) -> CommandResult {
-    let typed = with_workspace(application.as_str(), &global.workspace);
-    let next = format!("`pm repository credentials {typed} --user NAME` asks for a new token");
+    let application_argument = with_workspace(application.as_str(), &global.workspace);
+    let next = format!("`pm repository credentials {application_argument} --user NAME` asks for a new token");
     let mut source = fetch(request, commit, &next)?;
     fetched.revision = revision::detect(&source.directory);
+
     let reporter = Reporter {
         request,
         revision: fetched.revision.as_ref(),
         context: format!("{application} in {}", global.workspace),
     };
     reporter.report(Progress::Begun, "It is being deployed.", None).await;
+
     let deployed = match Deployment::of_folder(application, &mut source, &request.folder) {
         Ok(deployment) => deployment.connect_and_deploy(global).await,
         Err(error) => Err(error),
     };
+
     match &deployed {
         Ok(DeployOutput { version, urls, .. }) => {
             let message = format!("It is release {version}.");
             let url = urls.first().map(String::as_str);
             reporter.report(Progress::Deployed, &message, url).await;
-            (fetched.version, fetched.url) = (Some(*version), urls.first().cloned());
+            fetched.version = Some(*version);
+            fetched.url = urls.first().cloned();
         }
         Err(error) => reporter.report(Progress::Failed, &error.reason, None).await,
     }
@@ -90,35 +98,37 @@ pub(super) async fn plan(
     global: &GlobalArguments,
 ) -> CommandResult {
     let action = format!("fetch the repository of `{application}`");
-    let request = serde_json::from_reader(io::stdin().take(REQUEST_MAX_BYTES));
-    let request: FetchTask = request.map_err(|_| failed(&action, &"this command is only for the console"))?;
+    let request: FetchTask = serde_json::from_reader(io::stdin().take(REQUEST_MAX_BYTES))
+        .map_err(|_| failed(&action, &"this command is only for the console"))?;
     if !is_repository(&request.url) {
         return Err(failed(&action, &"its address must begin like `https://` or `git@`"));
     }
+
     let mut source = fetch(&request, None, "enter the credentials under “Private repository”")?;
     let mut deployment = Deployment::of_folder(application, &mut source, &request.folder)?;
     deployment.arguments.assume_command = assume_command;
+
     let mut global = global.clone();
     global.review.is_dry_run = true;
     deployment.run(&global).await
 }
 
-/// Fetches the repository of a task. `next` is the advice if it refuses access.
+/// Fetches the repository of a task. `next` is the advice if the repository refuses access.
 fn fetch(request: &FetchTask, commit: Option<&str>, next: &str) -> CommandResult<Source> {
-    let wanted = RemoteRevision {
+    let remote = RemoteRevision {
         address: &request.url,
         branch: request.branch.as_deref(),
         commit,
         credentials: &Credentials::from_keys(&request.keys, &request.url)?,
     };
-    wanted.fetch().map_err(|error| mark_refusal(error, next))
+    remote.fetch().map_err(|error| mark_refusal(error, next))
 }
 
-/// Gives an error of git its own code and this advice, if the repository has refused access.
+/// Gives an error of git its own code and the advice in `next`, if the repository has refused access.
 pub(super) fn mark_refusal(mut error: CommandError, next: &str) -> CommandError {
-    // The last is GitHub's response to a fine-grained token that may not read the contents.
+    // The last pattern is GitHub's response to a fine-grained token that may not read the contents.
     let patterns = ["could not read Username", "Authentication failed", "access to repository not granted"];
-    if patterns.iter().any(|sign| error.reason.contains(sign)) {
+    if patterns.iter().any(|pattern| error.reason.contains(pattern)) {
         FetchError::ACCESS_REFUSED.clone_into(&mut error.code);
         error.next(next)
     } else {
@@ -131,13 +141,13 @@ pub(super) fn forge_client() -> reqwest::Result<reqwest::Client> {
     node::http::builder().timeout(TIMEOUT).build()
 }
 
-/// Sends a request, and follows the redirect of a renamed repository. The method stays, and so does the origin, since
-/// the request has the token.
+/// Sends a request, and follows the redirect of a renamed repository with the same method. A redirect to another
+/// origin is not followed, because the request contains the token.
 pub(super) async fn send_to_forge(request: RequestBuilder) -> reqwest::Result<Response> {
     let copy = request.try_clone().map(RequestBuilder::build_split);
     let response = request.send().await?;
-    let location = response.headers().get("location");
-    let target = location.and_then(|text| response.url().join(text.to_str().ok()?).ok());
+
+    let target = response.headers().get("location").and_then(|text| response.url().join(text.to_str().ok()?).ok());
     if let (Some((client, Ok(mut copy))), Some(target)) = (copy, target)
         && matches!(response.status().as_u16(), 301 | 307 | 308)
         && target.origin() == response.url().origin()
@@ -167,11 +177,12 @@ impl Reporter<'_> {
         let Some(request) = forge.status(repository, &status) else {
             return;
         };
-        let (header, scheme) = request.authorization;
+
+        let TokenHeader { name, prefix } = request.authorization;
         let sending = async {
             let post = forge_client()?
                 .post(&request.url)
-                .header(header, format!("{scheme}{}", token.reveal()))
+                .header(name, format!("{prefix}{}", token.reveal()))
                 .json(&request.body);
             send_to_forge(post).await?.error_for_status()
         };

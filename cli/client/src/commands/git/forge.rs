@@ -1,5 +1,6 @@
 //! A task of the cluster that talks to a forge: it finds the newest commit, reads its checks, or sets the webhook.
 
+use common::forge::api::TokenHeader;
 use common::forge::checks::Checks;
 use common::forge::{Forge, path_of};
 use common::repository::{FetchError, FetchTask, ForgeAction, ForgeResult, ForgeTask};
@@ -14,12 +15,13 @@ use crate::error::CommandResult;
 use crate::projects::source::{Credentials, RemoteRevision};
 use crate::terminal::output::Output;
 
-/// The entries of a page, which every forge allows, and the most pages of a list.
+/// The number of entries on a page of a list. Every forge allows this many.
 const PAGE_LENGTH: usize = 50;
+/// The most pages of a list that are read.
 const PAGES_MAX: usize = 40;
 /// The largest page. Check runs come with their reports.
 const PAGE_MAX_BYTES: usize = 16 << 20;
-/// The pause after a refusal that names none.
+/// The pause after a rate limit, if the forge does not say how long to wait.
 const DEFAULT_PAUSE_SECONDS: u64 = 60;
 
 /// Why a forge did not do what was asked.
@@ -46,6 +48,7 @@ enum ForgeError {
 pub(super) async fn run(output: Output) -> CommandResult {
     let task = std::env::var(REQUEST_VARIABLE).ok().and_then(|text| serde_json::from_str(&text).ok());
     let task: ForgeTask = task.ok_or_else(|| failed("ask the forge", &"this command is only for the cluster"))?;
+
     let mut result = ForgeResult::default();
     if let Err(error) = carry_out(&task, &mut result).await {
         if let ForgeError::RateLimited(seconds) = error {
@@ -57,6 +60,7 @@ pub(super) async fn run(output: Output) -> CommandResult {
         }
         result.error = Some(failure);
     }
+
     output.bytes(&serde_json::to_vec(&result).map_err(|error| failed("ask the forge", &error))?)
 }
 
@@ -66,6 +70,7 @@ async fn carry_out(ForgeTask { repository, action }: &ForgeTask, result: &mut Fo
         result.forge = Some(api.forge);
         return api.set_hook(url, secret.as_ref()).await;
     }
+
     let commit = newest_commit(repository).map_err(|error| match error.code.as_str() {
         FetchError::ACCESS_REFUSED => ForgeError::Unauthorized,
         _ => ForgeError::Git(error.reason.clone()),
@@ -73,6 +78,7 @@ async fn carry_out(ForgeTask { repository, action }: &ForgeTask, result: &mut Fo
     let commit = result.commit.insert(commit);
     let is_renamed = |url: &String| !path_of(url).eq_ignore_ascii_case(path_of(&repository.url));
     result.renamed_to = url_in_api(repository).await.filter(is_renamed);
+
     if let ForgeAction::ReadChecks { except } = action
         && except.as_ref() != Some(&*commit)
     {
@@ -85,7 +91,7 @@ async fn carry_out(ForgeTask { repository, action }: &ForgeTask, result: &mut Fo
             result.parent = api.only_parent(commit).await?;
         }
         if let Some(parent) = &result.parent {
-            result.is_parent_held = api.checks(parent).await?.hold_back();
+            result.is_parent_held = api.checks(parent).await?.block_deployment();
         }
         result.forge = Some(api.forge);
     }
@@ -95,8 +101,8 @@ async fn carry_out(ForgeTask { repository, action }: &ForgeTask, result: &mut Fo
 /// The current URL of a repository, whose forge may serve git under an old name without a redirect. Polls
 /// without a token do not ask, because GitHub allows them only 60 requests an hour.
 async fn url_in_api(repository: &FetchTask) -> Option<String> {
-    let token = repository.keys.password.as_ref();
-    let by_host = token.and_then(|_| Forge::of_host(&repository.url));
+    let has_token = repository.keys.password.is_some();
+    let by_host = if has_token { Forge::of_host(&repository.url) } else { None };
     let key = match repository.forge.or(by_host)? {
         Forge::GitHub | Forge::Gitea => "clone_url",
         Forge::GitLab => "http_url_to_repo",
@@ -125,21 +131,24 @@ struct ForgeApi<'a> {
 }
 
 impl<'a> ForgeApi<'a> {
-    /// Tries the kinds of forges, unless the repository's is known.
+    /// Finds the API of a repository. If its kind of forge is not known, tries each kind.
     async fn find(repository: &'a FetchTask) -> Result<Self, ForgeError> {
         let client = forge_client()?;
         let api_of = |forge: Forge| {
             let url = forge.api_of(&repository.url).ok_or(ForgeError::Unknown)?;
-            let (client, token) = (client.clone(), repository.keys.password.as_ref());
+            let client = client.clone();
+            let token = repository.keys.password.as_ref();
             Ok(Self { client, forge, url, token })
         };
+
         if let Some(forge) = repository.forge.or_else(|| Forge::of_host(&repository.url)) {
             return api_of(forge);
         }
+
         for forge in Forge::ALL {
             let api = api_of(forge)?;
             match async { read(api.send(Method::GET, "", None).await?).await }.await {
-                Ok(found) if found["id"].is_u64() => return Ok(api),
+                Ok(body) if body["id"].is_u64() => return Ok(api),
                 Err(error @ (ForgeError::Unreachable(_) | ForgeError::RateLimited(_))) => {
                     return Err(error);
                 }
@@ -152,14 +161,14 @@ impl<'a> ForgeApi<'a> {
     async fn send(&self, method: Method, path: &str, body: Option<Value>) -> Result<Response, ForgeError> {
         let mut request = self.client.request(method, format!("{}{path}", self.url));
         if let Some(token) = self.token {
-            let (header, scheme) = self.forge.authorization();
-            request = request.header(header, format!("{scheme}{}", token.reveal()));
+            let TokenHeader { name, prefix } = self.forge.authorization();
+            request = request.header(name, format!("{prefix}{}", token.reveal()));
         }
         if let Some(body) = body {
             request = request.json(&body);
         }
-        let response = send_to_forge(request).await;
-        let response = response.map_err(reqwest::Error::without_url)?;
+
+        let response = send_to_forge(request).await.map_err(reqwest::Error::without_url)?;
         match response.status() {
             status if status.is_success() => Ok(response),
             StatusCode::UNAUTHORIZED => Err(ForgeError::Unauthorized),
@@ -170,9 +179,8 @@ impl<'a> ForgeApi<'a> {
                     Err(ForgeError::Unreadable) => String::new(),
                     body => body?.to_string(),
                 };
-                let unnamed = body.contains("rate limit").then_some(DEFAULT_PAUSE_SECONDS);
-                let pause = pause.or(unnamed);
-                Err(pause.map_or(ForgeError::Refused(status), ForgeError::RateLimited))
+                let default_pause = body.contains("rate limit").then_some(DEFAULT_PAUSE_SECONDS);
+                Err(pause.or(default_pause).map_or(ForgeError::Refused(status), ForgeError::RateLimited))
             }
         }
     }
@@ -180,25 +188,27 @@ impl<'a> ForgeApi<'a> {
     /// Reads the checks of a commit. GitHub's check suites are left out, because an installed app has one for each
     /// commit even if it runs nothing.
     async fn checks(&self, commit: &str) -> Result<Checks, ForgeError> {
-        let listed = match self.forge.runs_list(commit) {
-            Some((path, pointer)) => self.list(&path, pointer).await,
+        let listed_runs = match self.forge.runs_list(commit) {
+            Some(runs) => self.list(&runs.path, runs.entries_pointer).await,
             None => Ok(Vec::new()),
         };
-        let runs = match listed {
+        let runs = match listed_runs {
             // The forge's own CI is turned off, or the token may only read jobs.
             Err(ForgeError::Refused(StatusCode::FORBIDDEN | StatusCode::NOT_FOUND)) => None,
-            listed => Some(listed?),
+            listed_runs => Some(listed_runs?),
         };
-        let (path, pointer) = self.forge.statuses_list(commit);
-        let mut jobs = self.list(&path, pointer).await?;
+
+        let statuses = self.forge.statuses_list(commit);
+        let mut jobs = self.list(&statuses.path, statuses.entries_pointer).await?;
         if self.forge == Forge::GitHub {
             let path = format!("commits/{commit}/check-runs");
             match self.list(&path, "/check_runs").await {
                 // Fine-grained tokens have no permission for check runs.
                 Err(ForgeError::Refused(StatusCode::FORBIDDEN)) if runs.is_some() => {}
-                listed => jobs.extend(listed?),
+                check_runs => jobs.extend(check_runs?),
             }
         }
+
         Ok(Checks::from_lists(&runs.unwrap_or_default(), jobs))
     }
 
@@ -208,19 +218,24 @@ impl<'a> ForgeApi<'a> {
             Forge::GitHub | Forge::Gitea => ("git", "parents", "/0/sha"),
             Forge::GitLab => ("repository", "parent_ids", "/0"),
         };
+
         let path = format!("/{folder}/commits/{commit}");
         let body = match self.send(Method::GET, &path, None).await {
             Err(ForgeError::Refused(status)) if status.is_client_error() => return Ok(None),
             response => read(response?).await?,
         };
-        let parents = Some(&body[key]).filter(|parents| parents.get(1).is_none());
-        let parent = parents.and_then(|parents| parents.pointer(pointer)?.as_str());
-        Ok(parent.map(str::to_owned))
+
+        let parents = &body[key];
+        let is_merge = parents.get(1).is_some();
+        if is_merge {
+            return Ok(None);
+        }
+        Ok(parents.pointer(pointer).and_then(Value::as_str).map(str::to_owned))
     }
 
     /// The entries of all pages of a list. A forge may use shorter pages than it is asked for.
     async fn list(&self, path: &str, pointer: &str) -> Result<Vec<Value>, ForgeError> {
-        let mut all = Vec::new();
+        let mut all_entries = Vec::new();
         let separator = if path.contains('?') { '&' } else { '?' };
         for page in 1..=PAGES_MAX {
             let path = format!("/{path}{separator}page={page}&per_page={PAGE_LENGTH}&limit={PAGE_LENGTH}");
@@ -228,35 +243,38 @@ impl<'a> ForgeApi<'a> {
             let links = response.headers().get("link").and_then(|links| links.to_str().ok());
             // Not every version of Gitea says whether another page follows.
             let has_next = self.forge == Forge::Gitea || links.is_some_and(|links| links.contains("rel=\"next\""));
+
             let mut body = read(response).await?;
-            let entries = body.pointer_mut(pointer).and_then(Value::as_array_mut);
-            let entries = entries.map(std::mem::take).unwrap_or_default();
+            let entries =
+                body.pointer_mut(pointer).and_then(Value::as_array_mut).map(std::mem::take).unwrap_or_default();
             let is_last = entries.is_empty() || !has_next;
-            all.extend(entries);
+            all_entries.extend(entries);
             if is_last {
-                return Ok(all);
+                return Ok(all_entries);
             }
         }
         Err(ForgeError::Unreadable)
     }
 
-    /// Replaces the webhooks with this URL. The old ones go last, so that a failure leaves them working.
+    /// Replaces the webhooks with this URL. The old webhooks are deleted last, so that a failure leaves them working.
     async fn set_hook(&self, url: &str, secret: Option<&Secret>) -> Result<(), ForgeError> {
         let hooks = self.list("hooks", "").await?;
-        let ids = hooks.iter().filter_map(|hook| self.forge.hook_id(hook, url));
-        let mut old: Vec<String> = ids.map(|id| format!("/hooks/{id}")).collect();
+        let mut old_paths: Vec<String> =
+            hooks.iter().filter_map(|hook| self.forge.hook_id(hook, url)).map(|id| format!("/hooks/{id}")).collect();
+
         if let Some(secret) = secret {
             let hook = Some(self.forge.new_hook(url, secret.reveal()));
             // GitHub refuses a second webhook with the same URL.
             if self.forge == Forge::GitHub
-                && let Some(path) = old.pop()
+                && let Some(path) = old_paths.pop()
             {
                 self.send(Method::PATCH, &path, hook).await?;
             } else {
                 self.send(Method::POST, "/hooks", hook).await?;
             }
         }
-        for path in old {
+
+        for path in old_paths {
             self.send(Method::DELETE, &path, None).await?;
         }
         Ok(())
@@ -277,10 +295,10 @@ async fn read(mut response: Response) -> Result<Value, ForgeError> {
 /// The seconds to wait, if a refusal is due to a rate limit. GitHub also uses 403 for that.
 fn pause_of(status: StatusCode, headers: &HeaderMap) -> Option<u64> {
     let number = |name: &str| headers.get(name)?.to_str().ok()?.parse::<u64>().ok();
-    let reset = (number("x-ratelimit-remaining") == Some(0)).then(|| number("x-ratelimit-reset")).flatten();
+    let reset = if number("x-ratelimit-remaining") == Some(0) { number("x-ratelimit-reset") } else { None };
     let until_reset = reset.map(|at| at.saturating_sub(node::tls::wall_clock().0 / 1000));
-    let unnamed = (status == StatusCode::TOO_MANY_REQUESTS).then_some(DEFAULT_PAUSE_SECONDS);
-    number("retry-after").or(until_reset).or(unnamed)
+    let default_pause = (status == StatusCode::TOO_MANY_REQUESTS).then_some(DEFAULT_PAUSE_SECONDS);
+    number("retry-after").or(until_reset).or(default_pause)
 }
 
 #[cfg(test)]

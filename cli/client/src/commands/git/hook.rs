@@ -32,22 +32,22 @@ pub(crate) struct PushedArguments {
 /// Deploys a branch that is being pushed, and accepts the push if that succeeds. Tags are accepted without any effect.
 pub(super) async fn run(pushed: &PushedArguments, global: &GlobalArguments) -> CommandResult {
     let action = "accept the push";
-    let variable = |name: &str| {
-        let only_git = |_| failed(action, &"this command is only for `git push`");
-        std::env::var(name).map_err(only_git)
-    };
-    let (repository, application) = (variable(REPOSITORY)?, variable(APPLICATION)?);
+    let variable = |name: &str| std::env::var(name).map_err(|_| failed(action, &"this command is only for `git push`"));
+    let repository = variable(REPOSITORY)?;
+    let application = variable(APPLICATION)?;
+
     let Some(name) = pushed.reference.strip_prefix("refs/heads/") else {
         let (_, name) = pushed.reference.rsplit_once('/').unwrap_or_default();
         write_stderr(&format!(
-            "notice: `{name}` is not a branch, so nothing was deployed; to deploy it, run git push REMOTE '{name}^{{}}:main'"
+            "notice: `{name}` is not a branch, so nothing was deployed; \
+             to deploy it, run git push REMOTE '{name}^{{}}:main'"
         ));
         return Ok(());
     };
     check_branch(name, action)?;
     check_commit(pushed, action)?;
-    let application = ApplicationName::parse(&application);
-    let application = application.map_err(|error| failed(action, &error))?;
+
+    let application = ApplicationName::parse(&application).map_err(|error| failed(action, &error))?;
     let repository = Repository {
         path: PathBuf::from(repository),
         // Git keeps the new objects separate until the push is accepted.
@@ -56,9 +56,10 @@ pub(super) async fn run(pushed: &PushedArguments, global: &GlobalArguments) -> C
     let mut source = Source::from_commit(&repository, &pushed.new, application.as_str())?;
     let folder = serde_json::from_str(&variable(FOLDER)?).map_err(|error| failed(action, &error))?;
     let folder = ProjectFolder { directory: push_option("dir="), manifest: push_option("manifest=") }.or(folder);
+
     let deployment = Deployment {
         // Of two simultaneous pushes, the second does not know about the first.
-        follows: std::env::var(CURRENT).ok().filter(|_| !is_replacing()),
+        base_commit: if is_replacing() { None } else { std::env::var(CURRENT).ok() },
         ..Deployment::of_folder(&application, &mut source, &folder)?
     };
     deployment.run(global).await
@@ -73,6 +74,7 @@ fn check_branch(name: &str, action: &str) -> CommandResult {
     if is_deployed {
         return Ok(());
     }
+
     let branch = branch.as_deref().unwrap_or(BRANCHES[0]);
     let next = format!("push it to `{branch}`: git push REMOTE {name}:{branch}");
     Err(failed(action, &format!("this remote does not deploy the branch `{name}`")).next(next))
@@ -84,26 +86,32 @@ fn check_commit(pushed: &PushedArguments, action: &str) -> CommandResult {
         let reason = "a deployed branch cannot be deleted";
         return Err(failed(action, &reason).next("`pm app delete` deletes the application"));
     }
+
     let kind = capture_stdout(hook_git(&["cat-file", "-t", &pushed.new]), action)?;
     if kind != "commit" {
         let reason = format!("it is a {kind}, not a commit");
         return Err(failed(action, &reason).next("push the commit that it refers to: git push REMOTE 'TAG^{}:main'"));
     }
-    let reference = hook_git(&["rev-parse", "--quiet", "--verify", &pushed.reference]);
-    let current = capture_stdout(reference, action).unwrap_or_default();
-    if current != pushed.old && !(is_null(&pushed.old) && current.is_empty()) {
+
+    // The command fails if the branch does not exist yet.
+    let rev_parse = hook_git(&["rev-parse", "--quiet", "--verify", &pushed.reference]);
+    let current = capture_stdout(rev_parse, action).unwrap_or_default();
+    let is_new_branch = is_null(&pushed.old) && current.is_empty();
+    if current != pushed.old && !is_new_branch {
         return Err(superseded_error(action));
     }
-    let Ok(unknown) = std::env::var(UNKNOWN) else {
+
+    let Ok(unknown_commit) = std::env::var(UNKNOWN) else {
         return Ok(());
     };
-    // If the current commit belongs to the history of the new one, the push has brought it along.
-    let comparison = hook_git(&["merge-base", "--is-ancestor", &unknown, &pushed.new]);
+    // If the current commit belongs to the history of the new commit, the push has brought it along.
+    let comparison = hook_git(&["merge-base", "--is-ancestor", &unknown_commit, &pushed.new]);
     if is_replacing() || capture_stdout(comparison, action).is_ok() {
         return Ok(());
     }
-    let unknown = std::env::var(UNKNOWN_DESCRIPTION).unwrap_or(unknown);
-    let reason = format!("the pushed commit does not include the current one, {unknown}");
+
+    let unknown_commit = std::env::var(UNKNOWN_DESCRIPTION).unwrap_or(unknown_commit);
+    let reason = format!("the pushed commit does not include the current one, {unknown_commit}");
     Err(failed(action, &reason)
         .next("fetch and merge that commit first, or replace it: git push --force --push-option=replace REMOTE BRANCH"))
 }
@@ -120,7 +128,7 @@ fn is_replacing() -> bool {
     push_option("replace").is_some_and(|rest| rest.is_empty())
 }
 
-/// The rest of the last push option with this beginning.
+/// The rest of the last push option that begins with `prefix`.
 fn push_option(prefix: &str) -> Option<String> {
     let options = std::fs::read_to_string(PUSH_OPTIONS).ok()?;
     options.lines().rev().find_map(|option| option.strip_prefix(prefix)).map(str::to_owned)

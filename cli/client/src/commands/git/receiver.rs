@@ -60,7 +60,7 @@ pub(super) const APPLICATION: &str = "PM_GIT_APPLICATION";
 pub(super) const BRANCH: &str = "PM_GIT_BRANCH";
 /// The current commit.
 pub(super) const CURRENT: &str = "PM_GIT_CURRENT";
-/// The current commit, if this repository did not have it before the push; and the same as text for people.
+/// The current commit, if this repository did not have it before the push; and a description of that commit for people.
 pub(super) const UNKNOWN: &str = "PM_GIT_UNKNOWN";
 pub(super) const UNKNOWN_DESCRIPTION: &str = "PM_GIT_UNKNOWN_IN_WORDS";
 /// The application's folder, as JSON.
@@ -68,7 +68,7 @@ pub(super) const FOLDER: &str = "PM_GIT_FOLDER";
 
 /// A file with the push options, and the hook that writes it, because git passes options only to this hook.
 pub(super) const PUSH_OPTIONS: &str = "push-options";
-const OPTIONS: &str = r#"#!/bin/sh
+const PRE_RECEIVE_HOOK: &str = r#"#!/bin/sh
 number=0
 while [ "$number" -lt "${GIT_PUSH_OPTION_COUNT:-0}" ]; do
     eval "option=\$GIT_PUSH_OPTION_$number"
@@ -97,9 +97,9 @@ const PACKS_MAX: usize = 200;
 
 /// The objects that are available before a push.
 enum ExistingObjects {
-    /// Those of the pushing repository, which is on this machine at this path.
+    /// The objects of the pushing repository, which is on this machine at this path.
     All(PathBuf),
-    /// Those of earlier pushes, in this directory.
+    /// The objects of earlier pushes, in this directory.
     Earlier(PathBuf),
     Nothing,
 }
@@ -112,12 +112,13 @@ pub(super) async fn serve(arguments: &ServeArguments, global: &GlobalArguments) 
         let reason = "this remote only accepts pushes: fetch from the repository that you pushed from";
         return Err(failed(&action, &reason));
     }
-    let known = ExistingObjects::All(pushing_repository(&action)?);
+
+    let existing_objects = ExistingObjects::All(pushing_repository(&action)?);
     let push = Push {
         application,
         branch: arguments.branch.as_deref(),
         folder: arguments.folder.clone().into(),
-        known,
+        existing_objects,
         options: &[],
     };
     push.receive(global, &action).await
@@ -133,11 +134,12 @@ pub(super) async fn handle_push(arguments: &AnswerArguments, global: &GlobalArgu
         AnswerArguments { advertise: true, .. } => &["--stateless-rpc", "--advertise-refs"],
         AnswerArguments { .. } => &["--stateless-rpc"],
     };
+
     let push = Push {
         application,
         branch: None,
         folder: ProjectFolder::default(),
-        known: cache.map_or(ExistingObjects::Nothing, ExistingObjects::Earlier),
+        existing_objects: cache.map_or(ExistingObjects::Nothing, ExistingObjects::Earlier),
         options,
     };
     push.receive(global, &action).await
@@ -145,13 +147,12 @@ pub(super) async fn handle_push(arguments: &AnswerArguments, global: &GlobalArgu
 
 /// The directory with the objects of the pushing repository.
 fn pushing_repository(action: &str) -> CommandResult<PathBuf> {
-    // Git runs this in the pushing repository, or sets GIT_DIR to it.
+    // Git runs this process in the pushing repository, or sets GIT_DIR to it.
     let pushing = std::env::var_os("GIT_DIR").map_or_else(|| PathBuf::from("."), PathBuf::from);
     let pushing = pushing.canonicalize().map_err(|error| failed(action, &error))?;
     let pushing_text = pushing.to_string_lossy();
-    let common = git(&["-C", &pushing_text, "rev-parse", "--git-common-dir"]);
-    let common = pushing.join(capture_stdout(common, action)?).canonicalize();
-    common.map_err(|error| failed(action, &error))
+    let rev_parse = git(&["-C", &pushing_text, "rev-parse", "--git-common-dir"]);
+    pushing.join(capture_stdout(rev_parse, action)?).canonicalize().map_err(|error| failed(action, &error))
 }
 
 /// A push to receive.
@@ -161,7 +162,7 @@ struct Push<'a> {
     branch: Option<&'a str>,
     /// The folder that the remote names.
     folder: ProjectFolder,
-    known: ExistingObjects,
+    existing_objects: ExistingObjects,
     /// The options of `git receive-pack`.
     options: &'a [&'a str],
 }
@@ -170,36 +171,42 @@ impl Push<'_> {
     async fn receive(&self, global: &GlobalArguments, action: &str) -> CommandResult {
         // Ctrl-C stops git and its children. This process must survive it to remove the directory.
         let _interrupted = signal(SignalKind::interrupt()).map_err(|error| failed(action, &error))?;
+
         let temp_dir = TemporaryDirectory::new().map_err(|error| failed(action, &error))?;
         let repository = temp_dir.path().join("push.git");
         let path = repository.to_string_lossy().into_owned();
         capture_stdout(git(&["init", "--quiet", "--bare", &path]), action)?;
-        let prepared = self.known.show(&repository);
-        prepared.and_then(|()| add_hooks(&repository)).map_err(|error| failed(action, &error))?;
+        self.existing_objects.make_available(&repository).map_err(|error| failed(action, &error))?;
+        add_hooks(&repository).map_err(|error| failed(action, &error))?;
+
         let hooks = repository.join("hooks").to_string_lossy().into_owned();
         // Overrides the user's global hooks.
-        let own_hooks = ("core.hooksPath", hooks.as_str());
-        for (key, value) in SETTINGS.into_iter().chain([own_hooks]) {
+        let hooks_setting = ("core.hooksPath", hooks.as_str());
+        for (key, value) in SETTINGS.into_iter().chain([hooks_setting]) {
             capture_stdout(git(&["--git-dir", &path, "config", key, value]), action)?;
         }
+
         let mut receiver = git(&["receive-pack"]);
         receiver.args(self.options).arg(&path);
-        let (version, connected) = current(self.application, global).await?;
-        let folder = serde_json::to_string(&self.folder.clone().or(connected));
-        receiver.env(FOLDER, folder.map_err(|error| failed(action, &error))?);
-        let revision = version.and_then(|version| version.revision);
-        if let Some(revision) = revision.filter(|revision| !revision.is_changed) {
+        let CurrentRelease { version, connected_folder } = current_release(self.application, global).await?;
+        let folder =
+            serde_json::to_string(&self.folder.clone().or(connected_folder)).map_err(|error| failed(action, &error))?;
+        receiver.env(FOLDER, folder);
+        if let Some(revision) = version.and_then(|version| version.revision)
+            && !revision.is_changed
+        {
             let Revision { author, commit, .. } = &revision;
             receiver.env(CURRENT, commit);
             if !advertise(&revision, &path, self.branch) {
-                // Git compares only commits that it has, so the hook compares this one.
+                // Git compares only commits that it has, so the hook compares this commit.
                 receiver.env(UNKNOWN, commit);
                 receiver.env(UNKNOWN_DESCRIPTION, format!("{revision} (by {author})"));
             }
         }
+
         receiver.env(
             REPOSITORY,
-            match &self.known {
+            match &self.existing_objects {
                 ExistingObjects::All(pushing) => pushing,
                 ExistingObjects::Earlier(_) | ExistingObjects::Nothing => &repository,
             },
@@ -215,32 +222,30 @@ impl Push<'_> {
         if let Some(branch) = self.branch {
             receiver.env(BRANCH, branch);
         }
+
         let status = receiver.status().map_err(|error| failed(action, &error))?;
-        match status.success() {
-            true => Ok(()),
-            false => Err(failed(action, &format!("git ended with {status}"))),
-        }
+        if status.success() { Ok(()) } else { Err(failed(action, &format!("git ended with {status}"))) }
     }
 }
 
 impl ExistingObjects {
     /// Makes these objects available in a new repository.
-    fn show(&self, repository: &Path) -> io::Result<()> {
+    fn make_available(&self, repository: &Path) -> io::Result<()> {
         let objects = repository.join("objects");
         match self {
             Self::All(pushing) => {
                 let alternates = objects.join("info/alternates");
                 fs::write(alternates, format!("{}\n", pushing.join("objects").display()))
             }
-            Self::Earlier(kept) => {
-                let packs = kept.join("pack");
+            Self::Earlier(cache) => {
+                let packs = cache.join("pack");
                 if fs::read_dir(&packs).is_ok_and(|packs| packs.count() > PACKS_MAX) {
-                    fs::remove_dir_all(kept)?;
+                    fs::remove_dir_all(cache)?;
                 }
                 fs::create_dir_all(&packs)?;
-                fs::create_dir_all(kept.join("info"))?;
+                fs::create_dir_all(cache.join("info"))?;
                 fs::remove_dir_all(&objects)?;
-                symlink(kept, objects)
+                symlink(cache, objects)
             }
             Self::Nothing => Ok(()),
         }
@@ -249,11 +254,11 @@ impl ExistingObjects {
 
 /// Adds the hooks that start `pm` for each push.
 fn add_hooks(repository: &Path) -> io::Result<()> {
-    let program = std::env::current_exe()?;
-    let program = program.to_string_lossy().replace('\'', r"'\''");
+    let program = std::env::current_exe()?.to_string_lossy().replace('\'', r"'\''");
     let update = format!("#!/bin/sh\nexec '{program}' git receive \"$@\"\n");
+
     fs::create_dir_all(repository.join("hooks"))?;
-    for (name, text) in [("update", update.as_str()), ("pre-receive", OPTIONS)] {
+    for (name, text) in [("update", update.as_str()), ("pre-receive", PRE_RECEIVE_HOOK)] {
         let hook = repository.join("hooks").join(name);
         fs::write(&hook, text)?;
         fs::set_permissions(&hook, fs::Permissions::from_mode(0o700))?;
@@ -261,7 +266,7 @@ fn add_hooks(repository: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Sets the repository's branches to the current commit. Returns false if that is missing here.
+/// Sets the repository's branches to the current commit. Returns false if the repository does not have that commit.
 fn advertise(revision: &Revision, repository: &str, branch: Option<&str>) -> bool {
     let branches = branch.map_or_else(|| BRANCHES.to_vec(), |branch| vec![branch]);
     branches.into_iter().all(|branch| {
@@ -271,23 +276,28 @@ fn advertise(revision: &Revision, repository: &str, branch: Option<&str>) -> boo
     })
 }
 
-/// The application's current version, and its folder in the repository that it is connected to.
-async fn current(
-    application: &ApplicationName,
-    global: &GlobalArguments,
-) -> CommandResult<(Option<VersionView>, ProjectFolder)> {
+/// What a push needs to know about the application before it.
+#[derive(Default)]
+struct CurrentRelease {
+    version: Option<VersionView>,
+    /// The application's folder in the repository that it is connected to.
+    connected_folder: ProjectFolder,
+}
+
+async fn current_release(application: &ApplicationName, global: &GlobalArguments) -> CommandResult<CurrentRelease> {
     let connection = Connection::open(global)?;
-    let found = connection
+    let applications = connection
         .client
         .applications(Some(&connection.workspace), Some(application.as_str()))
         .await
         .map_err(connection.failed(format!("find `{application}`")))?;
-    let Some(found) = found.into_iter().next() else {
-        return Ok(Default::default());
+    let Some(view) = applications.into_iter().next() else {
+        return Ok(CurrentRelease::default());
     };
-    let folder = match connection.client.get(&VIEW, found.id, &NoQuery {}).await {
+
+    let folder = match connection.client.get(&VIEW, view.id, &NoQuery {}).await {
         Ok(repository) => repository.folder,
-        // It has no repository, or the cluster is of the first release.
+        // The application has no repository, or the cluster is too old for repositories.
         Err(error) if error.problem().is_some_and(|problem| [404, 422].contains(&problem.status)) => {
             ProjectFolder::default()
         }
@@ -295,5 +305,8 @@ async fn current(
             return Err(connection.failed(format!("find the repository of `{application}`"))(error));
         }
     };
-    Ok((found.versions.into_iter().find(|version| version.is_current), folder))
+    Ok(CurrentRelease {
+        version: view.versions.into_iter().find(|version| version.is_current),
+        connected_folder: folder,
+    })
 }

@@ -36,39 +36,43 @@ pub(super) fn run(arguments: &RemoteArguments, global: &GlobalArguments) -> Comm
     let RemoteArguments { application, name, branch, .. } = arguments;
     let action = format!("add the remote `{name}`");
     let address = address(arguments, global, &action)?;
+
     let key = format!("remote.{name}.url");
-    let known = capture_stdout(git(&["config", "--get", &key]), &action).ok();
-    let known = known.filter(|known| *known != address);
-    if known.as_ref().is_some_and(|known| !known.starts_with(TRANSPORT)) {
+    // The command fails if there is no such remote.
+    let old_address =
+        capture_stdout(git(&["config", "--get", &key]), &action).ok().filter(|existing| *existing != address);
+    if old_address.as_ref().is_some_and(|existing| !existing.starts_with(TRANSPORT)) {
         let reason = "there is another remote with that name";
         return Err(failed(&action, &reason).next("choose another name with --name"));
     }
+
     // Large files are read from this repository when the commit is checked out, so git-lfs has nothing to upload.
     let lfs_key = format!("remote.{name}.lfsurl");
     let git_dir = capture_stdout(git(&["rev-parse", "--git-common-dir"]), &action)?;
     let git_dir = Path::new(&git_dir).canonicalize().map_err(|error| failed(&action, &error))?;
     let git_dir = Url::from_file_path(&git_dir).map_or_else(|()| String::new(), String::from);
-    let fetch = format!("remote.{name}.skipFetchAll");
+    let fetch_key = format!("remote.{name}.skipFetchAll");
     for (key, value) in [
         (key.as_str(), address.as_str()),
         // The remote has nothing to fetch.
-        (&fetch, "true"),
+        (&fetch_key, "true"),
         (&lfs_key, &git_dir),
         // Allows only addresses that the user typed: a submodule with such an address could run anything.
         ("protocol.ext.allow", "user"),
     ] {
         capture_stdout(git(&["config", "--replace-all", key, value]), &action)?;
     }
+
     let branch = branch.as_deref().unwrap_or(BRANCHES[0]);
     let result = serde_json::json!({ "remote": name, "application": application });
     Output::new(global.format).result(&result, |_| {
         let workspace = &global.workspace;
-        let before = known.map(|known| {
-            format!("\nThis replaced the remote's address. To restore it: git remote set-url {name} '{known}'")
+        let notice = old_address.map(|old_address| {
+            format!("\nThis replaced the remote's address. To restore it: git remote set-url {name} '{old_address}'")
         });
         format!(
             "`git push {name} {branch}` deploys `{application}` to workspace `{workspace}`.{}",
-            before.unwrap_or_default()
+            notice.unwrap_or_default()
         )
     })
 }
@@ -87,7 +91,9 @@ fn address(arguments: &RemoteArguments, global: &GlobalArguments, action: &str) 
         global.workspace.to_string(),
     ];
     for (flag, value) in [("--branch", branch), ("--dir", &folder.dir), ("--manifest", &folder.manifest)] {
-        words.extend(value.iter().flat_map(|value| [flag.to_owned(), value.clone()]));
+        if let Some(value) = value {
+            words.extend([flag.to_owned(), value.clone()]);
+        }
     }
     // The remote keeps pushing to this cluster, even after a login to another one.
     if let Some(url) = &global.url {
@@ -97,7 +103,8 @@ fn address(arguments: &RemoteArguments, global: &GlobalArguments, action: &str) 
         let absolute = ca.canonicalize().map_err(|error| failed(action, &error))?;
         words.extend(["--ca".to_owned(), absolute.to_string_lossy().into_owned()]);
     }
-    // Spaces separate the words of such an address, so those inside a word are escaped.
+
+    // Spaces separate the words of such an address, so the spaces inside a word are escaped.
     let escaped = words.iter().map(|word| match word.as_str() {
         SERVICE => SERVICE.to_owned(),
         word => word.replace('%', "%%").replace(' ', "% "),

@@ -38,26 +38,31 @@ impl Answers {
         let Installation { connection, entry, action, .. } = *installation;
         let questions = &entry.recipe.questions;
         let mut given: BTreeMap<&str, &str> = given.iter().map(|(name, answer)| (&**name, &**answer)).collect();
-        if let Some(name) = given.keys().find(|name| questions.iter().all(|one| one.name != **name)) {
-            let names: Vec<&str> = questions.iter().map(|one| one.name.as_str()).collect();
+        if let Some(name) = given.keys().find(|name| questions.iter().all(|question| question.name != **name)) {
+            let names: Vec<&str> = questions.iter().map(|question| question.name.as_str()).collect();
             let reason = format!("the recipe has no question `{name:.40}`");
             return Err(CommandError::usage(action, reason).next(format!("its questions are: {}", names.join(" "))));
         }
-        let known = match before {
+
+        let settings = match before {
             Some(view) => connection.client.get(&LIST, view.id, &SettingFilter::default()).await,
             None => Ok(Vec::new()),
         };
-        let known = known.map_err(connection.failed(action))?;
-        let (mut answers, mut missing) = (Self::default(), Vec::new());
+        let settings = settings.map_err(connection.failed(action))?;
+
+        let mut answers = Self::default();
+        let mut missing = Vec::new();
         for question in questions {
             let name = question.name.as_str();
-            let setting = known.iter().find(|one| one.name.as_str() == name);
+            let setting = settings.iter().find(|setting| setting.name.as_str() == name);
             match (given.remove(name), setting) {
                 (None, Some(_)) if question.is_password => {
                     answers.earlier_passwords.push(name.to_owned());
                 }
                 (None, Some(setting)) => {
-                    answers.visible.extend(setting.value.clone().map(|value| (name.to_owned(), value)))
+                    if let Some(value) = &setting.value {
+                        answers.visible.insert(name.to_owned(), value.clone());
+                    }
                 }
                 (Some(given), _) if question.is_password && given != "-" => {
                     let reason = "every user of this machine can read a password among the arguments";
@@ -66,10 +71,13 @@ impl Answers {
                 }
                 (given, _) => {
                     let answer = read(question, given).map_err(|error| CommandError::file(action, &error))?;
-                    missing.extend((!answers.add(question, answer)).then(|| format!("--set {name}=ANSWER")));
+                    if !answers.add(question, answer) {
+                        missing.push(format!("--set {name}=ANSWER"));
+                    }
                 }
             }
         }
+
         if missing.is_empty() {
             return Ok(answers);
         }
@@ -81,16 +89,22 @@ impl Answers {
     fn add(&mut self, question: &RecipeQuestion, answer: Option<String>) -> bool {
         let name = question.name.clone();
         let answer = answer.or_else(|| question.default.clone()).or_else(|| {
-            let password = question.is_password.then(new_password)??;
+            if !question.is_password {
+                return None;
+            }
+            let password = new_password()?;
             self.generated.insert(name.clone(), Secret::new(password.clone()));
             Some(password)
         });
-        let Some((answer, setting)) = answer.zip(name.parse().ok()) else {
+        let Some((answer, variable)) = answer.zip(name.parse().ok()) else {
             return false;
         };
-        self.visible.extend((!question.is_password).then(|| (name, answer.clone())));
+
+        if !question.is_password {
+            self.visible.insert(name, answer.clone());
+        }
         self.changes.push(SettingChange {
-            name: setting,
+            name: variable,
             instance_type: None,
             value: Some(Secret::new(answer)),
             is_secret: question.is_password,
@@ -102,15 +116,12 @@ impl Answers {
 /// The answer that the user gives; none if it is empty, or there is no terminal.
 fn read(question: &RecipeQuestion, given: Option<&str>) -> io::Result<Option<String>> {
     let answer = match given {
-        Some("-") if question.is_password => {
-            let line = io::stdin().lines().next().transpose()?;
-            line.unwrap_or_default()
-        }
+        Some("-") if question.is_password => io::stdin().lines().next().transpose()?.unwrap_or_default(),
         Some(answer) => answer.to_owned(),
         None if io::stdin().is_terminal() => {
             let generated = question.is_password.then_some("generated");
-            let default = question.default.as_deref().or(generated);
-            let default = default.map(|text| format!(" [{text}]")).unwrap_or_default();
+            let default =
+                question.default.as_deref().or(generated).map(|text| format!(" [{text}]")).unwrap_or_default();
             let label = host::printable(&format!("{}{default}: ", question.prompt));
             ask(&label, question.is_password)?
         }
@@ -121,7 +132,11 @@ fn read(question: &RecipeQuestion, given: Option<&str>) -> io::Result<Option<Str
 
 /// A password with both cases and a digit, which many programs demand.
 fn new_password() -> Option<String> {
-    let classes = [char::is_ascii_uppercase, char::is_ascii_lowercase, char::is_ascii_digit];
-    let mut candidates = std::iter::from_fn(|| PASSWORD.generate(host::random_below));
-    candidates.find(|text| classes.iter().all(|is_in| text.chars().any(|one| is_in(&one))))
+    std::iter::from_fn(|| PASSWORD.generate(host::random_below)).find(|text| has_both_cases_and_digit(text))
+}
+
+fn has_both_cases_and_digit(text: &str) -> bool {
+    text.chars().any(|character| character.is_ascii_uppercase())
+        && text.chars().any(|character| character.is_ascii_lowercase())
+        && text.chars().any(|character| character.is_ascii_digit())
 }

@@ -65,8 +65,7 @@ impl Catalog {
     }
 
     pub(super) fn find(&self, name: &str) -> CommandResult<&Entry> {
-        let found = self.entries().find(|entry| entry.recipe.id.name.is_same(name));
-        found.ok_or_else(|| {
+        self.entries().find(|entry| entry.recipe.id.name.is_same(name)).ok_or_else(|| {
             let names = self.entries().map(|entry| entry.recipe.id.name.as_str());
             let similar = nearest(name, names).map(|name| format!("try `{name}`; "));
             CommandError::usage("find the recipe", format!("there is no recipe `{name:.60}`"))
@@ -76,7 +75,7 @@ impl Catalog {
 }
 
 impl Entry {
-    /// The origin that an application gets from it.
+    /// The origin that an application gets from this recipe.
     pub(super) fn origin(&self) -> Option<Origin> {
         self.origins.first().cloned()
     }
@@ -95,26 +94,28 @@ fn read(location: &Path) -> CommandResult<Vec<Entry>> {
     if session::is_active() && !location.to_string_lossy().starts_with("https://") {
         return Err(CommandError::usage(ACTION, "over SSH, a catalog must be the https:// URL of a repository"));
     }
+
     let source = Source::open(location, None, None)?;
     let failed = |error| CommandError::file(format!("{ACTION} {}", source.directory.display()), &error);
-    let top = source.directory.canonicalize().map_err(failed)?;
+    let root = source.directory.canonicalize().map_err(failed)?;
     let project = Project { directory: &source.directory, named: location };
     let origins: Vec<Origin> = project.origins().collect();
-    let directories = DIRECTORIES.iter().filter_map(|name| fs::read_dir(top.join(name)).ok());
+
+    let directories = DIRECTORIES.iter().filter_map(|name| fs::read_dir(root.join(name)).ok());
     let mut entries = Vec::new();
     for file in directories.flatten() {
         // The files may be from strangers, so links must not lead outside.
-        let path = file.map_err(failed)?.path().canonicalize().ok();
-        let path = path.filter(|path| path.starts_with(&top) && is_recipe(path));
-        if let Some(path) = path {
+        if let Ok(path) = file.map_err(failed)?.path().canonicalize()
+            && path.starts_with(&root)
+            && is_recipe(&path)
+        {
             let manifest = crate::projects::manifest::read(ACTION, &path, None)?;
-            entries.extend(manifest.checked.recipe.map(|recipe| Entry {
-                recipe,
-                text: manifest.text,
-                origins: origins.clone(),
-            }));
+            if let Some(recipe) = manifest.checked.recipe {
+                entries.push(Entry { recipe, text: manifest.text, origins: origins.clone() });
+            }
         }
     }
+
     if entries.is_empty() {
         let reason = "it has no manifest with a section `recipe` at its top, or in catalog/";
         return Err(CommandError::new(code::FILE, ACTION, reason));
@@ -124,10 +125,21 @@ fn read(location: &Path) -> CommandResult<Vec<Entry>> {
 
 /// True for a YAML file with a line that begins the section `recipe`, even if it has faults.
 fn is_recipe(path: &Path) -> bool {
-    let is_yaml = path.extension().is_some_and(|end| ["yml", "yaml"].iter().any(|one| end.eq_ignore_ascii_case(one)));
-    let is_small =
-        fs::metadata(path).is_ok_and(|one| one.is_file() && one.len() <= manifest::MANIFEST_MAX_BYTES as u64);
-    let bytes = if is_yaml && is_small { fs::read(path).unwrap_or_default() } else { Vec::new() };
+    let is_yaml = path
+        .extension()
+        .is_some_and(|extension| ["yml", "yaml"].iter().any(|yaml| extension.eq_ignore_ascii_case(yaml)));
+    if !is_yaml {
+        return false;
+    }
+
+    let Ok(metadata) = fs::metadata(path) else {
+        return false;
+    };
+    if !metadata.is_file() || metadata.len() > manifest::MANIFEST_MAX_BYTES as u64 {
+        return false;
+    }
+
+    let bytes = fs::read(path).unwrap_or_default();
     let text = common::text::decode(&bytes).unwrap_or_else(|fault| fault.readable);
     text.split(['\n', '\r']).any(|line| line.starts_with("recipe:"))
 }

@@ -12,9 +12,9 @@ use host::printable;
 use http_body_util::Full;
 use hyper::body::{Bytes, Incoming};
 use hyper::service::service_fn;
-use hyper::{Request, Response};
+use hyper::{Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
-use node::openid::{Http, Login, Metadata, ProviderError, proof, scopes};
+use node::openid::{Login, Metadata, ProviderClient, ProviderError, proof, scopes};
 use openidconnect::ClientId;
 use openidconnect::core::{CoreClient, CoreDeviceAuthorizationResponse, CoreTokenResponse};
 use tokio::net::TcpListener;
@@ -50,23 +50,24 @@ pub(super) async fn log_in(
     browser: BrowserLocation,
     login: &Digest,
 ) -> Result<LogInProof, ProviderError> {
-    let issuer = provider.issuer.as_deref();
-    let issuer = issuer.ok_or_else(|| {
+    let issuer = provider.issuer.as_deref().ok_or_else(|| {
         ProviderError("the cluster has no provider: log in with a password and --user NAME".to_owned())
     })?;
-    let http = Http::new(issuer)?;
+    let http = ProviderClient::new(issuer)?;
     let metadata = http.discover(issuer).await?;
+
     match browser {
         BrowserLocation::Here => with_browser(&http, metadata, provider.client.clone(), login).await,
         BrowserLocation::Elsewhere => {
             let client = ClientId::new(provider.client.clone());
-            proof(&with_device(&http, metadata, client).await?)
+            let tokens = with_device(&http, metadata, client).await?;
+            proof(&tokens)
         }
     }
 }
 
 async fn with_browser(
-    http: &Http,
+    http: &ProviderClient,
     metadata: Metadata,
     client: String,
     login: &Digest,
@@ -75,100 +76,113 @@ async fn with_browser(
     let listener = TcpListener::bind(address).await.map_err(|error| {
         ProviderError(format!("the browser must return to port {PORT}, which is not available: {error}"))
     })?;
+
     let request = Login { metadata, client, redirect_uri: format!("http://{address}/") };
     let started = request.clone().begin(login)?;
     print_line(&format!("log in with the browser: {}", started.url))?;
     open(&started.url);
-    let code = tokio::time::timeout(TIMEOUT, await_redirect(&listener, &started.state)).await;
-    let code = code.map_err(|_| ProviderError("the login took too long".to_owned()))??;
+
+    let code = tokio::time::timeout(TIMEOUT, await_redirect(&listener, &started.state))
+        .await
+        .map_err(|_| ProviderError("the login took too long".to_owned()))??;
     request.finish(http, code, &started.verifier).await
 }
 
 /// Prints instructions, even with `--format json`, because the login cannot continue without them.
 fn print_line(text: &str) -> Result<(), ProviderError> {
-    let written = writeln!(io::stderr(), "{}", printable(text));
-    written.map_err(|error| ProviderError::of(&error))
+    writeln!(io::stderr(), "{}", printable(text)).map_err(|error| ProviderError::of(&error))
 }
 
 /// Waits for the browser's redirect with a code for this login.
 async fn await_redirect(listener: &TcpListener, state: &str) -> Result<String, ProviderError> {
-    let (sender, mut answers) = mpsc::channel(1);
+    let (sender, mut outcomes) = mpsc::channel::<LoginOutcome>(1);
     // Browsers open connections that they may never use.
     let mut connections = JoinSet::new();
     loop {
         tokio::select! {
             biased;
-            Some(answer) = answers.recv() => {
-                // Lets the browser receive its page first.
-                let last = connections.join_next();
-                tokio::time::timeout(PAGE_TIMEOUT, last).await.map(drop).unwrap_or_default();
-                return answer;
+            Some(outcome) = outcomes.recv() => {
+                // Lets the browser receive its page first. The login continues even if that takes too long.
+                tokio::time::timeout(PAGE_TIMEOUT, connections.join_next()).await.ok();
+                return outcome;
             }
             accepted = listener.accept() => {
                 let Ok((stream, _)) = accepted else { continue };
-                let (sender, state) = (sender.clone(), state.to_owned());
-                let answer = service_fn(move |request: Request<Incoming>| {
-                    let found = code(request.uri().query().unwrap_or_default(), &state);
+                let sender = sender.clone();
+                let state = state.to_owned();
+                let service = service_fn(move |request: Request<Incoming>| {
+                    let outcome = parse_redirect(request.uri().query().unwrap_or_default(), &state);
                     let sender = sender.clone();
-                    async move { Ok::<_, Infallible>(page(found, &sender)) }
+                    async move {
+                        let response = page(outcome.as_ref());
+                        if let Some(outcome) = outcome {
+                            // Only the first outcome counts, so a full or closed channel is not an error.
+                            sender.try_send(outcome).ok();
+                        }
+                        Ok::<_, Infallible>(response)
+                    }
                 });
                 let connection = hyper::server::conn::http1::Builder::new()
                     .keep_alive(false)
-                    .serve_connection(TokioIo::new(stream), answer);
+                    .serve_connection(TokioIo::new(stream), service);
                 connections.spawn(connection);
             }
         }
     }
 }
 
-type LoginOutcome = Option<Result<String, ProviderError>>;
+/// The provider's authorization code, or why there is none.
+type LoginOutcome = Result<String, ProviderError>;
 
-fn page(found: LoginOutcome, sender: &mpsc::Sender<Result<String, ProviderError>>) -> Response<Full<Bytes>> {
-    let (status, text) = match &found {
-        Some(Ok(_)) => (200, SUCCESS_PAGE),
-        Some(Err(_)) => (400, FAILURE_PAGE),
+/// The response to the browser. A request without an outcome does not belong to this login.
+fn page(outcome: Option<&LoginOutcome>) -> Response<Full<Bytes>> {
+    let (status, text) = match outcome {
+        Some(Ok(_)) => (StatusCode::OK, SUCCESS_PAGE),
+        Some(Err(_)) => (StatusCode::BAD_REQUEST, FAILURE_PAGE),
         // For example, browsers request an icon.
-        None => (404, ""),
+        None => (StatusCode::NOT_FOUND, ""),
     };
-    if let Some(found) = found {
-        sender.try_send(found).unwrap_or_default();
-    }
+
     let mut response = Response::new(Full::new(Bytes::from_static(text.as_bytes())));
-    *response.status_mut() = hyper::StatusCode::from_u16(status).unwrap_or_default();
-    let kind = hyper::header::HeaderValue::from_static("text/html; charset=utf-8");
-    response.headers_mut().insert(hyper::header::CONTENT_TYPE, kind);
+    *response.status_mut() = status;
+    let content_type = hyper::header::HeaderValue::from_static("text/html; charset=utf-8");
+    response.headers_mut().insert(hyper::header::CONTENT_TYPE, content_type);
     response
 }
 
-/// The code, or why there is none. `None` if the request does not belong to this login.
-fn code(query: &str, state: &str) -> LoginOutcome {
+/// Reads the outcome from the query of a redirect. `None` if the request does not belong to this login.
+fn parse_redirect(query: &str, state: &str) -> Option<LoginOutcome> {
     let url = openidconnect::url::Url::parse(&format!("http://localhost/?{query}")).ok()?;
-    let value = |wanted: &str| {
-        let mut pairs = url.query_pairs();
-        pairs.find(|(name, _)| name == wanted).map(|(_, value)| value.into_owned())
-    };
+    let value = |wanted: &str| url.query_pairs().find(|(name, _)| name == wanted).map(|(_, value)| value.into_owned());
+
     if value("state")? != state {
         return None;
     }
     if let Some(code) = value("code") {
         return Some(Ok(code));
     }
-    let reason = value("error_description").or_else(|| value("error"));
-    let reason = reason.unwrap_or_else(|| "it gave no reason".to_owned());
+
+    let reason =
+        value("error_description").or_else(|| value("error")).unwrap_or_else(|| "it gave no reason".to_owned());
     Some(Err(ProviderError(format!("the provider refused the login: {reason}"))))
 }
 
 #[expect(clippy::disallowed_methods, reason = "the provider sets the polling interval")]
-async fn with_device(http: &Http, metadata: Metadata, client: ClientId) -> Result<CoreTokenResponse, ProviderError> {
-    let endpoint = metadata.additional_metadata();
-    let endpoint = endpoint.device_authorization_endpoint.clone().ok_or_else(|| {
+async fn with_device(
+    http: &ProviderClient,
+    metadata: Metadata,
+    client: ClientId,
+) -> Result<CoreTokenResponse, ProviderError> {
+    let endpoint = metadata.additional_metadata().device_authorization_endpoint.clone().ok_or_else(|| {
         ProviderError("the provider does not support machines without a browser (no device flow)".to_owned())
     })?;
+
     let scopes = scopes(&metadata);
     let client = CoreClient::from_provider_metadata(metadata, client, None).set_device_authorization_url(endpoint);
     let request = client.exchange_device_code().add_scopes(scopes);
     let details: Result<CoreDeviceAuthorizationResponse, _> = request.request_async(http).await;
     let details = details.map_err(|error| ProviderError::of(&error))?;
+
     let url = details
         .verification_uri_complete()
         .map_or_else(|| details.verification_uri().to_string(), |url| url.secret().clone());
@@ -176,10 +190,9 @@ async fn with_device(http: &Http, metadata: Metadata, client: ClientId) -> Resul
         "log in with the browser of any device: {url}\nand check that it shows this code: {}",
         details.user_code().secret()
     ))?;
-    let request = client.exchange_device_access_token(&details);
-    let request = request.map_err(|error| ProviderError::of(&error))?;
-    let answer = request.request_async(http, tokio::time::sleep, Some(TIMEOUT));
-    answer.await.map_err(|error| ProviderError::of(&error))
+
+    let request = client.exchange_device_access_token(&details).map_err(|error| ProviderError::of(&error))?;
+    request.request_async(http, tokio::time::sleep, Some(TIMEOUT)).await.map_err(|error| ProviderError::of(&error))
 }
 
 #[cfg(test)]
@@ -188,16 +201,17 @@ mod tests {
 
     #[test]
     fn only_a_callback_with_matching_state_ends_the_login() {
-        let found = |query: &str| match code(query, "mine") {
+        let outcome_of = |query: &str| match parse_redirect(query, "mine") {
             None => "nothing".to_owned(),
             Some(Ok(code)) => format!("code {code}"),
             Some(Err(error)) => error.to_string(),
         };
-        assert_eq!(found("code=a%2Fb&state=mine"), "code a/b");
-        assert_eq!(found("code=stolen&state=other"), "nothing");
-        assert_eq!(found(""), "nothing");
+
+        assert_eq!(outcome_of("code=a%2Fb&state=mine"), "code a/b");
+        assert_eq!(outcome_of("code=stolen&state=other"), "nothing");
+        assert_eq!(outcome_of(""), "nothing");
         assert_eq!(
-            found("state=mine&error=access_denied&error_description=No+entry"),
+            outcome_of("state=mine&error=access_denied&error_description=No+entry"),
             "the provider refused the login: No entry"
         );
     }

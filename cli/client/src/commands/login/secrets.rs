@@ -8,7 +8,7 @@ use common::settings::VALUE_MAX_BYTES;
 
 use crate::error::{CommandError, CommandResult, code};
 
-/// The longest line that is read; ours have 64 characters.
+/// The longest line that is read; our own secrets have 64 characters.
 const LINE_MAX_BYTES: u64 = 4096;
 
 /// Prompts for secrets.
@@ -27,14 +27,15 @@ impl Secrets {
     /// Reads one secret.
     pub fn ask(&mut self, label: &str) -> CommandResult<Secret> {
         if io::stdin().is_terminal() {
-            let typed = rpassword::prompt_password(format!("{label}: "));
-            let typed = typed.map_err(|error| CommandError::file(&self.action, &error))?;
-            if typed.is_empty() {
+            let input = rpassword::prompt_password(format!("{label}: "))
+                .map_err(|error| CommandError::file(&self.action, &error))?;
+            if input.is_empty() {
                 let reason = format!("nothing was typed for `{label}`");
                 return Err(CommandError::failed(&self.action, reason));
             }
-            return Ok(Secret::new(typed));
+            return Ok(Secret::new(input));
         }
+
         let line = self.line()?;
         if line.is_empty() {
             let reason = format!("standard input has no line for `{label}`");
@@ -48,18 +49,21 @@ impl Secrets {
         if io::stdin().is_terminal() {
             return self.ask(label);
         }
+
         let mut text = String::new();
         let limit = u64::try_from(VALUE_MAX_BYTES).unwrap_or(u64::MAX);
-        let mut input = io::stdin().lock().take(limit.saturating_add(2));
-        let read = input.read_to_string(&mut text);
-        read.map_err(|error| CommandError::file(&self.action, &error))?;
+        io::stdin()
+            .lock()
+            .take(limit.saturating_add(2))
+            .read_to_string(&mut text)
+            .map_err(|error| CommandError::file(&self.action, &error))?;
+
         let text = without_line_ending(&text);
         if text.is_empty() || text.len() > VALUE_MAX_BYTES {
-            let reason = match text.is_empty() {
-                true => {
-                    format!("the value of `{label}` is read from standard input, which is empty")
-                }
-                false => format!("the value of `{label}` has more than {VALUE_MAX_BYTES} bytes"),
+            let reason = if text.is_empty() {
+                format!("the value of `{label}` is read from standard input, which is empty")
+            } else {
+                format!("the value of `{label}` has more than {VALUE_MAX_BYTES} bytes")
             };
             return Err(CommandError::failed(&self.action, reason));
         }
@@ -72,11 +76,14 @@ impl Secrets {
         self.confirm(first)
     }
 
-    /// The same on a terminal, where the user may also type nothing.
+    /// Reads a new password from the terminal, twice. None if the user types nothing.
     pub(crate) fn ask_new_if_any(&mut self, label: &str) -> CommandResult<Option<Secret>> {
-        let typed = rpassword::prompt_password(format!("{label}: "));
-        let typed = typed.map_err(|error| CommandError::file(&self.action, &error))?;
-        (!typed.is_empty()).then(|| self.confirm(Secret::new(typed))).transpose()
+        let input = rpassword::prompt_password(format!("{label}: "))
+            .map_err(|error| CommandError::file(&self.action, &error))?;
+        if input.is_empty() {
+            return Ok(None);
+        }
+        self.confirm(Secret::new(input)).map(Some)
     }
 
     fn confirm(&mut self, first: Secret) -> CommandResult<Secret> {
@@ -90,8 +97,7 @@ impl Secrets {
     /// Reads a name, with echo.
     pub(super) fn name(&mut self, label: &str) -> CommandResult<String> {
         if io::stdin().is_terminal() {
-            let prompted = write!(io::stderr(), "{label}: ");
-            prompted.map_err(|error| CommandError::file(&self.action, &error))?;
+            write!(io::stderr(), "{label}: ").map_err(|error| CommandError::file(&self.action, &error))?;
         }
         self.line()
     }
@@ -104,6 +110,7 @@ impl Secrets {
             .take(LINE_MAX_BYTES)
             .read_to_string(&mut text)
             .map_err(|error| CommandError::file(&self.action, &error))?;
+
         let token = text.trim();
         if token.is_empty() || !token.bytes().all(|byte| byte.is_ascii_graphic()) {
             return Err(CommandError::new(
@@ -117,10 +124,12 @@ impl Secrets {
 
     fn line(&self) -> CommandResult<String> {
         let mut line = String::new();
-        let stdin = io::stdin();
-        let mut limited = stdin.lock().take(LINE_MAX_BYTES);
-        let read = limited.read_line(&mut line);
-        read.map_err(|error| CommandError::file(&self.action, &error))?;
+        io::stdin()
+            .lock()
+            .take(LINE_MAX_BYTES)
+            .read_line(&mut line)
+            .map_err(|error| CommandError::file(&self.action, &error))?;
+
         if u64::try_from(line.len()).is_ok_and(|length| length >= LINE_MAX_BYTES) {
             let reason = format!("a line of standard input has more than {LINE_MAX_BYTES} bytes");
             return Err(CommandError::failed(&self.action, reason));

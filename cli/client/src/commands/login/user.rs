@@ -19,8 +19,8 @@ use crate::system::random_text;
 /// How a person proves who they are.
 #[derive(Clone, Debug)]
 pub(super) enum LoginMethod {
-    /// With a password, and with a new one if the flag is set.
-    Password(UserName, bool),
+    /// With a password. The user may choose a new password at the same time.
+    Password { name: UserName, sets_new_password: bool },
     /// With a password, after asking for the name.
     Ask,
     /// With an invitation.
@@ -36,20 +36,20 @@ pub(super) async fn default_method(target: &LoginTarget<'_>, logins: &Logins) ->
     let response = target.connect("")?.client.get(&PROVIDER, (), &NoQuery {}).await;
     let has_provider = match response {
         Ok(provider) => provider.issuer.is_some(),
-        // Clusters of an earlier release only support tokens.
+        // Older clusters only support tokens.
         Err(error) if error.problem().is_some_and(|problem| problem.status == 404) => false,
         Err(error) => return Err(target.failed()(error)),
     };
-    match has_provider {
-        true if crate::terminal::browser::is_available() => Ok(LoginMethod::Browser),
-        true => Ok(LoginMethod::Device),
-        false if std::io::stdin().is_terminal() => Ok(LoginMethod::Ask),
-        false => {
-            let reason = "there is no token for this cluster";
-            let error = CommandError::new(code::NOT_LOGGED_IN, &target.action, reason);
-            Err(error.next(logins.advice(target.url)))
-        }
+
+    if has_provider {
+        let has_browser = crate::terminal::browser::is_available();
+        return Ok(if has_browser { LoginMethod::Browser } else { LoginMethod::Device });
     }
+    if std::io::stdin().is_terminal() {
+        return Ok(LoginMethod::Ask);
+    }
+    let reason = "there is no token for this cluster";
+    Err(CommandError::new(code::NOT_LOGGED_IN, &target.action, reason).next(logins.advice(target.url)))
 }
 
 /// Logs in, and returns the new token.
@@ -61,20 +61,19 @@ pub(super) async fn log_in(
     let token = format!("{PREFIX}{}", random_text()?);
     let hash = Digest::of(token.as_bytes());
     let connection = target.connect(&token)?;
+
     let proof = match method {
-        LoginMethod::Password(name, is_new) => LogInProof::Password {
+        LoginMethod::Password { name, sets_new_password } => LogInProof::Password {
             password: secrets.ask("Password")?,
             code: None,
-            new_password: match is_new {
-                true => Some(secrets.ask_new("New password")?),
-                false => None,
-            },
+            new_password: if sets_new_password { Some(secrets.ask_new("New password")?) } else { None },
             name,
         },
         LoginMethod::Ask => {
-            let name: Result<UserName, _> = secrets.name("Name")?.parse();
-            let name =
-                name.map_err(|error| CommandError::new(code::NOT_LOGGED_IN, &target.action, error.to_string()))?;
+            let name = secrets
+                .name("Name")?
+                .parse::<UserName>()
+                .map_err(|error| CommandError::new(code::NOT_LOGGED_IN, &target.action, error.to_string()))?;
             LogInProof::Password { name, password: secrets.ask("Password")?, code: None, new_password: None }
         }
         LoginMethod::Invitation => LogInProof::Invitation {
@@ -82,19 +81,18 @@ pub(super) async fn log_in(
             new_password: secrets.ask_new("New password")?,
         },
         LoginMethod::Browser | LoginMethod::Device => {
-            let response = connection.client.get(&PROVIDER, (), &NoQuery {}).await;
-            let provider = response.map_err(target.failed())?;
+            let provider = connection.client.get(&PROVIDER, (), &NoQuery {}).await.map_err(target.failed())?;
             let location = match method {
                 LoginMethod::Device => BrowserLocation::Elsewhere,
                 _ => BrowserLocation::Here,
             };
-            let result = browser::log_in(&provider, location, &hash).await;
-            result.map_err(|error| {
+            browser::log_in(&provider, location, &hash).await.map_err(|error| {
                 CommandError::new(code::NOT_LOGGED_IN, &target.action, error.0)
                     .next("try again, or use the browser of another machine with --device")
             })?
         }
     };
+
     let mut request = LogInRequest { hash, proof };
     let mut session = connection.client.change(&LOG_IN, (), &request, None).await;
     let problem = session.as_ref().err().and_then(|error| error.problem());
@@ -105,6 +103,7 @@ pub(super) async fn log_in(
         session = connection.client.change(&LOG_IN, (), &request, None).await;
     }
     session.map_err(target.failed())?;
-    let cluster = connection.client.cluster().await;
-    Ok((token, cluster.map_err(target.failed())?))
+
+    let cluster = connection.client.cluster().await.map_err(target.failed())?;
+    Ok((token, cluster))
 }

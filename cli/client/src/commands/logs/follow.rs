@@ -21,17 +21,17 @@ use crate::error::CommandResult;
 const QUEUED_CHUNKS: usize = 16;
 /// The time between two searches for new instances.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// The longest wait for a slow node before the past lines of the others are shown. Its own follow later.
+/// The longest wait for a slow node before the past lines of the other nodes are shown. Its lines follow later.
 const FIRST_READ_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The logs that are followed.
 struct LogFollower<'screen, 'connection> {
     screen: &'screen mut Screen<'connection>,
     readers: BTreeMap<InstanceId, LogReader>,
-    /// The instances that wrote something since the last look.
+    /// The instances that wrote something since the last check for stalled lines.
     active: BTreeSet<InstanceId>,
     /// Text that lines must contain, in lower case.
-    wanted: Option<String>,
+    required_text: Option<String>,
 }
 
 pub(super) async fn run(
@@ -42,42 +42,50 @@ pub(super) async fn run(
     if arguments.requests {
         return search::follow_requests(screen, arguments, &view).await;
     }
+
     let connection = screen.connection;
-    let past = print_history(screen, arguments, &view).await?.into_iter();
+    let readers = print_history(screen, arguments, &view).await?;
     let mut follower = LogFollower {
         screen,
-        readers: past.map(|reader| (reader.source.instance, reader)).collect(),
+        readers: readers.into_iter().map(|reader| (reader.source.instance, reader)).collect(),
         active: BTreeSet::new(),
-        wanted: arguments.grep.as_deref().map(str::to_lowercase),
+        required_text: arguments.grep.as_deref().map(str::to_lowercase),
     };
+
     let (sender, mut chunks) = mpsc::channel(QUEUED_CHUNKS);
-    let (mut tasks, mut started) = (JoinSet::new(), BTreeSet::new());
-    let listed = watch::Sender::new(BTreeSet::new());
+    let mut tasks = JoinSet::new();
+    let mut started = BTreeSet::new();
+    let live_instances = watch::Sender::new(BTreeSet::new());
     let mut interval = tokio::time::interval(POLL_INTERVAL);
+
     // This ends when stdout is closed, as by `pm logs APP --follow | head -1`.
     while !connection.output.is_closed() {
         let sources = sources(&view, arguments);
         let live = sources.iter().filter(|source| !source.is_gone);
-        listed.send_replace(live.map(|source| source.instance).collect());
+        live_instances.send_replace(live.map(|source| source.instance).collect());
         for source in sources.into_iter().filter(|source| started.insert(source.instance)) {
             let instance = source.instance;
             // Logs of instances that start later are read from the beginning.
-            let new = || LogReader::new(source, LogPosition::After(0));
-            let position = follower.readers.entry(instance).or_insert_with(new).position;
-            let (client, chunks, listed) = (connection.client.clone(), sender.clone(), listed.subscribe());
+            let new_reader = || LogReader::new(source, LogPosition::After(0));
+            let position = follower.readers.entry(instance).or_insert_with(new_reader).position;
+            let client = connection.client.clone();
+            let chunks = sender.clone();
+            let live_instances = live_instances.subscribe();
             tasks.spawn(async move {
-                read(client, instance, position, &chunks, &listed).await;
+                read(client, instance, position, &chunks, &live_instances).await;
                 // The receiver is only dropped when the whole command ends.
                 chunks.send((instance, None)).await.unwrap_or_default();
             });
         }
         follower.screen.prefixed |= follower.readers.len() > 1;
+
         while !connection.output.is_closed() {
             tokio::select! {
                 Some((instance, chunk)) = chunks.recv() => follower.print(instance, chunk.as_ref())?,
                 _ = interval.tick() => break,
             }
         }
+
         follower.print_stalled()?;
         while tasks.try_join_next().is_some() {}
         match connection.client.application(view.id).await {
@@ -102,18 +110,20 @@ async fn print_history(
     let position = LogPosition::LastLines(if arguments.is_search() { 0 } else { lines });
     let begin = async |source| {
         let mut reader = LogReader::new(source, position);
-        let first = client.instance_log(reader.source.instance, position, false);
+        let first_chunk = client.instance_log(reader.source.instance, position, false);
         // If this fails, following the log tries again.
-        if let Ok(Ok(chunk)) = timeout(FIRST_READ_TIMEOUT, first).await {
+        if let Ok(Ok(chunk)) = timeout(FIRST_READ_TIMEOUT, first_chunk).await {
             reader.push(&chunk);
         }
         reader
     };
-    let started = stream::iter(sources(view, arguments)).map(begin);
-    let mut readers: Vec<_> = started.buffered(CONCURRENT_READS).collect().await;
+    let mut readers: Vec<_> =
+        stream::iter(sources(view, arguments)).map(begin).buffered(CONCURRENT_READS).collect().await;
     screen.prefixed = readers.len() > 1;
+
     if arguments.is_search() {
-        let ends: BTreeMap<_, _> = readers.iter().map(|one| (Some(one.source.instance), one.position)).collect();
+        let ends: BTreeMap<_, _> =
+            readers.iter().map(|reader| (Some(reader.source.instance), reader.position)).collect();
         let is_past = |line: &LogLine| match ends.get(&line.instance) {
             Some(LogPosition::After(end)) => line.offset < Some(*end),
             Some(LogPosition::LastLines(_)) | None => true,
@@ -123,6 +133,7 @@ async fn print_history(
             reader.ready.clear();
         }
     }
+
     while let Some((reader, line)) = take_oldest(&mut readers) {
         screen.print(&reader.source, &line)?;
     }
@@ -131,7 +142,7 @@ async fn print_history(
 }
 
 impl LogFollower<'_, '_> {
-    /// Prints the complete lines of a chunk; without one, the log has ended, and the rest is printed.
+    /// Prints the complete lines of a chunk; without a chunk, the log has ended, and the rest is printed.
     fn print(&mut self, instance: InstanceId, chunk: Option<&LogChunk>) -> CommandResult {
         let Some(reader) = self.readers.get_mut(&instance) else {
             return Ok(());
@@ -141,12 +152,14 @@ impl LogFollower<'_, '_> {
             Some(chunk) => reader.push(chunk),
             None => reader.ready.extend(reader.splitter.take_partial()),
         }
+
         for line in reader.ready.drain(..) {
             let text = || String::from_utf8_lossy(&line.bytes).to_lowercase();
-            if self.wanted.as_ref().is_none_or(|wanted| text().contains(wanted)) {
+            if self.required_text.as_ref().is_none_or(|required| text().contains(required)) {
                 self.screen.print(&reader.source, &line)?;
             }
         }
+
         if chunk.is_none() {
             self.screen.close(instance);
         }
@@ -157,9 +170,10 @@ impl LogFollower<'_, '_> {
     /// filters only get complete lines.
     fn print_stalled(&mut self) -> CommandResult {
         let active = std::mem::take(&mut self.active);
-        if self.wanted.is_some() || self.screen.connection.output.is_json() {
+        if self.required_text.is_some() || self.screen.connection.output.is_json() {
             return Ok(());
         }
+
         for (instance, reader) in &mut self.readers {
             if !active.contains(instance)
                 && let Some(line) = reader.splitter.take_partial()
@@ -177,7 +191,7 @@ async fn read(
     instance: InstanceId,
     mut position: LogPosition,
     chunks: &mpsc::Sender<(InstanceId, Option<LogChunk>)>,
-    listed: &watch::Receiver<BTreeSet<InstanceId>>,
+    live_instances: &watch::Receiver<BTreeSet<InstanceId>>,
 ) {
     loop {
         match client.instance_log(instance, position, true).await {
@@ -193,7 +207,7 @@ async fn read(
             }
             Err(error) if error.is_unreachable() => host::delay(POLL_INTERVAL).await,
             // The instance is still being prepared, or its node is unreachable. The log will follow.
-            Err(_) if listed.borrow().contains(&instance) => host::delay(POLL_INTERVAL).await,
+            Err(_) if live_instances.borrow().contains(&instance) => host::delay(POLL_INTERVAL).await,
             Err(_) => return,
         }
     }

@@ -13,32 +13,36 @@ enum TypedTime {
     TimeOfDay(Time),
 }
 
+/// The limits of a search in the logs.
+#[derive(Debug)]
+pub(super) struct Period {
+    pub(super) since: Option<Timestamp>,
+    pub(super) until: Option<Timestamp>,
+}
+
 /// The beginning and end of a period in the time zone of `now`.
 ///
-/// A day begins a period with its morning, and ends one with its evening. A time of day in `since` is the last one that
-/// has passed, and in `until` the first one after `since`.
-pub(super) fn parse(
-    since: Option<&str>,
-    until: Option<&str>,
-    now: &Zoned,
-) -> Result<(Option<Timestamp>, Option<Timestamp>), String> {
+/// A day in `since` means its morning, and in `until` its evening. A time of day in `since` is its latest occurrence,
+/// and in `until` its first occurrence after `since`.
+pub(super) fn parse(since: Option<&str>, until: Option<&str>, now: &Zoned) -> Result<Period, String> {
     let invalid = |text: &str| {
         format!(
-            "`{text}` is not a time: write `10m`, `14:05`, `yesterday`, `tuesday 14:05`, `2026-12-22` or `2026-12-22T13:05:30Z`"
+            "`{text}` is not a time: write `10m`, `14:05`, `yesterday`, `tuesday 14:05`, `2026-12-22` or \
+             `2026-12-22T13:05:30Z`"
         )
     };
-    let start = since.map(|text| start(text, now).ok_or_else(|| invalid(text)));
-    let start = start.transpose()?;
-    let end = until.map(|text| end(text, start.as_ref(), now).ok_or_else(|| invalid(text)));
-    let end = end.transpose()?;
+
+    let start = since.map(|text| start(text, now).ok_or_else(|| invalid(text))).transpose()?;
+    let end = until.map(|text| end(text, start.as_ref(), now).ok_or_else(|| invalid(text))).transpose()?;
     if let Some((start, end)) = start.as_ref().zip(end.as_ref())
         && end <= start
     {
         let [start, end] = [start, end].map(|time| time.strftime("%Y-%m-%d %H:%M:%S"));
         return Err(format!("--until ({end}) is not after --since ({start})"));
     }
+
     let stamp = |time: Zoned| Timestamp(time.timestamp().as_millisecond().max(0).cast_unsigned());
-    Ok((start.map(stamp), end.map(stamp)))
+    Ok(Period { since: start.map(stamp), until: end.map(stamp) })
 }
 
 fn start(text: &str, now: &Zoned) -> Option<Zoned> {
@@ -78,11 +82,13 @@ fn read(text: &str, now: &Zoned) -> Option<TypedTime> {
     if let Some(day) = day(&text, now.date()) {
         return Some(TypedTime::Day(day));
     }
-    let with_time = text.rsplit_once([' ', 't']);
-    let with_time = with_time.and_then(|(first, last)| day(first.trim(), now.date()).zip(time_of_day(last)));
+
+    let with_time =
+        text.rsplit_once([' ', 't']).and_then(|(first, last)| day(first.trim(), now.date()).zip(time_of_day(last)));
     if let Some((day, time)) = with_time {
         return at(day, time, now).map(TypedTime::Exact);
     }
+
     let ago = text.parse::<Span>().ok()?.abs();
     now.checked_sub(ago).ok().map(TypedTime::Exact)
 }
@@ -125,7 +131,7 @@ mod tests {
     /// Reads a period, and writes it in UTC.
     fn period(since: &str, until: &str) -> Result<String, String> {
         let [since, until] = [since, until].map(|text| Some(text).filter(|text| !text.is_empty()));
-        let (since, until) = parse(since, until, &now())?;
+        let Period { since, until } = parse(since, until, &now())?;
         let [since, until] = [since, until].map(|time| time.map(|time| time.to_string()));
         Ok(format!("{} {}", since.unwrap_or_default(), until.unwrap_or_default()).replace("2026-12-", ""))
     }

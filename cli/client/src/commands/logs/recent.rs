@@ -52,7 +52,10 @@ impl LogReader {
         while self.ready.is_empty() && !self.is_done {
             match client.instance_log(self.source.instance, self.position, false).await {
                 Ok(chunk) => self.push(&chunk),
-                Err(error) => (self.failure, self.is_done) = (Some(error), true),
+                Err(error) => {
+                    self.failure = Some(error);
+                    self.is_done = true;
+                }
             }
             if self.is_done {
                 self.ready.extend(self.splitter.take_partial());
@@ -63,8 +66,8 @@ impl LogReader {
 
 /// Takes the oldest line that is ready. Older nodes send no times, so their lines come first, by instance.
 pub(super) fn take_oldest(readers: &mut [LogReader]) -> Option<(&mut LogReader, RawLine)> {
-    let waiting = readers.iter_mut().filter(|reader| !reader.ready.is_empty());
-    let reader = waiting.min_by_key(|reader| reader.ready[0].time)?;
+    let reader =
+        readers.iter_mut().filter(|reader| !reader.ready.is_empty()).min_by_key(|reader| reader.ready[0].time)?;
     let line = reader.ready.pop_front()?;
     Some((reader, line))
 }
@@ -73,9 +76,10 @@ pub(super) fn take_oldest(readers: &mut [LogReader]) -> Option<(&mut LogReader, 
 pub(super) async fn print_all(screen: &mut Screen<'_>, sources: Vec<Source>, lines: u32) -> CommandResult {
     let connection = screen.connection;
     screen.prefixed = sources.len() > 1;
-    let reader = |source| LogReader::new(source, LogPosition::LastLines(lines));
-    let mut readers: Vec<_> = sources.into_iter().map(reader).collect();
+    let mut readers: Vec<_> =
+        sources.into_iter().map(|source| LogReader::new(source, LogPosition::LastLines(lines))).collect();
     stream::iter(&mut readers).for_each_concurrent(CONCURRENT_READS, |reader| reader.fill(&connection.client)).await;
+
     while let Some((reader, line)) = take_oldest(&mut readers) {
         screen.print(&reader.source, &line)?;
         reader.fill(&connection.client).await;
@@ -84,7 +88,9 @@ pub(super) async fn print_all(screen: &mut Screen<'_>, sources: Vec<Source>, lin
         }
     }
     screen.flush()?;
-    let (count, mut unreadable) = (readers.len(), Vec::new());
+
+    let log_count = readers.len();
+    let mut unreadable = Vec::new();
     for LogReader { source, has_output, failure, .. } in readers {
         let action = format!("read the log of instance {}", source.instance);
         match failure {
@@ -97,7 +103,8 @@ pub(super) async fn print_all(screen: &mut Screen<'_>, sources: Vec<Source>, lin
             )),
         }
     }
-    if unreadable.len() == count
+
+    if unreadable.len() == log_count
         && let Some(first) = unreadable.first()
     {
         return Err(first.clone());

@@ -38,7 +38,7 @@ pub(super) struct Screen<'a> {
     time_format: Option<&'static str>,
     zone: TimeZone,
     /// The instance whose last line is still incomplete.
-    open: Option<InstanceId>,
+    unfinished: Option<InstanceId>,
     buffer: Vec<u8>,
 }
 
@@ -50,10 +50,17 @@ impl<'a> Screen<'a> {
         } else {
             std::io::stdout().is_terminal().then_some("%Y-%m-%d %H:%M:%S%.3f ")
         };
-        Self { connection, prefixed: false, time_format, zone: TimeZone::system(), open: None, buffer: Vec::new() }
+        Self {
+            connection,
+            prefixed: false,
+            time_format,
+            zone: TimeZone::system(),
+            unfinished: None,
+            buffer: Vec::new(),
+        }
     }
 
-    /// Prints output of an instance. It may lack the end of its line, which the next output continues.
+    /// Prints output of an instance. The output may lack the end of its line, which the next output continues.
     pub(super) fn print(&mut self, source: &Source, line: &RawLine) -> CommandResult {
         if self.connection.output.is_json() {
             return self.print_json(&JsonLine {
@@ -65,11 +72,12 @@ impl<'a> Screen<'a> {
                 request: None,
             });
         }
-        if self.open != Some(source.instance) {
+
+        if self.unfinished != Some(source.instance) {
             self.begin_line(line.time, || format!("{}.{}", source.instance_type, source.instance));
         }
         self.buffer.extend_from_slice(&line.bytes);
-        self.open = (!line.bytes.ends_with(b"\n")).then_some(source.instance);
+        self.unfinished = (!line.bytes.ends_with(b"\n")).then_some(source.instance);
         self.flush_if_full()
     }
 
@@ -85,6 +93,7 @@ impl<'a> Screen<'a> {
                 request: line.request.as_ref(),
             });
         }
+
         self.begin_line(Some(line.time), || line.source());
         self.buffer.extend_from_slice(line.line.as_bytes());
         self.buffer.push(b'\n');
@@ -99,7 +108,7 @@ impl<'a> Screen<'a> {
     }
 
     fn begin_line(&mut self, time: Option<Timestamp>, source: impl FnOnce() -> String) {
-        if self.open.take().is_some() {
+        if self.unfinished.take().is_some() {
             self.buffer.push(b'\n');
         }
         if let Some((format, time)) = self.time_format.zip(time) {
@@ -114,7 +123,7 @@ impl<'a> Screen<'a> {
 
     /// Ends the incomplete last line of an instance whose log has ended.
     pub(super) fn close(&mut self, instance: InstanceId) {
-        if self.open.take_if(|open| *open == instance).is_some() {
+        if self.unfinished.take_if(|unfinished| *unfinished == instance).is_some() {
             self.buffer.push(b'\n');
         }
     }

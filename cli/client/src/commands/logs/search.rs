@@ -1,4 +1,4 @@
-//! Prints the result of a search in the logs of all instances, or in those of the routers.
+//! Prints the result of a search in the logs of all instances, or in the logs of the routers.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -10,6 +10,7 @@ use futures_util::{FutureExt as _, StreamExt as _};
 use jiff::Zoned;
 use node::tls::wall_clock;
 
+use super::period::Period;
 use super::screen::Screen;
 use super::{LINES_SHOWN, LogsArguments, period};
 use crate::error::{CommandError, CommandResult, code};
@@ -21,14 +22,17 @@ const REQUESTS_INTERVAL: Duration = Duration::from_secs(1);
 /// The overlap of consecutive searches for requests: routers write their lines late, and their clocks differ.
 const REQUESTS_OVERLAP: Span = Span::seconds(5);
 
-/// The most that this computer's clock may be ahead of a router's. If no requests come, each search reads this far back.
+/// The most that this computer's clock may be ahead of a router's. If no requests come, each search reads this far
+/// back.
 const CLOCK_DIFFERENCE: Span = Span::seconds(60);
 
 /// The search that the arguments describe.
 pub(super) fn build_search(arguments: &LogsArguments) -> CommandResult<LogSearch> {
-    let (since, until) = (arguments.since.as_deref(), arguments.until.as_deref());
-    let (since, until) =
+    let since = arguments.since.as_deref();
+    let until = arguments.until.as_deref();
+    let Period { since, until } =
         period::parse(since, until, &Zoned::now()).map_err(|reason| CommandError::usage("search the logs", reason))?;
+
     let is_filtered = until.is_some() || arguments.grep.is_some() || arguments.request.is_some();
     let is_unlimited = since.is_some() || (is_filtered && !arguments.follow);
     Ok(LogSearch {
@@ -37,7 +41,7 @@ pub(super) fn build_search(arguments: &LogsArguments) -> CommandResult<LogSearch
         grep: arguments.grep.clone(),
         instance_type: arguments.instance_type.clone(),
         instance: arguments.instance,
-        tail: arguments.lines.or_else(|| (!is_unlimited).then_some(LINES_SHOWN)),
+        tail: if is_unlimited { arguments.lines } else { arguments.lines.or(Some(LINES_SHOWN)) },
         requests: arguments.requests,
         request: arguments.request.as_ref().map(|id| id.trim().to_owned()),
     })
@@ -56,12 +60,13 @@ pub(super) async fn print_all(
         true
     };
     print(screen, view, &search, on_line).await?;
+
     if is_empty {
-        let what = if search.requests { "requests" } else { "lines" };
+        let noun = if search.requests { "requests" } else { "lines" };
         let since = search.since.map(|time| format!(" since {}", local(time)));
         let until = search.until.map(|time| format!(" until {}", local(time)));
         let period = since.unwrap_or_default() + &until.unwrap_or_default();
-        write_stderr(&format!("note: found no {what}{period}"));
+        write_stderr(&format!("note: found no {noun}{period}"));
     }
     Ok(())
 }
@@ -83,17 +88,18 @@ struct ApplicationSearch<'a> {
     search: &'a LogSearch,
 }
 
-/// The same, without the warnings that are in `warned`.
+/// Prints the lines of a search that `is_shown` accepts, and the warnings that are not in `warned` yet.
 async fn print_once(
     screen: &mut Screen<'_>,
     ApplicationSearch { view, search }: ApplicationSearch<'_>,
     warned: &mut BTreeSet<String>,
     mut is_shown: impl FnMut(&LogLine) -> bool,
 ) -> CommandResult {
-    let (connection, action) = (screen.connection, format!("search the logs of `{}`", view.name));
+    let connection = screen.connection;
+    let action = format!("search the logs of `{}`", view.name);
     screen.prefixed = search.instance.is_none() && !search.requests;
-    let entries = connection.client.search_logs(view.id, search).await;
-    let mut entries = entries.map_err(connection.failed(&action))?;
+    let mut entries = connection.client.search_logs(view.id, search).await.map_err(connection.failed(&action))?;
+
     loop {
         let entry = if let Some(entry) = entries.next().now_or_never() {
             entry
@@ -125,9 +131,11 @@ pub(super) async fn follow_requests(
 ) -> CommandResult {
     let mut search = build_search(arguments)?;
     let mut interval = host::ticker(REQUESTS_INTERVAL);
-    let (mut shown, mut warned) = (BTreeSet::<(Timestamp, String)>::new(), BTreeSet::new());
+    let mut printed_lines = BTreeSet::<(Timestamp, String)>::new();
+    let mut warned = BTreeSet::new();
     // Requests before this time were left out on purpose.
     let mut floor = None;
+
     while !screen.connection.output.is_closed() {
         interval.tick().await;
         let started = wall_clock();
@@ -137,20 +145,22 @@ pub(super) async fn follow_requests(
             if has_tail {
                 floor.get_or_insert(line.time);
             }
-            while shown.first().is_some_and(|(time, _)| *time < recent) {
-                shown.pop_first();
+            while printed_lines.first().is_some_and(|(time, _)| *time < recent) {
+                printed_lines.pop_first();
             }
-            shown.insert((line.time, line.line.clone()))
+            printed_lines.insert((line.time, line.line.clone()))
         };
+
         match print_once(screen, ApplicationSearch { view, search: &search }, &mut warned, is_new).await {
             Err(error) if error.code == code::UNREACHABLE => continue,
-            printed => printed?,
+            result => result?,
         }
+
         if search.tail.take() == Some(0) {
             floor = Some(started);
         }
-        let newest = shown.last().map(|(time, _)| *time).unwrap_or_default();
-        let newest = newest.max(started.before(CLOCK_DIFFERENCE));
+        let newest =
+            printed_lines.last().map(|(time, _)| *time).unwrap_or_default().max(started.before(CLOCK_DIFFERENCE));
         search.since = search.since.max(floor).max(Some(newest.before(REQUESTS_OVERLAP)));
     }
     Ok(())

@@ -37,7 +37,7 @@ fn version(number: u64, state: VersionState, instances: &[u64]) -> VersionView {
         repeats: None,
         change: None,
         changed_variables: std::collections::BTreeMap::new(),
-        retreat: None,
+        auto_rollback_reason: None,
         revision: None,
         is_untried: false,
         recipe: None,
@@ -96,7 +96,7 @@ fn application(current: Option<u64>, versions: Vec<VersionView>) -> ApplicationV
     }
 }
 
-fn shown(view: &ApplicationView, instance: Option<u64>) -> Vec<u64> {
+fn shown_instances(view: &ApplicationView, instance: Option<u64>) -> Vec<u64> {
     let arguments = LogsArguments {
         application: "shop".parse().unwrap(),
         follow: false,
@@ -110,8 +110,7 @@ fn shown(view: &ApplicationView, instance: Option<u64>) -> Vec<u64> {
         request: None,
         timestamps: false,
     };
-    let sources = sources(view, &arguments);
-    sources.iter().map(|source| source.instance.0).collect()
+    sources(view, &arguments).iter().map(|source| source.instance.0).collect()
 }
 
 #[test]
@@ -121,9 +120,9 @@ fn current_instances_are_shown_and_their_predecessors_are_not() {
     let mut view = application(Some(2), versions);
     view.gone = vec![gone_instance(1, 1), gone_instance(4, 2)];
 
-    assert_eq!(shown(&view, None), [5, 6]);
-    assert_eq!(shown(&view, Some(1)), [1], "unless it is named");
-    assert_eq!(shown(&view, Some(9)), [0; 0]);
+    assert_eq!(shown_instances(&view, None), [5, 6]);
+    assert_eq!(shown_instances(&view, Some(1)), [1], "unless it is named");
+    assert_eq!(shown_instances(&view, Some(9)), [0; 0]);
 }
 
 #[test]
@@ -132,7 +131,7 @@ fn type_that_is_scaled_to_zero_shows_its_last_instances() {
     view.gone =
         vec![gone_instance(1, 1), gone_instance(3, 2), gone_instance(4, 2), gone_instance(5, 2), gone_instance(6, 2)];
 
-    assert_eq!(shown(&view, None), [4, 5, 6]);
+    assert_eq!(shown_instances(&view, None), [4, 5, 6]);
     assert_eq!(view.last_gone(1), [&gone_instance(6, 2)]);
 }
 
@@ -142,11 +141,11 @@ fn release_that_failed_to_start_is_shown_with_the_current_one() {
     let versions = vec![version(3, Prepared, &[]), version(2, Running, &[5])];
     let mut view = application(Some(2), versions);
     view.gone = vec![gone_instance(4, 1), gone_instance(6, 3)];
-    assert_eq!(shown(&view, None), [6, 5]);
+    assert_eq!(shown_instances(&view, None), [6, 5]);
 
     // A version that was rolled back has not failed.
     view.previous = Some(VersionNumber(3));
-    assert_eq!(shown(&view, None), [5]);
+    assert_eq!(shown_instances(&view, None), [5]);
 }
 
 #[test]
@@ -154,5 +153,5 @@ fn failed_first_deployment_shows_its_output() {
     let mut view = application(None, vec![version(1, VersionState::Prepared, &[])]);
     view.gone = vec![gone_instance(1, 1)];
 
-    assert_eq!(shown(&view, None), [1]);
+    assert_eq!(shown_instances(&view, None), [1]);
 }

@@ -19,18 +19,20 @@ pub enum Firewall {
     /// With the family, table and name of its chain for input.
     Nftables(String),
     Iptables,
-    /// None on the machine itself.
+    /// The machine itself has no firewall.
     Elsewhere,
 }
 
 impl Firewall {
-    /// Front ends come first, because they would overwrite rules that are added behind their backs.
+    /// Finds the active firewall. Front ends come first, because they would overwrite rules that are added behind their
+    /// backs.
     pub fn find() -> Self {
         let output_of = |program, arguments: &[&str]| {
-            let output = Command::new(program).args(arguments).output().ok();
-            let output = output.filter(|output| output.status.success());
+            // A program that is missing or fails has no output, so its firewall does not count as active.
+            let output = Command::new(program).args(arguments).output().ok().filter(|output| output.status.success());
             String::from_utf8_lossy(&output.map(|output| output.stdout).unwrap_or_default()).into_owned()
         };
+
         if output_of("ufw", &["status"]).contains("Status: active") {
             Self::Ufw
         } else if output_of("firewall-cmd", &["--state"]).trim() == "running" {
@@ -47,29 +49,32 @@ impl Firewall {
         let range = |dash| {
             if first == last { first.to_string() } else { format!("{first}{dash}{last}") }
         };
-        let (dashed, colon) = (range('-'), range(':'));
+        let dash_range = range('-');
+        let colon_range = range(':');
         let source = |prefix: &str| from.map(|from| format!("{prefix} {from} ")).unwrap_or_default();
         let is_ipv6 = from.is_some_and(|from| from.contains(':'));
+
         match (self, from) {
-            (Self::Ufw, _) => format!("ufw allow proto tcp {}to any port {colon}", source("from")),
+            (Self::Ufw, _) => format!("ufw allow proto tcp {}to any port {colon_range}", source("from")),
             (Self::Firewalld, None) => {
-                format!("firewall-cmd --permanent --add-port={dashed}/tcp && firewall-cmd --reload")
+                format!("firewall-cmd --permanent --add-port={dash_range}/tcp && firewall-cmd --reload")
             }
             (Self::Firewalld, Some(from)) => format!(
-                "firewall-cmd --permanent --add-rich-rule='rule family=ipv{} source address={from} port port={dashed} protocol=tcp accept' && firewall-cmd --reload",
+                "firewall-cmd --permanent --add-rich-rule='rule family=ipv{} source address={from} port \
+                 port={dash_range} protocol=tcp accept' && firewall-cmd --reload",
                 if is_ipv6 { 6 } else { 4 }
             ),
             (Self::Nftables(chain), _) => format!(
-                "nft insert rule {chain} {}tcp dport {dashed} accept  # and add it to /etc/nftables.conf",
+                "nft insert rule {chain} {}tcp dport {dash_range} accept  # and add it to /etc/nftables.conf",
                 source(if is_ipv6 { "ip6 saddr" } else { "ip saddr" })
             ),
             (Self::Iptables, _) => format!(
-                "{} -I INPUT {}-p tcp --dport {colon} -j ACCEPT  # and add it to the saved rules",
+                "{} -I INPUT {}-p tcp --dport {colon_range} -j ACCEPT  # and add it to the saved rules",
                 if is_ipv6 { "ip6tables" } else { "iptables" },
                 source("-s")
             ),
             (Self::Elsewhere, _) => {
-                format!("# allow TCP {dashed} {}in the firewall of your provider or network", source("from"))
+                format!("# allow TCP {dash_range} {}in the firewall of your provider or network", source("from"))
             }
         }
     }
@@ -77,12 +82,16 @@ impl Firewall {
 
 /// The first chain for input that drops or rejects packets, in the output of `nft list ruleset`.
 fn dropping_chain(rules: &str) -> Option<String> {
-    let (mut table, mut chain, mut is_input) = ("", "", false);
+    let mut table = "";
+    let mut chain = "";
+    let mut is_input = false;
+
     for line in rules.lines().map(|line| line.trim().trim_end_matches(" {")) {
         if let Some(name) = line.strip_prefix("table ") {
             table = name;
         } else if let Some(name) = line.strip_prefix("chain ") {
-            (chain, is_input) = (name, false);
+            chain = name;
+            is_input = false;
         }
         is_input |= line.contains("hook input") && !table.contains("paasmaker");
         if is_input && line.split([' ', ';']).any(|word| word == "drop" || word == "reject") {

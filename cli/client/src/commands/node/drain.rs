@@ -11,7 +11,7 @@ use common::time::Span;
 use tokio::time::Instant;
 
 use super::{suggest_list, view};
-use crate::commands::keep::written_on_node;
+use crate::commands::keep::{UnkeptFiles, unkept_files_on_node};
 use crate::connection::Connection;
 use crate::connection::follow::INTERRUPTED;
 use crate::error::{CommandError, CommandResult};
@@ -29,25 +29,36 @@ const DEAD_AFTER: Span = Span::seconds(2);
 const STALLED_AFTER: Duration = Duration::from_secs(10);
 
 /// Asks before a drain that leaves files behind, or leaves no node that takes instances. With `yes` or without a
-/// terminal, it only warns, because scripts that were written before there was a question must keep working.
+/// terminal, it only warns, because scripts from before this prompt existed must keep working.
 pub(super) async fn review(connection: &Connection, node: NodeId, yes: bool) -> CommandResult {
     let action = format!("drain node {node}");
     let nodes = connection.nodes(&action).await?;
-    let active = nodes.iter().filter(|node| node.state == NodeState::Active);
-    let schedulable = active.filter(|node| node.description.roles.contains(&Role::Heart));
+    let schedulable = nodes
+        .iter()
+        .filter(|node| node.state == NodeState::Active)
+        .filter(|node| node.description.roles.contains(&Role::Heart));
+
     let mut warnings = Vec::new();
     if schedulable.map(|heart| heart.id).eq([node]) {
-        warnings.push(format!("Node {node} is the only machine that takes instances. Its instances cannot move, and nothing new can start until you run `pm node undrain {node}`."));
+        warnings.push(format!(
+            "Node {node} is the only machine that takes instances. \
+             Its instances cannot move, and nothing new can start until you run `pm node undrain {node}`."
+        ));
     }
-    for (name, list, command) in written_on_node(connection, node, &action).await? {
-        warnings.push(format!("`{name}` has written {list}, which its instances on other nodes do not get. To move these files too, run `{command}` before the drain."));
+    for UnkeptFiles { application, list, command } in unkept_files_on_node(connection, node, &action).await? {
+        warnings.push(format!(
+            "`{application}` has written {list}, which its instances on other nodes do not get. \
+             To move these files too, run `{command}` before the drain."
+        ));
     }
+
     if yes || warnings.is_empty() || !io::stdin().is_terminal() {
         for warning in warnings {
             connection.warn(warning);
         }
         return Ok(());
     }
+
     let warning = warnings.join("\n");
     let yes_command = format!("pm node drain {node} --yes");
     confirm::ask(&warning, &node.to_string(), &action, &yes_command)
@@ -57,13 +68,14 @@ pub(super) async fn review(connection: &Connection, node: NodeId, yes: bool) -> 
 pub(crate) async fn run(connection: &Connection, node: NodeId, detach: bool) -> CommandResult {
     let action = format!("drain node {node}");
     connection.change(&DRAIN, node, &(), &action).await.map_err(suggest_list)?;
-    let mut seen = view(connection, node, &action).await?;
-    for data in &seen.data {
-        connection.inform(&describe_data(&seen, data));
+    let mut node_view = view(connection, node, &action).await?;
+    for data in &node_view.data {
+        connection.inform(&describe_data(&node_view, data));
     }
+
     if !detach {
         connection.progress.spin(&action);
-        seen = tokio::select! {
+        node_view = tokio::select! {
             empty = follow(connection, node, &action) => empty?,
             interrupted = tokio::signal::ctrl_c() => {
                 connection.progress.clear();
@@ -75,27 +87,32 @@ pub(crate) async fn run(connection: &Connection, node: NodeId, detach: bool) -> 
         };
         connection.progress.clear();
     }
-    connection.print(&seen, |seen| {
-        if seen.instances == 0 && !seen.is_moving_data {
-            let router = if seen.node.description.roles.contains(&Role::Router) {
+
+    connection.print(&node_view, |node_view| {
+        if node_view.instances == 0 && !node_view.is_moving_data {
+            let router = if node_view.node.description.roles.contains(&Role::Router) {
                 " Its router still serves requests, but tells load balancers on /healthz to send them elsewhere."
             } else {
                 ""
             };
-            format!("Node {node} is empty.{router} `pm node undrain {node}` lets it take instances again, and `pm node remove {node}` removes it from the cluster.")
+            format!(
+                "Node {node} is empty.{router} `pm node undrain {node}` lets it take instances again, and \
+                 `pm node remove {node}` removes it from the cluster."
+            )
         } else {
             format!(
                 "Draining node {node}: {} to move. `pm node show {node}` shows how many are left.",
-                instances(seen.instances)
+                instances(node_view.instances)
             )
         }
     })
 }
 
-/// Describes the move of data off the node. It stays if no other node can take it, or if a pacemaker is too old to move it.
-fn describe_data(seen: &NodeView, data: &StoredData) -> String {
+/// Describes the move of data off the node. The data stays if no other node can take it, or if a pacemaker is too old
+/// to move it.
+fn describe_data(node_view: &NodeView, data: &StoredData) -> String {
     let StoredData { workspace, application, service, .. } = data;
-    let fate = if seen.is_moving_data {
+    let fate = if node_view.is_moving_data {
         "moves with its data if another node can take it; to choose the node"
     } else {
         "stays with its data; to move it"
@@ -119,41 +136,47 @@ fn interruption(node: NodeId, action: &str) -> CommandError {
 async fn follow(connection: &Connection, node: NodeId, action: &str) -> CommandResult<NodeView> {
     let mut interval = host::ticker(POLL_INTERVAL);
     let mut remaining = None;
-    let mut changed = Instant::now();
+    let mut last_progress = Instant::now();
     let mut last_contact = Instant::now();
+
     loop {
         interval.tick().await;
-        let seen = match connection.client.node(node).await {
-            Ok(seen) => seen,
+        let node_view = match connection.client.node(node).await {
+            Ok(node_view) => node_view,
             Err(error) if error.is_unreachable() && last_contact.elapsed() < UNREACHABLE_LIMIT => {
                 continue;
             }
             Err(error) => return Err(connection.failed(action)(error)),
         };
         last_contact = Instant::now();
-        if seen.instances == 0 && !seen.is_moving_data {
-            return Ok(seen);
+
+        if node_view.instances == 0 && !node_view.is_moving_data {
+            return Ok(node_view);
         }
-        if seen.node.state == NodeState::Down && seen.silent_for.is_none_or(|silent| silent > DEAD_AFTER) {
+        if node_view.node.state == NodeState::Down && node_view.silent_for.is_none_or(|silent| silent > DEAD_AFTER) {
             return Err(CommandError::failed(action, "the node is down; its instances are replaced elsewhere")
                 .next(format!("`pm node remove {node}` removes it from the cluster")));
         }
-        if seen.node.state == NodeState::Active {
+        if node_view.node.state == NodeState::Active {
             return Err(CommandError::failed(action, "another user canceled this with `pm node undrain`"));
         }
-        if remaining != Some(seen.instances) {
-            remaining = Some(seen.instances);
-            changed = Instant::now();
-            let text = format!("{} left on node {node}", instances(seen.instances));
-            connection.inform(&text);
-        } else if changed.elapsed() > STALLED_AFTER {
-            changed = Instant::now();
-            if seen.is_moving_data {
-                connection.inform("data or standbys are still on the node: `pm job list` shows the moves, and `pm service move` says why one cannot begin");
+
+        if remaining != Some(node_view.instances) {
+            remaining = Some(node_view.instances);
+            last_progress = Instant::now();
+            connection.inform(&format!("{} left on node {node}", instances(node_view.instances)));
+        } else if last_progress.elapsed() > STALLED_AFTER {
+            last_progress = Instant::now();
+            if node_view.is_moving_data {
+                connection.inform(
+                    "data or standbys are still on the node: `pm job list` shows the moves, and `pm service move` \
+                     says why one cannot begin",
+                );
                 continue;
             }
             connection.inform(&format!(
-                "no progress for {}s: check that another node can take the instances. `pm why APP` shows what an application is waiting for, and `pm node undrain {node}` cancels this",
+                "no progress for {}s: check that another node can take the instances. \
+                 `pm why APP` shows what an application is waiting for, and `pm node undrain {node}` cancels this",
                 STALLED_AFTER.as_secs()
             ));
         }

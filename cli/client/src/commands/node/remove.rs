@@ -22,6 +22,7 @@ pub(super) async fn run(connection: &Connection, node: NodeId, loses_data: bool)
             is_confirmed = true;
         }
     }
+
     connection
         .client
         .remove_node(node, is_confirmed, &idempotency_key()?)
@@ -29,7 +30,8 @@ pub(super) async fn run(connection: &Connection, node: NodeId, loses_data: bool)
         .map_err(connection.failed(action))
         // The error says whether the node must be drained first.
         .map_err(suggest_list)?;
-    // The cluster's status has the same advice, in case this pacemaker is the one that was removed.
+
+    // This may fail if the removed node is the pacemaker that is asked. The cluster's status has the same advice.
     let applications = if is_confirmed { connection.client.applications(None, None).await.ok() } else { None };
     for application in applications.iter().flatten() {
         for service in &application.services {
@@ -38,26 +40,29 @@ pub(super) async fn run(connection: &Connection, node: NodeId, loses_data: bool)
             }
         }
     }
+
     connection
         .print(&json!({ "removed": node }), |_| format!("Removed node {node}. Its certificate is refused from now on."))
 }
 
 /// The data that is lost with the node, and what that means for applications.
 fn only_copies(node: NodeId, data: &[StoredData]) -> String {
-    let rows = data.iter().map(|one| {
-        let backup = match (&one.fallback, &one.backup) {
+    let rows = data.iter().map(|stored| {
+        let backup = match (&stored.fallback, &stored.backup) {
             (Some(copy), _) => {
                 format!("{} ({})", copy.at.map(ago).unwrap_or_default(), copy.name())
             }
             (None, Some(backup)) => format!("{} ({})", ago(backup.at), ByteSize(backup.size)),
             (None, None) => "none".to_owned(),
         };
-        let application = format!("{} in {}", one.application, one.workspace);
-        vec![application, one.service.to_string(), backup]
+        let application = format!("{} in {}", stored.application, stored.workspace);
+        vec![application, stored.service.to_string(), backup]
     });
     let table = table(&["APPLICATION", "SERVICE", "LAST BACKUP"], rows);
     format!(
-        "Only node {node} has this data:\n{table}\nApplications that use it do not run until you restore a backup or let a standby take over, or until the machine is back (`pm node readmit {node}`)."
+        "Only node {node} has this data:\n{table}\n\
+         Applications that use it do not run until you restore a backup or let a standby take over, or until the \
+         machine is back (`pm node readmit {node}`)."
     )
 }
 

@@ -1,4 +1,4 @@
-//! `pm protect --restore`: asks, starts the job that returns to a point, and follows it.
+//! `pm protect --restore`: asks for confirmation, starts the job that returns to a point, and follows it.
 
 use common::api::ApplicationView;
 use common::api::protection::{RETURN, ReturnPoint, ReturnRequest, VIEW};
@@ -12,7 +12,7 @@ use crate::connection::{Connection, idempotency_key};
 use crate::error::{CommandError, CommandResult};
 use crate::terminal::confirm;
 use crate::terminal::output::local;
-use crate::terminal::suggestion::typed_application;
+use crate::terminal::suggestion::application_argument;
 
 /// The return of an application to a point.
 pub(super) struct Restore<'a> {
@@ -27,40 +27,45 @@ pub(super) struct Restore<'a> {
 
 impl Restore<'_> {
     pub(super) async fn run(&self) -> CommandResult {
-        let (connection, id) = (self.connection, self.application.id);
+        let connection = self.connection;
+        let id = self.application.id;
         let action = format!("restore point {} of `{}`", self.point.number, self.name);
         if !connection.supports(Feature::WholePoints, &action).await? {
             return Err(self.steps_for_older_cluster(&action));
         }
+
         let start = async || {
             self.confirm(&action).await?;
             let key = idempotency_key()?;
-            let started = connection.client.change(&RETURN, id, &self.request, Some(&key)).await;
-            started.map_err(connection.failed(&*action))
+            connection.client.change(&RETURN, id, &self.request, Some(&key)).await.map_err(connection.failed(&*action))
         };
         let started = when_idle(connection, self.name, start).await?;
         if self.detaches {
             return job::finish(connection, &started, &action, true).await;
         }
+
         let created = follow(connection, started.job, &action).await?.job.created;
         let points = connection.get(&VIEW, id, &action).await?.points;
-        let present = points.iter().rfind(|point| point.number > self.point.number && point.at <= created);
-        connection.print(self.point, |_| self.describe(present))
+        let undo_point = points.iter().rfind(|point| point.number > self.point.number && point.at <= created);
+        connection.print(self.point, |_| self.describe(undo_point))
     }
 
+    /// True if the restore also brings back data.
     fn rewinds(&self) -> bool {
         !self.request.no_data && !self.point.services.is_empty()
     }
 
     /// Shows the comparison. Rewinding data always needs a confirmation.
     async fn confirm(&self, action: &str) -> CommandResult {
-        let (connection, id) = (self.connection, self.application.id);
+        let connection = self.connection;
+        let id = self.application.id;
         if self.is_confirmed || !self.rewinds() {
             return connection.confirm(&RETURN, id, &self.request, action).await.map(drop);
         }
+
         let dry_run = connection.compare(&RETURN, id, &self.request, action).await?;
         connection.show_comparison(&dry_run.unwrap_or_default())?;
-        let command = format!("pm protect {} --restore {}", typed_application(self.application), self.point.number);
+        let command = format!("pm protect {} --restore {}", application_argument(self.application), self.point.number);
         let warning = format!(
             "This brings back {}. What was written since {} is set aside; `{command} --no-data` would keep it.",
             self.point,
@@ -70,34 +75,41 @@ impl Restore<'_> {
         confirm::ask(&warning, self.name.as_str(), action, &format!("{command} --yes"))
     }
 
-    /// The result. `present` is the point that the cluster has made before the restore.
-    fn describe(&self, present: Option<&ReturnPoint>) -> String {
-        let (number, name) = (self.point.number, self.name);
+    /// Describes the result. `undo_point` is the point that the cluster has made just before the restore.
+    fn describe(&self, undo_point: Option<&ReturnPoint>) -> String {
+        let number = self.point.number;
+        let name = self.name;
         if !self.rewinds() {
             return format!("Restored point {number} of `{name}`. The data has not changed.");
         }
-        let (typed, from) = (typed_application(self.application), self.point.data_at.unwrap_or(self.point.at));
-        let back = present
-            .map(|point| format!(", and `{}` returns to the moment before this restore", point.undo_command(&typed)));
+
+        let application = application_argument(self.application);
+        let from = self.point.data_at.unwrap_or(self.point.at);
+        let undo_hint = undo_point.map(|point| {
+            format!(", and `{}` returns to the moment before this restore", point.undo_command(&application))
+        });
         format!(
-            "Restored point {number} of `{name}`: {}.\nWhat was written from {} until now is set aside for a week: `pm service show {typed}` lists it{}.",
+            "Restored point {number} of `{name}`: {}.\n\
+             What was written from {} until now is set aside for a week: `pm service show {application}` lists it{}.",
             self.point,
             local(from),
-            back.unwrap_or_default()
+            undo_hint.unwrap_or_default()
         )
     }
 
     /// Names the commands that restore the point on a cluster that has no job for it.
     fn steps_for_older_cluster(&self, action: &str) -> CommandError {
-        let typed = typed_application(self.application);
+        let application = application_argument(self.application);
         let release = self.point.release.filter(|release| self.application.current != Some(*release));
-        let rollback = release.map(|release| format!("`pm rollback {typed} --to={release}`"));
-        let services = self.point.services.iter().filter(|_| self.rewinds());
-        let restores = services.map(|(service, backup)| match backup {
-            Some(number) => format!("`pm service restore {typed} {service} --backup={number}`"),
-            None => format!("`pm service restore {typed} {service} --to={}`", self.point.at),
-        });
-        let steps: Vec<String> = rollback.into_iter().chain(restores).collect();
+        let rollback = release.map(|release| format!("`pm rollback {application} --to={release}`"));
+        let mut steps: Vec<String> = rollback.into_iter().collect();
+        if self.rewinds() {
+            steps.extend(self.point.services.iter().map(|(service, backup)| match backup {
+                Some(number) => format!("`pm service restore {application} {service} --backup={number}`"),
+                None => format!("`pm service restore {application} {service} --to={}`", self.point.at),
+            }));
+        }
+
         let error = CommandError::failed(action, "the cluster has not been upgraded to this version of `pm`");
         if steps.is_empty() {
             return error.next("run `pm cluster upgrade`");

@@ -27,14 +27,20 @@ pub(crate) struct PromoteArguments {
 }
 
 fn percent(text: &str) -> Result<u32, String> {
-    let number = text.trim().trim_end_matches(['%', ' ']).parse().ok();
-    number.filter(|number| *number <= 100).ok_or_else(|| format!("`{text}` is not a whole percentage (0% to 100%)"))
+    text.trim()
+        .trim_end_matches(['%', ' '])
+        .parse()
+        .ok()
+        .filter(|number| *number <= 100)
+        .ok_or_else(|| format!("`{text}` is not a whole percentage (0% to 100%)"))
 }
 
 pub(super) async fn run(connection: &Connection, arguments: &PromoteArguments) -> CommandResult {
-    let (name, version) = (&arguments.application, arguments.release);
+    let name = &arguments.application;
+    let version = arguments.release;
     let id = connection.application(name).await?.id;
     let action = format!("promote release {version} of `{name}`");
+
     let act = |step| connection.change(&ACT_ON_VERSION, (id, version, step), &(), &action);
     let started = match arguments.weight {
         0 => act(VersionAction::Stop).await?,
@@ -45,10 +51,12 @@ pub(super) async fn run(connection: &Connection, arguments: &PromoteArguments) -
         }
     };
     finish(connection, &started, &action, arguments.detach).await?;
+
     // The promotion has succeeded, even if this request fails.
-    let view = connection.application(name).await;
-    for line in view.map(|view| view.routing).unwrap_or_default() {
-        connection.inform(&line);
+    if let Ok(view) = connection.application(name).await {
+        for line in &view.routing {
+            connection.inform(line);
+        }
     }
     Ok(())
 }

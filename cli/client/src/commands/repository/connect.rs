@@ -10,7 +10,7 @@ use common::secret::Secret;
 use serde::Serialize;
 
 use super::fetch;
-use super::keys::{self, KeyArguments};
+use super::keys::{self, GeneratedKeys, KeyArguments};
 use crate::connection::Connection;
 use crate::error::CommandResult;
 use crate::projects::source::FolderArguments;
@@ -43,13 +43,16 @@ pub(crate) struct ConnectArguments {
     #[arg(long)]
     pull_requests: bool,
     /// Let anyone open new previews, without signing in [default: as before, or false].
-    #[arg(long, requires = "pull_requests", value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = value::boolean)]
+    #[arg(long, requires = "pull_requests", value_name = "BOOL", num_args = 0..=1, require_equals = true)]
+    #[arg(default_missing_value = "true", value_parser = value::boolean)]
     public_previews: Option<bool>,
     /// Also look for new commits every five minutes [default: as before, or true].
-    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = value::boolean)]
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true)]
+    #[arg(default_missing_value = "true", value_parser = value::boolean)]
     poll: Option<bool>,
     /// Deploy a commit only after its checks at the forge have passed [default: as before, or false].
-    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = value::boolean)]
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true)]
+    #[arg(default_missing_value = "true", value_parser = value::boolean)]
     wait_for_checks: Option<bool>,
     /// Return immediately instead of waiting for the first deployment.
     #[arg(long)]
@@ -71,13 +74,14 @@ struct ConnectOutput {
 pub(super) async fn run(connection: &Connection, arguments: &ConnectArguments) -> CommandResult {
     let name = &arguments.application;
     let action = format!("connect `{name}` to {}", arguments.address);
-    let is_known = is_connected(connection, arguments).await?;
+
+    let was_connected = is_connected(connection, arguments).await?;
     let credentials = &arguments.credentials;
-    let generated = (!is_known || credentials.user.is_some() || credentials.key.is_some())
-        .then(|| keys::make(credentials, name, &arguments.address, &action))
-        .transpose()?
-        .unwrap_or_default();
-    let hook_secret = (!is_known).then(random_text).transpose()?;
+    let needs_keys = !was_connected || credentials.user.is_some() || credentials.key.is_some();
+    let generated =
+        if needs_keys { keys::make(credentials, name, &arguments.address, &action)? } else { GeneratedKeys::default() };
+    let hook_secret = if was_connected { None } else { Some(random_text()?) };
+
     let request = ConnectRepository {
         workspace: connection.workspace.clone(),
         application: name.clone(),
@@ -92,13 +96,18 @@ pub(super) async fn run(connection: &Connection, arguments: &ConnectArguments) -
         waits_for_checks: arguments.wait_for_checks,
     };
     let response = connection.change(&CONNECT, (), &request, &action).await?;
+
     let id = response.view.application;
     let connected = ConnectOutput { view: response.view, hook_secret, public_key: generated.public_key };
     connection.print(&connected, |connected| next_steps(&request, connected, generated.is_new))?;
     if response.keeps_release {
-        let typed = with_workspace(name.as_str(), &connection.workspace);
-        connection.inform(&format!("A rollback or a manual deployment stays live until there is a new commit, or you run `pm repository fetch {typed}`."));
+        let application = with_workspace(name.as_str(), &connection.workspace);
+        connection.inform(&format!(
+            "A rollback or a manual deployment stays live until there is a new commit, or you run \
+             `pm repository fetch {application}`."
+        ));
     }
+
     if generated.is_new || response.keeps_release || connected.view.waits_for_checks {
         return Ok(());
     }
@@ -107,26 +116,28 @@ pub(super) async fn run(connection: &Connection, arguments: &ConnectArguments) -
 
 /// True if the application is already connected to this address. Then its webhook and keys are kept.
 async fn is_connected(connection: &Connection, arguments: &ConnectArguments) -> CommandResult<bool> {
-    let (client, name) = (&connection.client, &arguments.application);
+    let client = &connection.client;
+    let name = &arguments.application;
     let failed = || connection.failed(format!("find `{name}`"));
-    let known = client.applications(Some(&connection.workspace), Some(name.as_str()));
-    let Some(application) = known.await.map_err(failed())?.into_iter().next() else {
+    let applications = client.applications(Some(&connection.workspace), Some(name.as_str())).await.map_err(failed())?;
+    let Some(application) = applications.into_iter().next() else {
         return Ok(false);
     };
+
     match client.get(&VIEW, application.id, &NoQuery {}).await {
         Ok(view) => Ok(view.url == arguments.address),
-        // It has no repository.
+        // The application has no repository.
         Err(error) if error.problem().is_some() => Ok(false),
         Err(error) => Err(failed()(error)),
     }
 }
 
-fn next_steps(request: &ConnectRepository, connected: &ConnectOutput, is_new: bool) -> String {
+fn next_steps(request: &ConnectRepository, connected: &ConnectOutput, is_new_key: bool) -> String {
     let name = &request.application;
     let ConnectOutput { view, hook_secret, public_key } = connected;
     let events = if view.has_previews { "pushes and pull requests" } else { "pushes" };
-    let branch = view.branch.as_ref();
-    let branch = branch.map_or_else(|| "its main branch".to_owned(), |name| format!("`{name}`"));
+    let branch = view.branch.as_ref().map_or_else(|| "its main branch".to_owned(), |name| format!("`{name}`"));
+
     let mut text = match (hook_secret, view.hook_forge) {
         (_, Some(forge)) if view.hook_failure.is_none() => {
             format!("{forge} has the webhook. Every push to {branch} deploys `{name}`.\n")
@@ -138,16 +149,17 @@ fn next_steps(request: &ConnectRepository, connected: &ConnectOutput, is_new: bo
         ),
         (None, _) => format!("Every push to {branch} deploys `{name}`. The webhook stays the same, for {events}.\n"),
     };
-    text.extend(
-        view.hook_failure.iter().map(|reason| format!("The cluster could not create the webhook itself: {reason}.\n")),
-    );
-    let typed = with_workspace(name.as_str(), &request.workspace);
+    if let Some(reason) = &view.hook_failure {
+        text += &format!("The cluster could not create the webhook itself: {reason}.\n");
+    }
+
+    let application = with_workspace(name.as_str(), &request.workspace);
     if view.waits_for_checks {
         text += &format!(
-            "Each commit waits for its checks, also the first. `pm repository show {typed}` says how far it is.\n"
+            "Each commit waits for its checks, also the first. `pm repository show {application}` says how far it is.\n"
         );
-        let known = view.hook_forge.or_else(|| Forge::of_host(&view.url));
-        for forge in known.map_or_else(|| Forge::ALL.to_vec(), |forge| vec![forge]) {
+        let known_forge = view.hook_forge.or_else(|| Forge::of_host(&view.url));
+        for forge in known_forge.map_or_else(|| Forge::ALL.to_vec(), |forge| vec![forge]) {
             let permissions = forge.permissions_for_checks();
             text += &format!("To read checks at {forge}, a token needs {permissions}.\n");
             if forge == Forge::GitHub {
@@ -156,9 +168,10 @@ fn next_steps(request: &ConnectRepository, connected: &ConnectOutput, is_new: bo
             }
         }
     }
-    if is_new && let Some(key) = public_key {
+    if is_new_key && let Some(key) = public_key {
         text += &format!(
-            "\nAdd this deploy key to the repository, so that the cluster can read it. Then run `pm repository fetch {typed}`:\n  {key}\n"
+            "\nAdd this deploy key to the repository, so that the cluster can read it. \
+             Then run `pm repository fetch {application}`:\n  {key}\n"
         );
     }
     text

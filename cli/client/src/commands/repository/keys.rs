@@ -53,9 +53,11 @@ pub(super) fn make(
         }
         if url.split_once("://").is_some_and(|(_, rest)| rest.split('/').next().unwrap_or_default().contains('@')) {
             return usage_error(
-                "the address contains credentials, which others could read: give the name with --user, and type the password when asked",
+                "the address contains credentials, which others could read: \
+                 give the name with --user, and type the password when asked",
             );
         }
+
         let Some(user) = &arguments.user else {
             return Ok(GeneratedKeys::default());
         };
@@ -66,23 +68,26 @@ pub(super) fn make(
     if arguments.user.is_some() {
         return usage_error("a user and a password only work with https; ssh uses a key");
     }
+
     let failed = |error: &std::io::Error| CommandError::file(action, error);
     let temp_dir = TemporaryDirectory::new().map_err(|error| failed(&error))?;
-    let new = temp_dir.path().join("key");
-    let path = arguments.key.as_ref().unwrap_or(&new);
+    let new_key_path = temp_dir.path().join("key");
+    let path = arguments.key.as_ref().unwrap_or(&new_key_path);
     if arguments.key.is_none() {
         let comment = format!("paasmaker {application}");
         let mut command = Command::new("ssh-keygen");
         command.args(["-q", "-t", "ed25519", "-N", "", "-C", &comment, "-f"]);
-        capture_stdout(command.arg(&new), action)?;
+        capture_stdout(command.arg(&new_key_path), action)?;
     } else if fs::metadata(path).is_ok_and(|file| file.len() > KEY_MAX_BYTES) {
         return usage_error("the file is too large for a private key");
     }
-    let private = fs::read_to_string(path).map_err(|error| failed(&error))?;
+
+    let private_key = fs::read_to_string(path).map_err(|error| failed(&error))?;
     let public_key = public_part(path).map_err(|error| {
         CommandError::new(code::FILE, action, format!("{}: {error}", path.display()))
             .next("a deploy key must be a private key without a passphrase; without --key, a new one is created")
     })?;
+
     let mut command = Command::new("ssh-keyscan");
     command.args(port.iter().flat_map(|port| ["-p", port])).arg(host);
     let known_hosts = capture_stdout(&mut command, action)?;
@@ -90,8 +95,9 @@ pub(super) fn make(
         let reason = format!("{host} has no host key, so the cluster could not verify it later");
         return Err(CommandError::failed(action, reason));
     }
+
     Ok(GeneratedKeys {
-        keys: Keys { private_key: Some(Secret::new(private)), known_hosts: Some(known_hosts), ..Keys::default() },
+        keys: Keys { private_key: Some(Secret::new(private_key)), known_hosts: Some(known_hosts), ..Keys::default() },
         public_key: Some(public_key),
         is_new: arguments.key.is_none(),
     })
@@ -108,6 +114,7 @@ fn ssh_host(url: &str) -> Option<(&str, Option<&str>)> {
             _ => (authority, None),
         });
     }
+
     if url.contains("://") {
         return None;
     }

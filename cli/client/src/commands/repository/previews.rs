@@ -12,7 +12,7 @@ use crate::commands::login::Secrets;
 use crate::connection::Connection;
 use crate::connection::queue::when_idle;
 use crate::error::CommandResult;
-use crate::terminal::suggestion::typed_application;
+use crate::terminal::suggestion::application_argument;
 
 /// Arguments of `pm repository previews`.
 #[derive(Debug, Args)]
@@ -36,19 +36,21 @@ pub(crate) struct PreviewsArguments {
 pub(super) async fn run(connection: &Connection, arguments: &PreviewsArguments) -> CommandResult {
     let application = connection.application(&arguments.application).await?;
     let action = format!("change the previews of `{}`", application.name);
+
     let unset =
         |name: &VariableName| SettingChange { name: name.clone(), instance_type: None, value: None, is_secret: false };
     let mut variables: Vec<_> = arguments.unset.iter().map(unset).collect();
     let mut secrets = Secrets::new(&action);
     for Assignment { name, value } in &arguments.variables {
-        let text = value.clone().map_or_else(|| secrets.ask(name.as_str()), |text| Ok(Secret::new(text)))?;
-        variables.push(SettingChange { value: Some(text), is_secret: value.is_none(), ..unset(name) });
+        let secret = value.clone().map_or_else(|| secrets.ask(name.as_str()), |secret| Ok(Secret::new(secret)))?;
+        variables.push(SettingChange { value: Some(secret), is_secret: value.is_none(), ..unset(name) });
     }
+
     let request =
         PreviewsRequest { variables, scrub: arguments.scrub.clone().or_else(|| arguments.no_data.then(String::new)) };
     let send = async || connection.change(&SET_PREVIEWS, application.id, &request, &action).await;
     let defined = when_idle(connection, &arguments.application, send).await?;
     connection.print(&defined, |_| {
-        format!("Saved. `pm app export {}` shows what previews get.", typed_application(&application))
+        format!("Saved. `pm app export {}` shows what previews get.", application_argument(&application))
     })
 }

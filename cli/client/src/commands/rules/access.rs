@@ -83,25 +83,22 @@ pub(crate) async fn run(connection: &Connection, verb: &AccessVerb) -> CommandRe
     let (application, change) = match verb {
         AccessVerb::Show { application } => (application, None),
         AccessVerb::Password { application, user, remove } => {
-            let ask = || Secrets::new("set the password").ask_new("Password");
-            let (user, password) = (user.clone(), (!remove).then(ask).transpose()?);
-            (application, Some(RuleChange::Password { user, password }))
+            let password = if *remove { None } else { Some(Secrets::new("set the password").ask_new("Password")?) };
+            (application, Some(RuleChange::Password { user: user.clone(), password }))
         }
         AccessVerb::Login { application, is_on } => (application, Some(RuleChange::Login { is_on: *is_on })),
         AccessVerb::Allow { application, networks, .. } => {
-            let networks = networks.clone();
-            (application, Some(RuleChange::Networks { networks }))
+            (application, Some(RuleChange::Networks { networks: networks.clone() }))
         }
         AccessVerb::Block { application, networks, remove } => {
-            let (networks, remove) = (networks.clone(), *remove);
-            (application, Some(RuleChange::Block { networks, remove }))
+            (application, Some(RuleChange::Block { networks: networks.clone(), remove: *remove }))
         }
         AccessVerb::Open { application, paths, remove } => {
-            let (paths, remove) = (paths.clone(), *remove);
-            (application, Some(RuleChange::Open { paths, remove }))
+            (application, Some(RuleChange::Open { paths: paths.clone(), remove: *remove }))
         }
         AccessVerb::Preflights { application, is_on } => (application, Some(RuleChange::Preflights { is_on: *is_on })),
     };
+
     if matches!(verb, AccessVerb::Password { remove: false, .. } | AccessVerb::Login { is_on: true, .. })
         && let Some(warning) = tcp_warning(&connection.application(application).await?.routing)
     {
@@ -125,16 +122,22 @@ fn describe(rules: &RulesView) -> String {
         format_list(&rules.users, "none"),
         if rules.login { "on" } else { "off" }
     );
-    text.extend(rules.blocked.iter().map(|one| format!("blocked    {one}\n")));
-    text.extend(rules.open_paths.iter().map(|one| format!("open       {one}\n")));
-    text.extend(rules.preflights.then_some("open       CORS preflights\n"));
+    text.extend(rules.blocked.iter().map(|network| format!("blocked    {network}\n")));
+    text.extend(rules.open_paths.iter().map(|path| format!("open       {path}\n")));
+    if rules.preflights {
+        text.push_str("open       CORS preflights\n");
+    }
     text.extend(
         rules.restricted_types.iter().map(|name| format!("The `access` of `{name}` in the manifest applies too.\n")),
     );
+
     let is_restricted =
         rules.login || !rules.users.is_empty() || !rules.networks.is_empty() || !rules.restricted_types.is_empty();
     if is_restricted && rules.is_open_to_neighbors {
-        text.push_str("These rules hold only at the routers. Applications that are not isolated, with their builds and previews, can connect past them as any user: see `pm cluster isolate show`.\n");
+        text.push_str(
+            "These rules hold only at the routers. Applications that are not isolated, with their builds and \
+             previews, can connect past them as any user: see `pm cluster isolate show`.\n",
+        );
     }
     text
 }

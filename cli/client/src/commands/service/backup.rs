@@ -6,7 +6,7 @@ use common::api::services::{BACK_UP, BackupPlan, DELETE_BACKUP, DOWNLOAD, PLAN, 
 use common::id::{ApplicationId, ServiceName};
 use serde_json::json;
 
-use super::orders::{ServiceRef, describe_newest, follow, wait_for_backup};
+use super::orders::{ApplicationService, ServiceRef, describe_newest, follow, wait_for_backup};
 use super::transfer::write_out;
 use super::{ServiceTarget, find};
 use crate::connection::{Connection, idempotency_key};
@@ -64,28 +64,31 @@ pub(super) async fn run(connection: &Connection, arguments: &BackupArguments) ->
     if arguments.all {
         return super::sets::back_up(connection, &target.application).await;
     }
+
     let action = format!("back up a service of `{}`", target.application);
-    let (application, service) = find(connection, target, &action).await?;
+    let ApplicationService { application, service } = find(connection, target, &action).await?;
     let names = (application.id, service.name.clone());
     let key = idempotency_key()?;
     let client = &connection.client;
+
     if let Some(hours) = arguments.every {
-        let before = service.plan.map_or(DEFAULT_KEEP, |plan| plan.keep);
-        let keep = arguments.keep.unwrap_or(before);
+        let current_keep = service.plan.map_or(DEFAULT_KEEP, |plan| plan.keep);
+        let keep = arguments.keep.unwrap_or(current_keep);
         let plan = (hours > 0).then_some(BackupPlan { hours, keep });
         return schedule(connection, application.id, service.name, plan).await;
     }
     if let Some(number) = arguments.delete {
-        let one = (application.id, service.name.clone(), number);
-        connection.change(&DELETE_BACKUP, one, &(), &action).await?;
+        let backup = (application.id, service.name.clone(), number);
+        connection.change(&DELETE_BACKUP, backup, &(), &action).await?;
         return connection
             .print(&json!({ "deleted": number }), |_| format!("Deleted backup {number} of `{}`.", service.name));
     }
     if let Some(number) = arguments.download {
-        let one = (application.id, service.name, number);
-        let content = client.stream(&DOWNLOAD, one, None).await;
-        return write_out(connection, content.map_err(connection.failed(&action))?, &action).await;
+        let backup = (application.id, service.name, number);
+        let content = client.stream(&DOWNLOAD, backup, None).await.map_err(connection.failed(&action))?;
+        return write_out(connection, content, &action).await;
     }
+
     wait_for_backup(connection, ServiceRef::new(application.id, &service.name), &action).await?;
     let accepted = match &arguments.adopt {
         None => client.change(&BACK_UP, names, &(), Some(&key)).await,
@@ -96,6 +99,7 @@ pub(super) async fn run(connection: &Connection, arguments: &BackupArguments) ->
         }
     };
     let accepted = accepted.map_err(connection.failed(action.clone()))?;
+
     let service = follow(connection, ServiceRef::new(application.id, &service.name), accepted, &action).await?;
     let created = service.backups.iter().max_by_key(|backup| backup.number);
     connection.print(&created, |_| describe_newest(&service))

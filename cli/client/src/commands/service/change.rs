@@ -9,13 +9,13 @@ use common::api::services::{
 use common::id::{ApplicationName, PluginName, ServiceName};
 use common::manifest::service::{FILESYSTEM, database};
 
-use super::orders::make_temporary;
+use super::orders::{ApplicationService, make_temporary};
 use super::{ServiceTarget, find};
 use crate::commands::job::finish;
 use crate::connection::{Connection, new_application};
 use crate::error::{CommandError, CommandResult, code};
 use crate::terminal::confirm;
-use crate::terminal::suggestion::{command_with_yes, typed_application};
+use crate::terminal::suggestion::{application_argument, command_with_yes};
 
 /// Arguments of `pm service create`.
 #[derive(Debug, Args)]
@@ -90,6 +90,7 @@ pub(super) async fn create(connection: &Connection, arguments: &CreateArguments)
                 .next("add --plugin, such as `--plugin postgres`")
         })?,
     };
+
     new_application::warn_if_new(connection, name).await;
     let added = connection.change(&ADD, (), &request, &action).await?;
     if let Some(started) = &added.job {
@@ -132,34 +133,43 @@ pub(super) async fn delete(connection: &Connection, arguments: &DeleteArguments)
     let DeleteArguments { application: name, service, yes, no_backup } = arguments;
     let application = connection.application(name).await?;
     let action = format!("delete `{service}` of `{name}`");
+
     if !yes {
         let workspace = &application.workspace;
         let warning = format!(
-            "All data of `{service}` of `{name}` in workspace `{workspace}` will be deleted. Only its last backup is kept, for a week."
+            "All data of `{service}` of `{name}` in workspace `{workspace}` will be deleted. \
+             Only its last backup is kept, for a week."
         );
         let flag = if *no_backup { " --no-backup" } else { "" };
         let yes_command = command_with_yes(&format!("service delete {name} {service}{flag}"), workspace);
         confirm::ask(&warning, service.as_str(), &action, &yes_command)?;
     }
-    let mut services = application.services.iter();
-    let view = services.find(|one| one.name == *service && !one.is_used);
+
+    let view = application.services.iter().find(|view| view.name == *service && !view.is_used);
     // The pacemaker would make the backup too, but a large one takes longer than a request may.
-    let has_backup = !no_backup && view.is_some_and(has_final_backup) && {
-        let backup = make_temporary(connection, application.id, service, BackupReason::Deletion);
-        match backup.await {
+    let has_backup = if !no_backup && view.is_some_and(has_final_backup) {
+        match make_temporary(connection, application.id, service, BackupReason::Deletion).await {
             Err(error) if error.code == code::FAILED => {
                 return Err(error.next("nothing was deleted; to delete it anyway, add `--no-backup`"));
             }
-            // It cannot have backups, or the pacemakers are of an earlier release.
+            // Any other error means that the service cannot have backups, or that the pacemakers are too old.
             backup => backup.is_ok(),
         }
+    } else {
+        false
     };
+
     let endpoint = if *no_backup || has_backup { &REMOVE_WITHOUT_BACKUP } else { &REMOVE };
     let names = (application.id, service.clone());
     connection.change(endpoint, names, &(), &action).await?;
+
     connection.print(&serde_json::json!({}), |_| {
         let backup_hint = has_backup.then(|| {
-            format!(" A final backup is kept for a week: add `{service}` again, and restore the backup that `pm service show {} {service}` then lists.", typed_application(&application))
+            format!(
+                " A final backup is kept for a week: add `{service}` again, and restore the backup that \
+                 `pm service show {} {service}` then lists.",
+                application_argument(&application)
+            )
         });
         format!("Deleting `{service}` of `{name}`.{}", backup_hint.unwrap_or_default())
     })
@@ -175,7 +185,7 @@ pub(crate) fn has_final_backup(service: &ServiceView) -> bool {
 pub(super) async fn rotate(connection: &Connection, target: &ServiceTarget) -> CommandResult {
     let name = &target.application;
     let action = format!("change the password of a service of `{name}`");
-    let (application, service) = find(connection, target, &action).await?;
+    let ApplicationService { application, service } = find(connection, target, &action).await?;
     let names = (application.id, service.name);
     let started = connection.change(&ROTATE, names, &(), &action).await?;
     finish(connection, &started, &action, false).await

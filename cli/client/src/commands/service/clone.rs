@@ -1,11 +1,10 @@
 //! `pm service clone`: backs up one application's service, and restores that into another application.
 
 use clap::Args;
-
 use common::id::{ApplicationName, ServiceName, WorkspaceStub};
 
 use super::choose;
-use super::orders::Service;
+use super::orders::ApplicationService;
 use super::replace::{DataSource, Moment, replace};
 use crate::connection::Connection;
 use crate::error::{CommandError, CommandResult};
@@ -49,13 +48,17 @@ pub(super) async fn run(connection: &Connection, arguments: &CloneArguments) -> 
     let action = format!("clone a service of `{}`", arguments.from.application);
     let find = async |name: &QualifiedName| {
         let workspace = name.workspace.as_ref().unwrap_or(&connection.workspace);
-        let application = connection.application_in(workspace, &name.application);
-        choose(application.await?, arguments.service.as_ref(), &action)
+        let application = connection.application_in(workspace, &name.application).await?;
+        choose(application, arguments.service.as_ref(), &action)
     };
-    let (source, target) = (find(&arguments.from).await?, find(&arguments.to).await?);
-    let [from, to] = [&source, &target].map(|(one, _): &Service| format!("{}/{}", one.workspace, one.name));
-    let (from_service, to_service) = (&source.1, &target.1);
-    if source.0.id == target.0.id {
+    let source = find(&arguments.from).await?;
+    let target = find(&arguments.to).await?;
+    let [from, to] = [&source, &target]
+        .map(|side: &ApplicationService| format!("{}/{}", side.application.workspace, side.application.name));
+    let ApplicationService { application: from_application, service: from_service } = &source;
+    let ApplicationService { application: to_application, service: to_service } = &target;
+
+    if from_application.id == to_application.id {
         return Err(CommandError::usage(action, format!("both names mean `{from}`")));
     }
     if from_service.kind != to_service.kind {
@@ -65,6 +68,7 @@ pub(super) async fn run(connection: &Connection, arguments: &CloneArguments) -> 
         );
         return Err(CommandError::failed(action, reason));
     }
+
     if !arguments.yes {
         let warning = format!(
             "The data of `{}` of `{from}` will replace that of `{}` of `{to}`.",
@@ -75,6 +79,7 @@ pub(super) async fn run(connection: &Connection, arguments: &CloneArguments) -> 
         // The question is about the direction, so the answer names the application that loses its data.
         confirm::ask(&warning, &to, &action, &yes_command)?;
     }
+
     let message = |_| format!("Cloned `{}` of `{from}`", from_service.name);
     let source = DataSource { service: &source, moment: Moment::Present };
     replace(connection, &target, source, message).await

@@ -14,35 +14,41 @@ use futures_util::future::join_all;
 use host::printable;
 use serde::Serialize;
 
+use super::orders::ApplicationService;
 use super::{ServiceTarget, choose, recover};
 use crate::connection::Connection;
 use crate::error::CommandResult;
 use crate::system::now;
 use crate::terminal::output::{ago, local, table, until};
-use crate::terminal::suggestion::{typed_application, with_workspace};
+use crate::terminal::suggestion::{application_argument, with_workspace};
 
-/// How much each service has, where its server says so.
+/// The size of each service in bytes, if its server reports it.
 type Sizes = BTreeMap<ServiceName, u64>;
 
 pub(super) async fn run(connection: &Connection, name: Option<&ApplicationName>) -> CommandResult {
     let name = name.map(ApplicationName::as_str);
-    let response = connection.client.applications(Some(&connection.workspace), name).await;
-    let mut applications = response.map_err(connection.failed("list the services"))?;
-    // Servers that the platform runs for other services are shown with those.
-    let servers = applications.iter().flat_map(|application| &application.services);
-    let servers = servers.filter_map(|service| service.server.as_ref());
-    let servers: Vec<String> = servers.map(ToString::to_string).collect();
+    let mut applications = connection
+        .client
+        .applications(Some(&connection.workspace), name)
+        .await
+        .map_err(connection.failed("list the services"))?;
+
+    // Managed servers are not listed as applications: they are shown with the services that they run.
+    let servers: Vec<String> = applications
+        .iter()
+        .flat_map(|application| &application.services)
+        .filter_map(|service| service.server.as_ref())
+        .map(ToString::to_string)
+        .collect();
     applications.retain(|application| !application.services.is_empty() && !servers.contains(&application.name));
-    let sizes = applications.iter().map(|application| sizes(connection, application));
-    let sizes = join_all(sizes).await;
+
+    let sizes = join_all(applications.iter().map(|application| sizes(connection, application))).await;
     connection.print(&applications, |applications| {
         if applications.is_empty() {
             return "There are no services; manifests ask for them under `services`.".to_owned();
         }
-        let all = applications.iter().zip(&sizes);
-        let rows = all.flat_map(|(application, sizes)| {
-            let services = application.services.iter();
-            services.map(|service| row(application, service, sizes))
+        let rows = applications.iter().zip(&sizes).flat_map(|(application, sizes)| {
+            application.services.iter().map(|service| row(application, service, sizes))
         });
         let header = ["APPLICATION", "SERVICE", "PLUGIN", "SIZE", "LAST BACKUP", "USED"];
         table(&header, rows)
@@ -50,33 +56,29 @@ pub(super) async fn run(connection: &Connection, name: Option<&ApplicationName>)
 }
 
 async fn sizes(connection: &Connection, application: &ApplicationView) -> Sizes {
-    let response = connection.client.get(&SIZES, application.id, &NoQuery {});
-    // Kept files are only an addition: pacemakers of an older release have none.
-    let sizes = response.await.unwrap_or_default().into_iter();
-    sizes.filter_map(|size| Some((size.name, size.bytes?))).collect()
+    // The sizes are only an addition, and older pacemakers do not report them, so a failure is ignored.
+    let sizes = connection.client.get(&SIZES, application.id, &NoQuery {}).await.unwrap_or_default();
+    sizes.into_iter().filter_map(|size| Some((size.name, size.bytes?))).collect()
 }
 
 fn row(application: &ApplicationView, service: &ServiceView, sizes: &Sizes) -> Vec<String> {
     let size = sizes.get(&service.name).map_or_else(String::new, |size| ByteSize(*size).to_string());
-    let mut backups = service.backups.iter();
-    let last = backups.find(|backup| backup.expires.is_none());
+    let last_backup = service.backups.iter().find(|backup| backup.expires.is_none());
     let has_failed = service.ended.as_ref().is_some_and(|ended| ended.failure.is_some());
-    let backup = match last.map(|backup| ago(backup.at)) {
+    let backup = match last_backup.map(|backup| ago(backup.at)) {
         _ if service.under_way == Some(OrderView::BackUp) => "in progress".to_owned(),
         Some(backup) if has_failed => format!("{backup}, failed since"),
         Some(backup) => backup,
         None if has_failed => "failed".to_owned(),
         None => String::new(),
     };
-    let used = match service.is_used {
-        true => "yes",
-        false => "no; kept until `pm service delete`",
-    };
+    let used = if service.is_used { "yes" } else { "no; kept until `pm service delete`" };
+
     vec![
         application.name.clone(),
         service.name.to_string(),
         match &service.of {
-            Some(other) => format!("of {other}"),
+            Some(owner) => format!("of {owner}"),
             None => service.plugin.to_string(),
         },
         size,
@@ -100,16 +102,21 @@ pub(super) async fn show(connection: &Connection, target: &ServiceTarget) -> Com
     let action = format!("show a service of `{}`", target.application);
     let application = connection.application(&target.application).await?;
     let sizes = sizes(connection, &application).await;
+
     let services = application.services.iter();
     let with_data = services.clone().filter(|service| service.plugin.as_str() != PARAMETERS);
     // Programs rely on getting an object for the only service with data.
     if target.service.is_some() || application.services.is_empty() || with_data.count() == 1 {
-        let (application, service) = choose(application.clone(), target.service.as_ref(), &action)?;
-        let shown = inspect(connection, &application, service, &sizes).await;
-        return connection.print(&shown, |shown| describe(&application, shown));
+        let ApplicationService { application, service } =
+            choose(application.clone(), target.service.as_ref(), &action)?;
+        let output = inspect(connection, &application, service, &sizes).await;
+        return connection.print(&output, |output| describe(&application, output));
     }
-    let all = join_all(services.map(|service| inspect(connection, &application, service.clone(), &sizes))).await;
-    connection.print(&all, |all| Vec::from_iter(all.iter().map(|shown| describe(&application, shown))).join("\n\n"))
+
+    let outputs = join_all(services.map(|service| inspect(connection, &application, service.clone(), &sizes))).await;
+    connection.print(&outputs, |outputs| {
+        Vec::from_iter(outputs.iter().map(|output| describe(&application, output))).join("\n\n")
+    })
 }
 
 async fn inspect(
@@ -126,16 +133,17 @@ async fn inspect(
     ServiceOutput { service, bytes, archive, activity }
 }
 
-fn describe(application: &ApplicationView, shown: &ServiceOutput) -> String {
-    let ServiceOutput { service, bytes: size, archive, activity } = shown;
+fn describe(application: &ApplicationView, output: &ServiceOutput) -> String {
+    let ServiceOutput { service, bytes: size, archive, activity } = output;
     let mut lines = vec![format!("{} of {}: {}", service.name, application.name, service.plugin)];
-    let reported = activity.as_ref().and_then(|live| live.version.as_ref());
-    if let Some(version) = reported.or(service.version.as_ref()) {
+    let reported_version = activity.as_ref().and_then(|live| live.version.as_ref());
+    if let Some(version) = reported_version.or(service.version.as_ref()) {
         lines.push(format!("version  PostgreSQL {}", printable(version)));
     }
     lines.extend(server_lines(application, service));
     lines.extend(size.map(|size| format!("size     {}", ByteSize(size))));
     lines.extend(activity.iter().flat_map(activity_lines));
+
     lines.push(match service.plan {
         Some(plan) => format!("backups  every {}h, the last {} are kept", plan.hours, plan.keep),
         None => "backups  not scheduled".to_owned(),
@@ -144,19 +152,22 @@ fn describe(application: &ApplicationView, shown: &ServiceOutput) -> String {
         lines.push(format!("tested   {}", test.describe(now())));
     }
     lines.extend(archive.iter().flat_map(recover::archive_lines));
-    let ended = service.ended.as_ref();
-    if let Some(failure) = ended.and_then(|ended| Some((ended.at, ended.failure.as_ref()?))) {
-        lines.push(format!("failed   {}: {}", ago(failure.0), failure.1));
+    if let Some(ended) = &service.ended
+        && let Some(failure) = &ended.failure
+    {
+        lines.push(format!("failed   {}: {failure}", ago(ended.at)));
     }
     lines.extend(service.earlier_files.iter().map(earlier_files_line));
+
     if service.backups.is_empty() {
         lines.push(format!(
             "There are no backups yet; `pm service backup {} {}` makes one.",
-            typed_application(application),
+            application_argument(application),
             service.name
         ));
         return lines.join("\n");
     }
+
     let rows = service.backups.iter().map(|backup| {
         vec![
             backup.number.to_string(),
@@ -183,13 +194,14 @@ fn earlier_files_line(EarlierFiles { backup, command }: &EarlierFiles) -> String
 fn server_lines(application: &ApplicationView, service: &ServiceView) -> Vec<String> {
     let mut lines = Vec::new();
     if let Some(server) = &service.server {
-        let typed = with_workspace(server.as_str(), &application.workspace);
-        lines.push(format!("server   {server}, which the cluster runs (`pm logs {typed}`)"));
+        let application_argument = with_workspace(server.as_str(), &application.workspace);
+        lines.push(format!("server   {server}, which the cluster runs (`pm logs {application_argument}`)"));
     }
     if let Some(standby) = &service.standby {
         lines.push(format!("standby  {}", standby.summary));
         lines.extend(standby.trouble.iter().map(|cause| format!("problem  {}", printable(cause))));
     }
+
     for copy in service.best_copies() {
         let age = copy.at.map(|at| format!(" of {}", ago(at))).unwrap_or_default();
         lines.push(format!("copy     {}{age}, {}", copy.name(), copy.describe()));
@@ -197,8 +209,12 @@ fn server_lines(application: &ApplicationView, service: &ServiceView) -> Vec<Str
     lines.extend(service.risk.iter().map(|risk| format!("risk     {risk}")));
     lines.extend(service.missing.iter().map(|reason| format!("missing  {reason}")));
     lines.extend(service.job.map(|job| format!("job      {job} is working on it: `pm job follow {job}`")));
-    let consistency = service.backups.first().and_then(|backup| Some((backup.number, backup.consistency.as_ref()?)));
-    lines.extend(consistency.map(|(number, one)| format!("files    Backup {number}: {}", printable(&one.describe()))));
+
+    if let Some(backup) = service.backups.first()
+        && let Some(consistency) = &backup.consistency
+    {
+        lines.push(format!("files    Backup {}: {}", backup.number, printable(&consistency.describe())));
+    }
     if let Some(upgrade) = &service.upgraded {
         lines.push(format!("upgraded to {}", super::upgrade::describe(upgrade)));
     }

@@ -18,7 +18,11 @@ use crate::terminal::output::{ago, local};
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
 
 /// A service with its application.
-pub(super) type Service = (ApplicationView, ServiceView);
+#[derive(Clone)]
+pub(super) struct ApplicationService {
+    pub(super) application: ApplicationView,
+    pub(super) service: ServiceView,
+}
 
 /// Makes a backup that is kept for a week, and returns its number.
 pub(super) async fn make_temporary(
@@ -29,13 +33,18 @@ pub(super) async fn make_temporary(
 ) -> CommandResult<u64> {
     let action = format!("back up `{service}`");
     wait_for_backup(connection, ServiceRef::new(application, service), &action).await?;
+
     let names = (application, service.clone());
     let request = TemporaryRequest { occasion };
     let accepted = connection.change(&TEMPORARY, names, &request, &action).await?;
     let backups = follow(connection, ServiceRef::new(application, service), accepted, &action).await?.backups;
-    let created = backups.iter().filter(|backup| backup.occasion == Some(occasion));
-    let number = created.map(|backup| backup.number).max();
-    number.ok_or_else(|| CommandError::failed(action, "the backup was deleted"))
+
+    backups
+        .iter()
+        .filter(|backup| backup.occasion == Some(occasion))
+        .map(|backup| backup.number)
+        .max()
+        .ok_or_else(|| CommandError::failed(action, "the backup was deleted"))
 }
 
 /// A service of an application.
@@ -67,7 +76,7 @@ pub(super) async fn show_job(connection: &Connection, job: Option<JobId>, action
     }
 }
 
-/// Shows the job of an order, and waits until that is done.
+/// Shows the job of an order, and waits until the order is done.
 pub(super) async fn complete(
     connection: &Connection,
     names: ServiceRef<'_>,
@@ -78,19 +87,17 @@ pub(super) async fn complete(
     follow(connection, names, accepted, action).await
 }
 
-/// Waits until a task is done. It continues even if this command is interrupted.
+/// Waits until an order is done. The cluster continues with the order even if this command is interrupted.
 pub(crate) async fn follow(
     connection: &Connection,
     names: ServiceRef<'_>,
     accepted: OrderAccepted,
     action: &str,
 ) -> CommandResult<ServiceView> {
-    let at = accepted.at.as_ref();
-    let names = at.map_or(names, |at| ServiceRef::new(at.application, &at.service));
-    let has_ended = |service: &ServiceView| {
-        let ended = service.ended.as_ref();
-        ended.is_some_and(|ended| ended.order >= accepted.order)
-    };
+    // The result may appear on another service: that of the managed server.
+    let names = accepted.at.as_ref().map_or(names, |origin| ServiceRef::new(origin.application, &origin.service));
+    let has_ended = |service: &ServiceView| service.ended.as_ref().is_some_and(|ended| ended.order >= accepted.order);
+
     let service = wait_until(connection, names, action, has_ended).await?;
     match service.ended.as_ref().and_then(|ended| ended.failure.clone()) {
         Some(reason) => Err(CommandError::failed(action, reason)),
@@ -98,6 +105,7 @@ pub(crate) async fn follow(
     }
 }
 
+/// Polls a service until `is_reached` accepts it, and returns that view of the service.
 pub(crate) async fn wait_until(
     connection: &Connection,
     ServiceRef { application, service }: ServiceRef<'_>,
@@ -106,14 +114,18 @@ pub(crate) async fn wait_until(
 ) -> CommandResult<ServiceView> {
     let mut is_spinning = false;
     loop {
-        let mut services = connection.get(&VIEW, application, action).await?.services.into_iter();
-        let service = services.find(|spec| spec.name == *service);
-        let service = service.ok_or_else(|| CommandError::failed(action, "the service was deleted"))?;
+        let services = connection.get(&VIEW, application, action).await?.services;
+        let Some(service) = services.into_iter().find(|view| view.name == *service) else {
+            return Err(CommandError::failed(action, "the service was deleted"));
+        };
+
         if is_reached(&service) {
             connection.progress.clear();
             return Ok(service);
         }
-        if !std::mem::replace(&mut is_spinning, true) {
+
+        if !is_spinning {
+            is_spinning = true;
             let job = service.job.map(|job| format!(" (job {job})"));
             connection.progress.spin(&format!("{action}{} …", job.unwrap_or_default()));
         }
@@ -128,7 +140,7 @@ pub(crate) struct RestoreTarget<'a> {
     pub(crate) service: &'a ServiceName,
 }
 
-/// Orders a restore, and returns the service when that is done.
+/// Orders a restore, and returns the service as it is afterwards.
 pub(crate) async fn run_restore(
     connection: &Connection,
     RestoreTarget { application, service }: RestoreTarget<'_>,
@@ -136,21 +148,25 @@ pub(crate) async fn run_restore(
     action: &str,
 ) -> CommandResult<ServiceView> {
     wait_for_backup(connection, ServiceRef::new(application.id, service), action).await?;
+
     let names = (application.id, service.clone());
     let accepted = connection.change(&RESTORE, names, request, action).await?;
     let job = accepted.job;
     show_job(connection, job, action).await?;
     let after = follow(connection, ServiceRef::new(application.id, service), accepted, action).await?;
-    let has_new_files =
-        after.is_used && request.copy.is_none() && after.kind.as_ref().unwrap_or(&after.plugin).as_str() == FILESYSTEM;
-    if has_new_files && job.is_none() && restored(&after).is_none() {
+
+    let is_directory = after.kind.as_ref().unwrap_or(&after.plugin).as_str() == FILESYSTEM;
+    let has_new_files = after.is_used && request.copy.is_none() && is_directory;
+    let is_older_cluster = job.is_none() && restored_data(&after).is_none();
+    if has_new_files && is_older_cluster {
         restart(connection, application).await?;
     }
+
     Ok(after)
 }
 
-/// Restarts an application, because processes with an old file open would keep writing to that. From protocol version 4
-/// on, the cluster does this itself.
+/// Restarts an application, because its processes would keep writing to the replaced files that they have open. From
+/// protocol version 4 on, the cluster restarts the application itself.
 async fn restart(connection: &Connection, application: &ApplicationView) -> CommandResult {
     let action = format!("restart `{}` after the restore", application.name);
     let started = connection.change(&RESTART, application.id, &(), &action).await?;
@@ -162,7 +178,8 @@ pub(super) fn describe_newest(service: &ServiceView) -> String {
     let Some(backup) = service.backups.iter().max_by_key(|backup| backup.number) else {
         return "Made the backup, which newer ones have already replaced.".to_owned();
     };
-    let consistency = backup.consistency.as_ref().map(|item| format!(" {}", printable(&item.describe())));
+
+    let consistency = backup.consistency.as_ref().map(|consistency| format!(" {}", printable(&consistency.describe())));
     format!(
         "Made backup {} of `{}` ({}).{}",
         backup.number,
@@ -173,19 +190,20 @@ pub(super) fn describe_newest(service: &ServiceView) -> String {
 }
 
 /// The source of the restore that has just ended. Clusters of protocol version 3 do not report it.
-pub(super) fn restored(service: &ServiceView) -> Option<RestoredData> {
+pub(super) fn restored_data(service: &ServiceView) -> Option<RestoredData> {
     service.ended.as_ref()?.restored
 }
 
+/// The sentence about the age of the restored data, with a leading space; empty if the cluster does not report it.
 pub(super) fn describe_time(service: &ServiceView) -> String {
-    restored(service)
+    restored_data(service)
         .map(|source| format!(" The data is from {} ({}).", local(source.at), ago(source.at)))
         .unwrap_or_default()
 }
 
 /// The message about a restore whose source the cluster has chosen.
 pub(crate) fn describe_restore(application: &ApplicationView, service: &ServiceView) -> String {
-    let source = match restored(service).map(|source| source.backup) {
+    let source = match restored_data(service).map(|source| source.backup) {
         Some(Some(number)) => format!("backup {number}"),
         Some(None) => "the archive".to_owned(),
         None => "the last backup".to_owned(),

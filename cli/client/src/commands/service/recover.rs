@@ -11,7 +11,7 @@ use common::time::Timestamp;
 use jiff::Zoned;
 use jiff::civil::{DateTime, Time};
 
-use super::orders::show_job;
+use super::orders::{ApplicationService, show_job};
 use crate::connection::Connection;
 use crate::error::{CommandError, CommandResult};
 use crate::terminal::output::local;
@@ -21,47 +21,54 @@ const LATEST: &str = "latest";
 /// The time between two requests for the state of a recovery.
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
 
-/// Reads the time of `--to`, and refuses one that the archive of a service lacks.
-pub(super) async fn time(
+/// Reads the time of `--to`, and refuses a time that the service's archive does not contain.
+pub(super) async fn parse_recoverable_time(
     connection: &Connection,
-    (application, service): &(ApplicationView, ServiceView),
-    typed: &str,
+    ApplicationService { application, service }: &ApplicationService,
+    text: &str,
 ) -> CommandResult<Timestamp> {
     let action = format!("recover a service of `{}`", application.name);
     let failed = |reason: String| CommandError::failed(&action, reason);
+
     let archive = connection.get(&ARCHIVE, (application.id, service.name.clone()), &action).await?;
-    let Some(last) = archive.windows.last() else {
+    let Some(last_window) = archive.windows.last() else {
         let error = failed(archive.unavailable.unwrap_or_default());
         return Err(error.next("restore a backup instead, without `--to`"));
     };
-    let to = match typed {
-        LATEST => archive.latest.unwrap_or(last.until),
-        _ => parse(typed, &Zoned::now()).map_err(|reason| CommandError::usage(&action, reason))?,
+
+    let to = match text {
+        LATEST => archive.latest.unwrap_or(last_window.until),
+        _ => parse(text, &Zoned::now()).map_err(|reason| CommandError::usage(&action, reason))?,
     };
     if !archive.windows.iter().any(|window| window.contains(to)) {
         let error = failed(format!("its archive does not contain {}", local(to)));
         return Err(error.next(format!("choose a time {}", describe(&archive.windows))));
     }
+
     Ok(to)
 }
 
-/// Makes a backup of the data that a service had at a time, and returns its number. This is for older clusters.
+/// Makes a backup of the data that a service had at a time, and returns its number. This is for older clusters, which
+/// cannot recover the data and restore it in one job.
 pub(super) async fn make_backup(
     connection: &Connection,
-    (application, service): &(ApplicationView, ServiceView),
+    ApplicationService { application, service }: &ApplicationService,
     to: Timestamp,
 ) -> CommandResult<u64> {
     let action = format!("recover a service of `{}`", application.name);
     let failed = |reason: String| CommandError::failed(&action, reason);
     let names = (application.id, service.name.clone());
-    let fetch = async || connection.get(&ARCHIVE, names.clone(), &action).await;
+    let fetch_archive = async || connection.get(&ARCHIVE, names.clone(), &action).await;
+
     let request = RecoverRequest { to };
     connection.change(&RECOVER, names.clone(), &request, &action).await?;
-    show_job(connection, fetch().await?.job, &action).await?;
+    show_job(connection, fetch_archive().await?.job, &action).await?;
+
     loop {
-        let recovery = fetch().await?.recovery.filter(|recovery| recovery.to == to);
-        let reason = "another recovery has started since: `pm service show` lists the backups";
-        let recovery = recovery.ok_or_else(|| failed(reason.to_owned()))?;
+        let Some(recovery) = fetch_archive().await?.recovery.filter(|recovery| recovery.to == to) else {
+            let reason = "another recovery has started since: `pm service show` lists the backups";
+            return Err(failed(reason.to_owned()));
+        };
         if let Some(reason) = recovery.failure {
             return Err(failed(reason));
         }
@@ -78,7 +85,10 @@ pub(super) async fn archive(
     application: &ApplicationView,
     service: &ServiceView,
 ) -> Option<ArchiveView> {
-    service.kind.as_ref().filter(|kind| kind.as_str() == POSTGRES)?;
+    if service.kind.as_ref()?.as_str() != POSTGRES {
+        return None;
+    }
+
     let names = (application.id, service.name.clone());
     connection.client.get(&ARCHIVE, names, &NoQuery {}).await.ok()
 }
@@ -86,24 +96,26 @@ pub(super) async fn archive(
 /// The lines about an archive in `pm service show`.
 pub(super) fn archive_lines(archive: &ArchiveView) -> Vec<String> {
     let state = archive.unavailable.clone().unwrap_or_else(|| {
-        let (size, windows) = (ByteSize(archive.bytes), describe(&archive.windows));
+        let size = ByteSize(archive.bytes);
+        let windows = describe(&archive.windows);
         format!("{size}; `restore --to` takes any time {windows}")
     });
     let failure = archive.failure.iter().map(|reason| format!("archiving fails: {reason}"));
     let neighbors = archive.windows.iter().zip(archive.windows.iter().skip(1));
     let gaps = neighbors.map(|(before, after)| format!("a hole from {} to {}", local(before.until), local(after.from)));
-    let lines = [state].into_iter().chain(gaps).chain(failure);
-    lines.map(|line| format!("archive  {line}")).collect()
+
+    [state].into_iter().chain(gaps).chain(failure).map(|line| format!("archive  {line}")).collect()
 }
 
 fn describe(windows: &[RecoveryWindow]) -> String {
     let ranges = windows.iter().map(|window| {
         // Rounded up, so that the printed time can be recovered.
-        let from = local(Timestamp(window.from.0.next_multiple_of(1000)));
+        let first_second = window.from.0.next_multiple_of(1000);
+        let from = local(Timestamp(first_second));
         if window.is_open {
             return format!("since {from}");
         }
-        if window.until.0 < window.from.0.next_multiple_of(1000) {
+        if window.until.0 < first_second {
             return format!("at {}", window.until);
         }
         format!("from {from} to {}", local(window.until))
@@ -112,27 +124,37 @@ fn describe(windows: &[RecoveryWindow]) -> String {
 }
 
 /// Reads a past time. Without an offset, it is in the time zone of `now`, and without a date, it is today.
-fn parse(typed: &str, now: &Zoned) -> Result<Timestamp, String> {
-    let exact = match typed.parse::<jiff::Timestamp>() {
+fn parse(text: &str, now: &Zoned) -> Result<Timestamp, String> {
+    let exact = match text.parse::<jiff::Timestamp>() {
         Ok(exact) => exact,
-        Err(_) => {
-            let today = |_| typed.parse::<Time>().map(|time| now.date().to_datetime(time));
-            let civil = typed.parse::<DateTime>().or_else(today).ok();
-            // Without this, `14` would be a time, and a date would be its midnight.
-            let civil = civil.filter(|_| typed.contains(':')).ok_or_else(|| {
-                format!("`{typed}` is not a time: write `14:05`, `2026-12-25 14:05:30`, `2026-12-25T13:05:30Z` or `{LATEST}`")
-            })?;
-            let exact = now.time_zone().to_ambiguous_timestamp(civil).unambiguous();
-            exact.map_err(|_| {
-                format!("the clocks were changed around `{typed}`: add the date and the offset, as in `2026-10-25 02:30+02:00`")
-            })?
-        }
+        Err(_) => parse_without_offset(text, now)?,
     };
+
     let time = Timestamp(u64::try_from(exact.as_millisecond()).unwrap_or_default());
     if exact > now.timestamp() {
         return Err(format!("{} is in the future: for an earlier day, add its date", local(time)));
     }
     Ok(time)
+}
+
+/// Reads a time of day, with or without a date, in the time zone of `now`.
+fn parse_without_offset(text: &str, now: &Zoned) -> Result<jiff::Timestamp, String> {
+    // Without a colon, `14` would be a time, and a date would be its midnight.
+    let civil = if text.contains(':') {
+        let today = |_| text.parse::<Time>().map(|time| now.date().to_datetime(time));
+        text.parse::<DateTime>().or_else(today).ok()
+    } else {
+        None
+    };
+    let Some(civil) = civil else {
+        return Err(format!(
+            "`{text}` is not a time: write `14:05`, `2026-12-25 14:05:30`, `2026-12-25T13:05:30Z` or `{LATEST}`"
+        ));
+    };
+
+    now.time_zone().to_ambiguous_timestamp(civil).unambiguous().map_err(|_| {
+        format!("the clocks were changed around `{text}`: add the date and the offset, as in `2026-10-25 02:30+02:00`")
+    })
 }
 
 #[cfg(test)]
@@ -142,23 +164,23 @@ mod tests {
     #[test]
     fn times_default_to_today_in_the_local_time_zone() {
         let now: Zoned = "2026-12-25T15:00[Europe/Berlin]".parse().unwrap();
-        let read = |typed: &str| parse(typed, &now).map(|time| time.to_string());
+        let read = |text: &str| parse(text, &now).map(|time| time.to_string());
 
-        for (typed, expected) in [
+        for (text, expected) in [
             ("14:05", "2026-12-25T13:05:00Z"),
             ("2026-07-01 14:05:30", "2026-07-01T12:05:30Z"),
             ("2026-12-25 14:05:30+03:00", "2026-12-25T11:05:30Z"),
             ("2026-12-25T13:05:30.25Z", "2026-12-25T13:05:30.25Z"),
         ] {
-            assert_eq!(read(typed).as_deref(), Ok(expected));
+            assert_eq!(read(text).as_deref(), Ok(expected));
         }
-        for (typed, expected) in [
+        for (text, expected) in [
             ("15:01", "is in the future"),
             ("14", "is not a time"),
             ("2026-12-24", "is not a time"),
             ("2026-10-25 02:30", "the clocks were changed"),
         ] {
-            assert!(read(typed).unwrap_err().contains(expected), "{typed}");
+            assert!(read(text).unwrap_err().contains(expected), "{text}");
         }
     }
 }

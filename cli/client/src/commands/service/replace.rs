@@ -1,4 +1,4 @@
-//! Replaces the data of a service with a backup, with that of a time, or with that of another service.
+//! Replaces the data of a service with a backup, with its data at an earlier time, or with another service's data.
 
 use common::api::ProblemCode;
 use common::api::applications::ServiceView;
@@ -10,14 +10,15 @@ use common::time::Timestamp;
 use serde_json::json;
 
 use super::orders::{
-    RestoreTarget, Service, ServiceRef, describe_time, make_temporary, restored, run_restore, wait_until,
+    ApplicationService, RestoreTarget, ServiceRef, describe_time, make_temporary, restored_data, run_restore,
+    wait_until,
 };
 use super::recover;
 use crate::connection::Connection;
 use crate::connection::follow::follow;
 use crate::error::{CommandError, CommandResult};
 use crate::terminal::output::{ago, local};
-use crate::terminal::suggestion::typed_application;
+use crate::terminal::suggestion::application_argument;
 
 /// The state of a service's data that is restored.
 #[derive(Clone, Copy)]
@@ -41,32 +42,49 @@ impl Moment {
 /// The data of a service at some moment.
 #[derive(Clone, Copy)]
 pub(super) struct DataSource<'a> {
-    pub(super) service: &'a Service,
+    pub(super) service: &'a ApplicationService,
     pub(super) moment: Moment,
 }
 
+/// The result of a restore.
+pub(super) struct RestoreOutcome {
+    /// The number of the backup that was restored.
+    pub(super) backup: u64,
+    /// The service as it is afterwards.
+    service: ServiceView,
+}
+
 impl DataSource<'_> {
-    /// Restores it into a service, or next to that as a copy. Returns the number of its backup, and that service.
+    /// Restores this data into a service, or next to the service's live data if `copy` has a name.
     pub(super) async fn restore(
         self,
         connection: &Connection,
-        (application, service): &Service,
+        ApplicationService { application, service }: &ApplicationService,
         copy: Option<&ServiceName>,
         action: &str,
-    ) -> CommandResult<(u64, ServiceView)> {
-        let (source, of) = self.service;
-        let is_other = source.id != application.id || of.name != service.name;
+    ) -> CommandResult<RestoreOutcome> {
+        let ApplicationService { application: source_application, service: source_service } = self.service;
+        let is_other_service = source_application.id != application.id || source_service.name != service.name;
         let mut request = RestoreRequest {
-            of: is_other.then(|| Origin { application: source.id, service: of.name.clone() }),
+            of: is_other_service
+                .then(|| Origin { application: source_application.id, service: source_service.name.clone() }),
             copy: copy.cloned(),
             ..RestoreRequest::default()
         };
+
         if let Moment::Time(to) = self.moment {
-            connection.inform(&format!("Recovering `{}` as it was at {} ({}).", of.name, local(to), ago(to)));
+            connection.inform(&format!(
+                "Recovering `{}` as it was at {} ({}).",
+                source_service.name,
+                local(to),
+                ago(to)
+            ));
         }
+
         let target = RestoreTarget { application, service: &service.name };
         let backup = match self.moment {
             Moment::Backup(number) => number,
+            // The cluster makes a backup of that moment and restores it, in one job.
             moment if connection.supports(Feature::RestoreJobs, action).await? => {
                 match moment {
                     Moment::Time(to) => request.to = Some(to),
@@ -74,63 +92,88 @@ impl DataSource<'_> {
                 }
                 return run_job(connection, target, &request, action).await;
             }
+            // An older cluster can only restore a backup, so make the backup first.
             Moment::Time(to) => recover::make_backup(connection, self.service, to).await?,
-            Moment::Present => make_temporary(connection, source.id, &of.name, BackupReason::Clone).await?,
+            Moment::Present => {
+                make_temporary(connection, source_application.id, &source_service.name, BackupReason::Clone).await?
+            }
         };
+
         request.backup = Some(backup);
-        let after = run_restore(connection, target, &request, action).await;
-        Ok((backup, after.map_err(|error| name_data(error, Moment::Backup(backup)))?))
+        let after = run_restore(connection, target, &request, action)
+            .await
+            .map_err(|error| suggest_exact_data(error, Moment::Backup(backup)))?;
+        Ok(RestoreOutcome { backup, service: after })
     }
 }
 
-/// Follows the job that makes a backup and restores it.
+/// Starts and follows the job that makes a backup and restores it.
 async fn run_job(
     connection: &Connection,
     target: RestoreTarget<'_>,
     request: &RestoreRequest,
     action: &str,
-) -> CommandResult<(u64, ServiceView)> {
-    let (id, moment) = (target.application.id, request.to.map_or(Moment::Present, Moment::Time));
-    let accepted = connection.change(&RESTORE, (id, target.service.clone()), request, action).await;
-    let job = accepted.map_err(|error| name_data(error, moment))?.job;
-    let job = job.ok_or_else(|| CommandError::failed(action, "the cluster has named no job"))?;
+) -> CommandResult<RestoreOutcome> {
+    let id = target.application.id;
+    let moment = request.to.map_or(Moment::Present, Moment::Time);
+    let accepted = connection
+        .change(&RESTORE, (id, target.service.clone()), request, action)
+        .await
+        .map_err(|error| suggest_exact_data(error, moment))?;
+    let job = accepted.job.ok_or_else(|| CommandError::failed(action, "the cluster has named no job"))?;
+
     connection.inform(&format!("This is job {job}: `pm job abort {job}` ends it."));
     let backup = follow(connection, job, action).await?.story.backup.unwrap_or_default();
+
+    // The job has ended, so this only fetches the service.
     let after = wait_until(connection, ServiceRef::new(id, target.service), action, |_| true).await?;
-    Ok((backup, after))
+    Ok(RestoreOutcome { backup, service: after })
 }
 
-/// An approval covers only the same data, but `--file` and `--to latest` mean other data each time.
-fn name_data(error: CommandError, moment: Moment) -> CommandError {
+/// If the restore needs an approval, adds the option with which to repeat the command. An approval covers only the
+/// data that was requested, but `--file` and `--to latest` mean different data each time.
+fn suggest_exact_data(error: CommandError, moment: Moment) -> CommandError {
     if error.code != ProblemCode::ApprovalRequired || matches!(moment, Moment::Present) {
         return error;
     }
     error.next(format!("then name the data for `pm service restore` with `{}`", moment.flag()))
 }
 
-/// Replaces the data of a service, and prints the result. `message` makes its beginning from the backup's number.
+/// Replaces the data of a service, and prints the result. `message` receives the number of the restored backup, and
+/// returns the first words of the printed sentence.
 pub(super) async fn replace(
     connection: &Connection,
-    target: &Service,
+    target: &ApplicationService,
     source: DataSource<'_>,
     message: impl FnOnce(u64) -> String,
 ) -> CommandResult {
-    let (application, service) = target;
+    let ApplicationService { application, service } = target;
     let action = format!("restore a service of `{}`", application.name);
-    let (backup, after) = source.restore(connection, target, None, &action).await?;
-    let replaced = replaced(&after).filter(|number| Some(*number) != replaced(service));
-    let result = json!({ "backup": backup, "replaced": replaced, "at": restored(&after).map(|data| data.at) });
+    let RestoreOutcome { backup, service: after } = source.restore(connection, target, None, &action).await?;
+
+    // Data that an earlier restore replaced does not undo this restore.
+    let replaced = replaced_data_backup(&after).filter(|number| Some(*number) != replaced_data_backup(service));
+    let result = json!({ "backup": backup, "replaced": replaced, "at": restored_data(&after).map(|data| data.at) });
     connection.print(&result, |_| {
-        let (typed, name) = (typed_application(application), &service.name);
+        let application_argument = application_argument(application);
+        let name = &service.name;
         let undo = replaced.map(|number| {
-            format!(" The replaced data is kept for a week: `pm service restore {typed} {name} --backup {number}` restores it.")
+            format!(
+                " The replaced data is kept for a week: `pm service restore {application_argument} {name} --backup \
+                 {number}` restores it."
+            )
         });
-        format!("{} into `{name}` of `{}`.{}{}", message(backup), application.name, describe_time(&after), undo.unwrap_or_default())
+        format!(
+            "{} into `{name}` of `{}`.{}{}",
+            message(backup),
+            application.name,
+            describe_time(&after),
+            undo.unwrap_or_default()
+        )
     })
 }
 
-/// The number of the most recently replaced data.
-pub(super) fn replaced(service: &ServiceView) -> Option<u64> {
-    let mut backups = service.backups.iter();
-    Some(backups.find(|backup| backup.is_replaced_data())?.number)
+/// The number of the backup that has the most recently replaced data.
+pub(super) fn replaced_data_backup(service: &ServiceView) -> Option<u64> {
+    service.backups.iter().find(|backup| backup.is_replaced_data()).map(|backup| backup.number)
 }

@@ -12,14 +12,14 @@ use common::api::services::{BackupView, RestoreRequest};
 use common::id::ServiceName;
 use serde_json::json;
 
-use super::orders::{RestoreTarget, Service, describe_restore, restored, run_restore};
-use super::replace::{DataSource, Moment, replace, replaced};
+use super::orders::{ApplicationService, RestoreTarget, describe_restore, restored_data, run_restore};
+use super::replace::{DataSource, Moment, replace, replaced_data_backup};
 use super::{ServiceTarget, choose, copy, find, recover, upload};
 use crate::connection::Connection;
 use crate::error::{CommandError, CommandResult};
 use crate::terminal::confirm;
 use crate::terminal::output::{ago, local};
-use crate::terminal::suggestion::{command_with_yes, typed_application};
+use crate::terminal::suggestion::{application_argument, command_with_yes};
 
 /// Arguments of `pm service restore`.
 #[derive(Debug, Args)]
@@ -49,7 +49,13 @@ pub(crate) struct RestoreArguments {
     #[arg(long, value_name = "COPY", num_args = 0..=1, conflicts_with_all = ["backup", "file"])]
     swap: Option<Option<ServiceName>>,
     /// Restore a set that `pm service backup --all` has made: the last complete one, or with `--all=3`, set 3.
-    #[arg(long, value_name = "SET", num_args = 0..=1, require_equals = true, conflicts_with_all = ["service", "backup", "file", "to", "into", "swap", "empty"])]
+    #[arg(
+        long,
+        value_name = "SET",
+        num_args = 0..=1,
+        require_equals = true,
+        conflicts_with_all = ["service", "backup", "file", "to", "into", "swap", "empty"]
+    )]
     all: Option<Option<u64>>,
     /// Start without data, if the data was dropped, or lost with its machine.
     #[arg(long, conflicts_with_all = ["backup", "file", "into", "swap"])]
@@ -59,86 +65,102 @@ pub(crate) struct RestoreArguments {
     pub(super) yes: bool,
 }
 
+/// Chooses the data and where it goes, asks for confirmation, and restores it.
 pub(super) async fn run(connection: &Connection, arguments: &RestoreArguments) -> CommandResult {
     let action = format!("restore a service of `{}`", arguments.target.application);
     let RestoreArguments { target, backup, file, to, into, swap, all, .. } = arguments;
     if let Some(set) = all {
         return super::sets::restore(connection, &target.application, *set, arguments.yes).await;
     }
-    if backup.is_none() && file.is_none() && to.is_none() && into.is_none() && swap.is_none() {
-        let service = find(connection, target, &action).await?;
-        if service.1.missing.is_some() {
-            return recover_lost(connection, arguments, &service).await;
+
+    // Without options, the cluster chooses the best source for a service that has lost its data.
+    let has_options = backup.is_some() || file.is_some() || to.is_some() || into.is_some() || swap.is_some();
+    if !has_options {
+        let application_and_service = find(connection, target, &action).await?;
+        if application_and_service.service.missing.is_some() {
+            return recover_lost(connection, arguments, &application_and_service).await;
         }
     }
-    let (service, choice) = choose_data(connection, arguments, &action).await?;
-    let source = DataSource { service: &service, moment: choice.moment };
-    let into = arguments.into.as_ref().filter(|_| arguments.swap.is_none());
-    let target = match into {
-        None => service.clone(),
+
+    let (origin, chosen) = choose_data(connection, arguments, &action).await?;
+    let ApplicationService { application: origin_application, service: origin_service } = &origin;
+    let source = DataSource { service: &origin, moment: chosen.moment };
+
+    // `--into` names an application or, if there is none with that name, a new copy. With `--swap`, it is not a
+    // destination: it can only name the copy that is made live.
+    let into = if swap.is_some() { None } else { into.as_ref() };
+    let destination = match into {
+        None => origin.clone(),
         Some(name) => match connection.application_if_any(name.as_str()).await? {
-            Some(application) => choose(application, Some(&service.1.name), &action)?,
+            Some(application) => choose(application, Some(&origin_service.name), &action)?,
             None => return copy::create(connection, source, name).await,
         },
     };
+
     if !arguments.yes {
-        let (name, application) = (&target.1.name, &target.0.name);
-        let warning = format!("{} will replace the current data of `{name}` of `{application}`.", choice.description);
-        let into = into.map(|into| format!(" --into {into}"));
-        let command =
-            format!("service restore {} {name} {}{}", service.0.name, choice.moment.flag(), into.unwrap_or_default());
-        let yes_command = command_with_yes(&command, &service.0.workspace);
+        let ApplicationService { application, service } = &destination;
+        let name = &service.name;
+        let warning =
+            format!("{} will replace the current data of `{name}` of `{}`.", chosen.description, application.name);
+        let into_flag = into.map(|into| format!(" --into {into}")).unwrap_or_default();
+        let command = format!("service restore {} {name} {}{into_flag}", origin_application.name, chosen.moment.flag());
+        let yes_command = command_with_yes(&command, &origin_application.workspace);
         confirm::ask(&warning, name.as_str(), &action, &yes_command)?;
     }
-    let message = |backup| match &choice.copy {
+
+    let message = |backup| match &chosen.copy {
         Some(copy) => format!("Swapped the copy `{copy}`"),
         None => format!("Restored backup {backup}"),
     };
-    replace(connection, &target, source, message).await
+    replace(connection, &destination, source, message).await
 }
 
 /// The data that the arguments name.
 struct ChosenData {
     moment: Moment,
-    /// The beginning of the question.
+    /// The first words of the warning before the confirmation prompt.
     description: String,
     /// The name of the copy that is made live.
     copy: Option<ServiceName>,
 }
 
+/// The service that the data comes from, and which of its data to restore: that of the time in `--to`, or a backup.
 async fn choose_data(
     connection: &Connection,
     arguments: &RestoreArguments,
     action: &str,
-) -> CommandResult<(Service, ChosenData)> {
-    if let Some(typed) = &arguments.to {
-        let service = find(connection, &arguments.target, action).await?;
-        let to = recover::time(connection, &service, typed).await?;
-        let description = format!("The data that `{}` had at {} ({})", service.0.name, local(to), ago(to));
-        return Ok((service, ChosenData { moment: Moment::Time(to), description, copy: None }));
+) -> CommandResult<(ApplicationService, ChosenData)> {
+    if let Some(time) = &arguments.to {
+        let origin = find(connection, &arguments.target, action).await?;
+        let to = recover::parse_recoverable_time(connection, &origin, time).await?;
+        let description = format!("The data that `{}` had at {} ({})", origin.application.name, local(to), ago(to));
+        return Ok((origin, ChosenData { moment: Moment::Time(to), description, copy: None }));
     }
-    let (service, backup) = choose_backup(connection, arguments, action).await?;
+
+    let (origin, backup) = choose_backup(connection, arguments, action).await?;
     let chosen = ChosenData {
         moment: Moment::Backup(backup.number),
         description: format!(
             "Backup {} of `{}` ({}, {})",
             backup.number,
-            service.0.name,
+            origin.application.name,
             backup.origin(),
             ago(backup.data_time())
         ),
         copy: backup.copy.map(|copy| copy.name),
     };
-    Ok((service, chosen))
+    Ok((origin, chosen))
 }
 
 /// Restores lost data from the source that the cluster chooses.
 async fn recover_lost(
     connection: &Connection,
     arguments: &RestoreArguments,
-    (application, service): &Service,
+    ApplicationService { application, service }: &ApplicationService,
 ) -> CommandResult {
-    let (name, action) = (&service.name, format!("restore a service of `{}`", application.name));
+    let name = &service.name;
+    let action = format!("restore a service of `{}`", application.name);
+
     if !arguments.yes {
         let source = service.sources().next().map_or_else(|| "its last backup".to_owned(), DataCopy::dated_name);
         let warning = format!("The lost data of `{name}` of `{}` will be replaced with {source}.", application.name);
@@ -146,39 +168,46 @@ async fn recover_lost(
             command_with_yes(&format!("service restore {} {name}", application.name), &application.workspace);
         confirm::ask(&warning, name.as_str(), &action, &yes_command)?;
     }
-    let after =
-        run_restore(connection, RestoreTarget { application, service: name }, &RestoreRequest::default(), &action)
-            .await?;
-    let source = restored(&after);
-    let backup = source.map_or_else(|| service.backups.first().map(|one| one.number), |one| one.backup);
-    let result = json!({ "backup": backup, "replaced": replaced(&after), "at": source.map(|one| one.at) });
+
+    let target = RestoreTarget { application, service: name };
+    let after = run_restore(connection, target, &RestoreRequest::default(), &action).await?;
+
+    let source = restored_data(&after);
+    let backup = match source {
+        Some(source) => source.backup,
+        // An older cluster does not report the source, and restores the last backup.
+        None => service.backups.first().map(|backup| backup.number),
+    };
+    let result =
+        json!({ "backup": backup, "replaced": replaced_data_backup(&after), "at": source.map(|source| source.at) });
     connection.print(&result, |_| describe_restore(application, &after))
 }
 
-/// The service, and the backup that the arguments name.
+/// The service, and the backup that the arguments name: by default the latest. Uploads the file of `--file` first.
 async fn choose_backup(
     connection: &Connection,
     arguments: &RestoreArguments,
     action: &str,
-) -> CommandResult<(Service, BackupView)> {
+) -> CommandResult<(ApplicationService, BackupView)> {
     let target = &arguments.target;
     if let Some(name) = &arguments.swap {
         let name = name.as_ref().or(arguments.into.as_ref());
         return copy::find(connection, target, name, action).await;
     }
-    let mut service = find(connection, target, action).await?;
-    let mut wanted = arguments.backup;
+
+    let mut origin = find(connection, target, action).await?;
+    let mut wanted_number = arguments.backup;
     if let Some(file) = &arguments.file {
-        wanted = Some(upload::upload(connection, &service, file).await?);
-        service = find(connection, target, action).await?;
+        wanted_number = Some(upload::upload(connection, &origin, file).await?);
+        // Fetch the service again, because the upload has added a backup to it.
+        origin = find(connection, target, action).await?;
     }
-    let mut backups = service.1.backups.iter();
-    match backups.find(|backup| wanted.is_none_or(|wanted| backup.number == wanted)).cloned() {
-        Some(backup) => Ok((service, backup)),
-        None => {
-            let (typed, name) = (typed_application(&service.0), &service.1.name);
-            let next = format!("`pm service show {typed} {name}` lists them");
-            Err(CommandError::failed(action, "there is no such backup").next(next))
-        }
-    }
+
+    let ApplicationService { application, service } = &origin;
+    let is_wanted = |backup: &&BackupView| wanted_number.is_none_or(|number| backup.number == number);
+    let Some(backup) = service.backups.iter().find(is_wanted).cloned() else {
+        let next = format!("`pm service show {} {}` lists them", application_argument(application), service.name);
+        return Err(CommandError::failed(action, "there is no such backup").next(next));
+    };
+    Ok((origin, backup))
 }

@@ -11,24 +11,29 @@ use super::orders::{ServiceRef, describe_newest, follow, show_job, wait_for_back
 use crate::connection::{Connection, idempotency_key};
 use crate::error::CommandResult;
 use crate::terminal::confirm;
-use crate::terminal::suggestion::{command_with_yes, typed_application};
+use crate::terminal::suggestion::{command_with_yes, application_argument};
 
 pub(super) async fn back_up(connection: &Connection, name: &ApplicationName) -> CommandResult {
     let application = connection.application(name).await?;
     let services = make_set(connection, &application, SetRequest { is_for_cluster: false }).await?;
+
     connection.print(&services, |services| {
         let lines: Vec<String> = services.iter().map(describe_newest).collect();
-        let backups = services.iter().flat_map(|service| &service.backups);
-        let set = backups.filter_map(|backup| Some(backup.set?.number)).max().unwrap_or_default();
+        let set = services
+            .iter()
+            .flat_map(|service| &service.backups)
+            .filter_map(|backup| Some(backup.set?.number))
+            .max()
+            .unwrap_or_default();
         format!(
             "{}\n`pm service restore {} --all={set}` restores them together.",
             lines.join("\n"),
-            typed_application(&application)
+            application_argument(&application)
         )
     })
 }
 
-/// Makes a set, and returns its services.
+/// Backs up the services of an application together, as a set, and returns the services of the set.
 pub(crate) async fn make_set(
     connection: &Connection,
     application: &ApplicationView,
@@ -36,10 +41,16 @@ pub(crate) async fn make_set(
 ) -> CommandResult<Vec<ServiceView>> {
     let action = format!("back up the services of `{}`", application.name);
     wait_for_backups(connection, application, &action).await?;
-    let accepted = connection.client.change(&BACK_UP_SET, application.id, &request, Some(&idempotency_key()?)).await;
-    finish(connection, application, &accepted.map_err(connection.failed(&action))?, "back up").await
+
+    let accepted = connection
+        .client
+        .change(&BACK_UP_SET, application.id, &request, Some(&idempotency_key()?))
+        .await
+        .map_err(connection.failed(&action))?;
+    finish(connection, application, &accepted, "back up").await
 }
 
+/// Restores the set with this number, or the last complete set, after confirmation.
 pub(super) async fn restore(
     connection: &Connection,
     name: &ApplicationName,
@@ -49,16 +60,19 @@ pub(super) async fn restore(
     let application = connection.application(name).await?;
     let name = &application.name;
     let action = format!("restore the services of `{name}`");
+
     if !is_confirmed {
         let source = set.map_or_else(|| "The last complete set".to_owned(), |set| format!("Set {set}"));
         let command = format!("service restore {name} --all{}", set.map(|set| format!("={set}")).unwrap_or_default());
         let warning = format!("{source} will replace the current databases and files of `{name}`.");
         confirm::ask(&warning, name, &action, &command_with_yes(&command, &application.workspace))?;
     }
+
     wait_for_backups(connection, &application, &action).await?;
     let accepted = connection.change(&RESTORE_SET, application.id, &RestoreSetRequest { set }, &action).await?;
     try_join_all(accepted.orders.values().map(|order| show_job(connection, order.job, &action))).await?;
     let services = finish(connection, &application, &accepted, "restore").await?;
+
     connection.print(&services, |services| {
         let lines: Vec<String> = services.iter().map(|service| describe_restore(&application, service)).collect();
         format!("{}\nThe replaced data is kept for a week: `pm service show` lists it.", lines.join("\n"))

@@ -7,7 +7,7 @@ use common::api::applications::ServiceView;
 use common::api::standby::{SET, StandbyRequest, StandbyView};
 use serde_json::json;
 
-use super::orders::{ServiceRef, wait_until};
+use super::orders::{ApplicationService, ServiceRef, wait_until};
 use super::{ServiceTarget, find};
 use crate::connection::Connection;
 use crate::error::{CommandError, CommandResult};
@@ -29,7 +29,7 @@ pub(crate) struct StandbyArguments {
 /// Follows the views of a standby that is being added or removed.
 #[derive(Debug, Default)]
 struct StandbyProgress {
-    /// Since when each view has had a problem.
+    /// Since when the standby has had a problem without interruption.
     problem_since: Option<Instant>,
 }
 
@@ -44,6 +44,7 @@ impl StandbyProgress {
             self.problem_since = None;
             return false;
         }
+
         now.duration_since(*self.problem_since.get_or_insert(now)) >= PROBLEM_PERSISTS
     }
 }
@@ -52,17 +53,23 @@ impl StandbyProgress {
 pub(super) async fn run(connection: &Connection, arguments: &StandbyArguments) -> CommandResult {
     let StandbyArguments { target, off } = arguments;
     let action = format!("{} a standby for `{}`", if *off { "remove" } else { "add" }, target.application);
-    let (application, service) = find(connection, target, &action).await?;
+    let ApplicationService { application, service } = find(connection, target, &action).await?;
     let name = &service.name;
+
     let body = StandbyRequest { wanted: !off };
     connection.change(&SET, (application.id, name.clone()), &body, &action).await?;
     let mut progress = StandbyProgress::default();
     let has_ended = |service: &ServiceView| progress.has_ended(service.standby.as_ref(), Instant::now());
     let standby = wait_until(connection, ServiceRef::new(application.id, name), &action, has_ended).await?.standby;
-    if let Some(reason) = standby.as_ref().filter(|one| !one.has_copy()).and_then(|one| one.trouble.clone()) {
+
+    if let Some(standby) = &standby
+        && !standby.has_copy()
+        && let Some(reason) = standby.trouble.clone()
+    {
         let next = "the cluster keeps trying, and `pm service show` has the progress";
         return Err(CommandError::failed(action, reason).next(next));
     }
+
     connection.print(&json!({ "standby": standby }), |_| match &standby {
         Some(standby) => format!("`{name}` has a standby: {}.", standby.summary),
         None => format!("`{name}` has no standby now."),

@@ -56,6 +56,7 @@ pub(crate) async fn choose(connection: &Connection, arguments: &StoreArguments) 
         }),
         _ => None,
     };
+
     if arguments.here || bucket.is_some() {
         let request = BucketRequest { bucket: bucket.clone() };
         connection.change(&SET_BUCKET, (), &request, action).await?;
@@ -67,8 +68,9 @@ pub(crate) async fn choose(connection: &Connection, arguments: &StoreArguments) 
 pub(crate) async fn show(connection: &Connection) -> CommandResult<StoreOutput> {
     let view = connection.get(&BUCKET, (), "show where backups are kept").await?;
     // Pacemakers of an older release do not list unknown backups.
-    let found = connection.client.get(&UNKNOWN, (), &NoQuery {}).await;
-    let UnknownBackups { unknown, failures } = found.unwrap_or_default();
+    let response = connection.client.get(&UNKNOWN, (), &NoQuery {}).await;
+    let UnknownBackups { unknown, failures } = response.unwrap_or_default();
+
     for failure in failures {
         connection.inform(&failure);
     }
@@ -87,20 +89,24 @@ pub(crate) struct StoreOutput {
 pub(crate) fn describe(stored: &StoreOutput) -> String {
     let location = match &stored.view.url {
         Some(url) if stored.view.keeps_versions => format!(
-            "Backups are kept in {url}.\nnotice: this bucket keeps and bills deleted objects until you add the lifecycle rule `NoncurrentVersionExpiration` (at Backblaze B2, `daysFromHidingToDeleting`)"
+            "Backups are kept in {url}.\nnotice: this bucket keeps and bills deleted objects until you add the \
+             lifecycle rule `NoncurrentVersionExpiration` (at Backblaze B2, `daysFromHidingToDeleting`)"
         ),
         Some(url) => format!("Backups are kept in {url}."),
         None => "Pacemakers keep the backups, up to 1 GiB each.".to_owned(),
     };
+
     if stored.unknown.is_empty() {
         return location;
     }
+
     let rows = stored
         .unknown
         .iter()
         .map(|backup| vec![ago(backup.at), ByteSize(backup.size).to_string(), backup.object.clone()]);
     format!(
-        "{location}\n\nThe cluster does not know these backups in the bucket, and never deletes them.\nTo restore one, add it to its service: `pm service backup APPLICATION SERVICE --adopt OBJECT`.\n\n{}",
+        "{location}\n\nThe cluster does not know these backups in the bucket, and never deletes them.\n\
+         To restore one, add it to its service: `pm service backup APPLICATION SERVICE --adopt OBJECT`.\n\n{}",
         table(&["MADE", "SIZE", "OBJECT"], rows)
     )
 }

@@ -1,8 +1,8 @@
-//! `pm service export` and `import`: use the service's own client inside the application, except for data that this
-//! may not read or write. All of a Redis, and the procedures of a MySQL, go through a pacemaker.
+//! `pm service export` and `import`: use the service's own client inside the application, except for data that the
+//! client may not read or write. All of a Redis, and the procedures of a MySQL, go through a pacemaker.
 //!
 //! A dump for a MySQL is loaded next to the live database first (`common::api::imports`). Other SQL, such as a few
-//! statements that a person typed, runs in the live one.
+//! statements that a person typed, runs in the live database.
 
 use std::io::{self, BufRead as _, Read as _, Write as _};
 use std::pin::pin;
@@ -25,7 +25,7 @@ use super::orders::make_temporary;
 use super::{ClientTask, ServiceTarget, run_client, run_client_with};
 use crate::connection::{Connection, idempotency_key};
 use crate::error::{CommandError, CommandResult};
-use crate::terminal::suggestion::typed_application;
+use crate::terminal::suggestion::application_argument;
 
 /// The first bytes of gzip files.
 const GZIP_MAGIC: &[u8] = &[0x1f, 0x8b];
@@ -63,12 +63,15 @@ pub(super) async fn back_up_first(connection: &Connection, target: &ServiceTarge
     let Some((service, _)) = select_service(&application, target) else {
         return Ok(());
     };
-    let (name, typed) = (&service.name, typed_application(&application));
+
+    let name = &service.name;
+    let application_argument = application_argument(&application);
     let backup = make_temporary(connection, application.id, name, BackupReason::Import).await;
     connection.progress.clear();
     connection.inform(&match backup {
         Ok(number) => format!(
-            "Made a backup first, which is kept for a week: `pm service restore {typed} {name} --backup {number}` undoes this import."
+            "Made a backup first, which is kept for a week: `pm service restore {application_argument} {name} \
+             --backup {number}` undoes this import."
         ),
         Err(error) => format!("warning: could not make a backup before the import: {}", error.reason),
     });
@@ -78,19 +81,18 @@ pub(super) async fn back_up_first(connection: &Connection, target: &ServiceTarge
 /// Writes a service's data to standard output.
 pub(super) async fn export(connection: &Connection, target: &ServiceTarget) -> CommandResult {
     let application = connection.application(&target.application).await?;
-    let service = select_service(&application, target);
-    if let Some((service, kind)) = service
+    if let Some((service, kind)) = select_service(&application, target)
         && exported_data(kind) != ExportedData::Nothing
     {
         let action = format!("export `{}` of `{}`", service.name, application.name);
         let names = (application.id, service.name.clone());
-        let content = connection.client.stream(&EXPORT, names, None).await;
-        let content = content.map_err(connection.failed(&action))?;
+        let content = connection.client.stream(&EXPORT, names, None).await.map_err(connection.failed(&action))?;
         write_out(connection, content, &action).await?;
         if exported_data(kind) == ExportedData::All {
             return Ok(());
         }
     }
+
     run_client(connection, target, ClientTask::Export).await
 }
 
@@ -115,25 +117,29 @@ pub(crate) async fn write_out(
 /// Imports data from standard input into a service.
 pub(super) async fn import(connection: &Connection, target: &ServiceTarget) -> CommandResult {
     let application = connection.application(&target.application).await?;
-    let done = || {
-        let notice = format!("Imported into `{}`.", application.name);
-        connection.inform(&notice);
-    };
+    let report_success = || connection.inform(&format!("Imported into `{}`.", application.name));
+
     let service = match select_service(&application, target) {
         Some((service, kind)) if exported_data(kind) == ExportedData::All => service,
         Some((service, kind)) if database(kind).is_some_and(|kind| kind.stages_imports) && is_dump(&peek_input()) => {
-            let names = (application.id, service.name.clone());
-            return import_staged(connection, target, names.0, names.1).await.map(|()| done());
+            import_staged(connection, target, application.id, service.name.clone()).await?;
+            report_success();
+            return Ok(());
         }
         _ => {
-            return run_client(connection, target, ClientTask::Import).await.map(|()| done());
+            run_client(connection, target, ClientTask::Import).await?;
+            report_success();
+            return Ok(());
         }
     };
+
     let action = format!("import into `{}` of `{}`", service.name, application.name);
     let names = (application.id, service.name.clone());
     let input = Some(stream_of(io::stdin()));
-    let imported = connection.client.stream(&IMPORT, names, input).await;
-    imported.map(|_| done()).map_err(connection.failed(action))
+    // An import has no output, so the response is not read.
+    let _response = connection.client.stream(&IMPORT, names, input).await.map_err(connection.failed(action))?;
+    report_success();
+    Ok(())
 }
 
 /// Loads a dump into a new database, then moves its tables into the live one.
@@ -145,6 +151,7 @@ async fn import_staged(
 ) -> CommandResult {
     let client = &connection.client;
     let action = format!("import into `{service}` of `{}`", target.application);
+
     let key = idempotency_key()?;
     let names = (application, service.clone());
     let started = match client.change(&imports::BEGIN, names, &(), Some(&key)).await {
@@ -154,45 +161,49 @@ async fn import_staged(
         }
         started => started.map_err(connection.failed(&action))?,
     };
+
     let options = ["--database", &started.database];
     let loaded = run_client_with(connection, target, ClientTask::Import, &options).await;
     let import = (application, service, started.number);
     let key = idempotency_key()?;
+
     if let Err(error) = loaded {
-        // If this fails as well, an import or a restore deletes it after ten days.
-        let abandoned = client.change(&imports::ABANDON, import, &(), Some(&key));
-        abandoned.await.unwrap_or_default();
+        // If this fails as well, an import or a restore deletes the new database after ten days.
+        client.change(&imports::ABANDON, import, &(), Some(&key)).await.unwrap_or_default();
         return Err(error);
     }
+
     connection.change(&imports::FINISH, import, &(), &action).await
 }
 
 /// The beginning of standard input, without consuming it; decompressed if necessary.
+/// If it cannot be read or decompressed, the result is empty, and so the input is not treated as a dump.
 fn peek_input() -> Vec<u8> {
     let mut input = io::stdin().lock();
     let packed = input.fill_buf().unwrap_or_default();
     if !packed.starts_with(GZIP_MAGIC) {
         return packed.to_vec();
     }
+
     let mut unpacked = vec![0; packed.len()];
     let read = MultiGzDecoder::new(packed).read(&mut unpacked);
     unpacked.truncate(read.unwrap_or_default());
     unpacked
 }
 
-/// True for dumps that create their tables. One that only adds rows needs the live tables.
+/// True for dumps that create their tables. A dump that only adds rows needs the live tables.
 fn is_dump(head: &[u8]) -> bool {
     // The last character may be cut off, but the rest is still readable.
     let text = decode(head).unwrap_or_else(|fault| fault.readable);
     let text = text.trim_start_matches('\u{feff}').trim_start();
     let position = |needle: &str| text.find(needle).unwrap_or(usize::MAX);
-    DUMPS.iter().any(|begins| text.starts_with(begins)) && position("\nINSERT INTO ") >= position("\nCREATE TABLE ")
+    DUMPS.iter().any(|prefix| text.starts_with(prefix)) && position("\nINSERT INTO ") >= position("\nCREATE TABLE ")
 }
 
 /// The content of a file or of standard input, as the body of a request.
 pub(super) fn stream_of(mut input: impl io::Read + Send + 'static) -> Input {
     let (sender, chunks) = mpsc::channel(QUEUED_CHUNKS);
-    // Not a thread of the runtime, which would wait for more input at the end.
+    // Not a blocking task of the runtime, because the runtime would wait for more input when it shuts down.
     std::thread::spawn(move || {
         loop {
             let mut chunk = vec![0; CHUNK_BYTES];
@@ -210,22 +221,23 @@ pub(super) fn stream_of(mut input: impl io::Read + Send + 'static) -> Input {
             }
         }
     });
-    let chunks = stream::unfold(chunks, async |mut chunks| Some((chunks.recv().await?, chunks)));
-    chunks.boxed()
+
+    stream::unfold(chunks, async |mut chunks| Some((chunks.recv().await?, chunks))).boxed()
 }
 
-/// The named service and its plugin; or the only database with a client that exports it, or the only other one if there
-/// is none.
+/// The named service and its plugin. Without a name, the only database that its own client exports; or, if there is no
+/// such database, the only database that a pacemaker exports.
 fn select_service<'a>(application: &'a ApplicationView, target: &ServiceTarget) -> Option<(&'a ServiceView, &'a str)> {
-    let services = application.services.iter();
-    let mut services = services.filter_map(|service| Some((service, service.kind.as_ref()?.as_str())));
+    let mut services =
+        application.services.iter().filter_map(|service| Some((service, service.kind.as_ref()?.as_str())));
     if let Some(name) = &target.service {
         return services.find(|(service, _)| service.name == *name);
     }
-    let databases = services.filter(|(service, kind)| service.is_used && database(kind).is_some());
-    let (others, databases): (Vec<_>, Vec<_>) =
-        databases.partition(|(_, kind)| exported_data(kind) == ExportedData::All);
-    let candidates = if databases.is_empty() { others } else { databases };
+
+    let (exported_by_pacemaker, exported_by_client): (Vec<_>, Vec<_>) = services
+        .filter(|(service, kind)| service.is_used && database(kind).is_some())
+        .partition(|(_, kind)| exported_data(kind) == ExportedData::All);
+    let candidates = if exported_by_client.is_empty() { exported_by_pacemaker } else { exported_by_client };
     match candidates[..] {
         [only] => Some(only),
         _ => None,

@@ -15,6 +15,7 @@ use tokio::io::AsyncWriteExt as _;
 use tokio::net::{TcpListener, TcpStream};
 use tokio_util::io::ReaderStream;
 
+use super::orders::ApplicationService;
 use super::{ClientTask, ServiceTarget, find, request};
 use crate::connection::Connection;
 use crate::error::{CommandError, CommandResult};
@@ -31,7 +32,7 @@ pub(crate) struct TunnelArguments {
     port: Option<u16>,
 }
 
-/// The local port that is suggested for SSH. It is not that of any database, which the user may be running too.
+/// The local port that is suggested for SSH. It is not the port of any database, because the user may run one too.
 pub(crate) const FORWARDED_PORT: u16 = 15_000;
 
 /// Listens until the process is stopped.
@@ -39,10 +40,12 @@ pub(super) async fn run(connection: &Connection, arguments: &TunnelArguments) ->
     let TunnelArguments { target, port } = arguments;
     let action = format!("open a tunnel to a database of `{}`", target.application);
     let failed = |reason: String| CommandError::failed(&action, reason);
+
     let application = connection.application(&target.application).await?;
     let client = &connection.client;
     let url = url_of(client, application.id, target).await.map_err(failed)?;
     let tunnel = Tunnel::open(target, port.unwrap_or_default()).await.map_err(failed)?;
+
     let url = with_address(&url, &tunnel.address.to_string());
     connection.print(&serde_json::json!({ "url": url }), |_| url.clone())?;
     connection.inform("The tunnel is open until you press Ctrl-C.");
@@ -76,7 +79,8 @@ impl Tunnel {
                 Ok((socket, _)) => socket,
                 Err(error) => return error.to_string(),
             };
-            let (client, request) = (client.clone(), self.request.clone());
+            let client = client.clone();
+            let request = self.request.clone();
             host::spawn(async move {
                 if let Err(reason) = relay(&client, application, request, socket).await {
                     write_stderr(&format!("a connection ended: {reason}"));
@@ -89,9 +93,11 @@ impl Tunnel {
 /// Prints the option of `ssh` that opens the tunnel, because a session cannot listen on the user's machine.
 pub(crate) async fn explain_forwarding(connection: &Connection, arguments: &TunnelArguments) -> CommandResult {
     let action = format!("open a tunnel to a database of `{}`", arguments.target.application);
-    let (application, service) = find(connection, &arguments.target, &action).await?;
-    let url = url_of(&connection.client, application.id, &arguments.target).await;
-    let url = url.map_err(|reason| CommandError::failed(action, reason))?;
+    let ApplicationService { application, service } = find(connection, &arguments.target, &action).await?;
+    let url = url_of(&connection.client, application.id, &arguments.target)
+        .await
+        .map_err(|reason| CommandError::failed(action, reason))?;
+
     let port = arguments.port.unwrap_or(FORWARDED_PORT);
     let url = with_address(&url, &format!("127.0.0.1:{port}"));
     let forward = format!("{port}:{}.{}.{}:1", service.name, application.name, application.workspace);
@@ -143,19 +149,21 @@ async fn run_command(
     let begin = Bytes::from(frame(FrameKind::Begin, &begin));
     let input = input.map(|chunk| Bytes::from(frame(FrameKind::Input, &chunk)));
     let end = stream::once(async { Bytes::from(frame(FrameKind::InputEnd, &[])) });
-    // The command runs as long as the request.
-    let all = stream::once(async { begin }).chain(input).chain(end).chain(stream::pending());
-    let answer =
-        client.stream(&RUN, application, Some(all.map(Ok).boxed())).await.map_err(|error| error.to_string())?;
-    let mut answer = Box::pin(answer);
-    let (mut frames, mut stderr) = (Frames::default(), Vec::new());
-    while let Some(chunk) = answer.next().await {
+    // The command runs only as long as the request, so the body never ends.
+    let body = stream::once(async { begin }).chain(input).chain(end).chain(stream::pending());
+    let response =
+        client.stream(&RUN, application, Some(body.map(Ok).boxed())).await.map_err(|error| error.to_string())?;
+
+    let mut response = Box::pin(response);
+    let mut frames = Frames::default();
+    let mut stderr = Vec::new();
+    while let Some(chunk) = response.next().await {
         frames.push(&chunk.map_err(|error| error.to_string())?);
         while let Some((kind, content)) = frames.next_frame().map_err(|error| error.to_string())? {
             match kind {
                 FrameKind::Output => output.write_all(&content).await.map_err(|error| error.to_string())?,
                 FrameKind::Errors => stderr.extend(content),
-                FrameKind::End => return result(&content, &stderr),
+                FrameKind::End => return command_result(&content, &stderr),
                 FrameKind::Begin | FrameKind::Input | FrameKind::InputEnd | FrameKind::Size => {}
             }
         }
@@ -163,7 +171,7 @@ async fn run_command(
     Err("the connection to the node was lost".to_owned())
 }
 
-fn result(end: &[u8], stderr: &[u8]) -> Result<(), String> {
+fn command_result(end: &[u8], stderr: &[u8]) -> Result<(), String> {
     let end: RunEnd = serde_json::from_slice(end).map_err(|error| error.to_string())?;
     if end.code == Some(0) {
         return Ok(());

@@ -3,13 +3,13 @@
 use clap::Args;
 use common::api::upgrades::{DELETE_OLD_DATA, UPGRADE, UpgradeRequest, UpgradeView};
 
-use super::orders::{ServiceRef, follow};
+use super::orders::{ApplicationService, ServiceRef, follow};
 use super::{ServiceTarget, find};
 use crate::connection::Connection;
 use crate::error::CommandResult;
 use crate::terminal::confirm;
 use crate::terminal::output::until;
-use crate::terminal::suggestion::{command_with_yes, typed_application};
+use crate::terminal::suggestion::{application_argument, command_with_yes};
 
 /// Arguments of `pm service upgrade`.
 #[derive(Debug, Args)]
@@ -33,18 +33,39 @@ pub(crate) struct UpgradeArguments {
     yes: bool,
 }
 
+/// How messages describe an upgrade, going back, or the deletion of the old data.
+struct Wording {
+    verb: &'static str,
+    /// The option that selects the action, with a leading space.
+    flag: &'static str,
+    /// The warning before the confirmation prompt, which follows the name of the service.
+    warning: &'static str,
+}
+
 impl UpgradeArguments {
-    /// The action, its flag, and the warning before it.
-    fn describe(&self) -> [&'static str; 3] {
+    /// The words for the action that the arguments ask for.
+    fn describe(&self) -> Wording {
         if self.undo {
-            let warning = "goes back to its data from before the upgrade. Everything written since then is set aside, and deleted after a week.";
-            ["undo the upgrade of", " --undo", warning]
+            Wording {
+                verb: "undo the upgrade of",
+                flag: " --undo",
+                warning: "goes back to its data from before the upgrade. Everything written since then is set aside, \
+                          and deleted after a week.",
+            }
         } else if self.delete_old {
-            let warning = "loses its data from before the upgrade, so you can no longer go back.";
-            ["delete the old data of", " --delete-old", warning]
+            Wording {
+                verb: "delete the old data of",
+                flag: " --delete-old",
+                warning: "loses its data from before the upgrade, so you can no longer go back.",
+            }
         } else {
-            let warning = "is backed up, and then restarts or switches to its standby, which closes all connections. For a new major version, it is down while its data is copied and checked, which takes seconds to minutes.";
-            ["upgrade", "", warning]
+            Wording {
+                verb: "upgrade",
+                flag: "",
+                warning: "is backed up, and then restarts or switches to its standby, which closes all connections. \
+                          For a new major version, it is down while its data is copied and checked, which takes \
+                          seconds to minutes.",
+            }
         }
     }
 }
@@ -52,30 +73,34 @@ impl UpgradeArguments {
 /// Upgrades the server of a service, after confirmation.
 pub(super) async fn run(connection: &Connection, arguments: &UpgradeArguments) -> CommandResult {
     let target = &arguments.target;
-    let [verb, flag, warning] = arguments.describe();
+    let Wording { verb, flag, warning } = arguments.describe();
     let action = format!("{verb} a service of `{}`", target.application);
-    let (application, service) = find(connection, target, &action).await?;
+    let ApplicationService { application, service } = find(connection, target, &action).await?;
     let name = &service.name;
+
     if !arguments.yes {
         let to = arguments.to.map(|major| format!(" --to {major}")).unwrap_or_default();
         let command = format!("service upgrade {} {name}{flag}{to}", application.name);
         let yes_command = command_with_yes(&command, &application.workspace);
         confirm::ask(&format!("`{name}` {warning}"), name.as_str(), &action, &yes_command)?;
     }
+
     let names = (application.id, name.clone());
     if arguments.delete_old {
         connection.change(&DELETE_OLD_DATA, names, &(), &action).await?;
         return connection.print(&service.upgraded, |_| format!("Deleting the old data of `{name}`."));
     }
+
     let request = UpgradeRequest { undo: arguments.undo, to: arguments.to };
     let accepted = connection.change(&UPGRADE, names, &request, &action).await?;
     follow(connection, ServiceRef::new(application.id, name), accepted, &action).await?;
-    let (_, upgraded) = find(connection, target, &action).await?;
-    connection.print(&upgraded.upgraded, |upgraded| match upgraded {
+
+    let after = find(connection, target, &action).await?.service;
+    connection.print(&after.upgraded, |upgraded| match upgraded {
         Some(upgrade) if *upgraded != service.upgraded => format!(
             "`{name}` now runs {}. To go back, run `pm service upgrade {} {name} --undo`.",
             describe(upgrade),
-            typed_application(&application)
+            application_argument(&application)
         ),
         Some(_) | None if service.standby.is_some() && service.version.is_none() => {
             format!("`{name}` runs the minor release that is installed on its nodes.")

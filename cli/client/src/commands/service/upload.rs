@@ -7,7 +7,7 @@ use bytes::Bytes;
 use common::api::backups::{BackupUploaded, UPLOAD};
 use futures_util::TryStreamExt as _;
 
-use super::orders::Service;
+use super::orders::ApplicationService;
 use super::transfer::stream_of;
 use crate::connection::Connection;
 use crate::error::{CommandError, CommandResult};
@@ -15,26 +15,27 @@ use crate::error::{CommandError, CommandResult};
 /// Uploads a file, and returns the number of the backup that it has become.
 pub(super) async fn upload(
     connection: &Connection,
-    (application, service): &Service,
+    ApplicationService { application, service }: &ApplicationService,
     path: &Path,
 ) -> CommandResult<u64> {
     let action = format!("upload {}", path.display());
-    let content = match path == Path::new(crate::terminal::value::STANDARD_STREAM) {
-        true => stream_of(std::io::stdin()),
-        false => stream_of(File::open(path).map_err(|error| CommandError::file(&action, &error))?),
+    let content = if path == Path::new(crate::terminal::value::STANDARD_STREAM) {
+        stream_of(std::io::stdin())
+    } else {
+        stream_of(File::open(path).map_err(|error| CommandError::file(&action, &error))?)
     };
     if path.is_dir() {
         let reason = "it is a directory: pack its files with `tar czf`";
         return Err(CommandError::usage(action, reason));
     }
+
     connection.progress.spin(&format!("{action} …"));
     let names = (application.id, service.name.clone());
-    let uploading = async {
-        let response = connection.client.stream(&UPLOAD, names, Some(content));
-        response.await?.try_collect::<Vec<Bytes>>().await
-    };
+    let uploading =
+        async { connection.client.stream(&UPLOAD, names, Some(content)).await?.try_collect::<Vec<Bytes>>().await };
     let response = uploading.await.map_err(connection.failed(&action))?;
     connection.progress.clear();
+
     let uploaded: BackupUploaded = serde_json::from_slice(&response.concat()).map_err(|error| {
         let reason = format!("could not read the response: {error}");
         CommandError::failed(action, reason)

@@ -27,16 +27,18 @@ pub(super) struct Screen {
 
 impl Screen {
     pub(super) fn open() -> Self {
-        let (pressed, keys) = mpsc::channel(1);
-        // Not a thread of the runtime, which would wait for a key at the end.
+        let (sender, keys) = mpsc::channel(1);
+        // Not a blocking task of the runtime, because the runtime would wait for a key when it shuts down.
         std::thread::spawn(move || {
             for key in io::stdin().lock().bytes().map_while(Result::ok) {
-                if pressed.blocking_send(key).is_err() {
+                if sender.blocking_send(key).is_err() {
                     break;
                 }
             }
         });
+
         let raw = RawMode::enable();
+        // If the terminal cannot be written to, `show` reports that.
         write(ENTER).unwrap_or_default();
         Self { keys, _raw: raw }
     }
@@ -44,9 +46,9 @@ impl Screen {
     /// Shows the lines that fit on the screen.
     pub(super) fn show(&mut self, text: &str) -> CommandResult {
         let rows = rustix::termios::tcgetwinsize(io::stdout()).map_or(24, |size| size.ws_row);
-        let lines = text.lines().take(usize::from(rows.max(2) - 1));
         // Overwrites the previous lines in place, to avoid flicker.
-        let lines: String = lines.map(|line| format!("{line}\x1b[K\r\n")).collect();
+        let lines: String =
+            text.lines().take(usize::from(rows.max(2) - 1)).map(|line| format!("{line}\x1b[K\r\n")).collect();
         write(&format!("\x1b[H{lines}\x1b[J")).map_err(|error| CommandError::file("show the statistics", &error))
     }
 
@@ -57,7 +59,7 @@ impl Screen {
                 match self.keys.recv().await {
                     Some(key) if QUIT_KEYS.contains(&key) => return,
                     Some(_) => {}
-                    // Without a keyboard, only a signal can end this.
+                    // Without a keyboard, only a signal can end this wait.
                     None => std::future::pending().await,
                 }
             }
@@ -74,6 +76,7 @@ impl Screen {
 
 impl Drop for Screen {
     fn drop(&mut self) {
+        // A destructor cannot return the error.
         write(LEAVE).unwrap_or_default();
     }
 }

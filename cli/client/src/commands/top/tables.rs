@@ -18,6 +18,7 @@ pub(super) fn applications(statistics: &Statistics) -> String {
         let empty_text = "There are no applications; `pm deploy DIR` deploys one.\n";
         return format!("{empty_text}{}", silent_notice(&statistics.silent));
     }
+
     let header = [&["APPLICATION", "WORKSPACE"], &METRICS[..]].concat();
     let rows = busiest(statistics).map(|(series, point)| {
         let names = vec![series.name.to_string(), series.workspace.to_string()];
@@ -30,6 +31,7 @@ pub(super) fn instances(statistics: &Statistics) -> String {
     if statistics.series.is_empty() {
         return format!("No instances.\n{}", silent_notice(&statistics.silent));
     }
+
     let header = [&["INSTANCE", "TYPE", "RELEASE", "NODE"], &METRICS[..]].concat();
     let rows = busiest(statistics).map(|(series, point)| {
         let names = vec![
@@ -45,20 +47,22 @@ pub(super) fn instances(statistics: &Statistics) -> String {
 
 pub(super) fn nodes(statistics: &NodeStatistics) -> String {
     let last = |series: &NodeSeries| series.points.last().copied().unwrap_or_default();
-    let mut all: Vec<_> = statistics.nodes.iter().collect();
-    all.sort_by_key(|series| (Reverse(last(series).cpu_milli), series.node));
+    let mut nodes: Vec<_> = statistics.nodes.iter().collect();
+    nodes.sort_by_key(|series| (Reverse(last(series).cpu_milli), series.node));
+
     let header = ["NODE", "NAME", "CPU", "CORES", "MEMORY", "DISK FREE"];
-    let rows = all.into_iter().map(|series| {
+    let rows = nodes.into_iter().map(|series| {
         let NodePoint { cpu_milli, memory, disk_free } = last(series);
-        let known = |text: String| optional(cpu_milli.map(|_| text).as_ref());
+        // The measurements are only shown if the CPU load is known.
+        let measurement = |text: String| if cpu_milli.is_some() { text } else { optional::<String>(None) };
         let share = cpu_milli.unwrap_or(0).saturating_mul(100) / series.cores_milli.max(1);
         vec![
             series.node.to_string(),
             series.name.clone(),
-            known(format!("{share} %")),
+            measurement(format!("{share} %")),
             (series.cores_milli / 1000).to_string(),
-            known(format!("{} of {}", ByteSize(memory), ByteSize(series.memory_size))),
-            known(format!("{} of {}", ByteSize(disk_free), ByteSize(series.disk_size))),
+            measurement(format!("{} of {}", ByteSize(memory), ByteSize(series.memory_size))),
+            measurement(format!("{} of {}", ByteSize(disk_free), ByteSize(series.disk_size))),
         ]
     });
     table(&header, rows) + &silent_notice(&statistics.silent)
@@ -66,14 +70,13 @@ pub(super) fn nodes(statistics: &NodeStatistics) -> String {
 
 /// All series, each with its last point.
 fn busiest(statistics: &Statistics) -> impl Iterator<Item = (&Series, Point)> {
-    let all = statistics.series.iter();
     let last = |series: &Series| series.points.last().copied().unwrap_or_default();
-    let mut all: Vec<_> = all.map(|series| (series, last(series))).collect();
-    all.sort_by_key(|(series, point)| {
+    let mut rows: Vec<_> = statistics.series.iter().map(|series| (series, last(series))).collect();
+    rows.sort_by_key(|(series, point)| {
         let load = (point.requests, point.cpu_milli, point.memory);
         (Reverse(load), &series.name, series.instance)
     });
-    all.into_iter()
+    rows.into_iter()
 }
 
 fn metric_cells(point: Point, step: Span) -> Vec<String> {

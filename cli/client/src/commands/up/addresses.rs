@@ -19,50 +19,59 @@ use crate::terminal::progress::write_stderr;
 /// The longest wait for the DNS.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Finds an address of each family for each server: a given one, the one that `ssh` uses, or a public one of its own.
+/// Finds an IPv4 and an IPv6 address for each server: from the arguments, the address that `ssh` uses, or a public
+/// address of the server itself.
 pub(super) async fn find(servers: &mut [Server<'_>], arguments: &UpArguments) -> CommandResult {
     if servers.len() > 1 && !arguments.public_address.is_empty() {
         return Err(CommandError::usage(ACTION, "--public-address is for a single server")
             .next("leave it out, and correct the addresses afterwards with `pm node address`"));
     }
+
     for server in servers {
-        let mut found = resolve(server.host()).await;
+        let mut candidates = resolve(server.host()).await;
         // A forwarded port, as to a virtual machine, says nothing about the server.
-        found.retain(|address| !address.is_loopback());
-        let is_guess = found.is_empty() || server.destination().is_none();
-        if found.is_empty() {
-            found = resolve(&server.facts.address).await;
+        candidates.retain(|address| !address.is_loopback());
+        let is_guess = candidates.is_empty() || server.destination().is_none();
+        if candidates.is_empty() {
+            candidates = resolve(&server.facts.address).await;
         }
-        found.extend(server.facts.outgoing.iter().filter(|address| !is_private(**address)));
-        server.public = choose(&arguments.public_address, found);
+        candidates.extend(server.facts.outgoing.iter().filter(|address| !is_private(**address)));
+        server.public_addresses = choose(&arguments.public_address, candidates);
+
         let may_ask = is_guess && server.facts.node.is_none() && arguments.public_address.is_empty();
-        if let Some(own) = server.public.first().filter(|own| may_ask && is_private(**own)) {
-            server.public = choose(&[ask(*own)?], server.public.clone());
+        if may_ask
+            && let Some(&address) = server.public_addresses.first()
+            && is_private(address)
+        {
+            server.public_addresses = choose(&[ask(address)?], server.public_addresses.clone());
         }
     }
     Ok(())
 }
 
-/// The best address of each family, IPv4 first: a given one, or else a public one. `ssh` may use a VPN.
-fn choose(given: &[IpAddr], mut found: Vec<IpAddr>) -> Vec<IpAddr> {
-    found.extend(given);
-    found.sort_by_key(|address| (address.is_ipv6(), !given.contains(address), is_private(*address)));
-    found.dedup_by_key(|address| address.is_ipv6());
-    found
+/// The best address of each family, IPv4 first. Given addresses are best, and then public addresses, because `ssh` may
+/// use a VPN.
+fn choose(given: &[IpAddr], mut candidates: Vec<IpAddr>) -> Vec<IpAddr> {
+    candidates.extend(given);
+    candidates.sort_by_key(|address| (address.is_ipv6(), !given.contains(address), is_private(*address)));
+    candidates.dedup_by_key(|address| address.is_ipv6());
+    candidates
 }
 
 /// Asks for the public address of a machine that may be behind NAT.
-fn ask(own: IpAddr) -> CommandResult<IpAddr> {
+fn ask(private_address: IpAddr) -> CommandResult<IpAddr> {
     if !io::stdin().is_terminal() {
-        return Ok(own);
+        return Ok(private_address);
     }
+
     write_stderr(&format!(
-        "The server's address {own} is private. If visitors reach it at another one, type that; otherwise, press Enter:"
+        "The server's address {private_address} is private. If visitors reach it at another one, type that; \
+         otherwise, press Enter:"
     ));
     let mut answer = String::new();
     io::stdin().read_line(&mut answer).map_err(|error| CommandError::file(ACTION, &error))?;
     match answer.trim() {
-        "" => Ok(own),
+        "" => Ok(private_address),
         text => text.parse().map_err(|_| CommandError::usage(ACTION, format!("`{text}` is not an IP address"))),
     }
 }
@@ -76,24 +85,29 @@ pub(super) async fn record(
     let client = &connection.client;
     let (nodes, status) =
         tokio::try_join!(client.nodes(), client.cluster_status()).map_err(connection.failed(ACTION))?;
-    for server in servers.iter_mut().filter(|_| status.protocol.supports(Feature::PublicAddresses)) {
+    if !status.protocol.supports(Feature::PublicAddresses) {
+        return Ok(());
+    }
+
+    for server in servers {
         let facts = server.facts.node.as_ref();
         let Some(node) = nodes.iter().find(|node| facts.is_some_and(|facts| facts.id == node.id)) else {
             continue;
         };
         if node.public_addresses.is_empty() || !arguments.public_address.is_empty() {
-            let body = PublicAddresses { addresses: server.public.clone() };
+            let body = PublicAddresses { addresses: server.public_addresses.clone() };
             connection.change(&SET_ADDRESSES, node.id, &body, SET_ADDRESSES.action).await?;
         } else {
-            server.public.clone_from(&node.public_addresses);
+            server.public_addresses.clone_from(&node.public_addresses);
         }
     }
     Ok(())
 }
 
+/// The addresses of a host; none if the lookup fails or times out.
 pub(super) async fn resolve(host: &str) -> Vec<IpAddr> {
-    let found = timeout(LOOKUP_TIMEOUT, lookup_host((host, 0))).await;
-    found.into_iter().flatten().flatten().map(|address| address.ip()).collect()
+    let lookup = timeout(LOOKUP_TIMEOUT, lookup_host((host, 0))).await;
+    lookup.into_iter().flatten().flatten().map(|address| address.ip()).collect()
 }
 
 #[cfg(test)]

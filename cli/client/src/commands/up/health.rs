@@ -29,8 +29,9 @@ pub(super) struct ClusterHealth {
 impl ClusterHealth {
     pub(super) async fn read(connection: &Connection, action: &str) -> CommandResult<Self> {
         let client = &connection.client;
-        let read = tokio::try_join!(client.cluster_status(), client.nodes(), client.applications(None, None));
-        let (status, nodes, applications) = read.map_err(connection.failed(action))?;
+        let (status, nodes, applications) =
+            tokio::try_join!(client.cluster_status(), client.nodes(), client.applications(None, None))
+                .map_err(connection.failed(action))?;
         Ok(Self { status, nodes, applications })
     }
 
@@ -43,27 +44,32 @@ impl ClusterHealth {
         if self.status.leader.is_none() {
             return Some("the cluster has no leader".to_owned());
         }
-        let mut members = self.status.members.iter();
-        if let Some(member) = members.find(|one| !one.is_reachable || one.lag.is_some_and(|lag| lag > LAG_MAX)) {
+        if let Some(member) = self
+            .status
+            .members
+            .iter()
+            .find(|member| !member.is_reachable || member.lag.is_some_and(|lag| lag > LAG_MAX))
+        {
             return Some(format!("the pacemaker of node {} is unreachable or behind", member.node));
         }
         let is_down = |node: &&Node| matches!(node.state, NodeState::Down | NodeState::Stopped);
         if let Some(node) = self.nodes.iter().find(is_down) {
             return Some(format!("node {} is down", node.id));
         }
-        self.types().find_map(|(name, now)| {
-            // Someone may have scaled it down in the meantime.
-            let expected = (*before.get(&name)?).min(usize::try_from(now.quantity).ok()?);
-            (healthy(now) < expected)
-                .then(|| format!("{name} has {} healthy instances, but had {expected}", healthy(now)))
+
+        self.types().find_map(|(name, instance_type)| {
+            // Someone may have scaled the type down in the meantime.
+            let expected = (*before.get(&name)?).min(usize::try_from(instance_type.quantity).ok()?);
+            (healthy(instance_type) < expected)
+                .then(|| format!("{name} has {} healthy instances, but had {expected}", healthy(instance_type)))
         })
     }
 
-    /// The first reason not to reboot another machine. That also needs the nodes and the standbys that could take over.
+    /// The first reason not to reboot another machine. A reboot also needs the nodes and standbys that could take over.
     pub(super) fn regression_after_reboot(&self, before: &Self) -> Option<String> {
         let earlier = before.takeover_obstacles();
-        let mut obstacles = self.takeover_obstacles().into_iter();
-        self.regression_since(&before.instances()).or_else(|| obstacles.find(|obstacle| !earlier.contains(obstacle)))
+        self.regression_since(&before.instances())
+            .or_else(|| self.takeover_obstacles().into_iter().find(|obstacle| !earlier.contains(obstacle)))
     }
 
     fn takeover_obstacles(&self) -> Vec<String> {
@@ -83,26 +89,26 @@ impl ClusterHealth {
 
     /// The number of healthy instances of each type.
     pub(super) fn instances(&self) -> HealthyInstances {
-        self.types().map(|(name, of)| (name, healthy(of))).collect()
+        self.types().map(|(name, instance_type)| (name, healthy(instance_type))).collect()
     }
 
     fn types(&self) -> impl Iterator<Item = (String, &InstanceTypeView)> {
         self.applications.iter().flat_map(|application| {
-            let name =
-                |of: &InstanceTypeView| format!("`{}` of `{}/{}`", of.name, application.workspace, application.name);
-            current_types(application).map(move |of| (name(of), of))
+            let name = |instance_type: &InstanceTypeView| {
+                format!("`{}` of `{}/{}`", instance_type.name, application.workspace, application.name)
+            };
+            current_types(application).map(move |instance_type| (name(instance_type), instance_type))
         })
     }
 }
 
 fn current_types(application: &ApplicationView) -> impl Iterator<Item = &InstanceTypeView> {
-    let current = application.versions.iter().filter(|version| version.is_current);
-    current.flat_map(|version| &version.instance_types)
+    application.versions.iter().filter(|version| version.is_current).flat_map(|version| &version.instance_types)
 }
 
 fn healthy(instance_type: &InstanceTypeView) -> usize {
-    let is_healthy = |one: &&InstanceView| {
-        one.state == InstanceState::Running && one.unready.is_none() && one.unreachable_from.is_empty()
+    let is_healthy = |instance: &&InstanceView| {
+        instance.state == InstanceState::Running && instance.unready.is_none() && instance.unreachable_from.is_empty()
     };
     instance_type.instances.iter().filter(is_healthy).count()
 }

@@ -27,12 +27,16 @@ pub(super) struct FirstPacemaker<'a> {
 }
 
 impl<'a> FirstPacemaker<'a> {
-    /// Finds it, and checks that its API can be reached.
+    /// Finds the first pacemaker among the servers, and checks that its API can be reached.
     pub(super) async fn find(servers: &'a [Server<'a>], global: &'a GlobalArguments) -> CommandResult<Self> {
-        let mut nodes = servers.iter().filter_map(|server| Some((server, server.facts.node.as_ref()?)));
-        let (server, node) = nodes.find(|(_, node)| node.is_pacemaker()).ok_or_else(|| {
-            CommandError::usage(ACTION, "none of these machines is a pacemaker").next("name one too, or use --add")
-        })?;
+        let (server, node) = servers
+            .iter()
+            .filter_map(|server| Some((server, server.facts.node.as_ref()?)))
+            .find(|(_, node)| node.is_pacemaker())
+            .ok_or_else(|| {
+                CommandError::usage(ACTION, "none of these machines is a pacemaker").next("name one too, or use --add")
+            })?;
+
         ports::check_api(server, node).await?;
         let api = Endpoint { host: server.host().to_owned(), port: node.api_port };
         Ok(Self { server, node, url: format!("https://{api}"), global })
@@ -40,31 +44,36 @@ impl<'a> FirstPacemaker<'a> {
 
     /// Logs in, with a new token unless the present login works.
     pub(super) async fn log_in(&self) -> CommandResult<Connection> {
-        let (url, authority) = (&self.url, &self.node.authority);
+        let url = &self.url;
+        let authority = &self.node.authority;
         let mut logins = Logins::load()?;
         if let Some(login) = logins.get(url).filter(|login| login.authority.as_ref() == Some(authority)) {
             let connection = self.connect(&login.token)?;
-            // Only administrators may do this, and only a refusal is a reason for another token.
-            let allowed = connection.client.get(&users::LIST, (), &NoQuery {}).await;
-            if !allowed.is_err_and(|error| error.problem().is_some_and(|problem| [401, 403].contains(&problem.status)))
-            {
+            // Only administrators may list users. Only a refusal is a reason to create another token.
+            let listed = connection.client.get(&users::LIST, (), &NoQuery {}).await;
+            let is_refused =
+                listed.is_err_and(|error| error.problem().is_some_and(|problem| [401, 403].contains(&problem.status)));
+            if !is_refused {
                 logins.choose(url, None);
                 logins.save()?;
                 return Ok(connection);
             }
         }
+
         let token = self.create_token("pm-up-", None)?;
         log_in(url, token.reveal(), Some(authority))?;
         self.connect(token.reveal())
     }
 
-    /// Connects with a token that needs no approvals, because the console may not be reachable yet. It is never saved.
+    /// Connects with a token that needs no approvals, because the console may not be reachable yet. The token is never
+    /// saved.
     pub(super) fn connect_for_restore(&self) -> CommandResult<Connection> {
         let token = self.create_token(tokens::RESTORE_PREFIX, Some(RESTORE_TOKEN_TTL))?;
         self.connect(token.reveal())
     }
 
     fn create_token(&self, prefix: &str, ttl: Option<Span>) -> CommandResult<Secret> {
+        // The hostname is only a part of the token's name, so it may be missing.
         let machine = nix::unistd::gethostname().unwrap_or_default();
         let name = format!("{prefix}{}-{:.6}", machine.display(), random_text()?);
         self.server.run_step(&Step::CreateToken { name, ttl })
@@ -80,7 +89,7 @@ impl<'a> FirstPacemaker<'a> {
 pub(super) async fn revoke_restore_tokens(login: &Connection) -> CommandResult {
     let action = "revoke the token of the restore";
     for token in login.get(&tokens::LIST, (), action).await? {
-        let is_from_node = token.created_by.is_some_and(|by| by.starts_with("node "));
+        let is_from_node = token.created_by.is_some_and(|creator| creator.starts_with("node "));
         if is_from_node && token.name.starts_with(tokens::RESTORE_PREFIX) {
             login.change(&tokens::REVOKE, token.id, &(), action).await?;
         }

@@ -32,15 +32,16 @@ pub(super) fn hostname(server: &Server<'_>, arguments: &UpArguments) -> CommandR
 
 /// The wildcard DNS service of a hostname that `pm up` may have generated.
 pub(super) fn service_of<'a>(hostname: &str, arguments: &'a UpArguments) -> Option<&'a str> {
-    let mut services = [arguments.wildcard_dns.as_str(), OTHER_SERVICE].into_iter();
-    services.find(|service| hostname.ends_with(&format!(".{service}")))
+    [arguments.wildcard_dns.as_str(), OTHER_SERVICE]
+        .into_iter()
+        .find(|service| hostname.ends_with(&format!(".{service}")))
 }
 
 fn hostname_under(service: &str, server: &Server<'_>, arguments: &UpArguments) -> CommandResult<HostPattern> {
     if let Some(domain) = &arguments.domain {
         return Ok(domain.clone());
     }
-    let address = server.public.first().map(|address| match address {
+    let address = server.public_addresses.first().map(|address| match address {
         IpAddr::V4(address) => address.to_string().replace('.', "-"),
         IpAddr::V6(address) => address.segments().map(|part| format!("{part:x}")).join("-"),
     });
@@ -59,8 +60,9 @@ pub(super) async fn configure(
     let mut current = client.cluster().await.map_err(connection.failed(ACTION))?.hostname;
     let is_alone = client.nodes().await.map_err(connection.failed(ACTION))?.len() == 1;
     let service = service_of(&current, arguments);
-    let has_moved =
-        (arguments.restore.is_some() || is_alone && !arguments.public_address.is_empty()) && service.is_some();
+    let has_new_address = arguments.restore.is_some() || (is_alone && !arguments.public_address.is_empty());
+    // A generated hostname contains the address of the first server.
+    let has_moved = has_new_address && service.is_some();
     if arguments.domain.is_some() || has_moved {
         let wanted = hostname_under(service.unwrap_or(DEFAULT_SERVICE), first, arguments)?;
         if wanted.as_str() != current {
@@ -69,32 +71,37 @@ pub(super) async fn configure(
             current = wanted.to_string();
         }
     }
+
     let authority = certificates(connection).await?.authority;
-    let directory = authority.as_ref().map(|one| one.directory.as_deref());
+    // `None` without an authority, and `Some(None)` for the cluster's own.
+    let directory = authority.as_ref().map(|authority| authority.directory.as_deref());
     let applications = client.applications(None, None).await.map_err(connection.failed(ACTION))?;
-    // A cluster that is in use keeps what its administrator chose, even none.
+    // A cluster that is in use keeps the authority that its administrator chose, even if that is none.
     let needs_change = match arguments.certificates {
         Some(AuthorityName::Letsencrypt) => directory != Some(Some(LETS_ENCRYPT)),
         Some(AuthorityName::Cluster) => directory != Some(None),
         Some(AuthorityName::None) => directory.is_some(),
         None => directory.is_none() && applications.is_empty(),
     };
+
     if needs_change {
         set_authority(connection, first, arguments).await?;
     }
     Ok(current)
 }
 
-/// Moves an empty cluster from the default service to the other one if the quota is exhausted. Returns the new hostname.
+/// Moves an empty cluster from the default wildcard DNS service to the other service, if the default's quota of
+/// certificates is exhausted. Returns the new hostname.
 pub(super) async fn escape_quota(
     connection: &Connection,
     current: &str,
     arguments: &UpArguments,
 ) -> CommandResult<Option<String>> {
-    let other = current.replace(DEFAULT_SERVICE, OTHER_SERVICE);
-    let (Ok(old), Ok(new)) = (HostPattern::parse(current), HostPattern::parse(&other)) else {
+    let other_hostname = current.replace(DEFAULT_SERVICE, OTHER_SERVICE);
+    let (Ok(old), Ok(new)) = (HostPattern::parse(current), HostPattern::parse(&other_hostname)) else {
         return Ok(None);
     };
+
     let name = format!("{API_LABEL}.{current}");
     let mut missing = certificates(connection).await?.missing.into_iter();
     let applications = connection.client.applications(None, None).await;
@@ -102,22 +109,24 @@ pub(super) async fn escape_quota(
         || service_of(current, arguments) != Some(DEFAULT_SERVICE)
         || !missing.any(|missing| missing.name == name && is_exhausted(&missing))
         || !applications.map_err(connection.failed(ACTION))?.is_empty()
-        || resolve(&other).await.is_empty()
+        || resolve(&other_hostname).await.is_empty()
     {
         return Ok(None);
     }
+
     let notice = format!("{DEFAULT_SERVICE} has no certificates left: switching to {new}");
     connection.inform(&notice);
     cluster::hostname::set(connection, &new).await?;
-    let forgotten = connection.change(&FORGET_HOSTNAME, old, &(), ACTION).await;
-    forgotten.map(|()| Some(other))
+    connection.change(&FORGET_HOSTNAME, old, &(), ACTION).await?;
+    Ok(Some(other_hostname))
 }
 
 async fn set_authority(connection: &Connection, first: &Server<'_>, arguments: &UpArguments) -> CommandResult {
-    let is_private = first.public.first().copied().is_some_and(common::network::is_private);
+    let is_private = first.public_addresses.first().copied().is_some_and(common::network::is_private);
     // A domain may lead through NAT to a private address.
     let default =
         if is_private && arguments.domain.is_none() { AuthorityName::Cluster } else { AuthorityName::Letsencrypt };
+
     let authority = match arguments.certificates.unwrap_or(default) {
         AuthorityName::None => None,
         AuthorityName::Cluster => Some(NewAuthority::Cluster {}),
@@ -132,6 +141,7 @@ async fn set_authority(connection: &Connection, first: &Server<'_>, arguments: &
             })
         }
     };
+
     let request = AuthorityRequest { authority };
     connection.change(&SET_AUTHORITY, (), &request, SET_AUTHORITY.action).await
 }

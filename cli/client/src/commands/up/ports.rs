@@ -13,7 +13,7 @@ use crate::connection::Connection;
 use crate::error::{CommandError, CommandResult, code};
 use crate::terminal::progress::Progress;
 
-/// The attempts to connect before a firewall is blamed. A bad connection loses some too.
+/// The attempts to connect before a firewall is blamed. A bad connection also makes some attempts fail.
 const PROBES_MAX: u32 = 3;
 
 /// Fails if this machine cannot reach a server's API.
@@ -24,8 +24,9 @@ pub(super) async fn check_api(server: &Server<'_>, node: &NodeFacts) -> CommandR
             return Ok(());
         }
     }
-    let commands = [(port, port)].into_iter().chain(public_ports(node).into_iter().map(|port| (port, port)));
-    let commands = commands.map(|ports| server.facts.firewall.how_to_open(ports, None));
+
+    let commands =
+        [port].into_iter().chain(public_ports(node)).map(|port| server.facts.firewall.how_to_open((port, port), None));
     Err(firewall_error(&[format!(
         "A firewall blocks port {port} of {server}. Open it and the public ports there:\n{}",
         indented(commands)
@@ -37,10 +38,12 @@ pub(super) fn check_pacemakers(server: &Server<'_>, pacemakers: &[Node]) -> Comm
     let addresses = pacemakers.iter().filter_map(api_of).collect();
     let closed: Vec<(String, u16)> = server.run_step(&Step::Probe { addresses })?;
     let from = &server.facts.address;
-    let lines = closed.iter().map(|(host, port)| {
-        format!("{server} cannot reach port {port} of {host}. Allow it from {from} in the firewall there.")
-    });
-    let lines: Vec<String> = lines.collect();
+    let lines: Vec<String> = closed
+        .iter()
+        .map(|(host, port)| {
+            format!("{server} cannot reach port {port} of {host}. Allow it from {from} in the firewall there.")
+        })
+        .collect();
     if lines.is_empty() { Ok(()) } else { Err(firewall_error(&lines)) }
 }
 
@@ -52,31 +55,42 @@ pub(super) async fn check_between(
 ) -> CommandResult {
     let mut nodes = connection.nodes(ACTION).await?;
     nodes.retain(|node| !lost.contains(&node.id.0));
+    if nodes.len() <= 1 {
+        return Ok(());
+    }
+
     let mut lines = Vec::new();
-    for node in nodes.iter().filter(|_| nodes.len() > 1) {
-        let known = servers
+    for node in &nodes {
+        // Nodes that were not named on the command line have no server.
+        let own_server = servers
             .iter()
-            .find_map(|server| Some((server, server.facts.node.as_ref().filter(|one| one.id == node.id)?)));
-        if known.is_none() && node.state == NodeState::Down {
+            .find_map(|server| Some((server, server.facts.node.as_ref().filter(|facts| facts.id == node.id)?)));
+        if own_server.is_none() && node.state == NodeState::Down {
             continue;
         }
-        let (first, last) =
-            known.map_or_else(|| common::node_settings::DEFAULT_PORTS.into_inner(), |(_, facts)| facts.instance_ports);
-        let firewall = known.map_or(&Firewall::Elsewhere, |(server, _)| &server.facts.firewall);
+
+        let (first_port, last_port) = own_server
+            .map_or_else(|| common::node_settings::DEFAULT_PORTS.into_inner(), |(_, facts)| facts.instance_ports);
+        let firewall = own_server.map_or(&Firewall::Elsewhere, |(server, _)| &server.facts.firewall);
         let has_heart = node.description.roles.contains(&Role::Heart);
-        let instances = has_heart.then(|| (node.description.address.to_string(), last));
+        // The last port stands for the whole range of the instances.
+        let instances = has_heart.then(|| (node.description.address.to_string(), last_port));
         let addresses: Vec<_> = api_of(node).into_iter().chain(instances).collect();
+
         let mut commands = Vec::new();
-        for other in servers.iter().filter(|one| one.facts.node.as_ref().is_some_and(|one| one.id != node.id)) {
+        let is_other_node = |server: &&Server<'_>| server.facts.node.as_ref().is_some_and(|facts| facts.id != node.id);
+        for other in servers.iter().filter(is_other_node) {
             let closed: Vec<(String, u16)> = other.run_step(&Step::Probe { addresses: addresses.clone() })?;
-            let ranges = closed.iter().map(|(_, port)| (if *port == last { first } else { *port }, *port));
+            let ranges = closed.iter().map(|(_, port)| (if *port == last_port { first_port } else { *port }, *port));
             commands.extend(ranges.map(|ports| firewall.how_to_open(ports, Some(&other.facts.address))));
         }
+
         if !commands.is_empty() {
-            let name = known.map_or_else(|| node.description.name.clone(), |(server, _)| server.to_string());
+            let name = own_server.map_or_else(|| node.description.name.clone(), |(server, _)| server.to_string());
             lines.push(format!("A firewall keeps other machines from {name}. Open it there:\n{}", indented(commands)));
         }
     }
+
     if lines.is_empty() { Ok(()) } else { Err(firewall_error(&lines)) }
 }
 
@@ -86,22 +100,25 @@ pub(super) async fn advise(servers: &[Server<'_>], hostname: &str, progress: &Pr
         let Some(node) = &server.facts.node else {
             continue;
         };
+
         let firewall = &server.facts.firewall;
         let mut closed: Vec<_> = public_ports(node).into_iter().map(|port| (server.host().to_owned(), port)).collect();
         let mut finding = "has a firewall, so unless these ports are open, run";
         // A machine's connections to itself do not pass its firewall.
         if server.destination().is_some() || *firewall == Firewall::Elsewhere {
-            (closed, finding) =
-                (find_blocked(closed).await, "is behind a firewall that blocks visitors, so run this there");
+            closed = find_blocked(closed).await;
+            finding = "is behind a firewall that blocks visitors, so run this there";
         }
         if !closed.is_empty() {
             let commands = closed.iter().map(|(_, port)| firewall.how_to_open((*port, *port), None));
             progress.line(&format!("notice: {server} {finding}:\n{}", indented(commands)));
         }
+
         if node.roles.contains(&Role::Router) && node.http_port != 80 {
             let port = node.http_port;
             progress.line(&format!(
-                "notice: the router of {server} uses port {port}, so if nginx has port 80, add this to its configuration:\n{}",
+                "notice: the router of {server} uses port {port}, so if nginx has port 80, add this to its \
+                 configuration:\n{}",
                 indented(nginx(hostname, port).lines().map(str::to_owned))
             ));
         }
@@ -109,7 +126,7 @@ pub(super) async fn advise(servers: &[Server<'_>], hostname: &str, progress: &Pr
 }
 
 fn public_ports(node: &NodeFacts) -> Vec<u16> {
-    let ssh = node.ssh_port.filter(|_| node.is_pacemaker());
+    let ssh = if node.is_pacemaker() { node.ssh_port } else { None };
     node.router_ports().into_iter().chain(ssh).collect()
 }
 
@@ -145,8 +162,7 @@ pub(super) fn api_of(node: &Node) -> Option<(String, u16)> {
 }
 
 fn indented(lines: impl IntoIterator<Item = String>) -> String {
-    let lines: Vec<String> = lines.into_iter().map(|line| format!("    {line}")).collect();
-    lines.join("\n")
+    lines.into_iter().map(|line| format!("    {line}")).collect::<Vec<_>>().join("\n")
 }
 
 fn firewall_error(findings: &[String]) -> CommandError {

@@ -43,11 +43,16 @@ pub(super) struct ServerProgram {
 }
 
 impl ServerPrograms {
-    /// Uses the release that the user names, or that was named when this program was built, or its own directory.
+    /// Uses the release that the user names, or that was named when this program was built, or else the directory of
+    /// this program.
     pub(super) fn new() -> io::Result<Self> {
-        let named = env::var("PM_DOWNLOAD_URL").ok();
-        let mut releases = named.as_deref().into_iter().chain(option_env!("PM_DOWNLOAD_URL"));
-        Ok(match releases.find(|release| !release.is_empty()) {
+        let from_environment = env::var("PM_DOWNLOAD_URL").ok();
+        let release = from_environment
+            .as_deref()
+            .into_iter()
+            .chain(option_env!("PM_DOWNLOAD_URL"))
+            .find(|release| !release.is_empty());
+        Ok(match release {
             Some(release) => Self::at(release),
             None => Self::at(&env::current_exe()?.with_file_name("").to_string_lossy()),
         })
@@ -59,18 +64,20 @@ impl ServerPrograms {
 
     /// The program for an architecture as `uname -m` prints it. Fetches only its checksum.
     pub(super) async fn find(&self, architecture: &str) -> CommandResult<Arc<ServerProgram>> {
-        let mut known = self.by_architecture.lock().await;
-        if let Some(program) = known.get(architecture) {
+        let mut programs = self.by_architecture.lock().await;
+        if let Some(program) = programs.get(architecture) {
             return Ok(Arc::clone(program));
         }
+
         let (location, digest) = if Program::current().server.is_some() && architecture == env::consts::ARCH {
             (CURRENT_EXE.to_owned(), Digest::of(&read(CURRENT_EXE).await?))
         } else {
             let name = format!("pm-linux-{architecture}");
             (format!("{}/{name}", self.release), self.checksum(&name).await?)
         };
+
         let program = Arc::new(ServerProgram { location, digest, bytes: OnceCell::new() });
-        known.insert(architecture.to_owned(), Arc::clone(&program));
+        programs.insert(architecture.to_owned(), Arc::clone(&program));
         Ok(program)
     }
 
@@ -95,6 +102,7 @@ impl ServerProgram {
             if self.is_current_exe() {
                 return read(CURRENT_EXE).await;
             }
+
             progress.line("fetching the server's pm from the release");
             let bytes = read(&self.location).await?;
             if Digest::of(&bytes) != self.digest {
@@ -113,14 +121,24 @@ async fn read(location: &str) -> CommandResult<Vec<u8>> {
     if !is_https && !location.starts_with("http://") {
         return fs::read(location).map_err(|error| failed(location, &cause_of(&error)));
     }
-    let broken = |error: reqwest::Error| failed(location, &host::error_chain(&error.without_url()));
+
+    let download_failed = |error: reqwest::Error| failed(location, &host::error_chain(&error.without_url()));
     // A redirect must not lead to an unencrypted server, because the program will run as root.
-    let builder = node::http::following_redirects().https_only(is_https);
-    let client = builder.timeout(DOWNLOAD_TIMEOUT).read_timeout(READ_TIMEOUT);
-    let sent = client.build().map_err(broken)?.get(location).send().await;
-    let mut response = sent.map_err(broken)?.error_for_status().map_err(broken)?;
+    let mut response = node::http::following_redirects()
+        .https_only(is_https)
+        .timeout(DOWNLOAD_TIMEOUT)
+        .read_timeout(READ_TIMEOUT)
+        .build()
+        .map_err(download_failed)?
+        .get(location)
+        .send()
+        .await
+        .map_err(download_failed)?
+        .error_for_status()
+        .map_err(download_failed)?;
+
     let mut bytes = Vec::new();
-    while let Some(chunk) = response.chunk().await.map_err(broken)? {
+    while let Some(chunk) = response.chunk().await.map_err(download_failed)? {
         bytes.extend_from_slice(&chunk);
         if bytes.len() > DOWNLOAD_MAX_BYTES {
             return Err(failed(location, "it is too large for a file of a release"));
@@ -197,7 +215,8 @@ mod tests {
         let programs = ServerPrograms::at(&format!("http://{}/", listener.local_addr().unwrap()));
         tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
-                let (mut stream, mut head) = (BufReader::new(stream), String::new());
+                let mut stream = BufReader::new(stream);
+                let mut head = String::new();
                 while stream.read_line(&mut head).await.unwrap() > "\r\n".len() {}
                 let name = head.split([' ', '/']).nth(2).unwrap();
                 let response = match fs::read_to_string(directory.path().join(name)) {

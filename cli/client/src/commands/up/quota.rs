@@ -12,8 +12,7 @@ pub(super) const RETRY_LIMIT: Span = Span::seconds(150);
 
 /// True if the authority allows no further attempt while `pm up` waits.
 pub(super) fn is_exhausted(missing: &MissingCertificate) -> bool {
-    let limit = missing.limited_since.zip(missing.again);
-    limit.is_some_and(|(since, again)| again.since(since) > RETRY_LIMIT)
+    missing.limited_since.zip(missing.again).is_some_and(|(since, again)| again.since(since) > RETRY_LIMIT)
 }
 
 #[cfg(test)]

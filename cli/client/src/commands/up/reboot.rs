@@ -12,7 +12,7 @@ use super::health::ClusterHealth;
 use super::rolling::RollingChange;
 use super::server::{Server, Uploader};
 use crate::commands::cluster::RebootArguments;
-use crate::commands::keep::written_on_node;
+use crate::commands::keep::{UnkeptFiles, unkept_files_on_node};
 use crate::connection::Connection;
 use crate::error::{CommandError, CommandResult, code};
 use crate::terminal::confirm;
@@ -31,18 +31,21 @@ pub(crate) async fn run(connection: &Connection, arguments: &RebootArguments) ->
         machines_usage: "--ssh USER@HOST",
     };
     rolling.check_healthy(&before.instances())?;
+
     let nodes = select(connection, &before, arguments).await?;
     let mut rebooted = Vec::new();
     if nodes.is_empty() {
         let text = "No node reports that its reboot is due. Name nodes, or add `--all`.";
         return connection.print(&json!({ "rebooted": rebooted }), |_| text.to_owned());
     }
+
     let warning = describe_consequences(connection, &nodes).await?;
     if arguments.yes {
         connection.inform(&warning);
     } else {
         confirm::ask(&warning, "reboot", ACTION, "run it again with `--yes`")?;
     }
+
     let uploader = Uploader::new(arguments.ssh_config.clone())?;
     let mut servers = rolling.connect(&uploader, &nodes, &arguments.ssh).await?;
     for (_, server) in &servers {
@@ -62,6 +65,7 @@ pub(crate) async fn run(connection: &Connection, arguments: &RebootArguments) ->
         }
         rebooted.push(node);
     }
+
     let text = "The reboots are complete, and everything that was healthy is healthy again.";
     connection.print(&json!({ "rebooted": rebooted }), |_| text.to_owned())
 }
@@ -73,15 +77,16 @@ async fn select(
     arguments: &RebootArguments,
 ) -> CommandResult<Vec<Node>> {
     let mut wanted = Vec::new();
-    for named in &arguments.nodes {
-        let view = connection.client.node(connection.node(named).await?).await;
-        wanted.push(view.map_err(connection.failed(ACTION))?.node.id);
+    for name in &arguments.nodes {
+        let view = connection.client.node(connection.node(name).await?).await.map_err(connection.failed(ACTION))?;
+        wanted.push(view.node.id);
     }
+
     if wanted.is_empty() {
-        let rows = health.status.outdated.iter();
-        let due = rows.filter(|row| row.kind == OutdatedKind::Reboot);
+        let due = health.status.outdated.iter().filter(|row| row.kind == OutdatedKind::Reboot);
         wanted.extend(due.filter_map(|row| row.node));
     }
+
     let is_wanted = |node: &&Node| arguments.all || wanted.contains(&node.id);
     Ok(health.nodes.iter().filter(is_wanted).cloned().collect())
 }
@@ -95,21 +100,23 @@ async fn describe_consequences(connection: &Connection, nodes: &[Node]) -> Comma
         for line in connection.get(&LOSS, node.id, ACTION).await?.stops {
             text += &format!("  {line}\n");
         }
-        for (name, list, command) in written_on_node(connection, node.id, ACTION).await? {
-            text += &format!("  `{name}` may lose its writes of {list}; run `{command}` first.\n");
+        for UnkeptFiles { application, list, command } in unkept_files_on_node(connection, node.id, ACTION).await? {
+            text += &format!("  `{application}` may lose its writes of {list}; run `{command}` first.\n");
         }
     }
-    text += "Exclusive instances and databases with a standby pause while they move. Without a load balancer, requests to a rebooting machine fail.";
+
+    text += "Exclusive instances and databases with a standby pause while they move. \
+         Without a load balancer, requests to a rebooting machine fail.";
     Ok(text)
 }
 
-/// Refuses the machine of this command, also if `ssh` leads back to it.
+/// Refuses to reboot the machine on which this command runs, even if `ssh` leads back to it.
 fn check_remote(server: &Server<'_>) -> CommandResult {
-    let own = std::fs::read_to_string(BOOT_ID);
-    let own = own.map_err(|error| CommandError::file(ACTION, &error))?;
-    if server.destination().is_some() && boot_id(server)? != own.trim() {
+    let local_boot_id = std::fs::read_to_string(BOOT_ID).map_err(|error| CommandError::file(ACTION, &error))?;
+    if server.destination().is_some() && boot_id(server)? != local_boot_id.trim() {
         return Ok(());
     }
+
     let reason = format!("this command runs on {server}, so it could not wait for that reboot");
     Err(CommandError::failed(ACTION, reason)
         .next("run it on another computer; or name only the other nodes, and then run `systemctl reboot` here"))
@@ -127,6 +134,7 @@ async fn reboot(rolling: &RollingChange<'_>, server: &Server<'_>) -> CommandResu
     let regression = |now: &ClusterHealth| now.regression_after_reboot(rolling.before);
     let wait = || rolling.wait_until_healthy(regression, started);
     let old_boot = boot_id(server)?;
+
     // Another machine may have failed while the user read the warning or typed a password.
     wait().await?;
     match server.run_and_disconnect("systemctl reboot", ACTION) {
@@ -134,6 +142,7 @@ async fn reboot(rolling: &RollingChange<'_>, server: &Server<'_>) -> CommandResu
         // The shutdown may cut the connection. The boot ID tells whether the command arrived.
         Ok(_) | Err(_) => {}
     }
+
     loop {
         // Asking the cluster first avoids a failed `ssh` every few seconds. But the cluster is also healthy before the
         // shutdown begins, so only the check after the new boot ID counts.

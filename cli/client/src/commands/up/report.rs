@@ -24,7 +24,8 @@ use crate::error::CommandResult;
 /// The longest wait for the first certificate. Let's Encrypt usually takes ten seconds.
 const CERTIFICATE_TIMEOUT: Duration = Duration::from_secs(40);
 
-/// The longest wait for a connection to a router. The kernel accepts it even on a busy server, and a firewall never.
+/// The longest wait for a connection to a router. Even a busy server's kernel accepts a connection quickly, but behind
+/// a firewall it is never accepted.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The longest wait for the router's response. A small server is very busy while it restores its applications.
 const RESPONSE_TIMEOUT: Duration = Duration::from_mins(1);
@@ -35,18 +36,18 @@ const BUILD_MEMORY_BYTES: u64 = 1536 << 20;
 async fn memory_warnings(connection: &Connection, nodes: &[Node]) -> CommandResult<Vec<String>> {
     let mut warnings = Vec::new();
     for node in nodes.iter().filter(|node| node.description.builds.at_once > 0) {
-        let view = connection.client.node(node.id).await;
-        let load = view.map_err(connection.failed(ACTION))?.load;
+        let load = connection.client.node(node.id).await.map_err(connection.failed(ACTION))?.load;
         warnings.extend(load.and_then(|load| memory_warning(&node.description.name, load.memory_total)));
     }
     Ok(warnings)
 }
 
-/// The warning about a server that is too small for many builds. Its memory is zero if that is unknown.
+/// The warning about a server that is too small for many builds. `bytes` is zero if its memory is unknown.
 fn memory_warning(name: &str, bytes: u64) -> Option<String> {
     (1..BUILD_MEMORY_BYTES).contains(&bytes).then(|| {
         format!(
-            "warning: {name} has only {} MiB of memory. Many builds need more, and are ended before they harm a running application. Unless it has swap space, add 2 GB of that, or a larger node with `builds_only`.",
+            "warning: {name} has only {} MiB of memory. Many builds need more, and are ended before they harm a \
+             running application. Unless it has swap space, add 2 GB of that, or a larger node with `builds_only`.",
             bytes >> 20
         )
     })
@@ -63,13 +64,19 @@ pub(super) async fn print(
     let node = first.facts.node.as_ref();
     let ports =
         RouterPorts { http: node.map_or(80, |node| node.http_port), https: node.and_then(|node| node.https_port) };
+
     let mut hostname = hostname.to_owned();
     let mut name = format!("{API_LABEL}.{hostname}");
-    let (mut has_certificate, mut https) = wait_for_https(connection, &name).await?;
-    if !has_certificate && let Some(new) = escape_quota(connection, &hostname, arguments).await? {
-        (name, hostname) = (format!("{API_LABEL}.{new}"), new);
-        (has_certificate, https) = wait_for_https(connection, &name).await?;
+    let mut https = wait_for_https(connection, &name).await?;
+    if !https.has_certificate
+        && let Some(new_hostname) = escape_quota(connection, &hostname, arguments).await?
+    {
+        name = format!("{API_LABEL}.{new_hostname}");
+        hostname = new_hostname;
+        https = wait_for_https(connection, &name).await?;
     }
+    let HttpsState { has_certificate, description: mut https } = https;
+
     let reached = reach(first, &name, ports.http).await;
     if has_certificate && reached.is_err() {
         "has a certificate, and will work when HTTP does".clone_into(&mut https);
@@ -82,16 +89,28 @@ pub(super) async fn print(
     } else {
         connection.public_url().await + "/"
     };
-    let http = reached.map_or_else(|reason| reason, |()| "works".to_owned());
-    let ssh = node.filter(|node| node.is_pacemaker()).and_then(|node| node.ssh_port).zip(first.public.first());
-    let ssh = ssh.map(|(port, address)| format!("ssh -p {port} pm@{address}"));
+    let http = reached.err().unwrap_or_else(|| "works".to_owned());
+    let ssh = node
+        .filter(|node| node.is_pacemaker())
+        .and_then(|node| node.ssh_port)
+        .zip(first.public_addresses.first())
+        .map(|(port, address)| format!("ssh -p {port} pm@{address}"));
+
     let mut advice = advice(first, &nodes, &hostname, arguments).await;
     advice.extend(memory_warnings(connection, &nodes).await?);
-    let backups = connection.get(&cluster_backups::LIST, (), ACTION).await.ok();
-    if backups.is_some_and(|view| !view.is_risk_accepted && matches!(&view.copies[..], [live] if live.nodes.len() == 1))
-    {
-        advice.push("Everything is on one machine. `pm cluster bucket s3://BUCKET --access-key NAME` protects you from its loss.".to_owned());
+    // The backups only lead to advice, so the report is printed even if they cannot be listed.
+    let is_on_one_machine = connection
+        .get(&cluster_backups::LIST, (), ACTION)
+        .await
+        .is_ok_and(|view| !view.is_risk_accepted && matches!(&view.copies[..], [live] if live.nodes.len() == 1));
+    if is_on_one_machine {
+        advice.push(
+            "Everything is on one machine. `pm cluster bucket s3://BUCKET --access-key NAME` protects you \
+             from its loss."
+                .to_owned(),
+        );
     }
+
     let invitation = first_administrator_link(connection, &console).await?;
     let result = json!({
         "url": connection.url, "console": console, "hostname": hostname, "http": http, "https": https, "ssh": ssh,
@@ -119,15 +138,19 @@ async fn advice(first: &Server<'_>, nodes: &[Node], hostname: &str, arguments: &
     let mut advice = Vec::new();
     if first.destination().is_none()
         && arguments.public_address.is_empty()
-        && first.public.first().copied().is_some_and(is_private)
+        && first.public_addresses.first().copied().is_some_and(is_private)
     {
         let command = if nodes.len() == 1 {
             "pm up --public-address ADDRESS --certificates letsencrypt"
         } else {
             "pm node address NODE ADDRESS"
         };
-        advice.push(format!("This was checked from the server itself, at a private address. If visitors use another one, run `{command}`."));
+        advice.push(format!(
+            "This was checked from the server itself, at a private address. \
+             If visitors use another one, run `{command}`."
+        ));
     }
+
     let routers =
         nodes.iter().filter(|node| node.description.roles.contains(&Role::Router) && node.state != NodeState::Down);
     let addresses: Vec<_> = routers.clone().flat_map(Node::visitor_addresses).collect();
@@ -135,13 +158,14 @@ async fn advice(first: &Server<'_>, nodes: &[Node], hostname: &str, arguments: &
     let is_generated = names::service_of(hostname, arguments).is_some();
     if is_generated
         && !targets.is_empty()
-        && !targets.iter().any(|one| addresses.contains(&one))
+        && !targets.iter().any(|target| addresses.contains(&target))
         && let Ok(new) = names::hostname(first, arguments)
     {
         advice.push(format!(
             "The names under {hostname} lead to no live router: `pm cluster hostname {new}` moves them to {first}."
         ));
     }
+
     if routers.count() > 1 {
         let domain = if is_generated {
             "Without a domain, all names lead to one server: set one with `pm cluster hostname`. "
@@ -149,37 +173,51 @@ async fn advice(first: &Server<'_>, nodes: &[Node], hostname: &str, arguments: &
             ""
         };
         advice.push(format!(
-            "Visitors survive the loss of a server only if your names lead to the others. {domain}Put a load balancer in front of {}, or let the cluster keep its DNS records up to date: `pm domain cert dns`, then `pm cluster hostname --manage-dns`.",
+            "Visitors survive the loss of a server only if your names lead to the others. {domain}Put a load balancer \
+             in front of {}, or let the cluster keep its DNS records up to date: \
+             `pm domain cert dns`, then `pm cluster hostname --manage-dns`.",
             network::list(&addresses)
         ));
     }
     advice
 }
 
-/// Waits for the console's certificate. Returns whether it has one, and a sentence about HTTPS.
-async fn wait_for_https(connection: &Connection, name: &str) -> CommandResult<(bool, String)> {
+/// The state of HTTPS for the console.
+struct HttpsState {
+    has_certificate: bool,
+    /// The words that follow "HTTPS" in the report.
+    description: String,
+}
+
+/// Waits until the console has a certificate, or until it is clear that it gets none for now.
+async fn wait_for_https(connection: &Connection, name: &str) -> CommandResult<HttpsState> {
     let wildcard = name.replacen(API_LABEL, "*", 1);
     let deadline = Instant::now() + CERTIFICATE_TIMEOUT;
     connection.progress.spin("waiting for the first certificate …");
-    let state = loop {
+
+    let (has_certificate, description) = loop {
         let view = certificates(connection).await?;
-        let mut names = view.certificates.iter().flat_map(|one| &one.names);
-        let directory = view.authority.as_ref().map(|one| one.directory.as_deref());
-        let missing = view.missing.iter().find(|one| one.name == name || directory == Some(Some(&one.name)));
-        if missing.is_some_and(|missing| missing.limited_since.is_some() && !is_exhausted(missing))
-            && Instant::now() < deadline + RETRY_LIMIT.duration()
-        {
+        // `None` without an authority, and `Some(None)` for the cluster's own.
+        let directory = view.authority.as_ref().map(|authority| authority.directory.as_deref());
+        let missing =
+            view.missing.iter().find(|missing| missing.name == name || directory == Some(Some(&missing.name)));
+        let has_short_limit = missing.is_some_and(|missing| missing.limited_since.is_some() && !is_exhausted(missing));
+        if has_short_limit && Instant::now() < deadline + RETRY_LIMIT.duration() {
             host::delay(POLL_INTERVAL).await;
             continue;
         }
+
         // The routers need a moment to receive a new account.
         let missing = missing.filter(|missing| Instant::now() >= deadline || !missing.why.contains(ROUTERS_NOT_READY));
-        match (names.any(|one| one == name || *one == wildcard), directory, missing) {
+        let is_issued = view
+            .certificates
+            .iter()
+            .flat_map(|certificate| &certificate.names)
+            .any(|covered| covered == name || *covered == wildcard);
+        match (is_issued, directory, missing) {
             (true, Some(None), _) => {
-                break (
-                    true,
-                    "works, but browsers warn until they trust the output of `pm domain cert root`".to_owned(),
-                );
+                let description = "works, but browsers warn until they trust the output of `pm domain cert root`";
+                break (true, description.to_owned());
             }
             (true, ..) => break (true, "works".to_owned()),
             (false, None, _) => {
@@ -194,8 +232,9 @@ async fn wait_for_https(connection: &Connection, name: &str) -> CommandResult<(b
             (false, ..) => host::delay(POLL_INTERVAL).await,
         }
     };
+
     connection.progress.clear();
-    Ok(state)
+    Ok(HttpsState { has_certificate, description })
 }
 
 /// Requests a page from a router, as a visitor would. An error is a sentence about HTTP.
@@ -204,7 +243,10 @@ async fn reach(server: &Server<'_>, name: &str, port: u16) -> Result<(), String>
         return Err(format!("needs the DNS: {name} has no address from here"));
     }
     probe(name, port).await.map_err(|_| {
-        format!("does not work from here: check that {name} leads to port {port} of {}", network::list(&server.public))
+        format!(
+            "does not work from here: check that {name} leads to port {port} of {}",
+            network::list(&server.public_addresses)
+        )
     })
 }
 
@@ -214,8 +256,8 @@ async fn probe(name: &str, port: u16) -> reqwest::Result<()> {
         .connect_timeout(CONNECT_TIMEOUT)
         .timeout(RESPONSE_TIMEOUT)
         .build()?;
-    let request = client.get(format!("http://{name}:{port}/readyz"));
-    request.send().await?.error_for_status().map(drop)
+    client.get(format!("http://{name}:{port}/readyz")).send().await?.error_for_status()?;
+    Ok(())
 }
 
 #[cfg(test)]

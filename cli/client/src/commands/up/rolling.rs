@@ -16,7 +16,7 @@ use crate::error::{CommandError, CommandResult, code};
 /// The time for which the cluster must stay healthy. It is longer than it takes to notice a silent node.
 const STABLE_PERIOD: Duration = Duration::from_secs(4);
 
-/// A node and the way to its machine.
+/// A node and the server that it runs on.
 type NodeServer<'a> = (NodeId, Server<'a>);
 
 /// A command that changes one machine after another.
@@ -38,8 +38,7 @@ impl RollingChange<'_> {
             return Ok(());
         };
         let reason = format!("{reason}; nothing was changed");
-        let error = CommandError::new(code::PROBLEMS, self.action, reason);
-        Err(error.next("`pm cluster status` says what to do"))
+        Err(CommandError::new(code::PROBLEMS, self.action, reason).next("`pm cluster status` says what to do"))
     }
 
     /// Reaches all of these nodes before any is changed. `machines` are the destinations that the user has named.
@@ -52,37 +51,39 @@ impl RollingChange<'_> {
         let progress = &self.connection.progress;
         let connect = async |destination| {
             let server = uploader.connect(destination, progress).await?;
-            let facts = server.facts.node.as_ref();
-            let Some(node) = facts.filter(|node| node.cluster == self.before.status.id) else {
+            let Some(node) = server.facts.node.as_ref().filter(|node| node.cluster == self.before.status.id) else {
                 let reason = format!("{server} is not a node of this cluster");
                 return Err(CommandError::new(code::OTHER_CLUSTER, self.action, reason));
             };
             Ok::<_, CommandError>((node.id, server))
         };
+
         let mut servers = Vec::new();
         for machine in machines {
             servers.push(connect(Some(machine.clone())).await?);
         }
-        let login = Logins::load()?.get(&self.connection.url).cloned();
-        let remembered = login.map(|login| login.machines).unwrap_or_default();
+
+        let remembered =
+            Logins::load()?.get(&self.connection.url).map(|login| login.machines.clone()).unwrap_or_default();
         for node in nodes {
-            if servers.iter().all(|(reached, _)| *reached != node.id) {
-                let known = remembered.get(&node.id.0).cloned();
-                let usage = self.machines_usage;
-                let advice = format!("say how to reach node {}: `{usage}`", node.id);
-                let destination = known.unwrap_or_else(|| default_destination(node));
-                let (reached, server) = match connect(destination).await {
-                    // Another destination does not help if the files of the release are missing or wrong.
-                    Err(error) if error.code == code::FILE => return Err(error),
-                    connected => connected.map_err(|error| error.next(&advice))?,
-                };
-                if reached != node.id {
-                    let reason = format!("{server} is node {reached}");
-                    return Err(CommandError::failed(self.action, reason).next(advice));
-                }
-                servers.push((reached, server));
+            if servers.iter().any(|(reached, _)| *reached == node.id) {
+                continue;
             }
+
+            let advice = format!("say how to reach node {}: `{}`", node.id, self.machines_usage);
+            let destination = remembered.get(&node.id.0).cloned().unwrap_or_else(|| default_destination(node));
+            let (reached, server) = match connect(destination).await {
+                // Another destination does not help if the files of the release are missing or wrong.
+                Err(error) if error.code == code::FILE => return Err(error),
+                connected => connected.map_err(|error| error.next(&advice))?,
+            };
+            if reached != node.id {
+                let reason = format!("{server} is node {reached}");
+                return Err(CommandError::failed(self.action, reason).next(advice));
+            }
+            servers.push((reached, server));
         }
+
         servers.retain(|(reached, _)| nodes.iter().any(|node| node.id == *reached));
         servers.sort_by_key(|(node, _)| *node);
         servers.dedup_by_key(|(node, _)| *node);
@@ -91,9 +92,8 @@ impl RollingChange<'_> {
 
     /// Takes the next server from a list that is not empty. Pacemakers come after other nodes, and the leader last.
     pub(super) async fn take_next<'a>(&self, servers: &mut Vec<NodeServer<'a>>) -> NodeServer<'a> {
-        // The leader may have changed, so it is looked up each time.
-        let cluster = self.connection.client.cluster().await;
-        let leader = cluster.ok().and_then(|view| view.leader);
+        // The leader may have changed, so it is looked up each time. It only affects the order, so an error is ignored.
+        let leader = self.connection.client.cluster().await.ok().and_then(|view| view.leader);
         servers.sort_by_key(|&(id, _)| (Some(id) == leader, self.before.is_pacemaker(id), id));
         servers.remove(0)
     }
@@ -123,7 +123,7 @@ impl RollingChange<'_> {
     }
 }
 
-/// `root` at the node's address; none if that belongs to this machine.
+/// `root` at the node's address; none if the address belongs to this machine.
 fn default_destination(node: &Node) -> Option<String> {
     let address = node.description.address;
     let is_local = std::net::UdpSocket::bind((address, 0)).is_ok();

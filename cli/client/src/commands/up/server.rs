@@ -35,7 +35,8 @@ pub(super) async fn with_attempts<T>(
     progress: &Progress,
     mut again: impl AsyncFnMut() -> CommandResult<T>,
 ) -> CommandResult<T> {
-    let (mut outcome, mut repetitions) = (first, 0..REPETITIONS_MAX);
+    let mut outcome = first;
+    let mut repetitions = 0..REPETITIONS_MAX;
     loop {
         match outcome {
             Err(error) if error.code == code::UNREACHABLE && repetitions.next().is_some() => {
@@ -46,7 +47,7 @@ pub(super) async fn with_attempts<T>(
                     error.next("check the connection, and run the same command again: it continues where it stopped")
                 );
             }
-            ended => return ended,
+            final_outcome => return final_outcome,
         }
         host::delay(REPETITION_DELAY).await;
         outcome = again().await;
@@ -61,12 +62,12 @@ pub(super) struct Uploader {
     sockets: TempDir,
 }
 
-/// The way to a machine.
+/// Runs scripts on a machine, through `ssh` or directly.
 struct Shell<'a> {
     uploader: &'a Uploader,
     /// None for this machine.
     destination: Option<String>,
-    /// What makes a command run as root.
+    /// The prefix that makes a command run as root; empty if the user is root.
     sudo: &'static str,
 }
 
@@ -79,7 +80,7 @@ pub(super) struct Server<'a> {
     host: Option<String>,
     pub(super) facts: MachineFacts,
     /// The addresses at which visitors reach it, IPv4 first.
-    pub(super) public: Vec<std::net::IpAddr>,
+    pub(super) public_addresses: Vec<std::net::IpAddr>,
 }
 
 impl Uploader {
@@ -93,12 +94,15 @@ impl Uploader {
         })
     }
 
-    /// Connects to these machines, or if there are none, to this one.
+    /// Connects to these machines, or if there are none, to this machine.
     pub(super) async fn connect_all(&self, machines: &[String], progress: &Progress) -> CommandResult<Vec<Server<'_>>> {
-        let destinations = machines.iter().cloned().map(Some).chain(machines.is_empty().then_some(None));
+        if machines.is_empty() {
+            return Ok(vec![self.connect(None, progress).await?]);
+        }
+
         let mut servers = Vec::new();
-        for destination in destinations {
-            servers.push(self.connect(destination, progress).await?);
+        for machine in machines {
+            servers.push(self.connect(Some(machine.clone()), progress).await?);
         }
         Ok(servers)
     }
@@ -107,10 +111,12 @@ impl Uploader {
     pub(super) async fn connect(&self, destination: Option<String>, progress: &Progress) -> CommandResult<Server<'_>> {
         let mut shell = Shell { uploader: self, destination, sudo: "" };
         let action = format!("install pm on {shell}");
+
         let files = format!("{} {UPLOADED}", PROGRAMS.join(" "));
         let script = format!("echo; echo system $(uname -sm); echo user $(id -u); sha256sum {files} 2>/dev/null; true");
-        let found = shell.run(&script, io::empty(), &action)?;
-        let value = |label: &str| found.lines().find_map(|line| Some(line.strip_prefix(label)?.trim()));
+        let output = shell.run(&script, io::empty(), &action)?;
+        let value = |label: &str| output.lines().find_map(|line| Some(line.strip_prefix(label)?.trim()));
+
         let system = value("system").unwrap_or_default();
         let Some(architecture) = system.strip_prefix("Linux ") else {
             let reason = format!("it runs {system}, but a server needs Linux");
@@ -118,10 +124,12 @@ impl Uploader {
                 CommandError::new(code::NEEDS_LINUX, action, reason).next("name a Linux server: `pm up USER@HOST`")
             );
         };
+
         let wanted = self.programs.find(architecture).await?;
         if value("user") != Some("0") {
             shell.sudo = if shell.destination.is_some() { "sudo -n " } else { "sudo " };
         }
+        // `sha256sum` prints each path after its checksum.
         let program = match value(wanted.digest.as_str()) {
             Some(path) => path.into(),
             None => {
@@ -134,10 +142,11 @@ impl Uploader {
         if !wanted.is_current_exe() {
             shell.check_version(&program, &action)?;
         }
+
         Ok(Server {
             facts: shell.run_step(&program, &Step::Inspect, io::empty())?,
             host: shell.host(),
-            public: Vec::new(),
+            public_addresses: Vec::new(),
             shell,
             program,
         })
@@ -150,11 +159,12 @@ impl Shell<'_> {
         let program = program.to_string_lossy();
         let script = format!("echo; exec {} --version", quoted(&program));
         let output = self.run(&script, io::empty(), action)?;
-        let found = output.lines().last().unwrap_or_default();
-        if found.strip_prefix("pm ") == Some(VERSION) {
+        let version = output.lines().last().unwrap_or_default();
+
+        if version.strip_prefix("pm ") == Some(VERSION) {
             return Ok(());
         }
-        let reason = format!("the release has {found}, but this is pm {VERSION}");
+        let reason = format!("the release has {version}, but this is pm {VERSION}");
         Err(CommandError::new(code::FILE, action, reason).next(NAME_THE_RELEASE))
     }
 
@@ -162,8 +172,8 @@ impl Shell<'_> {
         let size = ByteSize(program.len() as u64);
         progress.line(&format!("{self}: uploading pm ({size})"));
         let script = format!(
-            "set -e; umask 022; file={UPLOADED}; mkdir -p ${{file%/*}}; cat >$file.partial; \
-             echo {digest}'  '$file.partial | sha256sum --check --quiet; chmod 755 $file.partial; mv $file.partial $file"
+            "set -e; umask 022; file={UPLOADED}; mkdir -p ${{file%/*}}; cat >$file.partial; echo {digest}'  \
+             '$file.partial | sha256sum --check --quiet; chmod 755 $file.partial; mv $file.partial $file"
         );
         self.run(&script, program, &format!("install pm on {self}"))?;
         Ok(UPLOADED.into())
@@ -195,21 +205,32 @@ impl Shell<'_> {
             Some(destination) => self.ssh(&[], destination),
             None => Command::new("sh"),
         };
-        command.args(self.destination.is_none().then_some("-c")).arg(line);
+        if self.destination.is_none() {
+            command.arg("-c");
+        }
+        command.arg(line);
+
         let program = command.get_program().display().to_string();
-        let child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn();
-        let mut child = child
-            .map_err(|error| CommandError::new(code::FILE, action, format!("could not start {program}: {error}")))?;
+        let mut child =
+            command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().map_err(|error| {
+                CommandError::new(code::FILE, action, format!("could not start {program}: {error}"))
+            })?;
         let sent = child.stdin.take().map(|mut pipe| io::copy(&mut input, &mut pipe).and_then(|_| pipe.flush()));
         let output = child.wait_with_output().map_err(|error| CommandError::file(action, &error))?;
+
         match (output.status.code(), sent) {
             // A step that fails early does not read all of its input, and says why.
-            (_, Some(Err(error))) if error.kind() != io::ErrorKind::BrokenPipe => Err(CommandError::file(action, &error)),
+            (_, Some(Err(error))) if error.kind() != io::ErrorKind::BrokenPipe => {
+                Err(CommandError::file(action, &error))
+            }
             (Some(0), _) => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
-            (Some(SSH_FAILED), _) => Err(CommandError::new(code::UNREACHABLE, action, "ssh failed; its own message is above")
-                .next(format!("check that `ssh {self}` works, and run this command again"))),
+            (Some(SSH_FAILED), _) => {
+                Err(CommandError::new(code::UNREACHABLE, action, "ssh failed; its own message is above")
+                    .next(format!("check that `ssh {self}` works, and run this command again")))
+            }
             _ => Err(CommandError::failed(action, "a command failed there; its own message is above").next(
-                "the user must be root, or allowed to use sudo without a password. If GLIBC is named, use a pm from `scripts/release`",
+                "the user must be root, or allowed to use sudo without a password. \
+                 If GLIBC is named, use a pm from `scripts/release`",
             )),
         }
     }
@@ -219,6 +240,7 @@ impl Shell<'_> {
         let request = format!("{}\n", serde_json::json!(step));
         let script = format!("exec {} machine", quoted(&program.to_string_lossy()));
         let output = self.run(&script, request.as_bytes().chain(payload), &action)?;
+
         let response: Result<T, StepError> = serde_json::from_str(output.lines().last().unwrap_or_default())
             .map_err(|_| CommandError::failed(action, "its response is incomplete"))?;
         response.map_err(|StepError { code, doing: action, why: reason, next }| {
@@ -249,7 +271,7 @@ impl Server<'_> {
         self.run_step_with(step, io::empty())
     }
 
-    /// The same for a step that reads more input.
+    /// Carries out a step that also reads `payload` from its input.
     pub(super) fn run_step_with<T: DeserializeOwned>(&self, step: &Step, payload: impl Read) -> CommandResult<T> {
         self.shell.run_step(&self.program, step, payload)
     }
@@ -282,7 +304,7 @@ impl Server<'_> {
         self.shell.destination.as_ref()
     }
 
-    /// The address or name at which the user reaches it, which behind NAT is not its own.
+    /// The address or name at which the user reaches the machine. Behind NAT, that is not its own address.
     pub(super) fn host(&self) -> &str {
         self.host.as_ref().unwrap_or(&self.facts.address)
     }

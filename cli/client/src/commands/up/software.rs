@@ -24,18 +24,19 @@ pub(super) async fn install(
         Some(connection) => names(&connection.nodes(ACTION).await?),
         None => names(&restore.map(Restore::former_nodes).unwrap_or_default()),
     };
+
     thread::scope(|scope| {
         let mut running = Vec::new();
         for server in servers {
             let missing: Vec<String> = server.run_step(&Step::FindMissing { names: names.clone() })?;
             if !missing.is_empty() {
                 progress.line(&format!("{server}: installing {}", missing.join(" ")));
-                running.push((
-                    server,
-                    scope.spawn(move || server.run_step::<Option<String>>(&Step::AddSoftware { names: names.clone() })),
-                ));
+                let thread =
+                    scope.spawn(move || server.run_step::<Option<String>>(&Step::AddSoftware { names: names.clone() }));
+                running.push((server, thread));
             }
         }
+
         progress.spin("installing packages, which takes a few minutes …");
         for (server, thread) in running {
             if let Some(reason) = thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))? {
@@ -50,7 +51,7 @@ pub(super) async fn install(
     })
 }
 
-/// The standard set, and the software of these nodes: a new one must be able to take over their instances.
+/// The standard set, and the software of these nodes: a new node must be able to take over their instances.
 fn names(nodes: &[Node]) -> Vec<String> {
     let is_wanted = |software: &&Software| {
         STANDARD.contains(&software.name()) || nodes.iter().any(|node| software.is_offered_by(&node.description))

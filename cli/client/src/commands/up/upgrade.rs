@@ -28,11 +28,11 @@ pub(crate) async fn run(connection: &Connection, arguments: &UpgradeArguments) -
         timeout: arguments.timeout.0.duration(),
         machines_usage: "pm cluster upgrade USER@HOST",
     };
-    let expected = unfinished(connection)?.unwrap_or_else(|| before.instances());
+    let expected = healthy_before_earlier_attempt(connection)?.unwrap_or_else(|| before.instances());
     rolling.check_healthy(&expected)?;
+
     let uploader = Uploader::new(arguments.ssh_config.clone())?;
-    let machines = &arguments.machines;
-    let mut servers = rolling.connect(&uploader, &before.nodes, machines).await?;
+    let mut servers = rolling.connect(&uploader, &before.nodes, &arguments.machines).await?;
     servers.retain(|(_, server)| !server.is_up_to_date());
     check_no_downgrade(&before, &servers)?;
     record_progress(connection, Some(&expected))?;
@@ -49,15 +49,17 @@ pub(crate) async fn run(connection: &Connection, arguments: &UpgradeArguments) -
             result = rolling.wait_until_healthy(regression, Instant::now()).await;
         }
         if let Err(error) = result {
-            return Err(stopped(connection, error, &before, &upgraded).await);
+            return Err(with_rollback_advice(connection, error, &before, &upgraded).await);
         }
     }
+
     record_progress(connection, None)?;
     let mut problems = connection.get(&network::VIEW, (), ACTION).await?.problems;
     problems.extend(connection.get(&common::api::isolation::VIEW, (), ACTION).await?.problems);
     for problem in problems {
         connection.inform(&format!("notice: {problem}"));
     }
+
     let nodes: Vec<NodeId> = upgraded.iter().map(|(node, _)| *node).collect();
     connection.print(&json!({ "version": VERSION, "upgraded": nodes }), |_| {
         if nodes.is_empty() {
@@ -68,8 +70,9 @@ pub(crate) async fn run(connection: &Connection, arguments: &UpgradeArguments) -
     })
 }
 
-/// The instances that were healthy before an earlier attempt with this program. Those that it broke must still count.
-fn unfinished(connection: &Connection) -> CommandResult<Option<HealthyInstances>> {
+/// The instances that were healthy before an unfinished attempt with this program. Instances that the attempt broke
+/// must still be expected to become healthy.
+fn healthy_before_earlier_attempt(connection: &Connection) -> CommandResult<Option<HealthyInstances>> {
     let upgrade = Logins::load()?.get(&connection.url).and_then(|login| login.upgrade.clone());
     Ok(upgrade.filter(|(version, _)| version == VERSION).map(|(_, instances)| instances))
 }
@@ -99,14 +102,14 @@ fn check_no_downgrade(health: &ClusterHealth, servers: &[(NodeId, Server<'_>)]) 
     Err(CommandError::failed(ACTION, reason).next("install the newest pm here first"))
 }
 
-/// Compares versions by the time of their commits. One without a time is neither newer nor older.
-fn is_newer(one: &str, other: &str) -> bool {
+/// Compares versions by the time of their commits. A version without a time is neither newer nor older.
+fn is_newer(version: &str, other: &str) -> bool {
     let time = |version| str::split_once(version, '+')?.1.rsplit_once('.').map(|(time, _)| time);
-    time(one).zip(time(other)).is_some_and(|(one, other)| one > other)
+    time(version).zip(time(other)).is_some_and(|(time, other_time)| time > other_time)
 }
 
 /// Adds to an error how to go back, if that is still possible.
-async fn stopped(
+async fn with_rollback_advice(
     connection: &Connection,
     mut error: CommandError,
     before: &ClusterHealth,
@@ -120,11 +123,15 @@ async fn stopped(
         // The version is compared, because the last machine may have failed before its program was replaced.
         let commands = upgraded.iter().rev().map(|(_, server)| {
             let path = server.facts.program.path.display();
-            let script = format!("{path} --version | grep -qF {VERSION} && install {PREVIOUS} {path} && systemctl stop paasmaker && systemctl start paasmaker");
+            let script = format!(
+                "{path} --version | grep -qF {VERSION} && install {PREVIOUS} {path} && systemctl stop paasmaker && \
+                 systemctl start paasmaker"
+            );
             format!("\n  on {server}, as root: sh -c {}", quoted(&script))
         });
         format!("To go back, run:{}", commands.collect::<String>())
     };
+
     error.reason = format!("{}\nThe upgrade has stopped, and no other machine was changed. {advice}", error.reason);
     error.next.get_or_insert_with(|| "to continue, fix the cause and run `pm cluster upgrade` again".to_owned());
     error
@@ -136,11 +143,12 @@ mod tests {
 
     #[test]
     fn versions_are_ordered_by_the_time_of_their_commits() {
-        let (early, late) = ("0.1.0+20261226.0603.ffffffff", "0.1.0+20261226.1015.00000000");
+        let early = "0.1.0+20261226.0603.ffffffff";
+        let late = "0.1.0+20261226.1015.00000000";
 
         assert!(is_newer(late, early));
-        for (one, other) in [(early, late), (late, late), ("0.1.0", early), (late, "0.1.0+dev")] {
-            assert!(!is_newer(one, other), "{one} {other}");
+        for (version, other) in [(early, late), (late, late), ("0.1.0", early), (late, "0.1.0+dev")] {
+            assert!(!is_newer(version, other), "{version} {other}");
         }
     }
 }

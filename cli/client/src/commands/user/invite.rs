@@ -25,7 +25,8 @@ use crate::terminal::value::Time;
 
 /// The user that `pm up` invites.
 const FIRST_ADMINISTRATOR: &str = "admin";
-/// Short, because the link stays in terminals and CI logs, and `pm up` can print another.
+/// The lifetime of the first invitation. It is short, because the link stays in terminals and CI logs, and `pm up` can
+/// print another link.
 const FIRST_INVITATION_TTL: Span = Span::seconds(24 * 3600);
 
 /// Arguments of `pm user invite`.
@@ -66,6 +67,7 @@ pub(super) async fn run(connection: &Connection, arguments: &InviteArguments) ->
         None if has_scope => Some(UserRole::Developer),
         given => given,
     };
+
     let console_url = console_url(connection, &action).await?;
     let invitation = format!("{PREFIX}{}", random_text()?);
     let request = InviteUser {
@@ -75,20 +77,27 @@ pub(super) async fn run(connection: &Connection, arguments: &InviteArguments) ->
         role: role.map(|role| GrantedRole { role, workspace: arguments.within.clone(), application }),
     };
     let user = connection.change(&INVITE, (), &request, &action).await?;
-    let authority = Logins::load()?.get(&connection.url).and_then(|login| login.authority.clone());
-    // An SSH session has no login.
-    let authority = authority.or_else(|| std::env::var("PM_CA").ok()).and_then(|text| fingerprint(&text).ok());
-    let known_by = authority.map_or_else(String::new, |one| format!(" --fingerprint {one}"));
+
+    let authority = Logins::load()?
+        .get(&connection.url)
+        .and_then(|login| login.authority.clone())
+        // An SSH session has no login.
+        .or_else(|| std::env::var("PM_CA").ok())
+        .and_then(|text| fingerprint(&text).ok());
+    let fingerprint_flag = authority.map_or_else(String::new, |authority| format!(" --fingerprint {authority}"));
     let url = connection.public_url().await;
     let invited = InviteOutput { link: link(&console_url, &invitation), invitation, person: user };
     connection.print(&invited, |InviteOutput { invitation, link, person: user }| {
         let end = user.invited_until.map_or_else(String::new, until);
-        let roles = match user.roles.is_empty() {
-            true => format!("\n`{name}` has no role yet, and sees nothing. To give one: pm user role {name} ROLE\n"),
-            false => String::new(),
+        let roles = if user.roles.is_empty() {
+            format!("\n`{name}` has no role yet, and sees nothing. To give one: pm user role {name} ROLE\n")
+        } else {
+            String::new()
         };
         format!(
-            "{invitation}\n\nSend this link to `{name}`, who chooses a password there. It works once, and expires {end}:\n  {link}\nWithout a browser, enter the invitation from the first line here:\n  pm login {url}{known_by} --invitation\n{roles}"
+            "{invitation}\n\nSend this link to `{name}`, who chooses a password there. It works once, and expires \
+             {end}:\n  {link}\nWithout a browser, enter the invitation from the first line here:\n  pm login \
+             {url}{fingerprint_flag} --invitation\n{roles}"
         )
     })
 }
@@ -102,6 +111,7 @@ pub(crate) async fn first_administrator_link(
     if !needs_first_administrator(&connection.get(&LIST, (), action).await?) {
         return Ok(None);
     }
+
     let invitation = format!("{PREFIX}{}", random_text()?);
     let request = InviteUser {
         name: FIRST_ADMINISTRATOR.parse().expect("the name is valid"),
@@ -118,7 +128,7 @@ fn needs_first_administrator(users: &[UserView]) -> bool {
         let is_administrator = user
             .roles
             .iter()
-            .any(|one| one.role == UserRole::Admin && one.workspace.is_none() && one.application.is_none());
+            .any(|grant| grant.role == UserRole::Admin && grant.workspace.is_none() && grant.application.is_none());
         if is_administrator { user.logs_in == LoginKind::Invited } else { user.name.as_str() != FIRST_ADMINISTRATOR }
     })
 }

@@ -53,13 +53,14 @@ pub(super) async fn run(connection: &Connection, verb: &KeyVerb) -> CommandResul
 async fn add(connection: &Connection, file: &Path, user: Option<UserName>) -> CommandResult {
     let action = format!("add the SSH key in {}", file.display());
     let public_key = text_file::read(file)?;
-    // The cluster refuses it too, but it must not leave this machine.
+    // The cluster refuses a private key too, but the key must not even leave this machine.
     if public_key.contains("PRIVATE KEY") || public_key.contains("PuTTY-User-Key-File") {
         let error = CommandError::usage(action, "this is a private key");
         return Err(error.next("add the public one, whose file ends with `.pub`"));
     }
-    let new = NewSshKey { public_key, user };
-    let added = connection.change(&ADD, (), &new, &action).await.map_err(|error| {
+
+    let request = NewSshKey { public_key, user };
+    let added = connection.change(&ADD, (), &request, &action).await.map_err(|error| {
         if error.code == ProblemCode::NoSession {
             error.next("name the user with --user NAME; `pm user invite NAME` creates one")
         } else {

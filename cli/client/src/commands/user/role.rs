@@ -64,8 +64,9 @@ fn role(text: &str) -> Result<RoleArgument, String> {
     if text.eq_ignore_ascii_case("none") {
         return Ok(RoleArgument(None));
     }
-    let role: Result<UserRole, _> = text.parse();
-    role.map(|role| RoleArgument(Some(role))).map_err(|error| format!("{error}; `none` removes a role"))
+    text.parse::<UserRole>()
+        .map(|role| RoleArgument(Some(role)))
+        .map_err(|error| format!("{error}; `none` removes a role"))
 }
 
 pub(super) async fn run(connection: &Connection, arguments: &RoleArguments) -> CommandResult {
@@ -80,8 +81,10 @@ pub(super) async fn run(connection: &Connection, arguments: &RoleArguments) -> C
         workspace: arguments.within.clone(),
         application: connection.application_id(arguments.app.as_ref()).await?,
     };
+
     let action = format!("change the role of `{name}`");
     connection.change(&SET_ROLE, (), &request, &action).await?;
+
     connection.print(&request, |request| {
         let scope = match (&arguments.app, &arguments.within) {
             (Some(application), _) => format!("`{application}`"),

@@ -24,7 +24,8 @@ pub(crate) struct SetArguments {
     /// A variable for all its applications, or removes one without a value; may be repeated.
     #[arg(long = "env", value_name = "NAME=VALUE", value_parser = variable)]
     variables: Vec<(VariableName, String)>,
-    /// A secret for all its applications, from the terminal or standard input; `--env NAME=` removes it; may be repeated.
+    /// A secret for all its applications, from the terminal or standard input; `--env NAME=` removes it; may be
+    /// repeated.
     #[arg(long = "secret", value_name = "NAME")]
     secrets: Vec<VariableName>,
     /// A tag that applications see in PM_METADATA, or removes one without a value; may be repeated.
@@ -34,7 +35,12 @@ pub(crate) struct SetArguments {
     #[arg(long = "node-tag", value_name = "KEY=VALUE", value_parser = value::pair)]
     node_tags: Vec<(String, String)>,
     /// Whether its applications may have custom domains.
-    #[arg(long, value_name = "yes|no", hide_possible_values = true, value_parser = clap::builder::BoolishValueParser::new())]
+    #[arg(
+        long,
+        value_name = "yes|no",
+        hide_possible_values = true,
+        value_parser = clap::builder::BoolishValueParser::new()
+    )]
     domains: Option<bool>,
     /// The time without requests after which instances sleep, such as 6h, or `never`.
     #[arg(long, value_name = "TIME", value_parser = period)]
@@ -64,7 +70,7 @@ fn variable(text: &str) -> Result<(VariableName, String), String> {
 }
 
 impl SetArguments {
-    /// The change that they ask for.
+    /// The change that the arguments ask for.
     pub(super) fn change(&self, before: &WorkspacePolicy) -> WorkspaceChange {
         let non_empty = |value: &String| Some(value.clone()).filter(|value| !value.is_empty());
         let mut policy = WorkspacePolicy {
@@ -75,6 +81,7 @@ impl SetArguments {
         };
         policy.node_tags.extend(self.node_tags.iter().map(|(key, value)| (key.clone(), value.as_str().into())));
         policy.node_tags.retain(|_, value| value != "");
+
         WorkspaceChange {
             tags: self.tags.iter().map(|(key, value)| (key.clone(), non_empty(value).map(Into::into))).collect(),
             variables: self.variables.iter().map(|(name, value)| (name.clone(), non_empty(value))).collect(),
@@ -83,7 +90,8 @@ impl SetArguments {
         }
     }
 
-    /// Removes the secrets that `--env NAME=` names, and reads the new ones, which replace variables of the same name.
+    /// Removes the secrets that `--env NAME=` names, and reads the new secrets, which replace variables of the same
+    /// name.
     pub(super) fn add_secrets(&self, before: &Workspace, change: &mut WorkspaceChange) -> CommandResult {
         let action = format!("change workspace `{}`", self.stub);
         for name in before.secrets.iter().chain(&self.secrets) {
@@ -96,6 +104,7 @@ impl SetArguments {
             }
             change.secrets.insert(name.clone(), None);
         }
+
         let mut input = Secrets::new(&action);
         for name in &self.secrets {
             let value = if self.secrets.len() == 1 {
@@ -119,17 +128,17 @@ pub(super) async fn send(connection: &Connection, stub: &WorkspaceStub, change: 
 
 pub(super) async fn find(connection: &Connection, stub: &WorkspaceStub) -> CommandResult<Workspace> {
     let action = format!("find workspace `{stub}`");
-    let all = connection.workspaces(&action).await?;
+    let workspaces = connection.workspaces(&action).await?;
     let missing = || CommandError::failed(&action, "there is no such workspace").next("`pm workspace list` lists them");
-    all.into_iter().find(|one| one.stub == *stub).ok_or_else(missing)
+    workspaces.into_iter().find(|workspace| workspace.stub == *stub).ok_or_else(missing)
 }
 
 /// The limits, variables and policy of the preset, or of another workspace.
 pub(super) async fn load_template(
     connection: &Connection,
-    model: &WorkspaceStub,
+    template: &WorkspaceStub,
 ) -> CommandResult<(WorkspaceLimits, WorkspaceChange)> {
-    if model.as_str() == FREE_PRESET {
+    if template.as_str() == FREE_PRESET {
         let policy = WorkspacePolicy {
             forbids_domains: true,
             sleep: Some(Span::seconds(6 * 3600)),
@@ -139,24 +148,26 @@ pub(super) async fn load_template(
         let limits = WorkspaceLimits { instances: Some(3), ..WorkspaceLimits::default() };
         return Ok((limits, WorkspaceChange { policy: Some(policy), ..WorkspaceChange::default() }));
     }
-    let Workspace { limits, variables, policy, .. } = find(connection, model).await?;
+
+    let Workspace { limits, variables, policy, .. } = find(connection, template).await?;
     let variables = variables.into_iter().map(|(name, value)| (name, Some(value))).collect();
     Ok((limits, WorkspaceChange { variables, policy: Some(policy), ..WorkspaceChange::default() }))
 }
 
 /// The variables and the policy of a workspace, one line each.
 pub(super) fn describe(Workspace { tags, variables, secrets, policy, .. }: &Workspace) -> String {
-    let pairs = |all: &std::collections::BTreeMap<String, serde_json::Value>| {
-        let items = all
-            .iter()
-            .map(|(key, value)| format!("{key}={}", value.as_str().map_or_else(|| value.to_string(), str::to_owned)));
-        items.collect::<Vec<_>>().join(" ")
+    let pairs = |tags: &std::collections::BTreeMap<String, serde_json::Value>| {
+        tags.iter()
+            .map(|(key, value)| format!("{key}={}", value.as_str().map_or_else(|| value.to_string(), str::to_owned)))
+            .collect::<Vec<_>>()
+            .join(" ")
     };
     let variables: Vec<String> = variables.iter().map(|(name, value)| format!("{name}={value}")).collect();
     let secrets: Vec<&str> = secrets.iter().map(VariableName::as_str).collect();
     let after = |span: Span| {
         if span < Span::seconds(60) { format!("after {span}") } else { format!("after {}", span.rounded()) }
     };
+
     let lines = [
         ("variables", variables.join(" ")),
         ("secrets", secrets.join(" ")),
@@ -167,8 +178,8 @@ pub(super) fn describe(Workspace { tags, variables, secrets, policy, .. }: &Work
         ("expiry", policy.expiry.map_or_else(|| "never".to_owned(), after)),
     ];
     lines
-        .map(|(what, text)| {
-            format!("{what:<10} {}\n", if text.is_empty() { "-".into() } else { host::printable(&text) })
+        .map(|(label, text)| {
+            format!("{label:<10} {}\n", if text.is_empty() { "-".into() } else { host::printable(&text) })
         })
         .concat()
 }

@@ -10,48 +10,49 @@ use crate::error::{CommandError, CommandResult};
 ///
 /// An address without a scheme is looked up in the logins. If it is unknown, it means `pm dev` (http) on this machine,
 /// and a cluster (https) on any other.
-pub(crate) fn resolve_url(typed: &str, logins: &Logins) -> CommandResult<String> {
-    let parts = typed.split(',').map(str::trim).filter(|url| !url.is_empty());
-    let resolved: Option<Vec<String>> = parts.map(|url| resolve_one(url, logins)).collect();
+pub(crate) fn resolve_url(text: &str, logins: &Logins) -> CommandResult<String> {
+    let resolved: Option<Vec<String>> =
+        text.split(',').map(str::trim).filter(|url| !url.is_empty()).map(|url| resolve_one(url, logins)).collect();
     resolved.filter(|urls| !urls.is_empty()).map(|urls| urls.join(",")).ok_or_else(|| {
-        let reason = format!("`{typed}` is not the URL of a cluster");
+        let reason = format!("`{text}` is not the URL of a cluster");
         CommandError::failed("reach a cluster", reason)
             .next("a URL looks like https://10.0.0.1:4250; that of `pm dev` is http://127.0.0.1:4250")
     })
 }
 
-fn resolve_one(typed: &str, logins: &Logins) -> Option<String> {
-    let typed = typed.trim_end_matches('/');
-    let (scheme, rest) = match typed.split_once("://") {
+fn resolve_one(text: &str, logins: &Logins) -> Option<String> {
+    let text = text.trim_end_matches('/');
+    let (scheme, rest) = match text.split_once("://") {
         Some((scheme, rest)) => (Some(scheme.to_ascii_lowercase()), rest),
-        None => (None, typed),
+        None => (None, text),
     };
     let authority: Authority = rest.split('/').next()?.parse().ok()?;
     let is_port_valid = authority.port().is_some() || authority.as_str() == authority.host();
     if authority.host().is_empty() || !is_port_valid || rest.contains('@') {
         return None;
     }
+
     if let Some(scheme) = scheme {
         let is_http = matches!(scheme.as_str(), "http" | "https");
         let url = format!("{scheme}://{rest}");
         return is_http.then(|| find_in_logins(&url, logins).unwrap_or(url));
     }
+
     let rest = match authority.port() {
         Some(_) => rest.to_owned(),
         None => format!("{rest}:{DEFAULT_API_PORT}"),
     };
     let candidates = ["https", "http"].map(|scheme| format!("{scheme}://{rest}"));
-    let known = candidates.iter().find_map(|url| find_in_logins(url, logins));
+    let logged_in = candidates.iter().find_map(|url| find_in_logins(url, logins));
     let [https, http] = candidates;
     let default = if is_this_machine(authority.host()) { http } else { https };
-    Some(known.unwrap_or(default))
+    Some(logged_in.unwrap_or(default))
 }
 
 /// The same URL in the logins. `pm dev` logs in to 127.0.0.1, but people type localhost.
 fn find_in_logins(url: &str, logins: &Logins) -> Option<String> {
     let numeric = url.replacen("://localhost:", "://127.0.0.1:", 1);
-    let mut names = [url.to_owned(), numeric].into_iter();
-    names.find(|url| logins.get(url).is_some())
+    [url.to_owned(), numeric].into_iter().find(|url| logins.get(url).is_some())
 }
 
 fn is_this_machine(host: &str) -> bool {
@@ -72,7 +73,7 @@ mod tests {
         logins.choose("https://127.0.0.7:4250", Some(login.clone()));
         logins.choose("http://127.0.0.1:4999", Some(login));
 
-        for (typed, resolved) in [
+        for (text, resolved) in [
             ("http://127.0.0.1:4250", "http://127.0.0.1:4250"),
             ("https://10.0.0.1:4250/", "https://10.0.0.1:4250"),
             ("HTTPS://pm.example.com/api", "https://pm.example.com/api"),
@@ -86,15 +87,15 @@ mod tests {
             ("127.0.0.7:4250", "https://127.0.0.7:4250"),
             ("10.0.0.1, 10.0.0.2:1,", "https://10.0.0.1:4250,https://10.0.0.2:1"),
         ] {
-            assert_eq!(resolve_url(typed, &logins).unwrap(), resolved, "{typed}");
+            assert_eq!(resolve_url(text, &logins).unwrap(), resolved, "{text}");
         }
     }
 
     #[test]
     fn invalid_url_is_quoted_in_the_error() {
-        for typed in ["", ",", "http://", "ftp://10.0.0.1", "a b", "http://10.0.0.1:99999", "10.0.0.1:port"] {
-            let error = resolve_url(typed, &Logins::default()).unwrap_err();
-            assert!(error.reason.contains(&format!("`{typed}`")), "{error}");
+        for text in ["", ",", "http://", "ftp://10.0.0.1", "a b", "http://10.0.0.1:99999", "10.0.0.1:port"] {
+            let error = resolve_url(text, &Logins::default()).unwrap_err();
+            assert!(error.reason.contains(&format!("`{text}`")), "{error}");
         }
     }
 }

@@ -32,21 +32,22 @@ impl<'a> JobOutput<'a> {
 
     /// Prints output as it arrives, and never returns: `follow_steps` notices the end of the job.
     pub(super) async fn stream(&self) {
-        while !self.step(true).await {}
+        while !self.read_chunk(true).await {}
         std::future::pending::<()>().await;
     }
 
     /// Prints the rest of the output once the job has ended.
     pub(super) async fn rest(&self) {
-        while !self.step(false).await {}
+        while !self.read_chunk(false).await {}
+
         let partial = self.partial.take();
         if !partial.is_empty() {
             self.show(&partial);
         }
     }
 
-    /// Reads once. Returns true at the end.
-    async fn step(&self, follow: bool) -> bool {
+    /// Reads and prints a chunk of the log. Returns true at the end.
+    async fn read_chunk(&self, follow: bool) -> bool {
         let client = &self.connection.client;
         match client.job_log(self.job, self.offset.get(), follow).await {
             Ok(chunk) => {
@@ -96,11 +97,11 @@ impl<'a> Parts<'a> {
         Self { connection, outputs: RefCell::default() }
     }
 
-    /// Adds the parts that are new among `all`.
-    pub(super) fn update(&self, all: &[JobId]) {
+    /// Adds the parts that are new among the job's `parts`.
+    pub(super) fn update(&self, parts: &[JobId]) {
         let mut outputs = self.outputs.borrow_mut();
-        let new = all.iter().skip(outputs.len());
-        outputs.extend(new.map(|part| Rc::new(JobOutput::new(self.connection, *part))));
+        let new_parts = parts.iter().skip(outputs.len());
+        outputs.extend(new_parts.map(|part| Rc::new(JobOutput::new(self.connection, *part))));
     }
 
     /// Prints output as it arrives, and never returns.
@@ -109,7 +110,8 @@ impl<'a> Parts<'a> {
             host::delay(RETRY_INTERVAL).await;
             let outputs = self.outputs.borrow().clone();
             for output in outputs {
-                output.step(false).await;
+                // The next round tries again, and `rest` reports a failure that lasts.
+                output.read_chunk(false).await.ok();
             }
         }
     }

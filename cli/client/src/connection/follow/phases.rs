@@ -4,7 +4,7 @@ use common::job::{Job, JobKind, JobState, Step, StepName};
 
 /// Consecutive steps that share a line of output.
 pub(super) struct Phase {
-    /// All of its steps as one, with the name of the first.
+    /// All of its steps combined into one step, with the name of the first.
     pub(super) step: Step,
     /// Its title while it runs.
     pub(super) activity: &'static str,
@@ -15,8 +15,10 @@ pub(super) struct Phase {
 impl Phase {
     /// The phases of a job, in order.
     pub(super) fn all(job: &Job) -> Vec<Self> {
-        let groups = job.steps.chunk_by(|first, second| titles(job, first) == titles(job, second));
-        groups.map(|steps| Self::new(job, steps)).collect()
+        job.steps
+            .chunk_by(|first, second| titles(job, first) == titles(job, second))
+            .map(|steps| Self::new(job, steps))
+            .collect()
     }
 
     /// The phase of one or more steps.
@@ -25,15 +27,19 @@ impl Phase {
         let unfinished = steps.iter().find(|step| step.state != JobState::Succeeded);
         let last = unfinished.unwrap_or(&steps[steps.len() - 1]);
         let mut step = steps[0].clone();
-        (step.state, step.ended) = (last.state, last.ended);
+        step.state = last.state;
+        step.ended = last.ended;
         Self { step, activity, result }
     }
 
     /// The line of a phase that has succeeded or failed.
     pub(super) fn line(&self) -> String {
-        let times = self.step.started.zip(self.step.ended);
-        let duration = times.map(|(started, ended)| format!(" ({})", ended.since(started).rounded()));
-        let duration = duration.unwrap_or_default();
+        let duration = self
+            .step
+            .started
+            .zip(self.step.ended)
+            .map(|(started, ended)| format!(" ({})", ended.since(started).rounded()))
+            .unwrap_or_default();
         if self.step.state == JobState::Failed {
             format!("  {} FAILED{duration}", self.activity)
         } else {
@@ -83,11 +89,14 @@ mod tests {
 
     /// The lines of a deployment whose steps take a second each. All but the last have succeeded.
     fn lines(names: &str, last_state: &str) -> Vec<String> {
-        let steps = names.split(' ').enumerate().map(|(index, name)| {
-            let state = if names.ends_with(name) { last_state } else { "succeeded" };
-            json!({"name": name, "state": state, "started": index * 1000, "ended": (index + 1) * 1000})
-        });
-        let steps: Vec<_> = steps.collect();
+        let steps: Vec<_> = names
+            .split(' ')
+            .enumerate()
+            .map(|(index, name)| {
+                let state = if names.ends_with(name) { last_state } else { "succeeded" };
+                json!({"name": name, "state": state, "started": index * 1000, "ended": (index + 1) * 1000})
+            })
+            .collect();
         let job = json!({"id": 1, "kind": "deploy", "application": 1, "version": 1, "version_number": 1,
             "state": last_state, "created": 0, "steps": steps});
         let job: Job = serde_json::from_value(job).unwrap();

@@ -94,13 +94,11 @@ fn output_for(name: &str) -> String {
     let options = RecognitionOptions { existing: None, ..RecognitionOptions::new(project::Approach::Language) };
     match recognise(&folder(name), None, options) {
         Err(unknown) => unknown.to_string(),
-        Ok(taken) => {
-            let text = &taken.manifest;
-            let checked = manifest::parse(text);
-            let checked = checked.unwrap_or_else(|faults| panic!("{name}: {faults:?}\n{text}"));
+        Ok(detected) => {
+            let text = &detected.manifest;
+            let checked = manifest::parse(text).unwrap_or_else(|faults| panic!("{name}: {faults:?}\n{text}"));
             assert_eq!(checked.notices, [], "{name}: {text}");
-            let all = [taken.reasons(), taken.notices(), vec![taken.manifest]];
-            all.concat().join("\n")
+            [detected.reasons(), detected.notices(), vec![detected.manifest]].concat().join("\n")
         }
     }
 }
@@ -113,8 +111,9 @@ fn projects_from_other_platforms_are_never_silently_misread() {
             assert!(output.contains(part), "{name}: {part} is missing in\n{output}");
         }
     }
-    let folders = fs::read_dir(folder("")).unwrap();
-    let folders: BTreeSet<String> = folders.map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect();
+
+    let folders: BTreeSet<String> =
+        fs::read_dir(folder("")).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect();
     let expected = EXPECTED.map(|(name, _)| name.to_owned());
     assert_eq!(folders, BTreeSet::from(expected));
 }

@@ -19,17 +19,26 @@ const ENDINGS: [&str; 2] = [".yaml", ".yml"];
 /// The name of a YAML file without its ending; none for other paths and addresses.
 pub(super) fn stem(location: &str) -> Option<&str> {
     let name = location.rsplit('/').next()?;
-    ENDINGS.iter().find_map(|end| name.strip_suffix(end))
+    ENDINGS.iter().find_map(|ending| name.strip_suffix(ending))
 }
 
 impl Source {
     /// Copies a compose file into a directory with its name.
     pub(super) fn from_compose_file(path: &Path) -> CommandResult<Option<Self>> {
         let location = path.to_string_lossy();
-        let bytes = stem(&location).filter(|_| path.is_file()).and_then(|_| read(fs::File::open(path).ok()?).ok());
         // A file with a usual name belongs to its directory, which has its `.env` and what it mounts.
-        let bytes = bytes.filter(|bytes| !common::manifest::is_manifest(bytes) && !is_usual(&location));
-        bytes.map(|bytes| Self::with_compose_file(&location, &bytes)).transpose()
+        if stem(&location).is_none() || !path.is_file() || is_usual(&location) {
+            return Ok(None);
+        }
+        // A file that cannot be read is treated like any other path.
+        let Ok(bytes) = fs::File::open(path).and_then(read) else {
+            return Ok(None);
+        };
+        if common::manifest::is_manifest(&bytes) {
+            return Ok(None);
+        }
+
+        Self::with_compose_file(&location, &bytes).map(Some)
     }
 
     /// Downloads a compose file into a directory with its name.
@@ -39,14 +48,16 @@ impl Source {
             let client = node::http::following_redirects().timeout(TIMEOUT).build()?;
             let mut response = client.get(url).send().await?.error_for_status()?;
             let mut bytes = Vec::new();
-            while let Some(chunk) = response.chunk().await?.filter(|_| bytes.len() <= MANIFEST_MAX_BYTES) {
+            while let Some(chunk) = response.chunk().await?
+                && bytes.len() <= MANIFEST_MAX_BYTES
+            {
                 bytes.extend(chunk);
             }
             Ok(bytes)
         };
-        let runtime = host::single_threaded_runtime();
-        let runtime = runtime.map_err(|error| CommandError::file(&action, &error))?;
-        // Callers may be in another runtime.
+
+        let runtime = host::single_threaded_runtime().map_err(|error| CommandError::file(&action, &error))?;
+        // The download has its own thread, because callers may be in another runtime.
         let downloaded = std::thread::scope(|scope| scope.spawn(move || runtime.block_on(download)).join());
         let bytes =
             downloaded.unwrap_or_else(|panic| std::panic::resume_unwind(panic)).map_err(|error: reqwest::Error| {
@@ -61,7 +72,8 @@ impl Source {
             let reason = format!("a compose file can have at most {MANIFEST_MAX_BYTES} bytes");
             return Err(CommandError::new(code::FILE, action, reason));
         }
-        let parent = location.rsplit('/').nth(1).filter(|_| is_usual(location));
+
+        let parent = if is_usual(location) { location.rsplit('/').nth(1) } else { None };
         let name = parent.or_else(|| stem(location)).filter(|name| !name.trim_matches('.').is_empty());
         let fetched = create_temp_dir(&action)?;
         let directory = fetched.path().join(name.unwrap_or("source"));

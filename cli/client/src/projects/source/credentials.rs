@@ -21,7 +21,7 @@ const HELPER: &str = r#"!f() { printf 'username=%s\npassword=%s\n' "$PM_GIT_USER
 #[derive(Debug, Default)]
 pub(crate) struct Credentials {
     variables: Vec<(&'static str, OsString)>,
-    /// Deleted together with this.
+    /// The files with the keys, which are deleted when the credentials are dropped.
     _files: Option<TemporaryDirectory>,
 }
 
@@ -46,22 +46,26 @@ impl Credentials {
                 ("GIT_CONFIG_VALUE_0", HELPER.into()),
             ]);
         }
-        let files = TemporaryDirectory::new();
-        let files = files.map_err(|error| CommandError::file("create a directory for keys", &error))?;
-        let (key, known) = (files.path().join("key"), files.path().join("known_hosts"));
+
+        let files =
+            TemporaryDirectory::new().map_err(|error| CommandError::file("create a directory for keys", &error))?;
+        let key_file = files.path().join("key");
+        let known_hosts_file = files.path().join("known_hosts");
         let mut ssh = format!(
-            "ssh -o BatchMode=yes -o ConnectTimeout=15 -o ServerAliveInterval=15 -o StrictHostKeyChecking=yes -o UserKnownHostsFile={}",
-            known.display()
+            "ssh -o BatchMode=yes -o ConnectTimeout=15 -o ServerAliveInterval=15 -o StrictHostKeyChecking=yes -o \
+             UserKnownHostsFile={}",
+            known_hosts_file.display()
         );
-        if let Some(private) = &keys.private_key {
+        if let Some(private_key) = &keys.private_key {
             // Ssh rejects a key without a final line break.
-            let text = format!("{}\n", private.reveal().trim_end());
-            host::write_private(&key, text.as_bytes())
+            let text = format!("{}\n", private_key.reveal().trim_end());
+            host::write_private(&key_file, text.as_bytes())
                 .map_err(|error| CommandError::file("store the SSH key for git", &error))?;
-            ssh += &format!(" -o IdentitiesOnly=yes -i {}", key.display());
+            ssh += &format!(" -o IdentitiesOnly=yes -i {}", key_file.display());
         }
-        host::write_private(&known, keys.known_hosts.as_deref().unwrap_or_default().as_bytes())
+        host::write_private(&known_hosts_file, keys.known_hosts.as_deref().unwrap_or_default().as_bytes())
             .map_err(|error| CommandError::file("store the known SSH hosts for git", &error))?;
+
         variables.push(("GIT_SSH_COMMAND", ssh.into()));
         Ok(Self { variables, _files: Some(files) })
     }

@@ -33,18 +33,22 @@ impl Source {
             CommandError::new(code::FILE, "find the application", format!("the source has no {what} `{path}`"))
                 .next("correct --dir or --manifest")
         };
+
         if let Some(path) = &folder.directory {
-            let found = resolve_within(&top, &top, path);
-            if let Some(file) = found.as_deref().map(Self::from_compose_file).transpose()?.flatten() {
+            let resolved = resolve_within(&top, &top, path);
+            if let Some(file) = resolved.as_deref().map(Self::from_compose_file).transpose()?.flatten() {
                 *self = file;
                 return Ok(None);
             }
-            let directory = found.filter(|found| found.is_dir());
-            self.directory = directory.ok_or_else(|| missing("directory", path))?;
+            self.directory = resolved.filter(|resolved| resolved.is_dir()).ok_or_else(|| missing("directory", path))?;
         }
+
         let find = |path: &String| {
-            let mut found = [&self.directory, &top].into_iter().filter_map(|base| resolve_within(&top, base, path));
-            found.find(|file| file.is_file()).ok_or_else(|| missing("file", path))
+            [&self.directory, &top]
+                .into_iter()
+                .filter_map(|base| resolve_within(&top, base, path))
+                .find(|file| file.is_file())
+                .ok_or_else(|| missing("file", path))
         };
         folder.manifest.as_ref().map(find).transpose()
     }

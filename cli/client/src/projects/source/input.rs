@@ -26,6 +26,7 @@ impl Source {
                 .next("git archive HEAD | pm deploy - --name APP, or: git archive HEAD | ssh … deploy APP")
         };
         let failed = |error: io::Error| CommandError::file(ACTION, &error);
+
         let name = name.ok_or_else(|| refuse("the application needs a name"))?;
         let mut input = io::stdin().lock();
         if input.is_terminal() || input.fill_buf().map_err(failed)?.is_empty() {
@@ -37,14 +38,15 @@ impl Source {
     /// Reads the archive of a project, or only its manifest. Refuses every link that leaves the project.
     pub(crate) fn project_from_stdin(name: &str) -> CommandResult<Self> {
         let failed = |error: io::Error| CommandError::file(ACTION, &error);
-        let (mut input, mut head) = (io::stdin().lock(), Vec::new());
+        let mut input = io::stdin().lock();
+        let mut head = Vec::new();
         if !input.is_terminal() {
-            let mut limited = input.by_ref().take(MANIFEST_MAX_BYTES as u64 + 1);
-            limited.read_to_end(&mut head).map_err(failed)?;
+            input.by_ref().take(MANIFEST_MAX_BYTES as u64 + 1).read_to_end(&mut head).map_err(failed)?;
         }
         if head.is_empty() {
             return Err(CommandError::usage(ACTION, "there is none").next("send the project: git archive HEAD | ssh …"));
         }
+
         if SIGNATURES.iter().any(|&(at, bytes)| head.get(at..at + bytes.len()) == Some(bytes)) {
             let source = Self::unpack_stream(name, head.as_slice().chain(input))?;
             if let Some(fetched) = &source.fetched {
@@ -53,6 +55,7 @@ impl Source {
             }
             return Ok(source);
         }
+
         let fetched = create_temp_dir(ACTION)?;
         fs::write(fetched.path().join(MANIFEST_FILE), head).map_err(failed)?;
         Ok(Self { directory: fetched.path().to_owned(), is_repository: false, fetched: Some(fetched) })
@@ -60,20 +63,21 @@ impl Source {
 
     fn unpack_stream(name: &str, mut input: impl BufRead) -> CommandResult<Self> {
         let failed = |error: io::Error| CommandError::file(ACTION, &error);
-        let (end, unpack) = if input.fill_buf().map_err(failed)?.starts_with(b"PK\x03\x04") {
+        let (ending, unpack) = if input.fill_buf().map_err(failed)?.starts_with(b"PK\x03\x04") {
             (".zip", ["unzip", "-q"])
         } else {
             (".tar", ["tar", "-xf"])
         };
+
         let directory = create_temp_dir(ACTION)?;
-        let path = directory.path().join(format!("{name}{end}"));
+        let path = directory.path().join(format!("{name}{ending}"));
         let mut file = File::create(&path).map_err(failed)?;
         let size = io::copy(&mut input.take(SOURCE_MAX_BYTES + 1), &mut file).map_err(failed)?;
         if size > SOURCE_MAX_BYTES {
             let reason = format!("it is larger than {}, the limit of a source", ByteSize(SOURCE_MAX_BYTES));
             return Err(CommandError::new(code::FILE, ACTION, reason));
         }
-        unpacked(&path, end, &unpack)
+        unpacked(&path, ending, &unpack)
     }
 }
 
@@ -84,7 +88,7 @@ fn check_all_links(root: &Path) -> io::Result<()> {
             for entry in fs::read_dir(path)? {
                 pending.push(entry?.path());
             }
-        } else if !path.canonicalize().is_ok_and(|to| to.starts_with(root)) {
+        } else if !path.canonicalize().is_ok_and(|target| target.starts_with(root)) {
             let name = path.strip_prefix(root).unwrap_or(&path).display();
             let reason = format!("`{name}` is a link to a file that is not in the archive");
             return Err(io::Error::other(reason));

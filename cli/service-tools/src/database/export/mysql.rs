@@ -15,24 +15,26 @@ const DEFAULTS: &str = "SELECT CONCAT('/*!40101 ALTER DATABASE CHARACTER SET ', 
     ' COLLATE ', @@collation_database, ' */;')";
 /// A query for the views whose tables are gone. A single one would make `mysqldump` fail.
 const BROKEN_VIEWS: &str = "SELECT CONCAT(table_schema, '.', table_name) FROM information_schema.views \
-    WHERE table_schema = DATABASE() \
-    AND BINARY table_name NOT IN (SELECT BINARY table_name FROM information_schema.columns WHERE table_schema = DATABASE())";
+     WHERE table_schema = DATABASE() AND BINARY table_name NOT IN \
+     (SELECT BINARY table_name FROM information_schema.columns WHERE table_schema = DATABASE())";
 
 pub(super) fn prepare(database: &Database, kind: DumpKind) -> Result<Export, ToolError> {
     let words = database.kind.client.export;
     let mut program = database.command(words);
-    let help = Command::new(words[0]).arg("--help").output();
-    let help = help.map_err(|error| database.spawn_error(words[0], &error))?;
+
+    let help = Command::new(words[0]).arg("--help").output().map_err(|error| database.spawn_error(words[0], &error))?;
     let help = String::from_utf8_lossy(&help.stdout);
-    let known = OPTIONS.iter().filter(|(name, _)| help.contains(name));
-    program.args(known.map(|(_, option)| option));
+    let supported_options = OPTIONS.iter().filter(|(name, _)| help.contains(name)).map(|(_, option)| option);
+    program.args(supported_options);
+
     for view in database.query(BROKEN_VIEWS)?.lines() {
         print_notice(&format!("left out the view `{view}`, which no longer works"));
         program.arg(format!("--ignore-table={view}"));
     }
-    let first = match kind {
+
+    let preamble = match kind {
         DumpKind::Export => String::new(),
         DumpKind::Backup => database.query(DEFAULTS)?,
     };
-    Ok(Export { first, program })
+    Ok(Export { preamble, program })
 }

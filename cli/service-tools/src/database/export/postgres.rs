@@ -22,13 +22,15 @@ enum Fact {
     Property(String),
     /// A table of an extension that this account may not read.
     Skipped(String),
-    /// Other data that it may not read, with the reason.
+    /// Other data that this account may not read, with the reason.
     Unreadable(String),
 }
 
 pub(super) fn prepare(database: &Database, kind: DumpKind) -> Result<Export, ToolError> {
     let mut program = database.command(database.kind.client.export);
-    let (mut first, mut unreadable) = (String::new(), Vec::new());
+    let mut preamble = String::new();
+    let mut unreadable = Vec::new();
+
     let query = format!("WITH settings AS ({POSTGRES_SETTINGS})\n{}", include_str!("postgres.sql"));
     for row in database.query(&query)?.lines() {
         let fact = serde_json::from_str(row)
@@ -36,34 +38,42 @@ pub(super) fn prepare(database: &Database, kind: DumpKind) -> Result<Export, Too
         match (fact, kind) {
             (Fact::Owner(_) | Fact::Property(_), DumpKind::Export) => {}
             (Fact::Owner(owner), _) => {
-                first.insert_str(0, &format!("{POSTGRES_BACKUP_START}{owner};"));
+                preamble.insert_str(0, &format!("{POSTGRES_BACKUP_START}{owner};"));
             }
-            (Fact::Property(statement), _) => first += &statement,
-            (Fact::Path(path), _) => first.extend(["SELECT pg_catalog.set_config('search_path', ", &path, ", false);"]),
+            (Fact::Property(statement), _) => preamble += &statement,
+            (Fact::Path(path), _) => {
+                preamble.extend(["SELECT pg_catalog.set_config('search_path', ", &path, ", false);"]);
+            }
             (Fact::Skipped(table), _) => {
                 program.arg(format!("--exclude-table={table}"));
             }
             (Fact::Unreadable(object), _) => unreadable.push(object),
         }
     }
+
     if !unreadable.is_empty() {
         return Err(refuse(unreadable, &database.text("username")));
     }
+
     if kind == DumpKind::Export {
         program.arg("--no-privileges");
     }
-    if !first.is_empty() {
-        first.push('\n');
+    if !preamble.is_empty() {
+        preamble.push('\n');
     }
-    Ok(Export { first, program })
+
+    Ok(Export { preamble, program })
 }
 
 fn refuse(mut unreadable: Vec<String>, account: &str) -> ToolError {
-    if let more @ 1.. = unreadable.len().saturating_sub(LISTED_MAX) {
+    let omitted = unreadable.len().saturating_sub(LISTED_MAX);
+    if omitted > 0 {
         unreadable.truncate(LISTED_MAX);
-        unreadable.push(format!("and {more} more"));
+        unreadable.push(format!("and {omitted} more"));
     }
+
     failed(format!("the account `{account}` cannot read all of {}", unreadable.join(", "))).next(
-        "grant it `SELECT`, and do not force row-level security; on a managed server, `pm service backup` reads everything",
+        "grant it `SELECT`, and do not force row-level security; \
+         on a managed server, `pm service backup` reads everything",
     )
 }

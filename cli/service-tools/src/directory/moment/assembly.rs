@@ -24,7 +24,8 @@ pub(super) struct Assembly {
 
 impl Assembly {
     pub(super) fn new(numbered: PathBuf) -> io::Result<Self> {
-        fs::create_dir_all(&numbered).map(|()| Self { numbered })
+        fs::create_dir_all(&numbered)?;
+        Ok(Self { numbered })
     }
 
     /// Fails before the disk is full.
@@ -45,14 +46,16 @@ impl Assembly {
 
     /// Gives the files among these entries their sizes.
     pub(super) fn set_sizes<'a>(&self, entries: impl IntoIterator<Item = &'a Entry>) -> io::Result<()> {
-        let mut files = entries.into_iter().filter(|entry| entry.is_file());
-        files.try_for_each(|entry| self.open(entry.file)?.set_len(entry.size))
+        for entry in entries.into_iter().filter(|entry| entry.is_file()) {
+            self.open(entry.file)?.set_len(entry.size)?;
+        }
+        Ok(())
     }
 
     /// Deletes the files that have no entry.
     pub(super) fn retain(&self, entries: &[Entry]) -> io::Result<()> {
-        let files = entries.iter().filter(|entry| entry.is_file());
-        let wanted: HashSet<PathBuf> = files.map(|entry| self.path(entry.file)).collect();
+        let wanted: HashSet<PathBuf> =
+            entries.iter().filter(|entry| entry.is_file()).map(|entry| self.path(entry.file)).collect();
         for file in fs::read_dir(&self.numbered)? {
             let path = file?.path();
             if !wanted.contains(&path) {
@@ -62,26 +65,28 @@ impl Assembly {
         Ok(())
     }
 
-    /// Fills an empty directory with the entries, of which each directory precedes its content. The files get links,
-    /// so that the copy stays complete if this is interrupted.
+    /// Fills an empty directory with the entries, in which each directory precedes its content. The files get hard
+    /// links, so that the numbered copy stays complete if linking is interrupted.
     pub(super) fn link(&self, target: &Path, entries: &[Entry]) -> io::Result<()> {
-        let mut named: HashMap<usize, PathBuf> = HashMap::new();
+        let mut first_paths: HashMap<usize, PathBuf> = HashMap::new();
         let mut created = Vec::new();
         for entry in entries {
             let name = Path::new(&entry.path);
             if !name.components().all(|part| matches!(part, Component::CurDir | Component::Normal(_))) {
                 return Err(io::Error::other("a file is outside its directory"));
             }
+
             let path = target.join(name);
-            if let Some(first) = named.get(&entry.file) {
+            if let Some(first) = first_paths.get(&entry.file) {
                 fs::hard_link(first, path)?;
                 continue;
             }
             self.create(entry, &path)?;
-            named.insert(entry.file, path.clone());
+            first_paths.insert(entry.file, path.clone());
             created.push((entry, path));
         }
-        // Directories come last, because their modes may forbid the rest.
+
+        // Directories come last, because their modes may forbid changes to their content.
         for (entry, path) in created.iter().rev() {
             set_attributes(entry, path)?;
         }
@@ -112,7 +117,8 @@ impl Assembly {
 
     /// Opens a file, and makes it writable: an interrupted `link` may have given it its final mode.
     fn open(&self, file: usize) -> io::Result<File> {
-        let (path, mut options) = (self.path(file), File::options());
+        let path = self.path(file);
+        let mut options = File::options();
         options.write(true).create(true).truncate(false);
         match options.open(&path) {
             Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
@@ -139,15 +145,18 @@ fn set_attributes(entry: &Entry, path: &Path) -> io::Result<()> {
     if rustix::process::geteuid().is_root() {
         lchown(path, Some(entry.owner.0), Some(entry.owner.1))?;
     }
-    // An ACL sets the mode, which may forbid setting the others.
+
+    // An ACL sets the mode, which may forbid setting the other attributes.
     let mut attributes: Vec<_> = entry.attributes.iter().collect();
     attributes.sort_by_key(|(name, _)| name.starts_with(b"system."));
     for (name, value) in attributes {
         lsetxattr(path, name.as_slice(), value, XattrFlags::empty())?;
     }
+
     if entry.target.is_none() {
         fs::set_permissions(path, Permissions::from_mode(entry.mode))?;
     }
+
     let time = Timespec { tv_sec: entry.modified.0, tv_nsec: entry.modified.1 };
     let times = Timestamps { last_access: time, last_modification: time };
     Ok(utimensat(CWD, path, &times, AtFlags::SYMLINK_NOFOLLOW)?)

@@ -1,4 +1,4 @@
-//! The copy that a machine has received. A new one replaces it only when all changes are on the disk.
+//! The copy that a machine has received. A new copy replaces it only when all changes are on the disk.
 //!
 //! ```text
 //! files/7, index     the last complete copy: the bytes by number, and the names
@@ -8,7 +8,7 @@
 //! tree               the copy with its names, whose directories are becoming the live ones
 //! installed          was `tree` until all of them were live
 //! ```
-//! If a process is killed, these names tell the next one where to continue.
+//! If a process is killed, these names tell the next process where to continue.
 
 use std::collections::{BTreeMap, HashSet};
 use std::fs::{self, File};
@@ -55,10 +55,11 @@ impl StoredCopy {
         fs::read_dir(&self.root)?.try_for_each(|entry| remove_if_present(&entry?.path()))
     }
 
-    /// Receives a newer copy. If that fails, the present one stays.
+    /// Receives a newer copy. If that fails, the present copy stays.
     pub(in crate::directory) fn receive(&self, input: impl BufRead, output: impl Write) -> io::Result<()> {
         remove_if_present(&self.path(PARTIAL_TREE))?;
         self.drop_arrivals()?;
+
         match self.receive_changes(input, output) {
             Ok(true) => {
                 self.rename(ARRIVING, CHANGES)?;
@@ -75,13 +76,17 @@ impl StoredCopy {
         let mut changes = BufWriter::new(File::create(self.path(ARRIVING))?);
         // After a power cut, this name must show that there may be new files.
         self.directory.sync_all()?;
-        let (files, mut bytes) = (self.files()?, Vec::new());
+
+        let files = self.files()?;
+        let mut bytes = Vec::new();
         writeln!(output, "{}", serde_json::to_string(&base)?)?;
+
         loop {
             output.flush()?;
             if input.fill_buf()?.is_empty() {
                 return Err(io::Error::other("the other machine stopped sending"));
             }
+
             match next_message(&mut input, &mut bytes)? {
                 Message::Block(block, _) if block.file >= base.next => {
                     files.write_if_room(block, &bytes)?;
@@ -97,13 +102,14 @@ impl StoredCopy {
                 Message::Unchanged => return Ok(false),
                 end @ Message::End(_) => {
                     write(&mut changes, &end)?;
-                    // Files may grow by as much when the changes are applied.
+                    // Files may grow by the size of the changes when those are applied.
                     check_room(&self.root, changes.into_inner()?.metadata()?.len())?;
                     // The input only ends if the sender has succeeded, which includes flushing its own disk.
                     input.read_to_end(&mut bytes)?;
-                    return sync(&self.root).map(|()| true);
+                    sync(&self.root)?;
+                    return Ok(true);
                 }
-                name => write(&mut changes, &name)?,
+                message => write(&mut changes, &message)?,
             }
         }
     }
@@ -118,33 +124,41 @@ impl StoredCopy {
         Ok(())
     }
 
-    /// Makes the complete changes part of the copy. Repeating this has the same result.
+    /// Makes the complete changes part of the copy. This can be repeated safely.
     fn apply_changes(&self) -> io::Result<()> {
         // Until now, an installed copy that the cluster never used was the last complete one.
         remove_if_present(&self.path(INSTALLED))?;
-        let by_name = |entry: Entry| (PathBuf::from(&entry.path), entry);
-        let mut names: BTreeMap<_, _> = self.entries()?.into_iter().map(by_name).collect();
+
+        let mut names: BTreeMap<PathBuf, Entry> =
+            self.entries()?.into_iter().map(|entry| (PathBuf::from(&entry.path), entry)).collect();
         let mut changes = BufReader::new(File::open(self.path(CHANGES))?);
-        let (files, mut changed, mut bytes) = (self.files()?, HashSet::new(), Vec::new());
+        let files = self.files()?;
+        let mut changed_files = HashSet::new();
+        let mut bytes = Vec::new();
+
         let head = loop {
             match next_message(&mut changes, &mut bytes)? {
                 Message::Reset => names.clear(),
                 Message::Block(block, _) => {
-                    changed.insert(block.file);
+                    changed_files.insert(block.file);
                     files.write(block, &bytes)?;
                 }
                 Message::Entry(entry) => {
-                    changed.insert(entry.file);
-                    names.extend([by_name(entry)]);
+                    changed_files.insert(entry.file);
+                    names.insert(PathBuf::from(&entry.path), entry);
                 }
-                Message::Removed(path) => drop(names.remove(Path::new(&path))),
+                Message::Removed(path) => {
+                    names.remove(Path::new(&path));
+                }
                 Message::End(head) => break head,
                 Message::CaughtUp | Message::Unchanged => {}
             }
         };
+
         let entries: Vec<Entry> = names.into_values().collect();
-        files.set_sizes(entries.iter().filter(|one| changed.contains(&one.file)))?;
+        files.set_sizes(entries.iter().filter(|entry| changed_files.contains(&entry.file)))?;
         files.retain(&entries)?;
+
         replace_file(&self.path(INDEX), |file| write(file, &head).and_then(|()| write(file, &entries)))?;
         sync(&self.root)?;
         fs::remove_file(self.path(CHANGES))?;
@@ -165,6 +179,7 @@ impl StoredCopy {
             self.files()?.link(&self.begin_tree()?, &self.entries()?)?;
             self.complete_tree()?;
         }
+
         remove_if_present(&self.path(INDEX))?;
         remove_if_present(&self.path(FILES))?;
         Ok(self.has(TREE).then(|| self.path(TREE)))
@@ -174,7 +189,8 @@ impl StoredCopy {
     pub(in crate::directory) fn begin_tree(&self) -> io::Result<PathBuf> {
         let partial = self.path(PARTIAL_TREE);
         remove_if_present(&partial)?;
-        fs::create_dir(&partial).map(|()| partial)
+        fs::create_dir(&partial)?;
+        Ok(partial)
     }
 
     pub(in crate::directory) fn complete_tree(&self) -> io::Result<()> {
@@ -188,7 +204,7 @@ impl StoredCopy {
         read(&mut File::open(self.path(TREE_ID))?)
     }
 
-    /// Records that the directories of the tree are live, and returns the directory with the rest of it.
+    /// Records that the directories of the tree are live, and returns the directory with the rest of the tree.
     pub(in crate::directory) fn mark_installed(&self) -> io::Result<PathBuf> {
         if self.has(TREE) {
             self.rename(TREE, INSTALLED)?;
@@ -200,11 +216,11 @@ impl StoredCopy {
         self.read_index(|file| read::<CopyHead>(file).and_then(|_| read(file)))
     }
 
-    /// Reads from the index, which has the head of the copy and then its entries. Without one, both are empty.
-    fn read_index<T: Default>(&self, part: impl FnOnce(&mut BufReader<File>) -> io::Result<T>) -> io::Result<T> {
+    /// Reads from the index, which has the head of the copy and then its entries. Without an index, both are empty.
+    fn read_index<T: Default>(&self, read_part: impl FnOnce(&mut BufReader<File>) -> io::Result<T>) -> io::Result<T> {
         match File::open(self.path(INDEX)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(T::default()),
-            file => part(&mut BufReader::new(file?)),
+            file => read_part(&mut BufReader::new(file?)),
         }
     }
 

@@ -21,14 +21,14 @@ use super::tracker::{Index, Tracker};
 use super::{Block, Entry, Freeze, freeze_too_short, frozen_pass};
 use crate::directory::archive::Part;
 
-/// The most bytes that wait in memory during a freeze, so that it does not depend on the network.
+/// The most bytes that wait in memory during a freeze, so that its duration does not depend on the network.
 const FROZEN_BUFFER_BYTES: usize = 64 << 20;
 
 /// Identifies a copy.
 #[derive(Clone, Copy, Default, Serialize, Deserialize)]
 pub(super) struct CopyHead {
     pub(super) id: u64,
-    /// Its files have lower numbers.
+    /// The number of the next new file. All files of the copy have lower numbers.
     pub(super) next: usize,
 }
 
@@ -50,10 +50,16 @@ pub(super) enum Message {
 
 /// The state of a sender.
 struct Sender<W> {
-    /// The ID of the receiver's copy, and its names. None if this machine has no index of it.
-    base: Option<(u64, Vec<Entry>)>,
+    /// None if this machine has no index of the receiver's copy.
+    base: Option<BaseCopy>,
     tracker: Tracker,
     output: W,
+}
+
+/// The copy that the receiver has already.
+struct BaseCopy {
+    id: u64,
+    entries: Vec<Entry>,
 }
 
 /// Sends the files for a move. `indexes` is the directory with the indexes of a standby on the receiving machine.
@@ -63,17 +69,22 @@ pub(in crate::directory) fn send_move(
     mut input: impl BufRead,
     output: impl Write,
 ) -> io::Result<()> {
-    let mut sender = Sender::new(parts, indexes, &mut input, output)?;
+    let mut sender = Sender::begin(parts, indexes, &mut input, output)?;
     sender.catch_up()?;
     write(&mut sender.output, &Message::CaughtUp)?;
     sender.output.flush()?;
+
+    // Waits for the end of the input, by which the leader starts the last pass.
     io::copy(&mut input, &mut io::sink())?;
-    // The instances have stopped, so this only concerns one-off commands. A move does not fail because of them.
+
+    // The instances have stopped, so the freeze only concerns one-off commands. A move does not fail because of them,
+    // so the result of the freeze is ignored.
     let freeze = Freeze::begin();
     let output = &mut sender.output;
     let mut write_last = |block, bytes: &[u8]| write_block(output, block, bytes);
     sender.tracker.pass(&mut write_last)?;
     drop(freeze.and_then(Freeze::end));
+
     sender.send_names()?;
     let next = sender.tracker.into_index().next;
     write(&mut sender.output, &Message::End(CopyHead { id: new_id(), next }))?;
@@ -87,61 +98,72 @@ pub(in crate::directory) fn send_round(
     mut input: impl BufRead,
     output: impl Write,
 ) -> io::Result<Duration> {
-    let mut sender = Sender::new(parts, indexes, &mut input, output)?;
+    let mut sender = Sender::begin(parts, indexes, &mut input, output)?;
     let last_pass = sender.catch_up()?;
+    let has_settled = last_pass.is_none();
+
     // A kept file whose link was replaced changes elsewhere, and only a freeze saves it as of one moment.
     let can_freeze = std::env::var_os(SOCKET_VARIABLE).is_some();
-    let frozen = match (can_freeze && sender.tracker.has_changed(), last_pass) {
-        (true, _) => sender.freeze(last_pass.unwrap_or_default())?,
-        (false, None) => Duration::ZERO,
-        (false, Some(_)) => {
-            let reason = "they keep changing, and only a node with sandboxes can freeze them";
-            return Err(io::Error::other(reason));
-        }
+    let frozen = if can_freeze && sender.tracker.has_changed() {
+        sender.send_frozen_pass(last_pass.unwrap_or_default())?
+    } else if has_settled {
+        Duration::ZERO
+    } else {
+        let reason = "they keep changing, and only a node with sandboxes can freeze them";
+        return Err(io::Error::other(reason));
     };
+
     sender.send_names()?;
     let has_changed = sender.tracker.has_changed();
-    let (base, has_read) = (sender.base.map(|(id, _)| id), sender.tracker.has_read());
+    let base_id = sender.base.map(|base| base.id);
+    let has_read = sender.tracker.has_read();
     let index = sender.tracker.into_index();
-    let id = base.filter(|_| !has_changed).unwrap_or_else(new_id);
-    let end = if base == Some(id) {
-        Message::Unchanged
-    } else {
-        let next = index.next;
-        Message::End(CopyHead { id, next })
+
+    let id = match base_id {
+        Some(base_id) if !has_changed => base_id,
+        _ => new_id(),
     };
+    let end = if base_id == Some(id) { Message::Unchanged } else { Message::End(CopyHead { id, next: index.next }) };
     if has_read || has_changed {
-        save(&index, indexes, id, base)
+        save_index(&index, indexes, id, base_id)
             .map_err(|error| io::Error::other(format!("their machine could not save their index: {error}")))?;
     }
+
     write(&mut sender.output, &end)?;
-    sender.output.flush().map(|()| frozen)
+    sender.output.flush()?;
+    Ok(frozen)
 }
 
 impl<W: Write> Sender<W> {
-    fn new(parts: Vec<Part>, indexes: &Path, input: &mut impl BufRead, mut output: W) -> io::Result<Self> {
+    /// Reads which copy the receiver has, and sends `Reset` if this machine has no index of that copy.
+    fn begin(parts: Vec<Part>, indexes: &Path, input: &mut impl BufRead, mut output: W) -> io::Result<Self> {
         let mut line = String::new();
         input.read_line(&mut line)?;
         let head: CopyHead = serde_json::from_str(&line)?;
+
         // An index that is missing, or that a power cut has truncated, only costs a complete copy.
-        let saved = File::open(indexes.join(head.id.to_string()));
-        let index = saved.and_then(|file| read::<Index>(&mut BufReader::new(file))).ok();
+        let index = File::open(indexes.join(head.id.to_string()))
+            .and_then(|file| read::<Index>(&mut BufReader::new(file)))
+            .ok();
         let is_known = index.is_some();
         if !is_known {
             write(&mut output, &Message::Reset)?;
         }
+
         let mut index = index.unwrap_or_default();
         index.next = head.next;
         let tracker = Tracker::new(parts, index);
-        Ok(Self { base: is_known.then(|| (head.id, tracker.entries().to_vec())), tracker, output })
+        let base = is_known.then(|| BaseCopy { id: head.id, entries: tracker.entries().to_vec() });
+        Ok(Self { base, tracker, output })
     }
 
+    /// Sends passes while the application runs. Returns the duration of the last pass, or none if it found no change.
     fn catch_up(&mut self) -> io::Result<Option<Duration>> {
         self.tracker.catch_up(&mut |block, bytes| write_block(&mut self.output, block, bytes))
     }
 
-    /// Makes the last pass of a round, unless the one before shows that it would only pause the application in vain.
-    fn freeze(&mut self, last_pass: Duration) -> io::Result<Duration> {
+    /// Makes the last pass of a round, unless the previous pass shows that it would only pause the application in vain.
+    fn send_frozen_pass(&mut self, last_pass: Duration) -> io::Result<Duration> {
         if last_pass > FREEZE_LIMIT {
             return Err(freeze_too_short());
         }
@@ -153,26 +175,30 @@ impl<W: Write> Sender<W> {
 
     /// Sends the names that differ from the receiver's.
     fn send_names(&mut self) -> io::Result<()> {
-        let base = self.base.iter().flat_map(|(_, entries)| entries);
-        let mut old: HashMap<&OsString, &Entry> = base.map(|one| (&one.path, one)).collect();
+        let base_entries = self.base.iter().flat_map(|base| &base.entries);
+        let mut unmatched: HashMap<&OsString, &Entry> = base_entries.map(|entry| (&entry.path, entry)).collect();
         for entry in self.tracker.entries() {
-            if old.remove(&entry.path) != Some(entry) {
+            let base_entry = unmatched.remove(&entry.path);
+            if base_entry != Some(entry) {
                 write(&mut self.output, &Message::Entry(entry.clone()))?;
             }
         }
-        for path in old.keys() {
+
+        // The remaining names exist only in the receiver's copy.
+        for path in unmatched.keys() {
             write(&mut self.output, &Message::Removed((*path).clone()))?;
         }
         Ok(())
     }
 }
 
-/// Saves the index of a copy. That of the receiver's present copy stays, because the new one may never arrive.
-fn save(index: &Index, indexes: &Path, id: u64, base: Option<u64>) -> io::Result<()> {
+/// Saves the index of a copy. The index of the receiver's present copy stays, because the new copy may never arrive.
+fn save_index(index: &Index, indexes: &Path, id: u64, base_id: Option<u64>) -> io::Result<()> {
     fs::create_dir_all(indexes)?;
     for file in fs::read_dir(indexes)? {
         let file = file?;
-        if base.is_none_or(|base| file.file_name() != *base.to_string()) {
+        let is_of_base = base_id.is_some_and(|base_id| file.file_name() == *base_id.to_string());
+        if !is_of_base {
             host::remove_if_present(&file.path())?;
         }
     }
@@ -200,7 +226,7 @@ pub(super) fn write_block(output: &mut impl Write, block: Block, bytes: &[u8]) -
 }
 
 pub(super) fn write(output: &mut impl Write, content: &impl Serialize) -> io::Result<()> {
-    // The library's own error would hide that of the disk.
+    // Encodes into memory first, because the library's own error would hide the error of the disk.
     output.write_all(&rmp_serde::to_vec(content).map_err(io::Error::other)?)
 }
 

@@ -20,13 +20,16 @@ fn copy_with(root: &Path, change: impl FnOnce()) -> usize {
     let assembly = Assembly::new(root.join("numbered")).unwrap();
     let mut tracker = Tracker::new(vec![Part::all_of(&root.join("live"))], Index::default());
     tracker.catch_up(&mut |block, bytes| assembly.write(block, bytes)).unwrap();
+
     change();
     let mut sent = 0;
-    let last_pass = tracker.pass(&mut |block, bytes| {
-        sent += bytes.len();
-        assembly.write(block, bytes)
-    });
-    last_pass.unwrap();
+    tracker
+        .pass(&mut |block, bytes| {
+            sent += bytes.len();
+            assembly.write(block, bytes)
+        })
+        .unwrap();
+
     assembly.set_sizes(tracker.entries()).unwrap();
     fs::create_dir(root.join("copy")).unwrap();
     assembly.link(&root.join("copy"), tracker.entries()).unwrap();
@@ -111,7 +114,8 @@ impl Standby {
 
     /// The bytes of the next round.
     fn send(&self) -> Vec<u8> {
-        let (mut greeting, mut sent) = (Vec::new(), Vec::new());
+        let mut greeting = Vec::new();
+        let mut sent = Vec::new();
         self.open().receive(io::empty(), &mut greeting).unwrap_err();
         let parts = Part::named(&self.path("live/data")).into_iter().collect();
         let frozen = send_round(parts, &self.path("live/indexes"), &*greeting, &mut sent);
@@ -147,7 +151,7 @@ fn rounds_carry_only_the_changes_and_the_copy_stays_exact() {
     assert!(standby.round() > 10_000_000);
     assert!(standby.round() < 20, "nothing has changed");
 
-    for (change, most) in [
+    for (change, max_bytes) in [
         ("mv old new; ln new/big second; rm gone; mkdir gone; chmod 400 small1", 2_000),
         ("echo changed 1<>new/big", 70_000),
         ("mv log log.1; echo first >log", 2_000),
@@ -157,7 +161,7 @@ fn rounds_carry_only_the_changes_and_the_copy_stays_exact() {
     ] {
         standby.change(change);
         let sent = standby.round();
-        assert!(sent < most, "{change}: {sent}");
+        assert!(sent < max_bytes, "{change}: {sent}");
     }
 
     assert_eq!(standby.take_over(), standby.list("live"));

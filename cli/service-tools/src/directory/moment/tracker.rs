@@ -20,9 +20,10 @@ use super::{Attributes, BLOCK_BYTES, Block, Entry};
 use crate::directory::archive::Part;
 use crate::directory::kept::sync;
 
-/// The file systems that are known to set the time in this way: ext4, XFS and Btrfs. On others, each pass reads all.
+/// The file systems that are known to set the time in this way: ext4, XFS and Btrfs. On others, each pass reads all
+/// files.
 const RELIABLE_FILE_SYSTEMS: [i128; 3] = [0xEF53, 0x5846_5342, 0x9123_683E];
-/// The coarsest change times of these, in seconds.
+/// The coarsest resolution of change times on these file systems, in seconds.
 const TIME_RESOLUTION: i64 = 1;
 /// A pass that is short enough for a freeze.
 const SHORT_PASS: Duration = Duration::from_millis(100);
@@ -38,14 +39,15 @@ pub(super) struct Tracker {
     parts: Vec<Part>,
     index: Index,
     /// The large files that the copy had at the start, by name.
-    large: HashMap<OsString, Inode>,
+    large_files: HashMap<OsString, Inode>,
     /// The number of the present pass.
     pass: u32,
-    /// The number of files that were read, and of blocks that were passed on.
+    /// The number of files that were read.
     reads: u64,
+    /// The number of blocks that were passed on.
     writes: u64,
     has_changed: bool,
-    /// Change times before this second are proof.
+    /// Change times before this second prove that a file is unchanged.
     flushed: i64,
     /// True if the disk is flushed before the next file is read. A pass that reads nothing needs no flush.
     is_flush_due: bool,
@@ -67,10 +69,10 @@ pub(super) struct Index {
 #[derive(Default, Serialize, Deserialize)]
 struct TrackedFile {
     number: usize,
-    /// The last pass that saw it.
+    /// The last pass that saw the file.
     #[serde(skip)]
     pass: u32,
-    /// Its change time and size when it was last read, if they are proof.
+    /// Its change time (seconds and nanoseconds) and size when it was last read, if they can prove it unchanged.
     stamp: Option<(i64, i64, u64)>,
     /// The hashes of the blocks that the copy has, by offset. Elsewhere, it has holes.
     blocks: BTreeMap<u64, u128>,
@@ -79,13 +81,17 @@ struct TrackedFile {
 
 impl Tracker {
     pub(super) fn new(parts: Vec<Part>, index: Index) -> Self {
-        let files = index.files.iter();
-        let inodes: HashMap<usize, Inode> = files.map(|(key, one)| (one.number, *key)).collect();
-        let large = index.entries.iter().filter(|one| one.size > BLOCK_BYTES);
-        let large = large.filter_map(|one| Some((one.path.clone(), *inodes.get(&one.file)?)));
+        let inodes: HashMap<usize, Inode> = index.files.iter().map(|(inode, file)| (file.number, *inode)).collect();
+        let large_files = index
+            .entries
+            .iter()
+            .filter(|entry| entry.size > BLOCK_BYTES)
+            .filter_map(|entry| Some((entry.path.clone(), *inodes.get(&entry.file)?)))
+            .collect();
+
         Self {
             parts,
-            large: large.collect(),
+            large_files,
             index,
             pass: 0,
             reads: 0,
@@ -94,7 +100,7 @@ impl Tracker {
             flushed: i64::MIN,
             is_flush_due: false,
             started: Instant::now(),
-            buffer: vec![0; length(BLOCK_BYTES)],
+            buffer: vec![0; block_length(BLOCK_BYTES)],
         }
     }
 
@@ -117,31 +123,40 @@ impl Tracker {
     pub(super) fn into_index(mut self) -> Index {
         let Index { files, entries, .. } = &mut self.index;
         let size = |entry: &Entry| if entry.is_file() { entry.size } else { 0 };
-        let sizes: HashMap<usize, u64> = entries.iter().map(|one| (one.file, size(one))).collect();
+        let sizes: HashMap<usize, u64> = entries.iter().map(|entry| (entry.file, size(entry))).collect();
         files.retain(|_, file| {
-            let size = sizes.get(&file.number);
-            size.map(|size| file.blocks.split_off(size)).is_some()
+            let Some(size) = sizes.get(&file.number) else { return false };
+            // Forgets the blocks beyond the end of the file.
+            file.blocks.retain(|offset, _| offset < size);
+            true
         });
         self.index
     }
 
     /// Makes passes while the application runs, for as long as they become much shorter. Returns the duration of the
-    /// last one, or none if it found no change: then the copy is of the moment when that pass began.
+    /// last pass, or none if it found no change: then the copy is of the moment when that pass began.
     pub(super) fn catch_up(&mut self, write: BlockWriter<'_>) -> io::Result<Option<Duration>> {
         let mut previous = None;
         loop {
-            (self.is_flush_due, self.started) = (true, Instant::now());
+            self.is_flush_due = true;
+            self.started = Instant::now();
             let has_changed = self.pass(write)?;
             self.is_flush_due = false;
+
+            if !has_changed {
+                return Ok(None);
+            }
+
             let elapsed = self.started.elapsed();
             let has_settled = |previous: Duration| elapsed < SHORT_PASS || elapsed > previous / 2;
-            if !has_changed || previous.replace(elapsed).is_some_and(has_settled) {
-                return Ok(has_changed.then_some(elapsed));
+            if previous.is_some_and(has_settled) {
+                return Ok(Some(elapsed));
             }
+            previous = Some(elapsed);
         }
     }
 
-    /// All directories of an application are on one file system.
+    /// Flushes the disk of the first part, which is enough: all directories of an application are on one file system.
     fn flush(&mut self) -> io::Result<()> {
         let now = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
         let root = self.parts.first().map(Part::path).unwrap_or_default();
@@ -149,17 +164,21 @@ impl Tracker {
             sync(&root)?;
             self.flushed = now.cast_signed() - TIME_RESOLUTION;
         }
-        (self.is_flush_due, self.started) = (false, Instant::now());
+
+        self.is_flush_due = false;
+        self.started = Instant::now();
         Ok(())
     }
 
     /// Passes on the blocks that have changed. Returns true if anything differs from the pass before.
     pub(super) fn pass(&mut self, write: BlockWriter<'_>) -> io::Result<bool> {
         self.pass += 1;
-        let writes = self.writes;
-        let roots = self.parts.iter().map(|part| (part.path(), part.name.clone(), fs::metadata(part.path())));
-        let (mut open, mut entries): (Vec<_>, Vec<Entry>) = (roots.collect(), Vec::new());
-        while let Some((path, name, metadata)) = open.pop() {
+        let writes_before = self.writes;
+
+        let mut pending: Vec<_> =
+            self.parts.iter().map(|part| (part.path(), part.name.clone(), fs::metadata(part.path()))).collect();
+        let mut entries: Vec<Entry> = Vec::new();
+        while let Some((path, name, metadata)) = pending.pop() {
             let visited = metadata.and_then(|metadata| {
                 if !metadata.file_type().is_socket() {
                     entries.push(self.visit(&path, name.clone(), &metadata, write)?);
@@ -167,11 +186,12 @@ impl Tracker {
                 if metadata.is_dir() {
                     for child in fs::read_dir(&path)? {
                         let child = child?;
-                        open.push((child.path(), name.join(child.file_name()), child.metadata()));
+                        pending.push((child.path(), name.join(child.file_name()), child.metadata()));
                     }
                 }
                 Ok(())
             });
+
             // The next pass sees what has become of a file that the application is replacing.
             if let Err(error) = visited
                 && !matches!(Errno::from_io_error(&error), Some(Errno::NOENT | Errno::NOTDIR | Errno::LOOP))
@@ -179,22 +199,24 @@ impl Tracker {
                 return Err(io::Error::other(format!("`{}` could not be copied: {error}", name.display())));
             }
         }
-        let before = std::mem::replace(&mut self.index.entries, entries);
-        let has_changed = self.writes != writes || before != self.index.entries;
+
+        let entries_before = std::mem::replace(&mut self.index.entries, entries);
+        let has_changed = self.writes != writes_before || entries_before != self.index.entries;
         self.has_changed |= has_changed;
         Ok(has_changed)
     }
 
-    /// Begins to track a file. If it has replaced a large one, it takes over that one's blocks, because programs save
-    /// files by writing a new one and renaming it. A much smaller one is rather the successor of a rotated log.
+    /// Begins to track a file. If it has replaced a large file, it takes over that file's blocks, because programs save
+    /// by writing a new file and renaming it. A much smaller file is more likely the successor of a rotated log.
     fn track(&mut self, inode: Inode, name: &Path, size: u64) {
         let files = &mut self.index.files;
-        let replaced = self.large.remove(name.as_os_str()).filter(|replaced| {
+        let replaced_inode = self.large_files.remove(name.as_os_str()).filter(|replaced| {
             files
                 .get(replaced)
                 .is_some_and(|file| file.pass != self.pass && size >= file.blocks.len() as u64 * BLOCK_BYTES / 2)
         });
-        let replaced = replaced.and_then(|replaced| files.remove(&replaced));
+        let replaced = replaced_inode.and_then(|replaced| files.remove(&replaced));
+
         let mut file = replaced.unwrap_or_else(|| {
             self.index.next += 1;
             TrackedFile { number: self.index.next - 1, ..TrackedFile::default() }
@@ -206,13 +228,14 @@ impl Tracker {
     fn visit(&mut self, path: &Path, name: PathBuf, metadata: &Metadata, write: BlockWriter<'_>) -> io::Result<Entry> {
         let inode = (metadata.dev(), metadata.ino());
         let stamp = Some((metadata.ctime(), metadata.ctime_nsec(), metadata.len()));
-        let known = self.index.files.get(&inode).map(|file| file.stamp);
-        if known.is_none() {
+        let known_stamp = self.index.files.get(&inode).map(|file| file.stamp);
+        if known_stamp.is_none() {
             self.track(inode, &name, metadata.len());
         }
-        if self.is_flush_due && known != Some(stamp) {
+        if self.is_flush_due && known_stamp != Some(stamp) {
             self.flush().map_err(io::Error::other)?;
         }
+
         let file = self.index.files.entry(inode).or_default();
         file.pass = self.pass;
         if file.stamp != stamp {
@@ -225,9 +248,12 @@ impl Tracker {
                     write(block, bytes)
                 })?;
             }
-            file.stamp = stamp.filter(|_| metadata.ctime() < self.flushed);
+            if metadata.ctime() < self.flushed {
+                file.stamp = stamp;
+            }
         }
-        let target = metadata.is_symlink().then(|| fs::read_link(path));
+
+        let target = if metadata.is_symlink() { Some(fs::read_link(path)?.into_os_string()) } else { None };
         Ok(Entry {
             path: name.into(),
             file: file.number,
@@ -235,7 +261,7 @@ impl Tracker {
             size: metadata.len(),
             owner: (metadata.uid(), metadata.gid()),
             modified: (metadata.mtime(), metadata.mtime_nsec()),
-            target: target.transpose()?.map(Into::into),
+            target,
             attributes: file.attributes.clone(),
         })
     }
@@ -247,20 +273,23 @@ impl TrackedFile {
         let mut offset = 0;
         while offset < size {
             // On ext4, this also waits for a write that set the time long ago, and is still in progress.
-            let data = match seek(file, SeekFrom::Data(offset)) {
+            let next_data = match seek(file, SeekFrom::Data(offset)) {
                 Err(Errno::NXIO) => u64::MAX,
-                data => data? / BLOCK_BYTES * BLOCK_BYTES,
+                next_data => next_data? / BLOCK_BYTES * BLOCK_BYTES,
             };
-            offset = self.blocks.range(offset..).next().map_or(data, |(copied, _)| data.min(*copied));
+            offset =
+                self.blocks.range(offset..).next().map_or(next_data, |(next_copied, _)| next_data.min(*next_copied));
             if offset >= size {
                 break;
             }
-            let bytes = &mut buffer[..length(size - offset)];
+
+            let bytes = &mut buffer[..block_length(size - offset)];
             match file.read_exact_at(bytes, offset) {
-                // It has become shorter, so its stamp has changed.
+                // The file has become shorter, so its stamp has changed.
                 Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => break,
                 read => read?,
             }
+
             let hash = xxh3_128(bytes);
             if self.blocks.insert(offset, hash) != Some(hash) {
                 write(Block { file: self.number, offset }, bytes).map_err(io::Error::other)?;
@@ -272,11 +301,11 @@ impl TrackedFile {
 }
 
 /// The length of a block after whose start a file has this many bytes.
-fn length(rest: u64) -> usize {
+fn block_length(rest: u64) -> usize {
     usize::try_from(rest.min(BLOCK_BYTES)).unwrap_or_default()
 }
 
-/// Opens a file, unless another one has taken its name.
+/// Opens a file, unless another file has taken its name.
 fn open_same(path: &Path, metadata: &Metadata) -> io::Result<File> {
     let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
     let file = File::from(open(path, flags, Mode::empty())?);
@@ -290,9 +319,10 @@ fn attributes(path: &Path, buffer: &mut [u8]) -> io::Result<Attributes> {
         Err(Errno::NOTSUP) => Vec::new(),
         length => buffer[..length?].to_vec(),
     };
-    let names = names.split(|byte| *byte == 0);
-    let names = names.filter(|name| name.starts_with(b"user.") || name.starts_with(b"system.posix_acl"));
+
     names
+        .split(|byte| *byte == 0)
+        .filter(|name| name.starts_with(b"user.") || name.starts_with(b"system.posix_acl"))
         .map(|name| {
             let length = lgetxattr(path, name, &mut *buffer)?;
             Ok((name.to_vec(), buffer[..length].to_vec()))

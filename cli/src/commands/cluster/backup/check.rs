@@ -19,19 +19,22 @@ pub(crate) async fn run(source: &Path, copy: Option<&Path>, output: Output) -> C
     let mut checked = BackupSource::of(source)?.open(None).await?;
     let opened =
         OpenedBackup { backup: &mut checked.backup, authority: &checked.authority, bucket: checked.bucket.as_ref() };
-    let applications = opened.rehearse().await;
     let applications =
-        applications.map_err(|error| CommandError::new(code::FILE, ACTION, host::error_chain(&error)))?;
+        opened.rehearse().await.map_err(|error| CommandError::new(code::FILE, ACTION, host::error_chain(&error)))?;
+
     if let Some(path) = copy {
         save(&checked, path).map_err(|error| CommandError::file(format!("write {}", path.display()), &error))?;
     }
-    let (backup, mut problems) = (&checked.backup, checked.skipped.clone());
+
+    let backup = &checked.backup;
+    let mut problems = checked.skipped.clone();
     problems.extend(applications.iter().flat_map(ApplicationOutcome::faults));
-    problems.extend(
-        (backup.missing_packages() > 0)
-            .then(|| format!("{} packages are missing or damaged", backup.missing_packages())),
-    );
-    let (cluster, at) = (backup.cluster(), backup.created_at());
+    if backup.missing_packages() > 0 {
+        problems.push(format!("{} packages are missing or damaged", backup.missing_packages()));
+    }
+
+    let cluster = backup.cluster();
+    let at = backup.created_at();
     let result = json!({ "cluster": cluster, "at": at, "applications": applications, "problems": problems });
     output.result(&result, |_| {
         let problems: Vec<String> =
@@ -44,19 +47,25 @@ pub(crate) async fn run(source: &Path, copy: Option<&Path>, output: Output) -> C
             join_or(&problems, "\n", "Everything was read, and can be restored.")
         )
     })?;
-    problems.is_empty().then_some(()).ok_or_else(CommandError::problems_found)
+
+    if !problems.is_empty() {
+        return Err(CommandError::problems_found());
+    }
+    Ok(())
 }
 
 fn rows(application: &ApplicationOutcome) -> Vec<Vec<String>> {
     let row = |part: &str, source: &str, time: String| {
         vec![application.name.clone(), part.to_owned(), source.to_owned(), time]
     };
+
     let code = row("code", if application.has_code { "the cluster's backup" } else { "nowhere" }, String::new());
     let services = application.services.iter().map(|service| {
-        let nothing = if service.can_have_backups { "nowhere" } else { "not backed up by the cluster" };
+        let no_source = if service.can_have_backups { "nowhere" } else { "not backed up by the cluster" };
         let time = service.at.map(|at| format!("{} ({})", local(at), ago(at)));
-        row(service.name.as_str(), service.source.as_deref().unwrap_or(nothing), time.unwrap_or_default())
+        row(service.name.as_str(), service.source.as_deref().unwrap_or(no_source), time.unwrap_or_default())
     });
+
     [code].into_iter().chain(services).collect()
 }
 

@@ -34,15 +34,15 @@ pub(crate) struct CheckedBackup {
 /// A place with backups.
 pub(crate) struct BackupSource {
     action: String,
-    place: Place,
+    location: BackupLocation,
 }
 
-enum Place {
+enum BackupLocation {
     File(PathBuf),
     Bucket(RestoreLines),
 }
 
-/// Reads the file of `pm up --restore`. Standard input and prompts cannot be repeated, so this happens only once.
+/// Reads the file of `pm up --restore`. Standard input and prompts cannot be repeated, so the file is read only once.
 pub(crate) fn opener(path: &Path) -> CommandResult<BackupOpener> {
     let source = Rc::new(BackupSource::of(path)?);
     Ok(Box::new(move |at| {
@@ -66,9 +66,11 @@ pub(crate) fn opener(path: &Path) -> CommandResult<BackupOpener> {
 }
 
 impl BackupSource {
-    /// Looks at the beginning of a file. Standard input can only have the lines.
+    /// Looks at the beginning of a file. Standard input can only have the lines for a bucket.
     pub(crate) fn of(path: &Path) -> CommandResult<Self> {
-        let (action, mut start) = (format!("read the backup {}", path.display()), Vec::new());
+        let action = format!("read the backup {}", path.display());
+        let mut start = Vec::new();
+
         let is_piped = path == Path::new(STANDARD_STREAM);
         if is_piped && io::stdin().is_terminal() {
             write_stderr("Paste the lines of `pm cluster bucket`, and press Ctrl-D.");
@@ -79,29 +81,36 @@ impl BackupSource {
             File::open(path).and_then(|file| file.take(LINES_MAX_BYTES).read_to_end(&mut start))
         };
         read.map_err(|error| CommandError::file(&action, &error))?;
-        let place = if start.starts_with(FIRST_NAME) && !is_piped {
-            Place::File(path.to_owned())
+
+        let location = if start.starts_with(FIRST_NAME) && !is_piped {
+            BackupLocation::File(path.to_owned())
         } else {
-            Place::Bucket(RestoreLines::parse(&start, &action)?)
+            BackupLocation::Bucket(RestoreLines::parse(&start, &action)?)
         };
-        Ok(Self { action, place })
+        Ok(Self { action, location })
     }
 
-    /// Reads and checks the backup. In a bucket, that is the one from this time, or else the newest that is intact.
+    /// Reads and checks the backup. In a bucket, that is the backup from `at`, or else the newest that is intact.
     pub(crate) async fn open(&self, at: Option<Timestamp>) -> CommandResult<CheckedBackup> {
-        let lines = match &self.place {
-            Place::File(path) => {
+        let lines = match &self.location {
+            BackupLocation::File(path) => {
                 let file = File::open(path).map_err(|error| CommandError::file(&self.action, &error))?;
                 let backup = ClusterBackup::read(BufReader::new(&file), None).map_err(|error| self.failed(&error))?;
                 return self.unlock(file, backup, None).await;
             }
-            Place::Bucket(lines) => lines,
+            BackupLocation::Bucket(lines) => lines,
         };
+
         let folder = ClusterFolder::open(&lines.bucket, &lines.cluster).map_err(|error| self.failed(&error))?;
-        let (mut archives, mut skipped) = (folder.archives().await.map_err(|error| self.failed(&error))?, Vec::new());
-        if let Some(wanted) = at.map(|at| folder.archive_of(at)).filter(|wanted| archives.contains(wanted)) {
+        let mut archives = folder.archives().await.map_err(|error| self.failed(&error))?;
+        if let Some(wanted) = at.map(|at| folder.archive_of(at))
+            && archives.contains(&wanted)
+        {
             archives = vec![wanted];
         }
+
+        let mut skipped = Vec::new();
+
         for archive in archives {
             let download = async {
                 let mut file = temporary_file()?;
@@ -117,6 +126,7 @@ impl BackupSource {
                 Err(error) => skipped.push(format!("`{archive}` cannot be used: {}", host::error_chain(&error))),
             }
         }
+
         skipped.insert(0, format!("{} has no usable backup of cluster {}", lines.bucket.url, lines.cluster));
         Err(CommandError::new(code::NOT_FOUND, &self.action, skipped.join("\n")))
     }
@@ -133,6 +143,7 @@ impl BackupSource {
             given => given,
         };
         let authority = backup.authority(passphrase.as_ref()).map_err(|error| self.failed(&error))?;
+
         let bucket = lines.map(|lines| lines.bucket.clone());
         let mut opened = OpenedBackup { backup: &mut backup, authority: &authority, bucket: bucket.as_ref() };
         let file = opened.complete(file, temporary_file).await.map_err(|error| self.failed(&error))?;
@@ -147,7 +158,8 @@ impl BackupSource {
 impl CheckedBackup {
     /// The file, from its beginning.
     pub(crate) fn file(&self) -> io::Result<&File> {
-        (&self.file).rewind().map(|()| &self.file)
+        (&self.file).rewind()?;
+        Ok(&self.file)
     }
 }
 

@@ -24,7 +24,11 @@ const IDLE_MAX: usize = 128;
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A node, and the address of its tunnel.
-pub(crate) type TunnelAddress = (NodeId, SocketAddr);
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct TunnelAddress {
+    pub(crate) node: NodeId,
+    pub(crate) address: SocketAddr,
+}
 
 /// The idle links of a process. Each thread has its own, because each worker of a router has its own runtime.
 #[derive(Clone, Debug, Default)]
@@ -37,13 +41,16 @@ type IdleLink = (Link, oneshot::Sender<()>);
 
 /// The pool and the tunnel to which a link returns after its connection has ended.
 #[derive(Debug)]
-pub(crate) struct ReturnAddress(pub(crate) IdleLinks, pub(crate) TunnelAddress);
+pub(crate) struct ReturnAddress {
+    pub(crate) pool: IdleLinks,
+    pub(crate) tunnel: TunnelAddress,
+}
 
 impl IdleLinks {
     /// Takes the link that was used last.
     pub(crate) fn take(&self, tunnel: TunnelAddress) -> Option<Link> {
-        let mut all = self.0.lock();
-        let (link, _) = all.get_mut(&(thread::current().id(), tunnel))?.pop()?;
+        let mut links_by_thread = self.0.lock();
+        let (link, _) = links_by_thread.get_mut(&(thread::current().id(), tunnel))?.pop()?;
         Some(link)
     }
 
@@ -54,11 +61,13 @@ impl IdleLinks {
 
     /// Offers a link until it is taken, or has been idle for too long.
     async fn offer(&self, tunnel: TunnelAddress, link: Link) {
-        let (key, (waiting, taken)) = ((thread::current().id(), tunnel), oneshot::channel());
+        let key = (thread::current().id(), tunnel);
+        let (waiting, taken) = oneshot::channel();
         match self.0.lock().entry(key).or_default() {
             links if links.len() < IDLE_MAX => links.push((link, waiting)),
             _ => return,
         }
+
         if timeout(IDLE_LIMIT, taken).await.is_err()
             && let Some(links) = self.0.lock().get_mut(&key)
         {
@@ -73,16 +82,17 @@ impl ReturnAddress {
         let Ok(runtime) = Handle::try_current() else {
             return;
         };
+
         runtime.spawn(async move {
             let closed = timeout(CLOSE_TIMEOUT, close(&mut link)).await;
             if matches!(closed, Ok(Ok(()))) && link.end_frames() {
-                self.0.offer(self.1, link).await;
+                self.pool.offer(self.tunnel, link).await;
             }
         });
     }
 }
 
-/// Ends this direction, and waits for the next frame of the other.
+/// Ends this direction, and waits for the next frame of the other direction.
 async fn close(link: &mut Link) -> io::Result<()> {
     link.shutdown().await?;
     link.read(&mut [0]).await.map(drop)

@@ -17,6 +17,7 @@ fn layer(lines: &[&str]) -> Vec<u8> {
             _ if line.ends_with('/') => (EntryType::Directory, *line, ""),
             _ => (EntryType::Regular, *line, ""),
         };
+
         let mut header = Header::new_old();
         header.as_old_mut().name[..name.len()].copy_from_slice(name.as_bytes());
         header.set_link_name_literal(target).unwrap();
@@ -26,6 +27,7 @@ fn layer(lines: &[&str]) -> Vec<u8> {
         header.set_cksum();
         builder.append(&header, io::empty()).unwrap();
     }
+
     builder.into_inner().unwrap()
 }
 
@@ -43,12 +45,12 @@ fn later_layers_replace_and_remove_what_earlier_ones_created() {
 
     apply(root.path(), &[&first, &second]).unwrap();
 
-    let found = |path: &str| root.path().join(path).symlink_metadata().ok();
-    assert_eq!(found("usr/lib/x").unwrap().ino(), found("same").unwrap().ino());
-    assert_eq!(found("same").unwrap().mode() & 0o7777, 0o755);
-    assert!(found("swap").unwrap().is_file() && found("opaque/sub/new").is_some());
+    let metadata = |path: &str| root.path().join(path).symlink_metadata().ok();
+    assert_eq!(metadata("usr/lib/x").unwrap().ino(), metadata("same").unwrap().ino());
+    assert_eq!(metadata("same").unwrap().mode() & 0o7777, 0o755);
+    assert!(metadata("swap").unwrap().is_file() && metadata("opaque/sub/new").is_some());
     for path in ["gone", ".wh.gone", "opaque/old", "opaque/sub/old", "null"] {
-        assert!(found(path).is_none(), "{path}");
+        assert!(metadata(path).is_none(), "{path}");
     }
 }
 

@@ -20,7 +20,7 @@ use super::templates::Template;
 use super::translation::{Replacements, Translation};
 use super::{FILES, environment, secrets, templates};
 use crate::plan::draft::{Draft, Program, check_names};
-use crate::{Existing, Source, Unknown};
+use crate::{DetectionError, ExistingApplication, Source};
 
 /// The most services: as many as a manifest has types.
 const SERVICES_MAX: usize = 100;
@@ -33,50 +33,58 @@ pub struct ComposeOptions<'a> {
     /// The profiles to enable.
     pub profiles: &'a [String],
     /// The existing parts of the application, if they are known.
-    pub existing: Option<&'a Existing>,
+    pub existing: Option<&'a ExistingApplication>,
     /// True if the cluster fills images and lists of arguments from the settings. Otherwise, `.env` fills them here.
     pub follows_settings: bool,
 }
 
 /// The draft for the compose file of a project.
-pub(crate) fn draft(name: &str, source: &Source<'_>) -> Result<Draft, Unknown> {
-    let file = FILES.iter().find(|file| source.has(file));
-    let file = file.ok_or_else(|| Unknown("there is no compose file".to_owned()))?;
+pub(crate) fn draft(name: &str, source: &Source<'_>) -> Result<Draft, DetectionError> {
+    let file = FILES
+        .iter()
+        .find(|file| source.has(file))
+        .ok_or_else(|| DetectionError("there is no compose file".to_owned()))?;
+
     let mut draft = Draft::new(name);
     let mut translation = Translation::read(file, source, &mut draft)?;
-    let (managed, replaced) = translation.replace_databases(&mut draft)?;
+    let (managed, replacements) = translation.replace_databases(&mut draft)?;
     translation.left_out.extend(managed);
-    translation.replaced = replaced;
+    translation.replaced = replacements;
     translation.sites = translation.choose_sites(&mut draft)?;
     translation.add_processes(&mut draft)?;
     if draft.processes.is_empty() {
-        return Err(Unknown(format!("{file}:1: there is no service to run")));
+        return Err(DetectionError(format!("{file}:1: there is no service to run")));
     }
+
     // Commands run in the first type by default.
     draft.processes.sort_by_key(|process| (process.is_worker, process.keys.contains_key("public")));
-    for other in source.paths.iter().filter(|path| path.contains("compose.override.") && !path.contains('/')) {
+    for override_file in source.paths.iter().filter(|path| path.contains("compose.override.") && !path.contains('/')) {
         if translation.scope.value(FILE_LIST).is_none() {
             draft.notice(format!(
-                "{other} is not read, because it is usually for development: COMPOSE_FILE={file}:{other} in {ENV_FILE} adds it"
+                "{override_file} is not read, because it is usually for development: \
+                 COMPOSE_FILE={file}:{override_file} in {ENV_FILE} adds it"
             ));
         }
     }
+
     check_names(&draft)?;
     Ok(draft)
 }
 
 impl<'a> Translation<'a> {
-    fn read(file: &str, source: &'a Source<'a>, draft: &mut Draft) -> Result<Self, Unknown> {
+    fn read(file: &str, source: &'a Source<'a>, draft: &mut Draft) -> Result<Self, DetectionError> {
         let mut scope = Scope::read(&draft.name, source)?;
         let mut document = Document::read(file, source, &mut scope)?;
         if document.services.len() > SERVICES_MAX {
-            return Err(Unknown(format!("{file}:1: there are more than {SERVICES_MAX} services")));
+            return Err(DetectionError(format!("{file}:1: there are more than {SERVICES_MAX} services")));
         }
+
         for service in &mut document.services {
             service.environment = environment::declared(service, &scope);
         }
-        let mut types = source.running_types();
-        let is_shared = !source.supports(Capability::Compose) || types.any(|one| one.shares_variables);
+
+        let is_shared =
+            !source.supports(Capability::Compose) || source.running_types().any(|running| running.shares_variables);
         let mut template = Template::default();
         if !is_shared {
             template = templates::read(file, source, &mut document.services, &mut scope)?;
@@ -85,21 +93,23 @@ impl<'a> Translation<'a> {
                     .into_iter()
                     .flat_map(|kind| service.items(kind).map(move |(_, node)| (kind, node)))
             });
-            let files = resources.filter_map(|(kind, node)| {
-                inline_template(document.resource(kind, node.get("source").unwrap_or(node).text()?)?.1)
-            });
-            let files: Vec<String> = files.collect();
+            let files: Vec<String> = resources
+                .filter_map(|(kind, node)| {
+                    inline_template(document.resource(kind, node.get("source").unwrap_or(node).text()?)?.1)
+                })
+                .collect();
             secrets::generate(&document.services, &files, &mut scope);
             for service in &mut document.services {
                 secrets::leave_out_empty(service, &scope);
             }
         }
+
         let mut translation = Self {
             source,
             document,
             scope,
             template,
-            is_shared,
+            shares_variables: is_shared,
             left_out: Vec::new(),
             replaced: Replacements::new(),
             sites: Vec::new(),
@@ -111,31 +121,31 @@ impl<'a> Translation<'a> {
 
     /// True if the cluster fills all references in commands and images.
     pub(super) const fn follows_settings(&self) -> bool {
-        self.source.compose.follows_settings && !self.is_shared
+        self.source.compose.follows_settings && !self.shares_variables
     }
 
     /// The services that become types.
     pub(super) fn running(&self) -> impl Iterator<Item = &Service> {
-        let all = self.document.services.iter();
-        all.filter(|service| !self.left_out.contains(&service.name))
+        self.document.services.iter().filter(|service| !self.left_out.contains(&service.name))
     }
 
-    /// The services of profiles that are not enabled. Unless profiles are named, those that run stay.
+    /// The services of profiles that are not enabled. Unless profiles are named, running services stay enabled.
     fn disabled_services(&self, draft: &mut Draft) -> Vec<String> {
         let options = &self.source.compose;
-        let listed = self.scope.value("COMPOSE_PROFILES").filter(|_| options.profiles.is_empty());
-        let listed = listed.iter().flat_map(|all| all.split(',')).map(str::trim);
+        let from_variable = if options.profiles.is_empty() { self.scope.value("COMPOSE_PROFILES") } else { None };
+        let listed = from_variable.iter().flat_map(|list| list.split(',')).map(str::trim);
         let enabled = Vec::from_iter(options.profiles.iter().map(String::as_str).chain(listed));
+
         let mut disabled = Vec::new();
         for service in &self.document.services {
             let profiles: Vec<&str> = service.items("profiles").filter_map(|(_, node)| Node::text(node)).collect();
-            let is_running = options.existing.is_some_and(|one| {
-                one.types.contains_key(&service.label()) || one.databases.contains(&service.label())
+            let is_running = options.existing.is_some_and(|existing| {
+                existing.types.contains_key(&service.label()) || existing.databases.contains(&service.label())
             });
-            let is_enabled = profiles.contains(&"")
-                || enabled.iter().any(|one| *one == "*" || profiles.contains(one))
-                || enabled.is_empty() && is_running;
-            if let Some(profile) = profiles.first().filter(|_| !is_enabled) {
+            let is_selected = enabled.iter().any(|profile| *profile == "*" || profiles.contains(profile));
+            let keeps_running = enabled.is_empty() && is_running;
+            let is_enabled = profiles.contains(&"") || is_selected || keeps_running;
+            if !is_enabled && let Some(profile) = profiles.first() {
                 draft.notice(format!(
                     "{}: `{}` is left out: `--compose-profile {profile}` adds it",
                     service.cause, service.name
@@ -146,24 +156,28 @@ impl<'a> Translation<'a> {
         disabled
     }
 
-    fn add_processes(&self, draft: &mut Draft) -> Result<(), Unknown> {
-        let mut all = Vec::new();
+    fn add_processes(&self, draft: &mut Draft) -> Result<(), DetectionError> {
+        let mut services_with_mounts = Vec::new();
         for service in self.running() {
             self.check_keys(service, draft)?;
-            all.push((service, self.mounts(service, draft)?));
+            services_with_mounts.push((service, self.mounts(service, draft)?));
         }
-        warn_nested(&all, draft);
-        let mut used = BTreeSet::new();
-        for (service, mounts) in all {
+        warn_nested(&services_with_mounts, draft);
+
+        let mut used_settings = BTreeSet::new();
+        for (service, mounts) in services_with_mounts {
             let (mut process, mut keys) = self.process(service, mounts)?;
             self.add_commands(service, &mut keys, draft)?;
-            self.add_variables(service, (&mut process, &mut keys), draft)?;
-            self.connect(service, (&mut process, &mut keys), draft)?;
-            used.extend(self.record_settings(&process, &keys, draft));
+            self.add_variables(service, &mut process, &mut keys, draft)?;
+            self.connect(service, &mut process, &mut keys, draft)?;
+            used_settings.extend(self.record_settings(&process, &keys, draft));
             process.program = Program::Image(keys);
             draft.processes.push(process);
         }
-        self.unset.take().into_iter().for_each(|text| draft.warn(text));
+        for warning in self.unset.take() {
+            draft.warn(warning);
+        }
+
         if self.follows_settings() {
             self.scope.record_visible(&mut draft.settings);
         }
@@ -172,31 +186,36 @@ impl<'a> Translation<'a> {
             draft.settings.share(FILE_LIST, files);
         }
         draft.settings.plain.insert(FILE_LIST.to_owned());
-        secrets::add_to_manifest(&used, &self.scope, draft);
+        secrets::add_to_manifest(&used_settings, &self.scope, draft);
+
         let networks =
             |service: &Service| service.pairs(&["networks"]).into_iter().map(|(name, _)| name).collect::<BTreeSet<_>>();
-        if self.running().any(|one| {
-            self.running().any(|other| networks(one) != networks(other) && networks(one).is_disjoint(&networks(other)))
-        }) {
+        let has_separate_networks = self.running().any(|service| {
+            self.running()
+                .any(|other| networks(service) != networks(other) && networks(service).is_disjoint(&networks(other)))
+        });
+        if has_separate_networks {
             draft.notice("all services reach each other, even those on different `networks`");
         }
         Ok(())
     }
 
     /// A text with the values of its variables, for a key that the cluster does not fill.
-    pub(super) fn literal(&self, template: &str, cause: &str) -> Result<String, Unknown> {
+    pub(super) fn literal(&self, template: &str, cause: &str) -> Result<String, DetectionError> {
         let filled = self.scope.fill_visible(template);
         if let Some(name) = names(template).iter().find(|name| self.scope.is_hidden(name)) {
-            return Err(Unknown(format!(
-                "{cause} would show the secret `{name}` to everyone who sees the application, or needs a value that only the cluster has: pass it under `environment`"
+            return Err(DetectionError(format!(
+                "{cause} would show the secret `{name}` to everyone who sees the application, or needs a value that \
+                 only the cluster has: pass it under `environment`"
             )));
         }
+
         for name in &filled.missing {
             let text = format!("{cause} uses `{name}`, which {ENV_FILE} does not set, so it is empty");
             self.unset.borrow_mut().push(text);
         }
         match filled.required.first() {
-            Some(name) => Err(Unknown(format!("{cause} requires `{name}`: set it in {ENV_FILE}"))),
+            Some(name) => Err(DetectionError(format!("{cause} requires `{name}`: set it in {ENV_FILE}"))),
             None => Ok(filled.text),
         }
     }

@@ -9,7 +9,7 @@ use serde_json::{Map, Value};
 use super::scope::escape;
 use super::service::Service;
 use super::translation::Translation;
-use crate::Unknown;
+use crate::DetectionError;
 use crate::plan::draft::{Draft, Keys};
 
 /// The characters around a reference while a command is split. Unicode leaves them to private use.
@@ -24,7 +24,12 @@ const START_SECONDS: std::ops::RangeInclusive<u64> = 180..=3600;
 
 impl Translation<'_> {
     /// Adds the parameters `launch_command`, `entrypoint` and `healthcheck`.
-    pub(super) fn add_commands(&self, service: &Service, keys: &mut Keys, draft: &mut Draft) -> Result<(), Unknown> {
+    pub(super) fn add_commands(
+        &self,
+        service: &Service,
+        keys: &mut Keys,
+        draft: &mut Draft,
+    ) -> Result<(), DetectionError> {
         for (key, parameter) in [("command", "launch_command"), ("entrypoint", "entrypoint")] {
             let Some((layer, node)) = service.find(&[key]) else {
                 continue;
@@ -34,6 +39,7 @@ impl Translation<'_> {
                 Some(text) => self.split(text, &cause, draft)?,
                 None => self.words(node.items().iter().map(|word| &**word), &cause)?,
             };
+
             let command = launch_command(&words);
             if !command.is_empty() || key == "entrypoint" {
                 keys.insert(parameter, command.into());
@@ -42,13 +48,14 @@ impl Translation<'_> {
         self.add_health(service, keys)
     }
 
-    fn add_health(&self, service: &Service, keys: &mut Keys) -> Result<(), Unknown> {
+    fn add_health(&self, service: &Service, keys: &mut Keys) -> Result<(), DetectionError> {
         let text = |key| service.text(&["healthcheck", key], &self.scope);
         let cause = format!("{}: `healthcheck` of `{}`", service.cause, service.name);
         let via_shell = |line: &mut dyn Iterator<Item = &Node>| {
             let line = self.words(line, &cause)?;
             Ok([vec!["/bin/sh".to_owned(), "-c".to_owned()], line].concat())
         };
+
         let test = service.find(&["healthcheck", "test"]).map(|(_, node)| node);
         let mut items = test.map(Node::items).unwrap_or_default().iter().map(|item| &**item);
         let words = match items.next().and_then(Node::text) {
@@ -59,42 +66,49 @@ impl Translation<'_> {
             None if test.and_then(Node::text).is_some() => via_shell(&mut test.into_iter())?,
             None => return Ok(()),
         };
+
         let span = |key| text(key).as_deref().and_then(seconds);
-        let retries = text("retries").and_then(|count| count.parse().ok());
-        let retries = retries.map(|count: u64| count.clamp(1, 1000));
+        let retries = text("retries").and_then(|count| count.parse().ok()).map(|count: u64| count.clamp(1, 1000));
         let mut check = Map::from_iter([("command".to_owned(), launch_command(&words).into())]);
         for key in ["interval", "timeout"] {
-            check.extend(span(key).map(|seconds| (key.to_owned(), format!("{seconds}s").into())));
+            if let Some(seconds) = span(key) {
+                check.insert(key.to_owned(), format!("{seconds}s").into());
+            }
         }
-        check.extend(retries.map(|count| ("retries".to_owned(), count.into())));
+        if let Some(count) = retries {
+            check.insert("retries".to_owned(), count.into());
+        }
         keys.insert("healthcheck", Value::Object(check));
-        let checks = span("interval").unwrap_or(30).saturating_mul(retries.unwrap_or(3));
-        let limit = checks.saturating_add(span("start_period").unwrap_or_default());
-        if limit > *START_SECONDS.start() {
-            keys.insert("start_timeout", format!("{}s", limit.min(*START_SECONDS.end())).into());
+
+        let checking_seconds = span("interval").unwrap_or(30).saturating_mul(retries.unwrap_or(3));
+        let start_seconds = checking_seconds.saturating_add(span("start_period").unwrap_or_default());
+        if start_seconds > *START_SECONDS.start() {
+            keys.insert("start_timeout", format!("{}s", start_seconds.min(*START_SECONDS.end())).into());
         }
         Ok(())
     }
 
     /// The words of a command that is written as a list.
-    fn words<'a>(&self, nodes: impl Iterator<Item = &'a Node>, cause: &str) -> Result<Vec<String>, Unknown> {
+    fn words<'a>(&self, nodes: impl Iterator<Item = &'a Node>, cause: &str) -> Result<Vec<String>, DetectionError> {
         let word = |node: &Node| {
             let template = node.text().unwrap_or_default();
-            if self.is_shared { self.literal(template, cause) } else { Ok(self.scope.defer(template)) }
+            if self.shares_variables { self.literal(template, cause) } else { Ok(self.scope.defer(template)) }
         };
         nodes.map(word).collect()
     }
 
-    /// The words of a command that is written as one text. Compose fills it first, so the value of a reference outside
-    /// of quotation marks is split too. An older cluster cannot do that, and gets such a value from here.
-    fn split(&self, template: &str, cause: &str, draft: &mut Draft) -> Result<Vec<String>, Unknown> {
+    /// The words of a command that is written as one text. Compose fills in the text first, so the value of a reference
+    /// outside of quotation marks is split too. An older cluster cannot do that, so such a value is filled in here.
+    fn split(&self, template: &str, cause: &str, draft: &mut Draft) -> Result<Vec<String>, DetectionError> {
         // Without any words, the image's own command runs.
         let filled = self.scope.fill(template);
         let is_empty = filled.text.trim().is_empty() && filled.required.is_empty();
         if self.follows_settings() && is_empty && !names(template).iter().any(|name| self.scope.is_set(name)) {
             return Ok(Vec::new());
         }
-        let (mut text, mut references) = (String::new(), Vec::new());
+
+        let mut text = String::new();
+        let mut references = Vec::new();
         for part in parts(template) {
             match part {
                 Part::Text(literal) => text.extend(literal.split([OPENING, CLOSING])),
@@ -109,87 +123,103 @@ impl Translation<'_> {
                 }
             }
         }
-        let (words, rest) =
-            split_words(&text).ok_or_else(|| Unknown(format!("{cause} has a quotation mark that is never closed")))?;
-        if let Some(operator) = rest {
+
+        let (words, operator) = split_words(&text)
+            .ok_or_else(|| DetectionError(format!("{cause} has a quotation mark that is never closed")))?;
+        if let Some(operator) = operator {
             draft.warn(format!("{cause} ends at `{operator}`, as in Docker: write `sh -c '…'` for a shell"));
         }
+
         let restore = |word: String| {
             let pieces = word.split(OPENING).map(|piece| match piece.split_once(CLOSING) {
                 Some((marked, rest)) => {
                     let number = marked.trim_start_matches(UNQUOTED);
-                    let reference = number.parse().ok().and_then(|number: usize| references.get(number));
-                    let reference = reference.cloned().unwrap_or_default();
+                    let reference = number
+                        .parse()
+                        .ok()
+                        .and_then(|number: usize| references.get(number))
+                        .cloned()
+                        .unwrap_or_default();
                     let is_split = number != marked && self.follows_settings();
                     (if is_split { self.as_words(&reference) } else { reference }) + &escape(rest)
                 }
                 None => escape(piece),
             });
-            if self.is_shared { word.clone() } else { pieces.collect() }
+            if self.shares_variables { word.clone() } else { pieces.collect() }
         };
         Ok(words.into_iter().map(restore).collect())
     }
 
     /// Marks the references in a template whose values the cluster must split. A secret is always one word.
     fn as_words(&self, template: &str) -> String {
-        let marked = parts(template).map(|part| match part {
-            Part::Text(text) => escape(text),
-            Part::Reference { name, modifier } => {
-                let is_secret = is_secret_name(name) || self.scope.generated.contains_key(name);
-                format!("${{{name}{}{modifier}}}", if is_secret { "" } else { WORDS })
-            }
-        });
-        marked.collect()
+        parts(template)
+            .map(|part| match part {
+                Part::Text(text) => escape(text),
+                Part::Reference { name, modifier } => {
+                    let is_secret = is_secret_name(name) || self.scope.generated.contains_key(name);
+                    format!("${{{name}{}{modifier}}}", if is_secret { "" } else { WORDS })
+                }
+            })
+            .collect()
     }
 
     fn stays_reference(&self, reference: &str) -> bool {
-        let (scope, filled) = (&self.scope, self.scope.fill(reference));
-        let is_unknown = |name: &String| scope.is_hidden(name) || scope.is_set(name) && scope.value(name).is_none();
+        if self.shares_variables {
+            return false;
+        }
+
+        let scope = &self.scope;
+        let filled = scope.fill(reference);
         let is_word = !filled.text.is_empty()
-            && !filled.text.contains(|one: char| one.is_whitespace() || "'\"\\;&|<>".contains(one));
-        let is_setting = !names(&scope.defer(reference)).is_empty();
-        !self.is_shared
-            && (is_word
-                || self.follows_settings() && is_setting
-                || !filled.required.is_empty()
-                || names(reference).iter().any(is_unknown))
+            && !filled.text.contains(|character: char| character.is_whitespace() || "'\"\\;&|<>".contains(character));
+        let is_setting = self.follows_settings() && !names(&scope.defer(reference)).is_empty();
+        let is_unknown = |name: &String| scope.is_hidden(name) || (scope.is_set(name) && scope.value(name).is_none());
+        let lacks_value = !filled.required.is_empty() || names(reference).iter().any(is_unknown);
+
+        is_word || is_setting || lacks_value
     }
 }
 
 /// Splits a text as Compose does, which differs from a shell. Also returns the operator at which it stopped.
 fn split_words(text: &str) -> Option<(Vec<String>, Option<char>)> {
-    let (mut words, mut word, mut closing) = (Vec::new(), None::<String>, None);
+    let mut words = Vec::new();
+    let mut word = None::<String>;
+    let mut closing = None;
     let mut characters = text.chars();
-    while let Some(one) = characters.next() {
-        let is_kept = matches!(closing, Some('`' | ')'));
-        match (one, closing) {
+
+    while let Some(character) = characters.next() {
+        let keeps_delimiter = matches!(closing, Some('`' | ')'));
+        match (character, closing) {
             ('\\', _) if closing != Some('\'') => {
                 word.get_or_insert_default().push(characters.next()?);
             }
-            (_, Some(end)) if one == end && !is_kept => closing = None,
+            (_, Some(end)) if character == end && !keeps_delimiter => closing = None,
             (_, Some(end)) => {
-                word.get_or_insert_default().push(one);
-                closing = closing.filter(|_| one != end);
+                word.get_or_insert_default().push(character);
+                if character == end {
+                    closing = None;
+                }
             }
             ('\'' | '"', None) => {
                 word.get_or_insert_default();
-                closing = Some(one);
+                closing = Some(character);
             }
             (';' | '&' | '|' | '<' | '>', None) => {
                 // The number in `2>` belongs to the operator.
                 let is_descriptor =
-                    |word: &String| one == '>' && word.starts_with(|first: char| first.is_ascii_digit());
+                    |word: &String| character == '>' && word.starts_with(|first: char| first.is_ascii_digit());
                 words.extend(word.filter(|word| !is_descriptor(word)));
-                return Some((words, Some(one)));
+                return Some((words, Some(character)));
             }
             (OPENING, None) => word.get_or_insert_default().extend([OPENING, UNQUOTED]),
             (' ' | '\t' | '\r' | '\n', None) => words.extend(word.take()),
             (_, None) => {
-                word.get_or_insert_default().push(one);
-                closing = [('`', '`'), ('(', ')')].iter().find(|(start, _)| *start == one).map(|(_, end)| *end);
+                word.get_or_insert_default().push(character);
+                closing = [('`', '`'), ('(', ')')].iter().find(|(start, _)| *start == character).map(|(_, end)| *end);
             }
         }
     }
+
     words.extend(word);
     closing.is_none().then_some((words, None))
 }
@@ -206,11 +236,17 @@ fn launch_command(words: &[String]) -> String {
 /// Converts a duration such as `1m30s` to whole seconds, from one to an hour.
 pub(crate) fn seconds(text: &str) -> Option<u64> {
     let mut seconds = 0_u64;
+    // `ms` becomes `x`, so that each unit is a single letter.
     for part in text.replace("ms", "x").split_inclusive(|unit: char| unit.is_ascii_alphabetic()) {
         let (number, unit) = part.split_at_checked(part.len().checked_sub(1)?)?;
         let number: u64 = number.split('.').next()?.parse().ok()?;
-        let factor = [("h", 3600), ("m", 60), ("s", 1)].into_iter().find(|(name, _)| *name == unit);
-        seconds = seconds.saturating_add(factor.map_or(number / 1000, |(_, factor)| number.saturating_mul(factor)));
+        let part_seconds = match unit {
+            "h" => number.saturating_mul(3600),
+            "m" => number.saturating_mul(60),
+            "s" => number,
+            _ => number / 1000,
+        };
+        seconds = seconds.saturating_add(part_seconds);
     }
     Some(seconds.clamp(1, 3600))
 }

@@ -17,19 +17,23 @@ pub(crate) fn add_volumes(source: &Source<'_>, draft: &mut Draft) {
     let Some((file, Ok(root))) = load(source) else {
         return;
     };
+
     let is_own = |entry: &&Entry| {
         let image = super::image_of(entry);
         let is_built = entry.value.get("build").is_some() && other_directory(&entry.value).is_none();
         is_built || product_of(image).eq_ignore_ascii_case(&draft.name)
     };
-    let own = services_of(&root).iter().filter(is_own);
-    let Some(service) = own.min_by_key(|entry| !is_public(&entry.value)) else {
+    let Some(service) = services_of(&root).iter().filter(is_own).min_by_key(|entry| !is_public(&entry.value)) else {
         return;
     };
+
     let reason = format!("{file}:{}", service.position.line);
     for path in add_mounts(source, &service.value, &reason, draft) {
         for (name, value) in variables(service.value.get("environment")) {
-            if let Some(value) = value.filter(|value| !value.contains('$') && is_below(value, &path)) {
+            if let Some(value) = value
+                && !value.contains('$')
+                && is_below(&value, &path)
+            {
                 draft.env.entry(name).or_insert(value);
             }
         }
@@ -60,17 +64,27 @@ fn data_directory(source: &Source<'_>, place: &str, mount: &Node) -> Option<Stri
         None => (mount.get("source")?.text()?, mount.get("target")?.text()?.to_owned()),
     };
     let (to, options) = to.split_once(':').unwrap_or((&to, ""));
+
     // The paths of a file in a folder are relative to that folder.
-    let local = place.contains('/').then(|| beside(place, from)).flatten();
+    let local = if place.contains('/') { beside(place, from) } else { None };
     let local = local.as_deref().unwrap_or(from).trim_start_matches("./");
     let prefix = format!("{}/", local.trim_end_matches('/'));
-    let has_files =
+    let is_project_file =
         |path: &String| path.strip_prefix(&prefix).is_some_and(|name| !pattern!(r"(^|/)\.\w+$").is_match(name));
-    let is_data = !options.split(',').any(|option| option == "ro")
-        && !pattern!(r"^\.{0,2}/?$|^\$\{?PWD\}?/?$|^/(etc|dev|proc|sys|run|var/run)/")
-            .is_match(from)
-        && !pattern!(r"\w\.\w+$|/\.env$|node_modules|venv|static|/(bundle|gems|vendor|deps|_?build|dist|target|\.\w+)/?$|/logs?/?$|[$]").is_match(to)
-        && !is_disposable(to)
-        && !source.paths.iter().any(has_files);
-    absolute_path(to).filter(|path| is_data && Some(path) != docker::working_directory(source).as_ref())
+
+    let is_read_only = options.split(',').any(|option| option == "ro");
+    let project_or_system = pattern!(r"^\.{0,2}/?$|^\$\{?PWD\}?/?$|^/(etc|dev|proc|sys|run|var/run)/");
+    let not_for_data = pattern!(
+        r"\w\.\w+$|/\.env$|node_modules|venv|static|/(bundle|gems|vendor|deps|_?build|dist|target|\.\w+)/?$|/logs?/?$|[$]"
+    );
+    if is_read_only
+        || project_or_system.is_match(from)
+        || not_for_data.is_match(to)
+        || is_disposable(to)
+        || source.paths.iter().any(is_project_file)
+    {
+        return None;
+    }
+
+    absolute_path(to).filter(|path| Some(path) != docker::working_directory(source).as_ref())
 }

@@ -1,4 +1,4 @@
-//! Reads a compose file together with those that it includes or extends.
+//! Reads a compose file together with the files that it includes or extends.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -9,7 +9,7 @@ use common::manifest::tree::{MergeTag, Node};
 use super::scope::{ENV_FILE, FILE_LIST, Scope, read_file};
 use super::service::{Layer, Service, relative};
 use super::services_of;
-use crate::{Source, Unknown};
+use crate::{DetectionError, Source};
 
 /// The most files to read, counting repetitions. Real projects have a dozen; this ends cycles.
 const READS_MAX: usize = 200;
@@ -29,12 +29,14 @@ pub(super) struct Document {
 
 impl Document {
     /// Reads a project. The `.env` files of included projects add to `scope`.
-    pub(super) fn read(file: &str, source: &Source<'_>, scope: &mut Scope) -> Result<Self, Unknown> {
+    pub(super) fn read(file: &str, source: &Source<'_>, scope: &mut Scope) -> Result<Self, DetectionError> {
         let mut document = Self::default();
-        let listed = scope.value(FILE_LIST).or_else(|| source.compose.existing?.variables.get(FILE_LIST).cloned());
-        let listed = listed.filter(|files| !files.is_empty());
-        let paths = listed.as_deref().unwrap_or(file).split(':');
-        let paths = paths.map(|path| relative(path).unwrap_or_else(|| path.to_owned()));
+        let listed = scope
+            .value(FILE_LIST)
+            .or_else(|| source.compose.existing?.variables.get(FILE_LIST).cloned())
+            .filter(|files| !files.is_empty());
+        let paths =
+            listed.as_deref().unwrap_or(file).split(':').map(|path| relative(path).unwrap_or_else(|| path.to_owned()));
         let project = Project { directory: ".".to_owned(), paths: paths.collect(), cause: ENV_FILE.to_owned() };
         document.add(&project, source, scope)?;
         Ok(document)
@@ -42,20 +44,20 @@ impl Document {
 
     /// The definition of a named volume, config or secret.
     pub(super) fn resource(&self, kind: &str, name: &str) -> Option<(&Layer, &Node)> {
-        let mut roots = self.roots.iter().rev();
-        roots.find_map(|root| Some((root, root.node.get(kind)?.get(name)?)))
+        self.roots.iter().rev().find_map(|root| Some((root, root.node.get(kind)?.get(name)?)))
     }
 
-    /// Adds the files of one project. Later ones change the services of earlier ones.
-    fn add(&mut self, project: &Project, source: &Source<'_>, scope: &mut Scope) -> Result<(), Unknown> {
+    /// Adds the files of one project. Later files change the services of earlier files.
+    fn add(&mut self, project: &Project, source: &Source<'_>, scope: &mut Scope) -> Result<(), DetectionError> {
         for path in &project.paths {
             self.reads = self.reads.saturating_add(1);
             if self.reads > READS_MAX {
-                return Err(Unknown(format!(
+                return Err(DetectionError(format!(
                     "{}: more than {READS_MAX} files are included: check whether they include each other",
                     project.cause
                 )));
             }
+
             let root = Layer {
                 node: self.parse(path, &project.cause, source)?,
                 file: path.clone(),
@@ -65,20 +67,23 @@ impl Document {
                 let included = Project::included(node, &root, source, scope)?;
                 self.add(&included, source, scope)?;
             }
+
             for entry in services_of(&root.node) {
-                if entry.key.starts_with("x-") && root.node.get("services").is_none()
-                    || entry.key == "include" && entry.value.entries().is_empty()
-                {
+                let is_extension = entry.key.starts_with("x-") && root.node.get("services").is_none();
+                let is_include = entry.key == "include" && entry.value.entries().is_empty();
+                if is_extension || is_include {
                     continue;
                 }
-                let own = root.with(&entry.value);
+
+                let own_layer = root.with(&entry.value);
                 if entry.value.merge_tag.is_some() {
                     self.services.retain(|service| service.name != entry.key);
                 }
                 if entry.value.merge_tag == Some(MergeTag::Reset) {
                     continue;
                 }
-                let layers = self.layers(own, source, scope)?;
+
+                let layers = self.layers(own_layer, source, scope)?;
                 if let Some(service) = self.services.iter_mut().find(|service| service.name == entry.key) {
                     service.add_layers(layers);
                 } else {
@@ -97,8 +102,9 @@ impl Document {
     }
 
     /// The definitions that a service extends, followed by its own.
-    fn layers(&mut self, own: Layer, source: &Source<'_>, scope: &Scope) -> Result<Vec<Layer>, Unknown> {
-        let (mut layers, mut layer) = (Vec::new(), own);
+    fn layers(&mut self, own_layer: Layer, source: &Source<'_>, scope: &Scope) -> Result<Vec<Layer>, DetectionError> {
+        let mut layers = Vec::new();
+        let mut layer = own_layer;
         while let Some(extends) = layer.node.get("extends") {
             let cause = layer.place(extends);
             let text = |node: &Node| scope.fill(node.text().unwrap_or_default()).text;
@@ -108,27 +114,35 @@ impl Document {
                 base.file = layer.path(&text(file)).ok_or_else(|| outside(&cause))?;
                 base.directory = directory_of(&base.file);
             }
+
             let root = self.parse(&base.file, &cause, source)?;
-            let found = services_of(&root).iter().find(|entry| entry.key == name);
-            let found = found.filter(|_| layers.len() < LAYERS_MAX).ok_or_else(|| {
-                Unknown(format!("{cause}: {} has no service `{name}`, or services extend each other", base.file))
-            })?;
-            layers.push(std::mem::replace(&mut layer, base.with(&found.value)));
+            let is_too_deep = layers.len() >= LAYERS_MAX;
+            let extended = if is_too_deep { None } else { services_of(&root).iter().find(|entry| entry.key == name) };
+            let Some(extended) = extended else {
+                return Err(DetectionError(format!(
+                    "{cause}: {} has no service `{name}`, or services extend each other",
+                    base.file
+                )));
+            };
+            layers.push(std::mem::replace(&mut layer, base.with(&extended.value)));
         }
+
         layers.push(layer);
         layers.reverse();
         Ok(layers)
     }
 
-    fn parse(&mut self, path: &str, cause: &str, source: &Source<'_>) -> Result<Rc<Node>, Unknown> {
+    fn parse(&mut self, path: &str, cause: &str, source: &Source<'_>) -> Result<Rc<Node>, DetectionError> {
         if let Some(root) = self.files.get(path) {
             return Ok(Rc::clone(root));
         }
-        let text = relative(path).and_then(|path| (source.read)(&path));
-        let text = text.ok_or_else(|| Unknown(format!("{cause}: the project has no file {path}")))?;
+
+        let text = relative(path)
+            .and_then(|path| (source.read)(&path))
+            .ok_or_else(|| DetectionError(format!("{cause}: the project has no file {path}")))?;
         let root = parse_foreign(&text)
             .and_then(|(root, faults)| faults.into_iter().next().map_or(Ok(root), Err))
-            .map_err(|fault| Unknown(format!("{path}:{}: {}", fault.line, fault.message)))?;
+            .map_err(|fault| DetectionError(format!("{path}:{}: {}", fault.line, fault.message)))?;
         self.files.insert(path.to_owned(), Rc::clone(&root));
         Ok(root)
     }
@@ -143,27 +157,35 @@ struct Project {
 
 impl Project {
     /// Reads an entry of `include`, and adds its variables to `scope`.
-    fn included(node: &Node, root: &Layer, source: &Source<'_>, scope: &mut Scope) -> Result<Self, Unknown> {
+    fn included(node: &Node, root: &Layer, source: &Source<'_>, scope: &mut Scope) -> Result<Self, DetectionError> {
         let cause = root.place(node);
-        let paths_of = |key| -> Result<Vec<String>, Unknown> {
-            let short = node.text().filter(|_| key == "path");
-            let texts = node.one_or_more(key).filter_map(Node::text).chain(short);
-            texts.map(|path| root.path(&scope.fill(path).text).ok_or_else(|| outside(&cause))).collect()
+        let paths_of = |key: &str| -> Result<Vec<String>, DetectionError> {
+            let short_form = if key == "path" { node.text() } else { None };
+            node.one_or_more(key)
+                .filter_map(Node::text)
+                .chain(short_form)
+                .map(|path| root.path(&scope.fill(path).text).ok_or_else(|| outside(&cause)))
+                .collect()
         };
-        let (paths, mut env_files) = (paths_of("path")?, paths_of("env_file")?);
-        let directory = paths_of("project_directory")?.pop();
-        let directory = directory.or_else(|| paths.first().map(|path| directory_of(path)));
-        let directory = directory.ok_or_else(|| Unknown(format!("{cause}: `include` names no file")))?;
+
+        let paths = paths_of("path")?;
+        let mut env_files = paths_of("env_file")?;
+        let directory = paths_of("project_directory")?
+            .pop()
+            .or_else(|| paths.first().map(|path| directory_of(path)))
+            .ok_or_else(|| DetectionError(format!("{cause}: `include` names no file")))?;
         if env_files.is_empty() {
             env_files.extend(relative(&format!("{directory}/{ENV_FILE}")));
         }
+
         let mut values = BTreeMap::new();
         for file in &env_files {
             values.extend(read_file(source, file)?.unwrap_or_default());
         }
         scope.include(values).map_err(|name| {
-            Unknown(format!(
-                "{cause}: included projects have different values for {name}, but an application has one: rename it in one of them"
+            DetectionError(format!(
+                "{cause}: included projects have different values for {name}, but an application has one: \
+                 rename it in one of them"
             ))
         })?;
         Ok(Self { directory, paths, cause })
@@ -171,10 +193,9 @@ impl Project {
 }
 
 fn directory_of(file: &str) -> String {
-    let directory = file.rsplit_once('/').map_or(".", |(directory, _)| directory);
-    directory.to_owned()
+    file.rsplit_once('/').map_or(".", |(directory, _)| directory).to_owned()
 }
 
-fn outside(cause: &str) -> Unknown {
-    Unknown(format!("{cause}: the file is outside of the project: deploy the directory that contains both"))
+fn outside(cause: &str) -> DetectionError {
+    DetectionError(format!("{cause}: the file is outside of the project: deploy the directory that contains both"))
 }

@@ -5,8 +5,8 @@ use serde_json::json;
 
 use super::service::{COMPLETED, Service, Site};
 use super::translation::Translation;
-use crate::Unknown;
-use crate::plan::draft::{Draft, Keys, Process};
+use crate::DetectionError;
+use crate::plan::draft::{Draft, Keys, Process, label};
 
 /// The condition of `depends_on` that waits for a health check.
 const HEALTHY: &str = "service_healthy";
@@ -22,22 +22,26 @@ impl Translation<'_> {
     pub(super) fn connect(
         &self,
         service: &Service,
-        (process, keys): (&mut Process, &mut Keys),
+        process: &mut Process,
+        keys: &mut Keys,
         draft: &mut Draft,
-    ) -> Result<(), Unknown> {
+    ) -> Result<(), DetectionError> {
         let others = || self.running().filter(|other| other.name != service.name);
-        let awaited: Vec<&str> = others().filter_map(|other| other.condition_for(&service.name)).collect();
+        let awaited_conditions: Vec<&str> = others().filter_map(|other| other.condition_for(&service.name)).collect();
         let after = others().filter(|other| service.condition_for(&other.name).is_some());
         let mut aliases = service.names(&self.document.services, &self.scope);
         aliases.retain(|name| *name != process.name && ServiceName::parse(name).is_ok());
         for (key, names) in [("after", after.map(Service::label).collect()), ("aliases", aliases)] {
-            process.keys.extend((!names.is_empty()).then(|| (key, json!(names))));
+            if !names.is_empty() {
+                process.keys.insert(key, json!(names));
+            }
         }
+
         let site = self.sites.iter().find(|site| site.service == service.name);
         let restart = self.restart_policy(service, draft);
-        if awaited.contains(&COMPLETED) {
+        if awaited_conditions.contains(&COMPLETED) {
             process.is_worker = true;
-            if self.is_shared {
+            if self.shares_variables {
                 return add_release_command(process, draft);
             }
             keys.extend([("ready", "completed".into()), ("start_timeout", COMPLETION_TIMEOUT.into())]);
@@ -45,73 +49,100 @@ impl Translation<'_> {
             let may_exit = restart.is_some_and(|policy| policy != "always");
             let port = match site {
                 Some(site) => Some(site.port),
-                None => self.private_port(service, !awaited.is_empty() && !may_exit),
+                None => self.private_port(service, !awaited_conditions.is_empty() && !may_exit),
             };
             process.is_worker = port.is_none();
-            process.keys.extend(port.flatten().map(|port| ("port", port.into())));
+            if let Some(port) = port.flatten() {
+                process.keys.insert("port", port.into());
+            }
             if port.is_some() && site.is_none_or(|site| site.parent.is_some()) {
                 process.keys.insert("public", false.into());
             }
-            if process.is_worker && !self.is_shared && awaited.contains(&HEALTHY) {
+
+            if process.is_worker && !self.shares_variables && awaited_conditions.contains(&HEALTHY) {
                 keys.insert("ready", "healthy".into());
-            } else if process.is_worker && !awaited.is_empty() {
+            } else if process.is_worker && !awaited_conditions.is_empty() {
                 keys.insert("standalone_wait", DEPENDENCY_WAIT.into());
             }
         }
+
         // Docker's default is never to restart, but a cluster must outlast a crash.
         let policy = restart.or_else(|| process.is_worker.then_some("on-failure"));
-        let policy = policy.filter(|policy| *policy != "always" && !self.is_shared);
-        keys.extend(policy.map(|policy| ("restart", policy.into())));
+        if let Some(policy) = policy
+            && policy != "always"
+            && !self.shares_variables
+        {
+            keys.insert("restart", policy.into());
+        }
+
         self.add_site(service, site, process, draft);
         Ok(())
     }
 
     /// Adds the paths that lead to other services, and names the ports that are not published here.
     fn add_site(&self, service: &Service, site: Option<&Site>, process: &mut Process, draft: &mut Draft) {
-        let below = self.sites.iter().filter_map(|other| {
-            let (parent, path) = other.parent.as_ref()?;
-            (*parent == service.name).then(|| json!({ "path": path, "to": crate::plan::draft::label(&other.service) }))
-        });
-        let routes: Vec<_> = below.collect();
-        process.keys.extend((!routes.is_empty()).then(|| ("routes", routes.into())));
-        let published = service.ports("ports", &self.scope).into_iter();
-        let published = published.filter(|port| port.published.is_some()).map(|port| port.target);
-        let sites = self.sites.iter().filter(|one| one.service == service.name);
-        let wanted = published.chain(sites.filter_map(|one| one.port));
+        let routes: Vec<_> = self
+            .sites
+            .iter()
+            .filter_map(|other| {
+                let parent = other.parent.as_ref()?;
+                (parent.service == service.name).then(|| json!({ "path": parent.path, "to": label(&other.service) }))
+            })
+            .collect();
+        if !routes.is_empty() {
+            process.keys.insert("routes", routes.into());
+        }
+
+        let published = service
+            .ports("ports", &self.scope)
+            .into_iter()
+            .filter(|port| port.published.is_some())
+            .map(|port| port.target);
+        let site_ports = self
+            .sites
+            .iter()
+            .filter(|candidate| candidate.service == service.name)
+            .filter_map(|own_site| own_site.port);
+        let wanted = published.chain(site_ports);
         for port in wanted.filter(|port| site.is_none_or(|site| site.port != Some(*port))) {
             draft.notice(format!(
-                "{}: port {port} of `{}` is reachable only by the other services: `--public` chooses the services that get hostnames, each for one HTTP port",
+                "{}: port {port} of `{}` is reachable only by the other services: \
+                 `--public` chooses the services that get hostnames, each for one HTTP port",
                 service.cause, service.name
             ));
         }
     }
 
-    /// The port for which the start of a private service waits, or an empty one to ask its image. None makes it a
-    /// worker, which others still reach on all its ports.
+    /// The port for which the start of a private service waits, or `Some(None)` to ask its image. `None` makes the
+    /// service a worker, which others still reach on all its ports.
     #[expect(clippy::option_option, reason = "the three cases are documented")]
     fn private_port(&self, service: &Service, is_server: bool) -> Option<Option<u16>> {
         let names = service.names(&self.document.services, &self.scope);
         let others = self.running().filter(|other| other.name != service.name);
         let mentions: Vec<Option<u16>> = others.flat_map(|other| self.mentions(other, &names)).collect();
+
         let mut declared: Vec<u16> = ["expose", "ports"]
             .iter()
             .flat_map(|key| service.ports(key, &self.scope))
             .map(|port| port.target)
             .collect();
         declared.dedup();
-        let only = match declared[..] {
+        let only_port = match declared[..] {
             [port] => Some(port),
             _ => None,
         };
-        let port = mentions.iter().copied().flatten().next().or(only);
-        (!mentions.is_empty() || is_server && only.is_some()).then_some(port)
+
+        let port = mentions.iter().copied().flatten().next().or(only_port);
+        let is_single_port_server = is_server && only_port.is_some();
+        (!mentions.is_empty() || is_single_port_server).then_some(port)
     }
 
     /// Each place where the variables or commands of a service use one of these names as a host, with its port.
     fn mentions(&self, service: &Service, names: &[String]) -> Vec<Option<u16>> {
-        let variables = service.environment.iter().map(|(name, one)| (name.as_str(), one.as_str()));
+        let variables = service.environment.iter().map(|(name, template)| (name.as_str(), template.as_str()));
         let commands = service.commands().into_iter().map(|command| ("", command));
-        let mut found = Vec::new();
+
+        let mut ports = Vec::new();
         for (variable, template) in variables.chain(commands) {
             let value = self.scope.fill(template).text;
             let variable = variable.to_ascii_uppercase();
@@ -119,6 +150,7 @@ impl Translation<'_> {
             let authorities =
                 value.split("://").skip(1).filter_map(|url| url.split(['/', '?', ' ', ',']).next()?.rsplit('@').next());
             let pairs = value.split([' ', ',', ';', '=', '\'', '"']).filter(|word| word.contains(':'));
+
             for address in authorities.chain(pairs).chain(is_host.then_some(&*value)) {
                 let (host, port) = match address.split_once(':') {
                     Some((host, port)) => match port.parse() {
@@ -127,19 +159,24 @@ impl Translation<'_> {
                     },
                     None => (address, None),
                 };
-                found.extend(names.iter().any(|name| name == host).then_some(port));
+                if names.iter().any(|name| name == host) {
+                    ports.push(port);
+                }
             }
         }
-        found
+
+        ports
     }
 
     /// The restart policy that a service names, as a manifest spells it.
     fn restart_policy(&self, service: &Service, draft: &mut Draft) -> Option<&'static str> {
-        let policy = service.text(&["deploy", "restart_policy", "condition"], &self.scope);
-        let policy = policy.or_else(|| service.text(&["restart"], &self.scope))?;
+        let policy = service
+            .text(&["deploy", "restart_policy", "condition"], &self.scope)
+            .or_else(|| service.text(&["restart"], &self.scope))?;
         if policy.starts_with("on-failure:") {
             draft.notice(format!("{}: `{}` restarts after each failure, without a limit", service.cause, service.name));
         }
+
         Some(match policy.split(':').next()? {
             "no" | "none" | "false" => "never",
             "on-failure" => "on-failure",
@@ -149,12 +186,13 @@ impl Translation<'_> {
 }
 
 /// Runs a service as the release command, as the first translation did.
-fn add_release_command(process: &mut Process, draft: &mut Draft) -> Result<(), Unknown> {
+fn add_release_command(process: &mut Process, draft: &mut Draft) -> Result<(), DetectionError> {
     process.quantity = Some(0);
     process.keys.remove("after");
     match draft.release_type.replace(process.name.clone()) {
-        Some(first) => Err(Unknown(format!(
-            "{}: `{first}` and `{}` must both complete first, but only one can in this application: join their commands, or deploy the manifest of `pm init --compose`",
+        Some(first) => Err(DetectionError(format!(
+            "{}: `{first}` and `{}` must both complete first, but only one can in this application: \
+             join their commands, or deploy the manifest of `pm init --compose`",
             process.reason, process.name
         ))),
         None => Ok(()),

@@ -4,8 +4,8 @@ use common::launch::quoted;
 use common::manifest::parse_foreign;
 use common::manifest::tree::{Entry, Node};
 
-use super::own_variables::{self, UNKNOWN, Values, beside, fill, filled, is_usable};
-use super::{add_other_images, command, data_directories, is_public, port, product_of};
+use super::own_variables::{self, ServiceContext, UNKNOWN, Values, beside, fill, filled, is_usable};
+use super::{FileServices, add_other_images, command, data_directories, is_public, port, product_of};
 use crate::containers::docker::choice::{DEVELOPMENT, FILES_MAX, PRODUCTION, UNRELATED, has_word};
 use crate::containers::docker::{FILE, built_file, is_development_server};
 use crate::plan::draft::{Command, Draft, Keys, Process, Program, WEB};
@@ -24,6 +24,33 @@ pub(crate) struct OwnServices {
     others: Vec<Entry>,
 }
 
+/// How a compose file builds the project's image.
+#[derive(Default)]
+pub(crate) struct OwnBuild {
+    /// The directory that the build sees, relative to the project.
+    pub(crate) context: String,
+    pub(crate) stage: Option<String>,
+    pub(crate) arguments: Values,
+}
+
+/// The order in which services qualify for getting the requests. The lowest is best, and earlier fields count more.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct SiteRank {
+    is_not_named_web: bool,
+    is_background: bool,
+    has_no_port: bool,
+}
+
+impl SiteRank {
+    fn of(service: &Entry) -> Self {
+        Self {
+            is_not_named_web: service.key != WEB,
+            is_background: has_word(&service.key, BACKGROUND),
+            has_no_port: !is_public(&service.value),
+        }
+    }
+}
+
 impl OwnServices {
     /// Reads the compose file that fits best. Among variants, the shortest name is usually the plainest setup.
     pub(crate) fn find(source: &Source<'_>, draft: &mut Draft) -> Option<Self> {
@@ -31,63 +58,80 @@ impl OwnServices {
         files.retain(|path| has_word(path, "compose") && has_word(path, "yml yaml"));
         files.retain(|path| !has_word(path, DEVELOPMENT) && !has_word(path, "local off override"));
         files.sort_by_key(|path| (!has_word(path, PRODUCTION), path.contains('/'), path.len()));
-        let (dockerfile, names) = (built_file(source), project_names(&draft.name, source));
+
+        let dockerfile = built_file(source);
+        let names = project_names(&draft.name, source);
         files.into_iter().take(FILES_MAX).cloned().find_map(|file| {
             let root = parse(source, &file, draft)?;
-            let all = super::services_of(&root).iter().cloned();
-            let builds = |entry: &Entry| Some(built_paths(&file, &entry.value)?.1 == dockerfile);
-            let builder = all.clone().find(|entry| builds(entry) == Some(true));
-            let runs = |entry: &Entry| match (text(&entry.value, "image"), &builder) {
+            let services = super::services_of(&root).iter().cloned();
+            let builds_dockerfile = |entry: &Entry| Some(built_paths(&file, &entry.value)?.dockerfile == dockerfile);
+            let builder = services.clone().find(|entry| builds_dockerfile(entry) == Some(true));
+            let runs_own_image = |entry: &Entry| match (text(&entry.value, "image"), &builder) {
                 (None, _) => false,
                 (image, Some(builder)) => image == text(&builder.value, "image"),
                 (Some(image), None) => names.iter().any(|name| name == product_of(&image)),
             };
-            let is_own = |entry: &Entry| builds(entry).unwrap_or_else(|| runs(entry));
-            let (mut own, others): (Vec<_>, _) = all.partition(is_own);
-            let rank = |name: &str| (name != WEB, has_word(name, BACKGROUND));
-            own.sort_by_key(|entry| (rank(&entry.key), !is_public(&entry.value)));
+            let is_own = |entry: &Entry| builds_dockerfile(entry).unwrap_or_else(|| runs_own_image(entry));
+            let (mut own, others): (Vec<_>, _) = services.partition(is_own);
+
+            own.sort_by_key(SiteRank::of);
             (!is_for_development(&file, &own.first()?.value)).then_some(Self { file, own, others })
         })
     }
 
-    /// The context, the stage and the arguments of the build, if the file has one.
-    pub(crate) fn build(&self) -> Option<(String, Option<String>, Values)> {
+    /// The build of the project's image, if the file has one.
+    pub(crate) fn build(&self) -> Option<OwnBuild> {
         self.own.iter().find_map(|Entry { value, .. }| {
-            let ((context, _), build) = (built_paths(&self.file, value)?, value.get("build")?);
+            let context = built_paths(&self.file, value)?.context;
+            let build = value.get("build")?;
             let mut arguments = filled(build.get("args"), &Values::new());
             arguments.retain(|name, value| is_usable(name, value));
-            Some((context, text(build, "target"), arguments))
+            Some(OwnBuild { context, stage: text(build, "target"), arguments })
         })
     }
 
     /// Adds the databases, volumes, variables and processes. `image` has the parameters that all processes share.
     pub(crate) fn add(&self, source: &Source<'_>, image: &Keys, draft: &mut Draft) {
         let Self { file, own, others } = self;
-        draft.open_variables = Some(Vec::new());
-        draft.notice(format!("only the builds, commands, variables, databases and data volumes of {file} are used, and not its mounted files or other keys"));
+        draft.variables_without_value = Some(Vec::new());
+        draft.notice(format!(
+            "only the builds, commands, variables, databases and data volumes of {file} are used, and not its mounted \
+             files or other keys"
+        ));
+
         let read = |entry: &Entry| own_variables::read(source, file, &entry.value, draft);
-        let all = Vec::from_iter(own.iter().map(read));
-        let pairs = all.iter().flatten();
-        let pairs = pairs.map(|(name, value)| (name.clone(), Some(value.replace(UNKNOWN, ""))));
-        add_other_images(source, (file, others, own), &[pairs.collect()], draft);
-        let of_web = all.first().cloned().unwrap_or_default();
-        for (entry, mut values) in own.iter().zip(all) {
-            let (service, is_worker) = (&*entry.value, !draft.has_no_processes());
+        let values_by_service = Vec::from_iter(own.iter().map(read));
+        let pairs =
+            values_by_service.iter().flatten().map(|(name, value)| (name.clone(), Some(value.replace(UNKNOWN, ""))));
+        add_other_images(source, FileServices { file, others, buildable: own }, &[pairs.collect()], draft);
+
+        let web_values = values_by_service.first().cloned().unwrap_or_default();
+        for (entry, mut values) in own.iter().zip(values_by_service) {
+            let service = &*entry.value;
+            let is_worker = !draft.has_no_processes();
             let reason = format!("{file}:{}", entry.position.line);
             let name = if is_worker { &entry.key } else { WEB };
-            if is_worker && service.get("profiles").is_some() || has_word(name, DEVELOPMENT) {
+            let has_profile = is_worker && service.get("profiles").is_some();
+            if has_profile || has_word(name, DEVELOPMENT) {
                 draft.notice(format!("{reason}: `{name}` is optional, and is left out"));
                 continue;
             }
+
             data_directories::add_mounts(source, service, &reason, draft);
             let port = fill(&port(service), &values);
-            values.retain(|name, value| !is_worker || of_web.get(name) != Some(value));
-            own_variables::adapt(source, (&reason, &port, others), &mut values, draft);
-            let (mut keys, mut line) = (image.clone(), Vec::new());
+            values.retain(|name, value| !is_worker || web_values.get(name) != Some(value));
+            let context = ServiceContext { reason: &reason, port: &port, others };
+            own_variables::adapt(source, context, &mut values, draft);
+
+            let mut keys = image.clone();
+            let mut command_line = Vec::new();
             for (key, parameter) in [("entrypoint", "entrypoint"), ("command", "launch_command")] {
                 let template = service.get(key).map(command).unwrap_or_default();
                 if template.split(['&', ';', '|']).any(has_password) {
-                    draft.refuse(format!("{reason}: the {key} of `{name}` contains a password: replace it with a variable that has no default, and set that with `pm env set`"));
+                    draft.refuse(format!(
+                        "{reason}: the {key} of `{name}` contains a password: \
+                         replace it with a variable that has no default, and set that with `pm env set`"
+                    ));
                 } else if !template.trim().is_empty() {
                     let mut text = fill(template.trim(), &values);
                     // The instance's shell has the secrets and the settings.
@@ -95,12 +139,13 @@ impl OwnServices {
                         text = format!("sh -c {}", quoted(&template.replace("$$", "$")));
                     }
                     keys.insert(parameter, text.replace('%', "%%").into());
-                    line.push(text);
+                    command_line.push(text);
                 }
             }
+
             let mut process = Process::new(name, Program::Image(keys), &reason);
-            if has_word(name, ONE_OFF) && !line.is_empty() {
-                draft.release.push(Command::new(line.join(" "), &reason));
+            if has_word(name, ONE_OFF) && !command_line.is_empty() {
+                draft.release_commands.push(Command::new(command_line.join(" "), &reason));
                 for variable in values.keys() {
                     draft.warn(format!(
                         "{reason}: `{name}` runs with the variables of `web`, so its own {variable} is left out"
@@ -109,17 +154,22 @@ impl OwnServices {
                 continue;
             } else if !is_worker {
                 draft.env.append(&mut values);
-                if let (Ok(port), 1) = (port.parse::<u16>(), service.one_or_more("ports").count()) {
+                if let Ok(port) = port.parse::<u16>()
+                    && service.one_or_more("ports").count() == 1
+                {
                     process.keys.insert("port", port.into());
                 }
             }
-            (process.is_worker, process.env) = (is_worker, values);
+
+            process.is_worker = is_worker;
+            process.env = values;
             draft.processes.push(process);
         }
     }
 }
 
-/// Reads a file that may be the plan. Refuses a broken file, unless it is a sample, and names the keys that are not followed.
+/// Reads a file that may be the plan. Refuses a broken file, unless it is a sample, and names the keys that are not
+/// followed.
 fn parse(source: &Source<'_>, file: &str, draft: &mut Draft) -> Option<std::rc::Rc<Node>> {
     let parsed = parse_foreign(&source.text(file).filter(|text| text.contains(':'))?);
     if let Err(fault) = &parsed
@@ -131,11 +181,15 @@ fn parse(source: &Source<'_>, file: &str, draft: &mut Draft) -> Option<std::rc::
         ));
     }
     let (root, _) = parsed.ok()?;
-    let services = super::services_of(&root).iter();
-    let keys = services.flat_map(|service| service.value.entries());
+
+    let keys = super::services_of(&root).iter().flat_map(|service| service.value.entries());
     for Entry { key, position, .. } in keys.chain(root.entries()) {
         if key == "extends" || key == "include" {
-            draft.warn(format!("{file}:{}: `{key}` is not followed, so variables, volumes or services may be missing: copy them into this file", position.line));
+            draft.warn(format!(
+                "{file}:{}: `{key}` is not followed, so variables, volumes or services may be missing: \
+                 copy them into this file",
+                position.line
+            ));
         }
     }
     Some(root)
@@ -147,8 +201,10 @@ fn has_password(command: &str) -> bool {
     let mut words = Vec::from_iter(text.split([' ', '\n', '=', '"', '\'']));
     words.retain(|word| !word.is_empty());
     let has_other_meaning = has_word(command, "cargo cp mkdir npm npx nx tar time tsc");
+
     words.iter().zip(words.iter().skip(1)).any(|(name, value)| {
-        let is_option = name.starts_with("--") && !name.starts_with("--no-") || name.contains("${");
+        let is_long_option = name.starts_with("--") && !name.starts_with("--no-");
+        let is_option = is_long_option || name.contains("${");
         // `-p` also takes ports, addresses and paths.
         let is_word = value.contains(char::is_alphabetic) && !value.contains(['/', '.', ':']);
         let is_short = *name == "-p" && is_word && !has_other_meaning;
@@ -162,13 +218,19 @@ fn text(node: &Node, key: &str) -> Option<String> {
     Some(fill(node.get(key)?.text()?, &Values::new()).replace(UNKNOWN, ""))
 }
 
-/// The context and the Dockerfile of a service, relative to the project.
-fn built_paths(file: &str, service: &Node) -> Option<(String, String)> {
+/// The paths that a service is built from, relative to the project.
+struct BuildPaths {
+    context: String,
+    dockerfile: String,
+}
+
+fn built_paths(file: &str, service: &Node) -> Option<BuildPaths> {
     let build = service.get("build")?;
     let context = text(service, "build").or_else(|| text(build, "context"));
     let context = beside(file, &context.unwrap_or_default())?;
     let dockerfile = text(build, "dockerfile").unwrap_or_else(|| FILE.to_owned());
-    beside(&format!("{context}/"), &dockerfile).map(|path| (context, path))
+    let dockerfile = beside(&format!("{context}/"), &dockerfile)?;
+    Some(BuildPaths { context, dockerfile })
 }
 
 /// The possible names of the published image: those of the application, its package, its repository and its `WORKDIR`.
@@ -177,11 +239,16 @@ fn project_names(name: &str, source: &Source<'_>) -> Vec<String> {
     let text = texts.join("\n") + &crate::containers::docker::built_text(source);
     let mut lines = Vec::from_iter(text.lines());
     lines.retain(|line| has_word(line, "module name opencontainers repository workdir"));
-    let ends = lines.iter().chain([&name]).flat_map(|line| {
-        let line = line.trim_end_matches(['"', ',', '/', ' ', '\\']);
-        line.rsplit(['"', '/', ' ']).take(1)
-    });
-    ends.map(str::to_lowercase).collect()
+
+    lines
+        .iter()
+        .chain([&name])
+        .flat_map(|line| {
+            let line = line.trim_end_matches(['"', ',', '/', ' ', '\\']);
+            line.rsplit(['"', '/', ' ']).take(1)
+        })
+        .map(str::to_lowercase)
+        .collect()
 }
 
 /// True for a read-only mount, in the short or the long syntax.
@@ -195,14 +262,18 @@ fn is_read_only(mount: &Node) -> bool {
 fn is_for_development(file: &str, service: &Node) -> bool {
     // A server that runs from its checkout mounts it read-only, and starts again after a reboot.
     let restarts = text(service, "restart").is_some_and(|when| has_word(&when, "always unless"));
-    let mounts = service.one_or_more("volumes");
-    let mounts = mounts.filter(|mount| !(restarts && is_read_only(mount)));
-    let mounts = mounts.filter_map(super::mounts::source_of);
-    let mut paths = mounts.filter_map(|mount| beside(file, mount.split(':').next()?));
+    let mounts_source = service
+        .one_or_more("volumes")
+        .filter(|mount| !(restarts && is_read_only(mount)))
+        .filter_map(super::mounts::source_of)
+        .filter_map(|mount| beside(file, mount.split(':').next()?))
+        .any(|path| path == "." || path == "src");
+
     let mut modes = filled(service.get("environment"), &Values::new());
     modes.retain(|name, value| name.ends_with("_ENV") && has_word(value, DEVELOPMENT));
     let stage = service.get("build").and_then(|build| text(build, "target"));
-    paths.any(|path| path == "." || path == "src")
+
+    mounts_source
         || !modes.is_empty()
         || has_word(&stage.unwrap_or_default(), DEVELOPMENT)
         || is_development_server(&service.get("command").map(command).unwrap_or_default())

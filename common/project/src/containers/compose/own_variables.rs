@@ -29,8 +29,8 @@ pub(super) fn beside(file: &str, path: &str) -> Option<String> {
 }
 
 /// Replaces the references in a template, and appends [`UNKNOWN`] if the result must not be used.
-pub(super) fn fill(template: &str, known: &Values) -> String {
-    let mut filled = interpolate(template, &|name| known.get(name).cloned());
+pub(super) fn fill(template: &str, values: &Values) -> String {
+    let mut filled = interpolate(template, &|name| values.get(name).cloned());
     if !filled.missing.is_empty() || filled.used.iter().any(|name| is_secret_name(name)) {
         filled.text.push(UNKNOWN);
     }
@@ -38,10 +38,10 @@ pub(super) fn fill(template: &str, known: &Values) -> String {
 }
 
 /// The values under `environment` or `args`.
-pub(super) fn filled(node: Option<&Node>, known: &Values) -> Values {
+pub(super) fn filled(node: Option<&Node>, values: &Values) -> Values {
     Values::from_iter(variables(node).into_iter().map(|(name, template)| {
         let template = template.unwrap_or_else(|| format!("${name}"));
-        (name, fill(&template, known))
+        (name, fill(&template, values))
     }))
 }
 
@@ -54,12 +54,13 @@ pub(super) fn read(source: &Source<'_>, file: &str, service: &Node, draft: &mut 
             draft.notice(format!(
                 "{file}: {path} is private or missing, and has no sample: `pm env import APP FILE` sets its variables"
             ));
-            draft.open_variables = None;
+            draft.variables_without_value = None;
             Values::new()
         }));
     }
-    let known = env_file(source, file, ".env").unwrap_or_default();
-    values.extend(filled(service.get("environment"), &known));
+
+    let env_values = env_file(source, file, ".env").unwrap_or_default();
+    values.extend(filled(service.get("environment"), &env_values));
     values
 }
 
@@ -72,12 +73,11 @@ fn env_file(source: &Source<'_>, file: &str, written: &str) -> Option<Values> {
         let covers = |part: &str| part.contains("env") && path.contains(part.trim_matches('/'));
         let is_main = path.rsplit('/').next() == Some(".env");
         let is_private = is_main || ignored.split(['*', '\r', '\n']).any(covers);
-        let mut endings = ENDINGS.iter().skip(is_private.into());
-        endings.find_map(|ending| (source.read)(&format!("{path}{ending}")))
+        ENDINGS.iter().skip(is_private.into()).find_map(|ending| (source.read)(&format!("{path}{ending}")))
     })?;
-    // Samples have lines that are not valid.
-    let lines = text.lines().flat_map(source.parse_variables);
-    Some(lines.flatten().collect())
+
+    // Samples have lines that are not valid, so each line is parsed on its own, and invalid lines are skipped.
+    Some(text.lines().flat_map(source.parse_variables).flatten().collect())
 }
 
 /// True for a value that is not a secret, a placeholder or a setting for development.
@@ -90,7 +90,9 @@ pub(super) fn is_usable(name: &str, value: &str) -> bool {
     let is_login = has_word(name, "auth authentication login") && !has_word(name, "mail smtp");
     let skips_login = is_login && is_off != has_word(name, "disable disabled no skip");
     let is_unsafe = has_word(name, DEVELOPMENT) || has_word(value, DEVELOPMENT);
-    !skips_login && (is_off || !(value.is_empty() || is_secret || is_sample || is_unsafe))
+
+    let is_production_value = !(value.is_empty() || is_secret || is_sample || is_unsafe);
+    !skips_login && (is_off || is_production_value)
 }
 
 /// The application's address, in the form of the sample that a variable such as `DOMAIN` has for it.
@@ -104,39 +106,61 @@ fn own_address(name: &str, sample: &str) -> Option<&'static str> {
     (is_sample && OWN_PREFIXES.contains(&prefix)).then_some(address)
 }
 
+/// The service that variables belong to.
+#[derive(Clone, Copy)]
+pub(super) struct ServiceContext<'a> {
+    /// The file and the line of the service.
+    pub(super) reason: &'a str,
+    pub(super) port: &'a str,
+    /// The services that do not run the project's own image.
+    pub(super) others: &'a [Entry],
+}
+
 /// Keeps the values that suit production, generates the application's own secrets, and names the remaining variables.
 pub(super) fn adapt(
     source: &Source<'_>,
-    (reason, port, others): (&str, &str, &[Entry]),
+    ServiceContext { reason, port, others }: ServiceContext<'_>,
     values: &mut Values,
     draft: &mut Draft,
 ) {
-    let (mut left_out, local) = (Vec::new(), format!("http://localhost:{port}"));
-    values.retain(|name, _| draft.databases.iter().all(|db| !db.env.contains_key(name)));
+    let mut left_out = Vec::new();
+    let local_url = format!("http://localhost:{port}");
+    values.retain(|name, _| draft.databases.iter().all(|database| !database.env.contains_key(name)));
+
     for (name, value) in std::mem::take(values) {
         let is_address = value.contains(':') || name.ends_with("HOST");
         let is_peer = |host| is_address && others.iter().any(|other| other.key == host);
         let is_fit = is_usable(&name, &value) && !value.split([':', '/']).any(is_peer);
         let is_stored = draft.disks.iter().any(|disk| is_below(&value, disk));
         // An empty password usually turns a feature off.
-        let is_own = has_word(&name, "secret") || !value.is_empty() && has_word(&name, OWN_SECRETS);
-        if !value.contains(UNKNOWN) && (is_fit || is_stored || is_below(&value, &local)) {
-            values.insert(name, value.replace(&local, "${{app.url}}"));
+        let is_set_secret = !value.is_empty() && has_word(&name, OWN_SECRETS);
+        let is_own_secret = has_word(&name, "secret") || is_set_secret;
+
+        if !value.contains(UNKNOWN) && (is_fit || is_stored || is_below(&value, &local_url)) {
+            values.insert(name, value.replace(&local_url, "${{app.url}}"));
         } else if let Some(address) = own_address(&name, &value) {
             draft.guess(reason, &format!("{name} is `{address}`"));
             values.insert(name, address.to_owned());
-        } else if let (true, Some(_), Some(app)) = (is_own, format_for(&name), source.existing) {
+        } else if is_own_secret
+            && format_for(&name).is_some()
+            && let Some(existing) = source.existing
+        {
             // Ciphers refuse a longer key, and frameworks a shorter secret.
             let length = if name.contains("ENCRYPTION") { 32 } else { 64 };
-            crate::needs::generate(app, (&name, length), reason, draft);
+            crate::needs::generate(existing, &name, length, reason, draft);
         } else if !value.is_empty() {
             left_out.push(name);
         }
     }
+
     if let Some(first) = left_out.first() {
-        draft.warn(format!("{reason}: the values of {} are unset, samples or for development, and are left out: `pm env set APP {first}` sets your own", left_out.join(", ")));
+        draft.warn(format!(
+            "{reason}: the values of {} are unset, samples or for development, and are left out: \
+             `pm env set APP {first}` sets your own",
+            left_out.join(", ")
+        ));
     }
-    if let Some(open) = &mut draft.open_variables {
+    if let Some(open) = &mut draft.variables_without_value {
         open.append(&mut left_out);
     }
 }

@@ -12,7 +12,7 @@ use super::commands::seconds;
 use super::mounts::Mounts;
 use super::service::{Service, relative};
 use super::translation::Translation;
-use crate::Unknown;
+use crate::DetectionError;
 use crate::containers::docker;
 use crate::plan::draft::{Draft, Keys, Process, Program};
 
@@ -29,13 +29,13 @@ const UNSUPPORTED: [(&str, &str); 7] = [
 
 /// Keys that are carried over, or whose effect is automatic.
 const HANDLED: &str = "build command configs container_name depends_on deploy entrypoint env_file environment \
-    exclude_from_hc expose extends healthcheck hostname image init labels links logging mem_limit networks platform ports \
-    profiles pull_policy restart scale secrets shm_size stdin_open stop_grace_period stop_signal tmpfs tty user volumes \
-    working_dir";
+     exclude_from_hc expose extends healthcheck hostname image init labels links logging mem_limit networks platform \
+     ports profiles pull_policy restart scale secrets shm_size stdin_open stop_grace_period stop_signal tmpfs tty user \
+     volumes working_dir";
 
 impl Translation<'_> {
-    /// Refuses the keys of a service that cannot work, and names those without an effect.
-    pub(super) fn check_keys(&self, service: &Service, draft: &mut Draft) -> Result<(), Unknown> {
+    /// Refuses the keys of a service that cannot work, and names the keys without an effect.
+    pub(super) fn check_keys(&self, service: &Service, draft: &mut Draft) -> Result<(), DetectionError> {
         for (layer, entry) in service.entries() {
             let key = &entry.key;
             let cause = format!("{}:{}: `{key}` of `{}`", layer.file, entry.position.line, service.name);
@@ -43,12 +43,13 @@ impl Translation<'_> {
                 Some(text) => ["false", "bridge", "private", ""].contains(&&*self.scope.fill(text).text),
                 None => node.items().is_empty() && node.entries().is_empty(),
             });
+
             match UNSUPPORTED.iter().find(|(name, _)| name == key) {
                 _ if is_off => {}
                 Some((_, needs)) => {
-                    return Err(Unknown(format!("{cause} is not possible here: it needs {needs}")));
+                    return Err(DetectionError(format!("{cause} is not possible here: it needs {needs}")));
                 }
-                None if key.starts_with("x-") || HANDLED.split_whitespace().any(|one| one == key) => {}
+                None if key.starts_with("x-") || HANDLED.split_whitespace().any(|handled_key| handled_key == key) => {}
                 None => draft.notice(format!("{cause} has no effect here")),
             }
         }
@@ -56,39 +57,58 @@ impl Translation<'_> {
     }
 
     /// The type of a service, and the parameters of its image.
-    pub(super) fn process(&self, service: &Service, mut mounts: Mounts) -> Result<(Process, Keys), Unknown> {
+    pub(super) fn process(&self, service: &Service, mut mounts: Mounts) -> Result<(Process, Keys), DetectionError> {
         let mut keys = Keys::from([self.image(service, &mut mounts)?, ("interpolate", true.into())]);
-        if keys.contains_key("image") {
-            keys.extend(self.image_template(service).map(|template| ("image_template", template.into())));
+        if keys.contains_key("image")
+            && let Some(template) = self.image_template(service)
+        {
+            keys.insert("image_template", template.into());
         }
-        mounts.add_to(&mut keys, !self.is_shared);
+        mounts.add_to(&mut keys, !self.shares_variables);
+
         for (key, parameter) in [("user", "user"), ("working_dir", "directory")] {
-            let text = self.literal_at(service, &[key])?;
-            let text = text.filter(|text| !text.trim_matches(':').is_empty());
-            keys.extend(text.map(|text| (parameter, text.trim_end_matches(':').into())));
+            if let Some(text) = self.literal_at(service, &[key])?
+                && !text.trim_matches(':').is_empty()
+            {
+                keys.insert(parameter, text.trim_end_matches(':').into());
+            }
         }
         let text = |path: &[&str]| service.text(path, &self.scope);
-        keys.extend((text(&["init"]).as_deref() == Some("true")).then_some(("init", true.into())));
+        if text(&["init"]).as_deref() == Some("true") {
+            keys.insert("init", true.into());
+        }
+
         let mut process = Process::new(&service.name, Program::Image(Keys::new()), &service.cause);
         let replicas = text(&["deploy", "replicas"]).or_else(|| text(&["scale"]));
         process.quantity = replicas.and_then(|count| count.parse().ok());
-        let memory = text(&["deploy", "resources", "limits", "memory"]).or_else(|| text(&["mem_limit"]));
-        let memory = memory.map(|one| one.to_ascii_uppercase()).filter(|one| is_memory(one));
-        process.keys.extend(memory.map(|memory| ("limits", json!({ "memory": memory }))));
-        // Manifests cannot name this signal, but the images that need it do.
-        let signal = text(&["stop_signal"]).filter(|one| StopSignal::parse(one) != Some(StopSignal::Winch));
+
+        let memory = text(&["deploy", "resources", "limits", "memory"])
+            .or_else(|| text(&["mem_limit"]))
+            .map(|limit| limit.to_ascii_uppercase());
+        if let Some(memory) = memory
+            && is_memory(&memory)
+        {
+            process.keys.insert("limits", json!({ "memory": memory }));
+        }
+
+        // Manifests cannot name SIGWINCH, but the images that need it do.
+        let signal = text(&["stop_signal"]).filter(|name| StopSignal::parse(name) != Some(StopSignal::Winch));
         let grace = text(&["stop_grace_period"]).as_deref().and_then(seconds);
-        let stop = mapping([("signal", signal), ("grace", grace.map(|one| format!("{one}s")))]);
-        process.keys.extend((!stop.is_empty()).then(|| ("stop", stop.into())));
+        let stop = mapping([("signal", signal), ("grace", grace.map(|duration| format!("{duration}s")))]);
+        if !stop.is_empty() {
+            process.keys.insert("stop", stop.into());
+        }
+
         Ok((process, keys))
     }
 
     /// The text at a path of keys, for the manifest.
-    fn literal_at(&self, service: &Service, path: &[&str]) -> Result<Option<String>, Unknown> {
-        let found = service.find(path).and_then(|(layer, node)| Some((layer.place(node), node.text()?)));
-        let literal = found
-            .map(|(place, text)| self.literal(text, &format!("{place}: `{}` of `{}`", path.join("."), service.name)));
-        literal.transpose()
+    fn literal_at(&self, service: &Service, path: &[&str]) -> Result<Option<String>, DetectionError> {
+        service
+            .find(path)
+            .and_then(|(layer, node)| Some((layer.place(node), node.text()?)))
+            .map(|(place, text)| self.literal(text, &format!("{place}: `{}` of `{}`", path.join("."), service.name)))
+            .transpose()
     }
 
     /// The template from which the cluster takes the image of a service, if settings are part of its name.
@@ -96,12 +116,12 @@ impl Translation<'_> {
         let template = self.scope.expand(service.find(&["image"])?.1.text()?);
         let names = names(&template);
         // The cluster would write a secret into the manifest.
-        let is_open = !names.is_empty() && !names.iter().any(|name| is_secret_name(name));
-        (self.follows_settings() && is_open).then_some(template)
+        let needs_only_plain_settings = !names.is_empty() && !names.iter().any(|name| is_secret_name(name));
+        (self.follows_settings() && needs_only_plain_settings).then_some(template)
     }
 
-    /// The image of a service as far as it is known here. The cluster replaces one that needs a secret setting.
-    fn image_name(&self, service: &Service) -> Result<Option<String>, Unknown> {
+    /// The image of a service as far as it is known here. The cluster replaces an image that needs a secret setting.
+    fn image_name(&self, service: &Service) -> Result<Option<String>, DetectionError> {
         let scope = &self.scope;
         let is_unreadable = |name: &str| scope.existing.contains(name) && scope.value(name).is_none();
         let template =
@@ -109,23 +129,29 @@ impl Translation<'_> {
         let Some(template) = template else {
             return self.literal_at(service, &["image"]);
         };
-        let value_of = |name: &str| scope.value(name).or_else(|| is_unreadable(name).then(|| "unknown".to_owned()));
+
+        let placeholder_for = |name: &str| is_unreadable(name).then(|| "unknown".to_owned());
+        let value_of = |name: &str| scope.value(name).or_else(|| placeholder_for(name));
         Ok(Some(interpolate(&template, &value_of).text))
     }
 
     /// The parameter `build` or `image`. Adds the volumes of a Dockerfile to `mounts`.
-    fn image(&self, service: &Service, mounts: &mut Mounts) -> Result<(&'static str, Value), Unknown> {
-        let refused = |reason: &str| Unknown(format!("{}: `{}` {reason}", service.cause, service.name));
+    fn image(&self, service: &Service, mounts: &mut Mounts) -> Result<(&'static str, Value), DetectionError> {
+        let refused = |reason: &str| DetectionError(format!("{}: `{}` {reason}", service.cause, service.name));
+
         // A service may use the image that another one builds.
         let image = service.text(&["image"], &self.scope);
-        let mut builders = self.document.services.iter().filter(|other| other.find(&["build"]).is_some());
-        let builder = service
-            .find(&["build"])
-            .map(|_| service)
-            .or_else(|| builders.find(|other| image.is_some() && other.text(&["image"], &self.scope) == image));
+        let builder = if service.find(&["build"]).is_some() {
+            Some(service)
+        } else {
+            self.document
+                .services
+                .iter()
+                .filter(|other| other.find(&["build"]).is_some())
+                .find(|other| image.is_some() && other.text(&["image"], &self.scope) == image)
+        };
         let Some(builder) = builder else {
-            let image = self.image_name(service)?;
-            let image = image.ok_or_else(|| refused("has neither `image` nor `build`"))?;
+            let image = self.image_name(service)?.ok_or_else(|| refused("has neither `image` nor `build`"))?;
             if !is_reference(&image) {
                 return Err(refused(&format!(
                     "has the image `{image}`, which is not a valid name: set its variables in .env"
@@ -133,16 +159,20 @@ impl Translation<'_> {
             }
             return Ok(("image", image.into()));
         };
+
         let field = |key| self.literal_at(builder, &["build", key]);
         let written = field("context")?.or(self.literal_at(builder, &["build"])?);
         let layer = builder.find(&["build", "context"]).or_else(|| builder.find(&["build"]));
-        let context = layer.and_then(|(layer, _)| layer.path(&written.unwrap_or_default()));
-        let context = context
+        let context = layer
+            .and_then(|(layer, _)| layer.path(&written.unwrap_or_default()))
             .ok_or_else(|| refused("is built from outside of the project: deploy the directory that contains both"))?;
-        let (file, target) = (field("dockerfile")?, field("target")?);
-        let path = relative(&format!("{context}/{}", file.as_deref().unwrap_or(docker::FILE)));
+
+        let file = field("dockerfile")?;
+        let target = field("target")?;
+        let is_inline = builder.find(&["build", "dockerfile_inline"]).is_some();
+        let path =
+            if is_inline { None } else { relative(&format!("{context}/{}", file.as_deref().unwrap_or(docker::FILE))) };
         let text = path
-            .filter(|_| builder.find(&["build", "dockerfile_inline"]).is_none())
             .and_then(|path| (self.source.read)(&path))
             .ok_or_else(|| refused("has no Dockerfile in its directory"))?;
         for path in docker::volumes(&text, target.as_deref()) {
@@ -150,21 +180,26 @@ impl Translation<'_> {
                 mounts.volumes.entry(path).or_default();
             }
         }
+
         let mut keys = mapping([("context", Some(context)), ("dockerfile", file), ("target", target)]);
         let mut arguments = Map::new();
         for (name, value) in builder.pairs(&["build", "args"]) {
             let cause = format!("{}: the build argument {name}", builder.cause);
-            if let Some(value) = value.filter(|_| variable_name(&name).is_ok()) {
+            if let Some(value) = value
+                && variable_name(&name).is_ok()
+            {
                 arguments.insert(name, self.literal(&value, &cause)?.into());
             }
         }
-        keys.extend((!arguments.is_empty()).then(|| ("args".to_owned(), arguments.into())));
+        if !arguments.is_empty() {
+            keys.insert("args".to_owned(), arguments.into());
+        }
+
         Ok(("build", keys.into()))
     }
 }
 
 /// A mapping of the texts that exist.
 fn mapping<const N: usize>(texts: [(&str, Option<String>); N]) -> Map<String, Value> {
-    let entries = texts.into_iter();
-    entries.filter_map(|(key, text)| Some((key.to_owned(), Value::from(text?)))).collect()
+    texts.into_iter().filter_map(|(key, text)| Some((key.to_owned(), Value::from(text?)))).collect()
 }

@@ -10,7 +10,7 @@ use common::application::image::interpolation::{Interpolated, Part, interpolate,
 use common::manifest::variable_name;
 use common::secret::{SecretFormat, is_secret_name, texts_to_mask};
 
-use crate::{ComposeSettings, Source, Unknown};
+use crate::{ComposeSettings, DetectionError, Source};
 
 /// The file with the values for `${NAME}`.
 pub(super) const ENV_FILE: &str = ".env";
@@ -46,23 +46,24 @@ pub(super) struct Scope {
 }
 
 impl Scope {
-    pub(super) fn read(name: &str, source: &Source<'_>) -> Result<Self, Unknown> {
+    pub(super) fn read(name: &str, source: &Source<'_>) -> Result<Self, DetectionError> {
         let built_in = [("PWD", "."), ("COMPOSE_PROJECT_NAME", name)];
         let existing = source.compose.existing.iter();
-        let stored = existing.clone().flat_map(|existing| existing.variables.clone());
-        let stored = stored.filter(|(name, value)| {
+        let stored = existing.clone().flat_map(|existing| existing.variables.clone()).filter(|(name, value)| {
             source.compose.follows_settings && !value.is_empty() && !is_secret_name(name) && !value.contains("${{")
         });
+
         Ok(Self {
             stored: stored.collect(),
             local: read_file(source, ENV_FILE)?.unwrap_or_default(),
-            existing: existing.flat_map(|one| one.variables.keys().cloned()).collect(),
+            existing: existing.flat_map(|existing| existing.variables.keys().cloned()).collect(),
             built_in: built_in.map(|(name, value)| (name.to_owned(), value.to_owned())).into(),
             ..Self::default()
         })
     }
 
-    /// Adds the defaults of an included project. Fails with a name to which another one gave a different value.
+    /// Adds the defaults of an included project. Fails with a name to which another included project gave a different
+    /// value.
     pub(super) fn include(&mut self, values: BTreeMap<String, String>) -> Result<(), String> {
         for (name, value) in values {
             match self.local.get(&name) {
@@ -92,13 +93,13 @@ impl Scope {
         interpolate(template, &|name| self.value(name))
     }
 
-    /// Does the same for a text that becomes part of the manifest, or decides it.
+    /// Replaces the references in a text that becomes part of the manifest, or decides it, and records their names.
     pub(super) fn fill_visible(&self, template: &str) -> Interpolated {
         self.visible.borrow_mut().extend(names(template));
         self.fill(template)
     }
 
-    /// Adds the values in such texts to the settings, where a deployment without `.env` can read them.
+    /// Adds the values that `fill_visible` used to the settings, where a deployment without `.env` can read them.
     pub(super) fn record_visible(&self, settings: &mut ComposeSettings) {
         let visible = self.visible.borrow();
         for (name, value) in &self.local {
@@ -118,11 +119,13 @@ impl Scope {
     pub(super) fn is_hidden(&self, name: &str) -> bool {
         match (self.local.get(name), self.shared.get(name)) {
             (Some(value), _) => {
-                !value.is_empty() && is_secret_name(name) && name != "PWD"
-                    || value.contains("://") && !texts_to_mask(name, value).is_empty()
+                let is_secret = !value.is_empty() && is_secret_name(name) && name != "PWD";
+                let is_url_with_secret = || value.contains("://") && !texts_to_mask(name, value).is_empty();
+                is_secret || is_url_with_secret()
             }
             (None, Some(template)) => {
-                template.contains("${{") || names(template).iter().any(|one| self.generated.contains_key(one))
+                template.contains("${{")
+                    || names(template).iter().any(|reference| self.generated.contains_key(reference))
             }
             (None, None) => self.generated.contains_key(name),
         }
@@ -133,14 +136,18 @@ impl Scope {
         self.rewrite(template, false, 0)
     }
 
-    /// The same without the variables of a catalog, so that equal values have equal templates.
+    /// Like `defer`, but without the variables of a catalog, so that equal values have equal templates.
     pub(super) fn expand(&self, template: &str) -> String {
         self.rewrite(template, true, 0)
     }
 
     fn rewrite(&self, template: &str, expands: bool, depth: usize) -> String {
+        if depth > DEPTH_MAX {
+            return String::new();
+        }
+
         let inner = |text| self.rewrite(text, expands, depth.saturating_add(1));
-        let rewritten = parts(template).filter(|_| depth <= DEPTH_MAX).map(|part| {
+        let rewritten = parts(template).map(|part| {
             let (name, modifier) = match part {
                 Part::Text(text) => return escape(text),
                 Part::Reference { name, modifier } => (name, modifier),
@@ -148,12 +155,14 @@ impl Scope {
             let rest = modifier.trim_start_matches(':');
             let (operator, argument) = rest.split_at_checked(1).unwrap_or_default();
             let colon = if modifier.starts_with(':') { ":" } else { "" };
+
             // No setting can have these names.
             let is_fixed = variable_name(name).is_err() || self.built_in.contains_key(name);
             let shared = self
                 .shared
                 .get(name)
                 .filter(|value| (expands || is_fixed) && !self.local.contains_key(name) && !value.is_empty());
+
             match (shared, operator) {
                 (Some(value), "" | "-" | "?") => value.clone(),
                 (None, "-") if is_fixed && self.value(name).is_none() => inner(argument),
@@ -164,11 +173,12 @@ impl Scope {
                 _ => format!("${{{name}}}"),
             }
         });
+
         let mut size = 0_usize;
         let bounded = rewritten.take_while(|part| {
-            let before = size;
+            let size_before = size;
             size = size.saturating_add(part.len());
-            before <= VALUE_MAX_BYTES
+            size_before <= VALUE_MAX_BYTES
         });
         let mut text: String = bounded.collect();
         text.truncate(text.ceil_char_boundary(VALUE_MAX_BYTES.saturating_mul(2)));
@@ -187,7 +197,9 @@ pub(super) fn required(name: &str) -> String {
 }
 
 /// The variables in a file; none if it is missing, as after a `git push`.
-pub(super) fn read_file(source: &Source<'_>, path: &str) -> Result<Option<BTreeMap<String, String>>, Unknown> {
-    let parsed = (source.read)(path).map(|text| (source.parse_variables)(&text)).transpose();
-    parsed.map_err(|reason| Unknown(format!("could not read {path}: {reason}")))
+pub(super) fn read_file(source: &Source<'_>, path: &str) -> Result<Option<BTreeMap<String, String>>, DetectionError> {
+    (source.read)(path)
+        .map(|text| (source.parse_variables)(&text))
+        .transpose()
+        .map_err(|reason| DetectionError(format!("could not read {path}: {reason}")))
 }

@@ -18,8 +18,16 @@ pub(super) struct Site {
     pub(super) service: String,
     /// None to ask its image.
     pub(super) port: Option<u16>,
-    /// The service whose hostname it shares, and its path there.
-    pub(super) parent: Option<(String, String)>,
+    /// None if it has a hostname of its own.
+    pub(super) parent: Option<SiteParent>,
+}
+
+/// The service whose hostname a site shares.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct SiteParent {
+    pub(super) service: String,
+    /// The path of the site below that hostname.
+    pub(super) path: String,
 }
 
 /// A mapping in a file.
@@ -44,8 +52,10 @@ impl Layer {
 
     /// One of its paths, relative to the project; none if it leads outside.
     pub(super) fn path(&self, path: &str) -> Option<String> {
-        let is_absolute = path.starts_with(['/', '~']);
-        relative(&format!("{}/{path}", self.directory)).filter(|_| !is_absolute)
+        if path.starts_with(['/', '~']) {
+            return None;
+        }
+        relative(&format!("{}/{path}", self.directory))
     }
 }
 
@@ -59,6 +69,7 @@ pub(super) fn relative(path: &str) -> Option<String> {
             name => names.push(name),
         }
     }
+
     let is_inside = !path.starts_with(['/', '~']) && !path.contains(':');
     let path = join_or(&names, "/", ".");
     is_inside.then_some(path)
@@ -118,35 +129,40 @@ impl Service {
 
     /// The keys of all definitions.
     pub(super) fn entries(&self) -> impl Iterator<Item = (&Layer, &Entry)> {
-        let layers = self.layers.iter();
-        layers.flat_map(|layer| layer.node.entries().iter().map(move |entry| (layer, entry)))
+        self.layers.iter().flat_map(|layer| layer.node.entries().iter().map(move |entry| (layer, entry)))
     }
 
     /// The entries of the lists under a key.
     pub(super) fn items<'a>(&'a self, key: &'a str) -> impl Iterator<Item = (&'a Layer, &'a Node)> {
-        let layers = self.layers.iter();
-        layers.flat_map(move |layer| layer.node.one_or_more(key).map(move |node| (layer, node)))
+        self.layers.iter().flat_map(move |layer| layer.node.one_or_more(key).map(move |node| (layer, node)))
     }
 
     /// The pairs under a path of keys, each written as a mapping or as a list of `NAME=value`.
     pub(super) fn pairs(&self, path: &[&str]) -> Vec<(String, Option<String>)> {
-        let nodes = self.layers.iter().map(|layer| path.iter().try_fold(&*layer.node, |node, key| node.get(key)));
-        nodes.flat_map(super::variables).collect()
+        self.layers
+            .iter()
+            .map(|layer| path.iter().try_fold(&*layer.node, |node, key| node.get(key)))
+            .flat_map(super::variables)
+            .collect()
     }
 
-    /// The names by which others reach it, its own first.
-    pub(super) fn names(&self, all: &[Self], scope: &Scope) -> Vec<String> {
-        let networks = self.layers.iter().filter_map(|one| one.node.get("networks"));
-        let aliases = networks
+    /// The names by which other services reach it, its own name first.
+    pub(super) fn names(&self, services: &[Self], scope: &Scope) -> Vec<String> {
+        let aliases = self
+            .layers
+            .iter()
+            .filter_map(|layer| layer.node.get("networks"))
             .flat_map(Node::entries)
             .flat_map(|network| network.value.one_or_more("aliases"))
             .filter_map(Node::text);
-        let links = all.iter().flat_map(|other| other.items("links"));
-        let links = links.filter_map(|(_, link)| link.text()?.strip_prefix(&self.name)?.strip_prefix(':'));
-        let own = ["container_name", "hostname"].into_iter();
-        let own = own.filter_map(|key| self.find(&[key])?.1.text());
+        let links = services
+            .iter()
+            .flat_map(|other| other.items("links"))
+            .filter_map(|(_, link)| link.text()?.strip_prefix(&self.name)?.strip_prefix(':'));
+        let own_names = ["container_name", "hostname"].into_iter().filter_map(|key| self.find(&[key])?.1.text());
+
         let mut names = vec![self.name.clone()];
-        for name in own.chain(aliases).chain(links).map(|one| scope.fill(one).text) {
+        for name in own_names.chain(aliases).chain(links).map(|template| scope.fill(template).text) {
             if !name.is_empty() && !names.contains(&name) {
                 names.push(name);
             }
@@ -154,13 +170,18 @@ impl Service {
         names
     }
 
-    /// The condition under which it starts after another service; none if it does not wait for that.
+    /// The condition under which it starts after another service; none if it does not wait for that service.
     pub(super) fn condition_for(&self, other: &str) -> Option<&str> {
-        let lists = ["depends_on", "links"].into_iter().flat_map(|key| self.items(key));
-        let mut listed = lists.filter_map(|(_, node)| node.text()?.split(':').next());
-        let mut layers = self.layers.iter();
-        let is_awaited = listed.any(|name| name == other)
-            || layers.any(|one| one.node.get("depends_on").is_some_and(|all| all.get(other).is_some()));
+        let is_listed = ["depends_on", "links"]
+            .into_iter()
+            .flat_map(|key| self.items(key))
+            .filter_map(|(_, node)| node.text()?.split(':').next())
+            .any(|name| name == other);
+        let is_awaited = is_listed
+            || self.layers.iter().any(|layer| {
+                layer.node.get("depends_on").is_some_and(|dependencies| dependencies.get(other).is_some())
+            });
+
         let condition = self.find(&["depends_on", other, "condition"]);
         is_awaited.then(|| condition.and_then(|(_, node)| node.text()).unwrap_or("service_started"))
     }
@@ -171,14 +192,15 @@ impl Service {
             let text = |node: Option<&Node>| scope.fill(node.and_then(Node::text).unwrap_or_default()).text;
             let [address, published, target, protocol] =
                 ["host_ip", "published", "target", "protocol"].map(|key| text(node.get(key)));
-            let short = match node.text() {
+            let short_form = match node.text() {
                 Some(_) => text(Some(node)),
                 None => format!("{address}:{published}:{target}/{protocol}"),
             };
+
             let number = |text: &str| text.split(['-', '/']).next()?.parse().ok().filter(|port| *port != 0);
-            let mut parts = short.rsplitn(3, ':');
+            let mut parts = short_form.rsplitn(3, ':');
             Some(Port {
-                target: parts.next().filter(|one| !one.ends_with("/udp")).and_then(number)?,
+                target: parts.next().filter(|target| !target.ends_with("/udp")).and_then(number)?,
                 published: parts.next().and_then(number),
                 is_local: parts.next().is_some_and(|address| {
                     ["127.", "localhost", "[::1]", "::1"].iter().any(|start| address.starts_with(start))
@@ -196,8 +218,11 @@ impl Service {
     /// The templates of its commands and its health check.
     pub(super) fn commands(&self) -> Vec<&str> {
         let paths = [&["command"][..], &["entrypoint"], &["healthcheck", "test"]];
-        let nodes = paths.into_iter().filter_map(|path| Some(self.find(path)?.1));
-        let words = nodes.flat_map(|node| node.items().iter().map(|word| &**word).chain([node]));
-        words.filter_map(Node::text).collect()
+        paths
+            .into_iter()
+            .filter_map(|path| Some(self.find(path)?.1))
+            .flat_map(|node| node.items().iter().map(|word| &**word).chain([node]))
+            .filter_map(Node::text)
+            .collect()
     }
 }

@@ -5,7 +5,7 @@ use common::application::image::is_http_port;
 
 use super::service::{COMPLETED, Port, Service, Site};
 use super::translation::Translation;
-use crate::Unknown;
+use crate::DetectionError;
 use crate::plan::draft::Draft;
 use crate::plan::draft::database::Database;
 
@@ -13,12 +13,12 @@ use crate::plan::draft::database::Database;
 const NONE: &str = "none";
 
 /// Images that are in a file for its developers, and show data or mail to whoever reaches them.
-const TOOLS: &str = "adminer mailcatcher maildev mailhog mailpit mongo mongo-express pgadmin4 pgweb phpmyadmin redis-commander \
-    redisinsight";
+const TOOLS: &str = "adminer mailcatcher maildev mailhog mailpit mongo mongo-express pgadmin4 pgweb phpmyadmin \
+     redis-commander redisinsight";
 
 impl Translation<'_> {
     /// The services that get requests. If that is unclear, there are none, and the draft has the choices.
-    pub(super) fn choose_sites(&self, draft: &mut Draft) -> Result<Vec<Site>, Unknown> {
+    pub(super) fn choose_sites(&self, draft: &mut Draft) -> Result<Vec<Site>, DetectionError> {
         let (mut sites, reason) = if !self.source.compose.public.is_empty() {
             (self.requested_sites()?, "as requested")
         } else if let Some(sites) = self.running_sites() {
@@ -28,23 +28,27 @@ impl Translation<'_> {
         } else {
             (Vec::from_iter(self.guess_site(draft)), "by its ports")
         };
-        sites.retain(|site| self.running().any(|one| one.name == site.service));
-        let paths = self.template.sites.iter().flatten().filter(|site| {
-            let parent = site.parent.as_ref();
-            parent.is_some_and(|(parent, _)| sites.iter().any(|one| one.service == *parent))
-                && self.running().any(|one| one.name == site.service)
-                && !sites.contains(site)
+
+        sites.retain(|site| self.running().any(|service| service.name == site.service));
+        let path_sites = self.template.sites.iter().flatten().filter(|site| {
+            let Some(parent) = &site.parent else { return false };
+            let is_parent_public = sites.iter().any(|parent_site| parent_site.service == parent.service);
+            is_parent_public && self.running().any(|service| service.name == site.service) && !sites.contains(site)
         });
-        sites.extend(paths.cloned().collect::<Vec<_>>());
+        sites.extend(path_sites.cloned().collect::<Vec<_>>());
         sites.sort_by_key(|site| site.parent.is_some());
+
         for service in self.running() {
             for site in sites.iter_mut().filter(|site| site.service == service.name) {
                 site.port = site.port.or_else(|| self.likely_port(service));
-                let at =
-                    site.parent.as_ref().map_or_else(String::new, |(parent, path)| format!(" at {path} of `{parent}`"));
+                let at = match &site.parent {
+                    Some(parent) => format!(" at {} of `{}`", parent.path, parent.service),
+                    None => String::new(),
+                };
                 draft.explain(&service.cause, format!("`{}` is public{at}, {reason}", service.name));
             }
         }
+
         if sites.is_empty() && draft.settings.site_choices.is_empty() && reason != "as requested" {
             draft.notice(
                 "no service is public, so the application has no address: `--public SERVICE:PORT` gives it one",
@@ -53,31 +57,34 @@ impl Translation<'_> {
         Ok(sites)
     }
 
-    fn requested_sites(&self) -> Result<Vec<Site>, Unknown> {
-        let requested = self.source.compose.public.iter().filter(|one| *one != NONE);
+    fn requested_sites(&self) -> Result<Vec<Site>, DetectionError> {
+        let requested = self.source.compose.public.iter().filter(|choice| *choice != NONE);
         let sites = requested.map(|text| {
             let (name, port) =
                 text.split_once(':').map_or((&**text, None), |(name, port)| (name, Some(port.parse().ok())));
-            let service = self.running().find(|one| one.name == name || one.label() == name);
-            let service = service.filter(|_| !matches!(port, Some(None | Some(0)))).ok_or_else(|| {
-                let names: Vec<&str> = self.running().map(|one| &*one.name).collect();
-                Unknown(format!(
-                    "`--public {text}` is not SERVICE, SERVICE:PORT or {NONE}; the services are {}",
-                    names.join(", ")
-                ))
-            })?;
-            Ok(site(service, port.flatten()))
+            let is_port_invalid = matches!(port, Some(None | Some(0)));
+            match self.running().find(|service| service.name == name || service.label() == name) {
+                Some(service) if !is_port_invalid => Ok(site(service, port.flatten())),
+                _ => {
+                    let names: Vec<&str> = self.running().map(|service| &*service.name).collect();
+                    Err(DetectionError(format!(
+                        "`--public {text}` is not SERVICE, SERVICE:PORT or {NONE}; the services are {}",
+                        names.join(", ")
+                    )))
+                }
+            }
         });
         sites.collect()
     }
 
-    /// The sites of the running application, which keep their hostnames; none if it has none of the file's.
+    /// The sites of the running application, which keep their hostnames; none if no site of it is in the file.
     fn running_sites(&self) -> Option<Vec<Site>> {
         let types = &self.source.compose.existing?.types;
         let sites = self.running().filter_map(|service| {
             let running = types.get(&service.label())?;
             let ports = self.known_ports(service);
-            // The first translation had no `--public`, so the file must still say so.
+
+            // The first translation had no `--public`, so the file must still offer the service as a site.
             let is_offered =
                 self.running().count() == 1 || self.is_proxied(service) || self.publishes(service, |_| true);
             let is_public = running
@@ -86,11 +93,13 @@ impl Translation<'_> {
             let port = running
                 .port
                 .filter(|port| ports.is_empty() || ports.contains(port) || !self.publishes(service, |_| true));
-            (is_public && (is_offered || !self.is_shared)).then(|| site(service, port))
+            (is_public && (is_offered || !self.shares_variables)).then(|| site(service, port))
         });
+
         let sites: Vec<Site> = sites.collect();
-        let has_site = types.values().any(|one| one.is_public != Some(false));
-        (!sites.is_empty() || !types.is_empty() && !has_site).then_some(sites)
+        let has_site = types.values().any(|running| running.is_public != Some(false));
+        let is_private_application = !types.is_empty() && !has_site;
+        (!sites.is_empty() || is_private_application).then_some(sites)
     }
 
     /// The services that are not databases, tools or one-shot services.
@@ -101,57 +110,68 @@ impl Translation<'_> {
                 && TOOLS.split_whitespace().all(|tool| tool != product)
                 && self.running().all(|other| other.condition_for(&service.name) != Some(COMPLETED))
         };
-        let mut all: Vec<&Service> = self.running().filter(is_application).collect();
-        if all.is_empty() && self.running().count() == 1 {
-            all.extend(self.running().filter(|one| self.publishes(one, |_| true)));
+
+        let mut services: Vec<&Service> = self.running().filter(is_application).collect();
+        if services.is_empty() && self.running().count() == 1 {
+            services.extend(self.running().filter(|service| self.publishes(service, |_| true)));
         }
-        all
+        services
     }
 
     /// The one service that a file without a catalog's conventions means as its site.
     fn guess_site(&self, draft: &mut Draft) -> Option<Site> {
-        let all = self.possible_sites();
-        let has_dependency = |one: &Service| self.running().any(|other| one.condition_for(&other.name).is_some());
-        let is_front = |one: &Service| {
-            self.is_proxied(one)
-                || self.publishes(one, |port| matches!(port.published, Some(80 | 443)) && !port.is_local)
+        let services = self.possible_sites();
+        let has_dependency =
+            |service: &Service| self.running().any(|other| service.condition_for(&other.name).is_some());
+        let is_front = |service: &Service| {
+            self.is_proxied(service)
+                || self.publishes(service, |port| matches!(port.published, Some(80 | 443)) && !port.is_local)
         };
         let evidence: [&dyn Fn(&Service) -> bool; 4] = [
             &is_front,
-            &|one| self.publishes(one, |port| port.published.is_some() && !port.is_local),
-            &|one| self.publishes(one, |port| port.published.is_some() || has_dependency(one)),
-            &|one| all.len() == 1 && (one.ports("ports", &self.scope).is_empty() || self.publishes(one, |_| true)),
+            &|service| self.publishes(service, |port| port.published.is_some() && !port.is_local),
+            &|service| self.publishes(service, |port| port.published.is_some() || has_dependency(service)),
+            &|service| {
+                services.len() == 1
+                    && (service.ports("ports", &self.scope).is_empty() || self.publishes(service, |_| true))
+            },
         ];
-        let mut matches = evidence.iter().map(|has| Vec::from_iter(all.iter().copied().filter(|one| has(one))));
-        let mut candidates = matches.find(|some| !some.is_empty()).unwrap_or_default();
-        let is_needed = |one: &Service| candidates.iter().any(|other| other.condition_for(&one.name).is_some());
-        let tops = Vec::from_iter(candidates.iter().copied().filter(|site| !is_needed(site)));
+
+        let mut candidates = evidence
+            .iter()
+            .map(|applies| Vec::from_iter(services.iter().copied().filter(|service| applies(service))))
+            .find(|matching| !matching.is_empty())
+            .unwrap_or_default();
+        let is_needed = |service: &Service| candidates.iter().any(|other| other.condition_for(&service.name).is_some());
+        let top_level = Vec::from_iter(candidates.iter().copied().filter(|site| !is_needed(site)));
+
         // A search server may publish its port, while the site that needs it is behind a proxy.
-        let is_backend = |one: &Service| {
-            let mut users = all.iter().filter(|other| other.condition_for(&one.name).is_some());
-            !is_front(one) && users.any(|user| !self.known_ports(user).is_empty())
+        let is_backend = |service: &Service| {
+            let mut users = services.iter().filter(|other| other.condition_for(&service.name).is_some());
+            !is_front(service) && users.any(|user| !self.known_ports(user).is_empty())
         };
-        match tops[..] {
+        match top_level[..] {
             [only] if is_backend(only) => candidates.clear(),
             [only] => return Some(site(only, None)),
             _ => {}
         }
+
         let is_running = self.source.running_types().next().is_some();
-        let choices = if candidates.is_empty() { &all } else { &candidates };
+        let choices = if candidates.is_empty() { &services } else { &candidates };
         if let [first, _, ..] = choices[..]
             && !is_running
         {
-            draft.settings.site_choices = choices.iter().map(|one| one.name.clone()).collect();
+            draft.settings.site_choices = choices.iter().map(|service| service.name.clone()).collect();
             let names = draft.settings.site_choices.join(", ");
             draft.warn(format!("{}: the file does not say which service is the site: {names}", first.cause));
         }
         None
     }
 
-    /// True if a service publishes such a port for HTTP.
-    fn publishes(&self, service: &Service, is_such: impl Fn(&Port) -> bool) -> bool {
+    /// True if a service publishes a port for HTTP that meets a condition.
+    fn publishes(&self, service: &Service, condition: impl Fn(&Port) -> bool) -> bool {
         let ports = service.ports("ports", &self.scope);
-        ports.iter().any(|port| is_http_port(port.target) && is_such(port))
+        ports.iter().any(|port| is_http_port(port.target) && condition(port))
     }
 
     /// True if labels or variables tell a proxy to send requests to a service.
@@ -166,12 +186,14 @@ impl Translation<'_> {
         let number = |template: &String| -> Option<u16> {
             self.scope.fill(template).text.parse::<u16>().ok().filter(|port| *port != 0)
         };
-        let labels = service.pairs(&["labels"]).into_iter();
-        let proxied = labels.filter(|(name, _)| name.ends_with("loadbalancer.server.port"));
+        let proxied =
+            service.pairs(&["labels"]).into_iter().filter(|(name, _)| name.ends_with("loadbalancer.server.port"));
+
         let sites = self.template.sites.iter().flatten().filter(|site| site.service == service.name);
         let mut ports: Vec<u16> = sites.filter_map(|site| site.port).collect();
         ports.extend(proxied.filter_map(|(_, port)| number(&port?)));
         ports.extend(service.environment.get("VIRTUAL_PORT").and_then(number));
+
         for key in ["ports", "expose"] {
             let mut declared: Vec<u16> = service.ports(key, &self.scope).iter().map(|port| port.target).collect();
             declared.sort_by_key(|port| *port != 80);
@@ -181,8 +203,7 @@ impl Translation<'_> {
     }
 
     fn likely_port(&self, service: &Service) -> Option<u16> {
-        let variable = service.environment.get("PORT");
-        let variable = variable.and_then(|template| self.scope.fill(template).text.parse().ok());
+        let variable = service.environment.get("PORT").and_then(|template| self.scope.fill(template).text.parse().ok());
         let first = self.known_ports(service).first().copied();
         first.or_else(|| variable.filter(|port| *port != 0 && is_http_port(*port)))
     }

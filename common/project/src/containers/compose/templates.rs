@@ -6,9 +6,9 @@ mod dokploy;
 use std::collections::BTreeMap;
 
 use super::scope::Scope;
-use super::service::{Service, Site};
+use super::service::{Service, Site, SiteParent};
 use crate::plan::draft::label;
-use crate::{Source, Unknown};
+use crate::{DetectionError, Source};
 
 /// The parts of a catalog's template that are not variables.
 #[derive(Debug, Default)]
@@ -17,7 +17,7 @@ pub(super) struct Template {
     pub(super) sites: Option<Vec<Site>>,
     /// The templates of files, by the paths under which the compose file mounts them.
     pub(super) files: BTreeMap<String, String>,
-    /// True if it stands for the file `.env`.
+    /// True if the template stands for the file `.env`.
     pub(super) has_env_file: bool,
 }
 
@@ -27,7 +27,7 @@ pub(super) fn read(
     source: &Source<'_>,
     services: &mut [Service],
     scope: &mut Scope,
-) -> Result<Template, Unknown> {
+) -> Result<Template, DetectionError> {
     match source.text(dokploy::FILE) {
         Some(text) => dokploy::read(&text, source, services, scope),
         None => Ok(coolify::read(&source.text(file).unwrap_or_default(), source, services, scope)),
@@ -44,10 +44,9 @@ struct Domain {
     port: Option<u16>,
 }
 
-/// The domain that stands for a whole hostname: the one with the shortest path.
+/// The domain that stands for a whole hostname: the domain with the shortest path.
 fn owner<'a>(domains: &'a [Domain], host: &str) -> Option<&'a Domain> {
-    let matching = domains.iter().filter(|one| one.host == host);
-    matching.min_by_key(|one| one.path.trim_end_matches('/').len())
+    domains.iter().filter(|domain| domain.host == host).min_by_key(|domain| domain.path.trim_end_matches('/').len())
 }
 
 fn sites(domains: &[Domain]) -> Vec<Site> {
@@ -57,7 +56,10 @@ fn sites(domains: &[Domain]) -> Vec<Site> {
         Site {
             service: domain.service.clone(),
             port: domain.port,
-            parent: parent.map(|owner| (owner.service.clone(), domain.path.trim_end_matches('/').to_owned())),
+            parent: parent.map(|owner| SiteParent {
+                service: owner.service.clone(),
+                path: domain.path.trim_end_matches('/').to_owned(),
+            }),
         }
     });
     let mut sites: Vec<Site> = sites.collect();
@@ -65,17 +67,23 @@ fn sites(domains: &[Domain]) -> Vec<Site> {
     sites
 }
 
-/// The reference to the `url` or the `hostname` of a domain's service, or of the application if that is not public.
+/// The reference to the `url` or the `hostname` of a domain's service, or of the application if the service is not
+/// public.
 fn address(domain: Option<&Domain>, key: &str, source: &Source<'_>) -> String {
     let name = domain.map(|domain| label(&domain.service)).filter(|name| {
-        let mut requested = source.compose.public.iter().filter_map(|one| one.split(':').next());
-        let running = source.compose.existing.and_then(|one| one.types.get(name));
         if source.compose.public.is_empty() {
-            running.is_none_or(|one| one.is_public != Some(false))
+            let running = source.compose.existing.and_then(|existing| existing.types.get(name));
+            running.is_none_or(|running| running.is_public != Some(false))
         } else {
-            requested.any(|one| label(one) == *name)
+            source
+                .compose
+                .public
+                .iter()
+                .filter_map(|choice| choice.split(':').next())
+                .any(|service| label(service) == *name)
         }
     });
+
     match name {
         Some(name) => format!("${{{{types.{name}.{key}}}}}"),
         None => format!("${{{{app.{key}}}}}"),

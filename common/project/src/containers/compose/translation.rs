@@ -19,7 +19,7 @@ pub(super) struct Translation<'a> {
     pub(super) scope: Scope,
     pub(super) template: Template,
     /// True if all types share the application's variables, because an earlier `pm` deployed it, or the cluster is old.
-    pub(super) is_shared: bool,
+    pub(super) shares_variables: bool,
     /// The services that do not become types.
     pub(super) left_out: Vec<String>,
     pub(super) replaced: Replacements,

@@ -2,7 +2,7 @@
 
 use super::{FILE, chosen_file, is_for_development, read};
 
-use crate::{Approach, Rule, Source, Unknown, application_directories};
+use crate::{Approach, DetectionError, Rule, Source, application_directories};
 
 /// The most Dockerfiles or compose files that are read. Projects with many variants have a dozen.
 pub(crate) const FILES_MAX: usize = 50;
@@ -18,11 +18,11 @@ pub(crate) const UNRELATED: &str =
 /// True if a text has one of the words in a list, in any letter case.
 pub(crate) fn has_word(text: &str, list: &str) -> bool {
     text.split(|letter: char| !letter.is_ascii_alphanumeric())
-        .any(|word| list.split(' ').any(|item| item.eq_ignore_ascii_case(word)))
+        .any(|word| list.split(' ').any(|listed_word| listed_word.eq_ignore_ascii_case(word)))
 }
 
 /// The Dockerfiles whose paths allow that they are for production.
-pub(crate) fn all<'a>(source: &Source<'a>) -> Vec<&'a str> {
+pub(crate) fn production_dockerfiles<'a>(source: &Source<'a>) -> Vec<&'a str> {
     let mut paths = Vec::from_iter(source.paths.iter().map(String::as_str));
     paths.push(".docker/Dockerfile");
     paths.retain(|path| has_word(path, "dockerfile containerfile") && !has_word(path, UNRELATED));
@@ -31,30 +31,51 @@ pub(crate) fn all<'a>(source: &Source<'a>) -> Vec<&'a str> {
     paths
 }
 
+/// How well a Dockerfile suits production. The highest is best, and earlier fields count more.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct DockerfileRank {
+    /// True if it is the usual file or copies the project, and is not for development.
+    is_fit: bool,
+    is_named_for_production: bool,
+    is_usual: bool,
+    /// True if it is the plain `Dockerfile` of a directory, or its path says `default`.
+    is_plain: bool,
+}
+
 /// The Dockerfiles that fit equally well; empty if only the usual file counts. Fails if the flag names no file.
-pub(crate) fn best<'a>(source: &Source<'a>) -> Result<Vec<&'a str>, Unknown> {
+pub(crate) fn best<'a>(source: &Source<'a>) -> Result<Vec<&'a str>, DetectionError> {
     if let Some(path) = source.dockerfile.filter(|path| !path.is_empty()) {
         let is_inside = !path.starts_with('/') && !path.contains("../");
-        let found = (is_inside && source.has_anywhere(path)).then(|| vec![path]);
-        return found.ok_or_else(|| {
-            Unknown(format!("the project has no file {path}: give --dockerfile a path relative to its directory"))
-        });
+        if is_inside && source.has_anywhere(path) {
+            return Ok(vec![path]);
+        }
+        return Err(DetectionError(format!(
+            "the project has no file {path}: give --dockerfile a path relative to its directory"
+        )));
     }
+
     let is_needed = source.dockerfile.is_some() && !source.has(FILE);
     let is_image = matches!(source.approach, Approach::Best | Approach::Dockerfile);
     if !is_image || !source.follows(Rule::ContainerFiles) || chosen_file(source).is_some() {
         return Ok(Vec::new());
     }
+
     let rank = |path: &&str| {
-        let (stage, is_usual) = (production_stage(source, path), *path == FILE);
+        let stage = production_stage(source, path);
+        let is_usual = *path == FILE;
         let is_fit =
             (is_usual || copies_project(source, path)) && !is_for_development(&source.building(path, stage.as_deref()));
         let is_plain = path.to_lowercase().ends_with("/dockerfile") || has_word(path, "default");
-        (is_fit, has_word(path, PRODUCTION), is_usual, is_plain)
+        DockerfileRank { is_fit, is_named_for_production: has_word(path, PRODUCTION), is_usual, is_plain }
     };
-    let mut paths = all(source);
-    let best = paths.iter().map(rank).max();
-    paths.retain(|path| best.is_some_and(|best| best == rank(path) && (is_needed || best.0)));
+
+    let mut paths = production_dockerfiles(source);
+    let Some(best) = paths.iter().map(rank).max() else { return Ok(Vec::new()) };
+    if !is_needed && !best.is_fit {
+        return Ok(Vec::new());
+    }
+
+    paths.retain(|path| rank(path) == best);
     Ok(paths)
 }
 
@@ -62,8 +83,9 @@ pub(crate) fn best<'a>(source: &Source<'a>) -> Result<Vec<&'a str>, Unknown> {
 fn copied(source: &Source<'_>, file: &str) -> Vec<String> {
     let mut copies = read(&(source.read)(file).unwrap_or_default());
     copies.retain(|copy| has_word(&copy.name, "COPY ADD") && !copy.rest.contains("--from"));
-    let words = copies.iter().flat_map(|copy| copy.rest.rsplit(' ').skip(1));
-    words
+    copies
+        .iter()
+        .flat_map(|copy| copy.rest.rsplit(' ').skip(1))
         .filter_map(|word| word.trim_matches(['[', '"', ',']).split('*').next())
         .map(|path| path.trim_start_matches("./").trim_end_matches('.').into())
         .collect()
@@ -88,28 +110,39 @@ fn copies_project(source: &Source<'_>, file: &str) -> bool {
 
 /// The directory to build: the project, unless the Dockerfile's own directory has more of the copied files.
 pub(crate) fn context<'a>(source: &Source<'_>, file: &'a str) -> &'a str {
-    let (own, _) = file.rsplit_once('/').unwrap_or_default();
+    let (own_directory, _) = file.rsplit_once('/').unwrap_or_default();
     let paths = copied(source, file);
     let count = |base: &str| {
         let exists = |path: &&String| has_prefix(source, &format!("{base}{path}"));
         paths.iter().filter(exists).count()
     };
+
     // The directory of an application wins a tie.
-    let is_application = application_directories(source).contains(own);
-    let is_own = (count(&format!("{own}/")), is_application) > (count(""), false);
-    if is_own { own } else { "." }
+    let is_application = application_directories(source).contains(own_directory);
+    let is_own = (count(&format!("{own_directory}/")), is_application) > (count(""), false);
+    if is_own { own_directory } else { "." }
 }
 
-/// The name and the first line of each stage, and whether it has a command of its own.
-pub(super) fn stages(source: &Source<'_>, file: &str) -> Vec<(String, usize, bool)> {
+/// A stage of a Dockerfile.
+pub(super) struct Stage {
+    /// Empty if the stage has no name.
+    pub(super) name: String,
+    /// The line of its `FROM`.
+    pub(super) line: usize,
+    /// True if it has a `CMD` or an `ENTRYPOINT` of its own.
+    has_command: bool,
+}
+
+/// The stages of a Dockerfile, in order.
+pub(super) fn stages(source: &Source<'_>, file: &str) -> Vec<Stage> {
     let instructions = read(&(source.read)(file).unwrap_or_default());
     let stages = instructions.chunk_by(|_, next| next.name != "FROM");
     Vec::from_iter(stages.filter_map(|stage| {
         let from = stage.first().filter(|first| first.name == "FROM")?;
         let rest = from.rest.to_lowercase();
         let (_, name) = rest.split_once(" as ").unwrap_or_default();
-        let starts = |step: &super::Instruction| has_word(&step.name, "CMD ENTRYPOINT");
-        Some((name.to_owned(), from.line, stage.iter().any(starts)))
+        let is_command = |step: &super::Instruction| has_word(&step.name, "CMD ENTRYPOINT");
+        Some(Stage { name: name.to_owned(), line: from.line, has_command: stage.iter().any(is_command) })
     }))
 }
 
@@ -117,8 +150,9 @@ pub(super) fn stages(source: &Source<'_>, file: &str) -> Vec<(String, usize, boo
 pub(crate) fn production_stage(source: &Source<'_>, file: &str) -> Option<String> {
     let mut stages = stages(source, file);
     let is_main = |name: &str| has_word(name, "final prod production release runner runtime");
-    let (last, ..) = stages.pop_if(|(name, ..)| !name.is_empty() && !is_main(name))?;
-    let is_base = |name: &str| last.starts_with(&format!("{name}-"));
-    stages.retain(|(name, _, has_command)| *has_command && (is_main(name) || is_base(name)));
-    stages.pop().map(|(name, ..)| name)
+    let last = stages.pop_if(|stage| !stage.name.is_empty() && !is_main(&stage.name))?;
+
+    let is_base = |name: &str| last.name.starts_with(&format!("{name}-"));
+    stages.retain(|stage| stage.has_command && (is_main(&stage.name) || is_base(&stage.name)));
+    stages.pop().map(|stage| stage.name)
 }

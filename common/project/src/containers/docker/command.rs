@@ -7,41 +7,58 @@ const SYSTEM: [&str; 8] = ["apt-get", "apt", "apk", "yum", "dnf", "adduser", "us
 /// Commands that clean up after an installation, or manage users that do not exist here.
 const AFTER: [&str; 4] = ["rm -rf /var/lib/apt", "chown", "groupadd", "docker-php-ext-install"];
 
-/// A `RUN` command without the parts that change the system, and whether nothing was removed.
-pub(super) fn translate_run(command: &str) -> (Option<String>, bool) {
-    // Options for the builder, such as a cache, which builds have anyway.
-    let command = command.split_whitespace().skip_while(|word| word.starts_with("--"));
-    let command = command.collect::<Vec<_>>().join(" ");
-    let parts = command.split("&&").flat_map(|part| part.split(';'));
-    let parts: Vec<&str> = parts.map(str::trim).filter(|part| !part.is_empty()).collect();
+/// A `RUN` command without the parts that change the system.
+pub(super) struct TranslatedRun {
+    /// None if nothing with an effect is left.
+    pub(super) command: Option<String>,
+    /// True if no part was removed.
+    pub(super) is_complete: bool,
+}
+
+pub(super) fn translate_run(command: &str) -> TranslatedRun {
+    // Skip options for the builder, such as a cache, which builds have anyway.
+    let command = command.split_whitespace().skip_while(|word| word.starts_with("--")).collect::<Vec<_>>().join(" ");
+    let parts: Vec<&str> =
+        command.split("&&").flat_map(|part| part.split(';')).map(str::trim).filter(|part| !part.is_empty()).collect();
+
     let is_portable = |part: &&str| {
         let first = part.split_whitespace().next().unwrap_or_default();
         !SYSTEM.contains(&first) && !AFTER.iter().any(|after| part.starts_with(after))
     };
     let portable: Vec<&str> = parts.iter().copied().filter(is_portable).collect();
     if portable.len() == parts.len() {
-        return (Some(command), true);
+        return TranslatedRun { command: Some(command), is_complete: true };
     }
+
     // Options of the shell have no effect without a command.
     let has_effect = portable.iter().any(|part| !part.starts_with("set "));
-    (has_effect.then(|| portable.join(" && ")), false)
+    TranslatedRun { command: has_effect.then(|| portable.join(" && ")), is_complete: false }
 }
 
 /// A command in either form: a list of words, or a line for a shell.
 pub(super) fn shell(text: &str) -> String {
-    let words = serde_json::from_str::<Vec<String>>(text);
-    let words = words.map(|words| words.iter().map(|word| quoted(word)).collect::<Vec<_>>());
-    words.map_or_else(|_| text.to_owned(), |words| words.join(" "))
+    match serde_json::from_str::<Vec<String>>(text) {
+        Ok(words) => words.iter().map(|word| quoted(word)).collect::<Vec<_>>().join(" "),
+        Err(_) => text.to_owned(),
+    }
 }
 
-/// Makes a command listen on the platform's port instead of its own. Also returns whether it names a port at all.
-pub(crate) fn with_port(command: &str, port: &str) -> (String, bool) {
+/// A command in which `$PORT` has replaced its own port.
+pub(crate) struct PortCommand {
+    pub(crate) text: String,
+    /// True if the command names a port at all.
+    pub(crate) has_port: bool,
+}
+
+/// Makes a command listen on the platform's port instead of its own.
+pub(crate) fn with_port(command: &str, port: &str) -> PortCommand {
     let mut text = String::new();
     let mut rest = command;
     let mut has_port = command.contains("$PORT") || command.contains("${PORT");
     let is_number = !port.is_empty() && port.bytes().all(|byte| byte.is_ascii_digit());
-    while let Some(found) = rest.find(port).filter(|_| is_number) {
-        let (before, after) = rest.split_at(found);
+
+    while is_number && let Some(start) = rest.find(port) {
+        let (before, after) = rest.split_at(start);
         let after = after.strip_prefix(port).unwrap_or_default();
         let is_delimited = before.ends_with([':', '=', ' '])
             && !after.starts_with(|next: char| next.is_ascii_alphanumeric() || next == '.');
@@ -50,7 +67,8 @@ pub(crate) fn with_port(command: &str, port: &str) -> (String, bool) {
         has_port |= is_delimited;
         rest = after;
     }
-    (text + rest, has_port)
+
+    PortCommand { text: text + rest, has_port }
 }
 
 #[cfg(test)]
@@ -60,17 +78,24 @@ mod tests {
     #[test]
     fn system_package_commands_are_dropped() {
         let npm = || Some("npm ci".to_owned());
+        let translate = |text: &str| {
+            let run = translate_run(text);
+            (run.command, run.is_complete)
+        };
 
-        assert_eq!(translate_run("apt-get update && apt-get install -y x"), (None, false));
-        assert_eq!(translate_run("apk add x && npm ci"), (npm(), false));
-        assert_eq!(translate_run("set -e; apt-get install x"), (None, false));
+        assert_eq!(translate("apt-get update && apt-get install -y x"), (None, false));
+        assert_eq!(translate("apk add x && npm ci"), (npm(), false));
+        assert_eq!(translate("set -e; apt-get install x"), (None, false));
         assert_eq!(shell(r#"["npm", "a b"]"#), "npm 'a b'");
-        assert_eq!(translate_run("--mount=type=cache npm ci"), (npm(), true));
+        assert_eq!(translate("--mount=type=cache npm ci"), (npm(), true));
     }
 
     #[test]
     fn hardcoded_port_is_replaced_with_the_port_variable() {
-        let with = |text, port| with_port(text, port);
+        let with = |text: &str, port: &str| {
+            let command = with_port(text, port);
+            (command.text, command.has_port)
+        };
 
         assert_eq!(with("gunicorn -b 0.0.0.0:80 a:b", "80"), ("gunicorn -b 0.0.0.0:$PORT a:b".to_owned(), true));
         assert_eq!(with("x -p 8000 --t 80001", "8000"), ("x -p $PORT --t 80001".to_owned(), true));

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use common::application::image::dockerfile;
+use common::launch;
 
 /// The most text that the references in one file may copy. A few lines that each double a value would fill the memory.
 pub(super) const COPIED_MAX_BYTES: usize = 1024 * 1024;
@@ -21,9 +22,7 @@ pub(super) struct Instruction {
 
 /// All instructions, in order.
 pub(super) fn read(text: &str) -> Vec<Instruction> {
-    let all = dockerfile::parse(text);
-    let named = all.iter().filter(|parsed| !parsed.name.is_empty());
-    named.map(Instruction::from).collect()
+    dockerfile::parse(text).iter().filter(|parsed| !parsed.name.is_empty()).map(Instruction::from).collect()
 }
 
 impl From<&dockerfile::Instruction> for Instruction {
@@ -44,16 +43,20 @@ impl From<&dockerfile::Instruction> for Instruction {
     }
 }
 
-/// `A=1 B="two words"`, or `A the rest of the line`.
+/// Parses `A=1 B="two words"`, or `A the rest of the line`.
 pub(super) fn variables(text: &str) -> Vec<(String, String)> {
     let first = text.split_whitespace().next().unwrap_or_default();
     if !first.contains('=') {
         let pair = text.split_once(char::is_whitespace);
         return pair.map(|(name, value)| (name.to_owned(), value.trim().to_owned())).into_iter().collect();
     }
-    let words = common::launch::arguments(&text.replace('%', "%%"), None).unwrap_or_default();
-    let pairs = words.iter().filter_map(|word| word.split_once('='));
-    pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
+
+    let words = launch::arguments(&text.replace('%', "%%"), None).unwrap_or_default();
+    words
+        .iter()
+        .filter_map(|word| word.split_once('='))
+        .map(|(name, value)| (name.to_owned(), value.to_owned()))
+        .collect()
 }
 
 /// The values that `ARG` and `ENV` have set so far.
@@ -116,23 +119,26 @@ mod tests {
 
     #[test]
     fn instructions_are_found_where_a_build_finds_them() {
-        let read = read("# escape=`\r\nRUN echo `\r\n 'a  b' <<N\r\nN\r\nENV A x  y\r\n");
+        let instructions = read("# escape=`\r\nRUN echo `\r\n 'a  b' <<N\r\nN\r\nENV A x  y\r\n");
 
-        let read = Vec::from_iter(read.iter().map(|found| (&*found.name, &*found.rest)));
-        assert_eq!(read, [("RUN", "echo 'a  b' <<N"), ("ENV", "A x  y")]);
+        let parts = Vec::from_iter(instructions.iter().map(|instruction| (&*instruction.name, &*instruction.rest)));
+        assert_eq!(parts, [("RUN", "echo 'a  b' <<N"), ("ENV", "A x  y")]);
     }
 
     #[test]
     fn backslash_continues_an_instruction_on_the_next_line() {
-        let read = read("# no\nfrom python:3\nRUN a \\\n  # no\n  && b\n\nCMD x");
+        let instructions = read("# no\nfrom python:3\nRUN a \\\n  # no\n  && b\n\nCMD x");
 
-        let read: Vec<_> = read.iter().map(|one| (&*one.name, &*one.rest, one.line)).collect();
-        assert_eq!(read, [("FROM", "python:3", 2), ("RUN", "a && b", 3), ("CMD", "x", 7)]);
+        let parts: Vec<_> =
+            instructions.iter().map(|instruction| (&*instruction.name, &*instruction.rest, instruction.line)).collect();
+        assert_eq!(parts, [("FROM", "python:3", 2), ("RUN", "a && b", 3), ("CMD", "x", 7)]);
+
         let expected = [("A".to_owned(), "1".to_owned()), ("B".to_owned(), "two words 5%".to_owned())];
         assert_eq!(variables("A=1 B=\"two words 5%\""), expected);
-        let mut known = Variables::default();
-        known.values.insert("A".to_owned(), "1".to_owned());
-        assert_eq!(known.expand("$A/${A}/${B:-2}/$B."), "1/1/2/.");
+
+        let mut known_variables = Variables::default();
+        known_variables.values.insert("A".to_owned(), "1".to_owned());
+        assert_eq!(known_variables.expand("$A/${A}/${B:-2}/$B."), "1/1/2/.");
         assert_eq!(variables("B two words"), [("B".to_owned(), "two words".to_owned())]);
     }
 }

@@ -20,7 +20,7 @@ pub(super) struct Layout {
 impl Layout {
     pub(super) fn of(instructions: &[Instruction], draft: &mut Draft) -> Self {
         let mut layout = Self { image_root: String::new(), sandbox_root: String::new(), current: "/".to_owned() };
-        let mut full_path = None;
+        let mut project_destination = None;
         for Instruction { name, rest, .. } in instructions {
             let mut words = rest.split_whitespace().filter(|word| !word.starts_with("--"));
             if name == "WORKDIR" {
@@ -28,27 +28,25 @@ impl Layout {
             } else if ["COPY", "ADD"].contains(&name.as_str())
                 && words.next().is_some_and(|from| [".", "./"].contains(&from))
             {
-                full_path = full_path.or_else(|| Some(layout.resolve(words.next_back()?)));
+                project_destination = project_destination.or_else(|| Some(layout.resolve(words.next_back()?)));
             }
         }
-        let image_root = full_path.unwrap_or_else(|| layout.current.clone());
-        let is_allowed = ALLOWED_ROOTS.iter().any(|possible| image_root.starts_with(possible));
+
+        let image_root = project_destination.unwrap_or_else(|| layout.current.clone());
+        let is_allowed = ALLOWED_ROOTS.iter().any(|root| image_root.starts_with(root));
         let sandbox_root = if is_allowed { image_root.clone() } else { "/app".to_owned() };
         if !is_allowed {
             draft.notice(format!("{FILE}: the package is in /app here, not in {image_root}"));
         }
+
         draft.home = Some(sandbox_root.clone());
         Self { current: image_root.clone(), image_root, sandbox_root }
     }
 
     /// A path in the image, without a trailing slash.
     pub(super) fn resolve(&self, path: &str) -> String {
-        let full_path = match path.starts_with('/') {
-            true => path.to_owned(),
-            false => format!("{}/{path}", self.current),
-        };
-        let parts = full_path.split('/').filter(|part| !["", "."].contains(part));
-        parts.map(|part| format!("/{part}")).collect()
+        let full_path = if path.starts_with('/') { path.to_owned() } else { format!("{}/{path}", self.current) };
+        full_path.split('/').filter(|part| !["", "."].contains(part)).map(|part| format!("/{part}")).collect()
     }
 
     /// The path of a source file here.
@@ -66,12 +64,14 @@ impl Layout {
         if self.image_root == self.sandbox_root || self.image_root.len() < 2 {
             return text.to_owned();
         }
-        let is_part = |one: char| one.is_ascii_alphanumeric() || "_-.".contains(one);
+
+        let is_part = |character: char| character.is_ascii_alphanumeric() || "_-.".contains(character);
         let mut rewritten = String::new();
         let mut rest = text;
         while let Some((before, after)) = rest.split_once(&self.image_root) {
             rewritten.push_str(before);
-            let is_delimited = !before.ends_with(|one| is_part(one) || one == '/') && !after.starts_with(is_part);
+            let is_delimited =
+                !before.ends_with(|character| is_part(character) || character == '/') && !after.starts_with(is_part);
             rewritten.push_str(if is_delimited { &self.sandbox_root } else { &self.image_root });
             rest = after;
         }

@@ -1,4 +1,4 @@
-//! An entry for each framework and tool. The more specific ones come first.
+//! An entry for each framework and tool. The more specific entries come first.
 
 use super::Output::{Pages, Server, SinglePage};
 use super::Sign::{Follows, NoPath, NoText, Package, Path, Text};
@@ -12,14 +12,30 @@ pub(crate) const ASGI: &str = "uvicorn {app} --host 0.0.0.0 --port $PORT";
 const TRUST_ROUTER: (&str, &str) = ("FORWARDED_ALLOW_IPS", "*");
 const ALL_ADDRESSES: (&str, &str) = ("HOST", "0.0.0.0");
 
-/// Puts SvelteKit's adapter for Node.js in the place of the one for another platform, in the build only.
-const SVELTE_ADAPTER: &str = r#"npm install --prefix .adapter --legacy-peer-deps @sveltejs/adapter-node@$(node -p "({1: 1, 2: 5})[parseInt(require('./node_modules/@sveltejs/kit/package.json').version)] || 'latest'"); for one in node_modules/@sveltejs/adapter-*; do rm -r "$one" && ln -s ../../.adapter/node_modules/@sveltejs/adapter-node "$one"; done"#;
+/// Puts SvelteKit's adapter for Node.js in the place of the adapter for another platform, in the build only.
+const SVELTE_ADAPTER: &str = concat!(
+    "npm install --prefix .adapter --legacy-peer-deps @sveltejs/adapter-node@$(node -p ",
+    r#""({1: 1, 2: 5})[parseInt(require('./node_modules/@sveltejs/kit/package.json').version)] || 'latest'"); "#,
+    "for one in node_modules/@sveltejs/adapter-*; do ",
+    r#"rm -r "$one" && ln -s ../../.adapter/node_modules/@sveltejs/adapter-node "$one"; done"#,
+);
 
-/// Makes the drivers with native code ordinary dependencies. SvelteKit's adapter bundles the others, which breaks them.
-const SVELTE_DRIVERS: &str = r#"node -e "const own = require('./package.json'); for (const name of ['@libsql/client', 'better-sqlite3']) if (own.devDependencies?.[name]) { (own.dependencies ??= {})[name] = own.devDependencies[name]; delete own.devDependencies[name] }; require('fs').writeFileSync('package.json', JSON.stringify(own, null, 2))""#;
+/// Makes the drivers with native code ordinary dependencies. SvelteKit's adapter bundles development dependencies,
+/// which breaks these drivers.
+const SVELTE_DRIVERS: &str = concat!(
+    r#"node -e "const own = require('./package.json'); "#,
+    "for (const name of ['@libsql/client', 'better-sqlite3']) ",
+    "if (own.devDependencies?.[name]) { ",
+    "(own.dependencies ??= {})[name] = own.devDependencies[name]; delete own.devDependencies[name] }; ",
+    r#"require('fs').writeFileSync('package.json', JSON.stringify(own, null, 2))""#,
+);
 
 /// Creates the tables that are missing, as `db.create_all()` does below `if __name__ == "__main__"`.
-const FLASK_TABLES: &str = r#"python -c "import flask.cli as cli; app = cli.ScriptInfo().load_app(); app.app_context().push(); db = app.extensions['sqlalchemy']; getattr(db, 'db', db).create_all()""#;
+const FLASK_TABLES: &str = concat!(
+    r#"python -c "import flask.cli as cli; "#,
+    "app = cli.ScriptInfo().load_app(); app.app_context().push(); ",
+    r#"db = app.extensions['sqlalchemy']; getattr(db, 'db', db).create_all()""#,
+);
 
 const KNEXFILE: &str = r"(^|/)knexfile\.[cm]?[jt]s$";
 const MIGRATIONS: Sign = Path(r"(^|/)migrations/.+\.[cm]?[jt]s$");
@@ -38,8 +54,8 @@ const DEFAULT: Framework = Framework {
     migration: None,
 };
 
-const fn migration(command: &'static str, same: &'static str) -> Option<Migration> {
-    Some(Migration { command, same })
+const fn migration(command: &'static str, equivalent_pattern: &'static str) -> Option<Migration> {
+    Some(Migration { command, equivalent_pattern })
 }
 
 const STREAMLIT: Framework = Framework {
@@ -70,16 +86,23 @@ pub(super) const PYTHON: &[Framework] = &[
         migration: migration("python {file} migrate --noinput", r"\bmigrate\b"), ..DEFAULT },
     Framework { name: "Flask", signs: &[Package("flask")], variables: &[TRUST_ROUTER], ..DEFAULT },
     Framework { name: "FastAPI", signs: &[Package("fastapi|starlette")], variables: &[TRUST_ROUTER], ..DEFAULT },
-    Framework { name: "FastHTML", signs: &[Follows(FrameworkVariants), Package("python-fasthtml"), Text(r"^main\.py$", r"(?m)^app\b")], variables: &[TRUST_ROUTER],
-        output: Some(Server("uvicorn main:app --host 0.0.0.0 --port $PORT")), ..DEFAULT },
-    Framework { signs: &[Package("streamlit"), Text(r"(?i)^(\w+/)?[^/]*(app|main|home|dashboard|index)\.py$", "import streamlit"), NO_OTHER_SERVER], ..STREAMLIT },
+    Framework { name: "FastHTML",
+        signs: &[Follows(FrameworkVariants), Package("python-fasthtml"), Text(r"^main\.py$", r"(?m)^app\b")],
+        variables: &[TRUST_ROUTER], output: Some(Server("uvicorn main:app --host 0.0.0.0 --port $PORT")), ..DEFAULT },
+    Framework {
+        signs: &[
+            Package("streamlit"), Text(r"(?i)^(\w+/)?[^/]*(app|main|home|dashboard|index)\.py$", "import streamlit"),
+            NO_OTHER_SERVER,
+        ], ..STREAMLIT },
     Framework { signs: &[Package("streamlit"), Path(r"^(app|main)\.py$"), NO_OTHER_SERVER], ..STREAMLIT },
 
-    Framework { name: "Flask-Migrate", signs: &[Package("flask-migrate"), Path(r"^migrations/env\.py$"), Path(r"^migrations/versions/.+\.py$")],
+    Framework { name: "Flask-Migrate",
+        signs: &[Package("flask-migrate"), Path(r"^migrations/env\.py$"), Path(r"^migrations/versions/.+\.py$")],
         migration: migration("flask db upgrade", r"db upgrade"), ..DEFAULT },
     Framework { name: "Alembic", signs: &[Package("alembic"), Path(r"^alembic\.ini$"), Path(r"(^|/)versions/.+\.py$")],
         migration: migration("PYTHONPATH=.:src alembic upgrade heads", r"alembic.* upgrade"), ..DEFAULT },
-    Framework { name: "Flask-SQLAlchemy", signs: &[Package("flask-sqlalchemy"), Text(r"^(\w+/){0,2}\w+\.py$", r"\bSQLAlchemy\(")],
+    Framework { name: "Flask-SQLAlchemy",
+        signs: &[Package("flask-sqlalchemy"), Text(r"^(\w+/){0,2}\w+\.py$", r"\bSQLAlchemy\(")],
         migration: migration(FLASK_TABLES, r"create_all|init.?db|db upgrade"), ..DEFAULT },
 ];
 
@@ -87,94 +110,159 @@ pub(super) const PYTHON: &[Framework] = &[
 pub(super) const NODE: &[Framework] = &[
     Framework { name: "SvelteKit", signs: &[Package("@sveltejs/kit")],
         variables: &[("PROTOCOL_HEADER", "x-forwarded-proto"), ("HOST_HEADER", "x-forwarded-host")], ..DEFAULT },
-    Framework { name: "SvelteKit", signs: &[Package("@sveltejs/adapter-node")], output: Some(Server("node build")), ..DEFAULT },
-    Framework { name: "SvelteKit", signs: &[Package("@sveltejs/adapter-static")], output: Some(SinglePage("build", "_app/immutable")), ..DEFAULT },
+    Framework { name: "SvelteKit", signs: &[Package("@sveltejs/adapter-node")],
+        output: Some(Server("node build")), ..DEFAULT },
+    Framework { name: "SvelteKit", signs: &[Package("@sveltejs/adapter-static")],
+        output: Some(SinglePage("build", "_app/immutable")), ..DEFAULT },
     Framework { name: "adapter-node instead of its own adapter",
-        signs: &[Package("@sveltejs/kit"), Text(r"^(svelte|vite)\.config\.", r#"(?m)^import .*['"]@sveltejs/adapter-(auto|vercel|netlify)"#)],
+        signs: &[
+            Package("@sveltejs/kit"),
+            Text(r"^(svelte|vite)\.config\.", r#"(?m)^import .*['"]@sveltejs/adapter-(auto|vercel|netlify)"#),
+        ],
         setup: Some(SVELTE_ADAPTER), output: Some(Server("node build")), ..DEFAULT },
-    Framework { name: "SvelteKit", signs: &[Follows(FrameworkVariants), Package("@sveltejs/kit"), Package("@libsql/client|better-sqlite3")], setup: Some(SVELTE_DRIVERS), ..DEFAULT },
+    Framework { name: "SvelteKit",
+        signs: &[Follows(FrameworkVariants), Package("@sveltejs/kit"), Package("@libsql/client|better-sqlite3")],
+        setup: Some(SVELTE_DRIVERS), ..DEFAULT },
     Framework { name: "Nuxt", signs: &[Package("nuxt")], development: &["nuxt dev", "nuxi dev"],
         output: Some(Server("node .output/server/index.mjs")), variables: &[ALL_ADDRESSES], ..DEFAULT },
-    Framework { name: "Next.js", signs: &[Follows(FrameworkVariants), Package("next"), Text(r"^next\.config\.", NEXT_EXPORT), NoText(r"^next\.config\.", CONDITIONAL_OUTPUT)], replaces: Some("next start"),
-        output: Some(Pages("out", "_next/static", "next build")), ..DEFAULT },
+    Framework { name: "Next.js",
+        signs: &[
+            Follows(FrameworkVariants), Package("next"), Text(r"^next\.config\.", NEXT_EXPORT),
+            NoText(r"^next\.config\.", CONDITIONAL_OUTPUT),
+        ],
+        replaces: Some("next start"), output: Some(Pages("out", "_next/static", "next build")), ..DEFAULT },
     // Next.js can be part of the project's own server.
     Framework { name: "Next.js", signs: &[Package("next"), NoPath(r"^server\.js$")], development: &["next dev"],
         output: Some(Server("next start")), variables: &[("NEXT_TELEMETRY_DISABLED", "1")], ..DEFAULT },
-    Framework { name: "React Router", signs: &[Package("@react-router/dev"), Text(r"^react-router\.config\.", r"(?m)^[^/\n]*\bssr: *false")],
+    Framework { name: "React Router",
+        signs: &[Package("@react-router/dev"), Text(r"^react-router\.config\.", r"(?m)^[^/\n]*\bssr: *false")],
         output: Some(SinglePage("build/client", "assets")), ..DEFAULT },
     Framework { name: "React Router", signs: &[Package("@react-router/serve")], development: &["react-router dev"],
         output: Some(Server("react-router-serve build/server/index.js")), ..DEFAULT },
     Framework { name: "Astro", signs: &[Package("@astrojs/node")],
         output: Some(Server("node dist/server/entry.mjs")), variables: &[ALL_ADDRESSES], ..DEFAULT },
     // A TypeScript file outside of `src` moves the result of the build.
-    Framework { name: "NestJS", signs: &[Package("@nestjs/core"), Text(r"^package\.json$", r#""build": *"[^"]*nest build"#)],
+    Framework { name: "NestJS",
+        signs: &[Package("@nestjs/core"), Text(r"^package\.json$", r#""build": *"[^"]*nest build"#)],
         finish: Some("[ -e dist/main.js ] || [ ! -e dist/src/main.js ] || ln -s src/main.js dist/main.js"),
         output: Some(Server("node dist/main")), replaces: Some("nest start"), ..DEFAULT },
-    // Its `start` is meant to run in the result of the build.
-    Framework { name: "AdonisJS", signs: &[Follows(FrameworkVariants), Package("@adonisjs/core"), Path(r"^bin/server\.ts$")], finish: Some("mkdir -p build/tmp"),
-        output: Some(Server("node build/bin/server.js")), replaces: Some("node bin/server.js"),
-        variables: &[ALL_ADDRESSES], secrets: &[("APP_KEY", 32)], ..DEFAULT },
-    Framework { name: "Strapi", signs: &[Follows(FrameworkVariants), Package("@strapi/strapi")], keep: &["public/uploads"],
-        secrets: &[("APP_KEYS", SECRET_LENGTH), ("API_TOKEN_SALT", SECRET_LENGTH), ("TRANSFER_TOKEN_SALT", SECRET_LENGTH), ("ENCRYPTION_KEY", SECRET_LENGTH)], ..DEFAULT },
-    Framework { name: "Lucid", signs: &[Follows(FrameworkVariants), Package("@adonisjs/lucid"), Path(r"^database/migrations/")],
-        migration: migration("PORT=3333 node build/ace.js migration:run --force", r"migration:run.*--force"), ..DEFAULT },
-    Framework { name: "Expo", signs: &[Follows(FrameworkVariants), Package("expo"), Package("react-native-web")], replaces: Some("expo start"),
-        output: Some(Pages("dist", "_expo/static", "expo export --platform web")), ..DEFAULT },
-    // For Vercel, it only exports its application in production.
-    Framework { name: "Express", signs: &[Package("express"), Text(r"^(src/|api/)?(app|server|index)\.js$", r"(?s)\nif \([\w.]*NODE_ENV !==? .production.\) \{[^}]*\.listen\(.*\nmodule\.exports = app")],
-        output: Some(Server("node -e 'require(process.argv[1]).listen(process.env.PORT)' ./{file}")), replaces: Some("node"), ..DEFAULT },
+    // The script `start` of AdonisJS is meant to run in the result of the build.
+    Framework { name: "AdonisJS",
+        signs: &[Follows(FrameworkVariants), Package("@adonisjs/core"), Path(r"^bin/server\.ts$")],
+        finish: Some("mkdir -p build/tmp"), output: Some(Server("node build/bin/server.js")),
+        replaces: Some("node bin/server.js"), variables: &[ALL_ADDRESSES], secrets: &[("APP_KEY", 32)], ..DEFAULT },
+    Framework { name: "Strapi", signs: &[Follows(FrameworkVariants), Package("@strapi/strapi")],
+        keep: &["public/uploads"],
+        secrets: &[
+            ("APP_KEYS", SECRET_LENGTH), ("API_TOKEN_SALT", SECRET_LENGTH), ("TRANSFER_TOKEN_SALT", SECRET_LENGTH),
+            ("ENCRYPTION_KEY", SECRET_LENGTH),
+        ], ..DEFAULT },
+    Framework { name: "Lucid",
+        signs: &[Follows(FrameworkVariants), Package("@adonisjs/lucid"), Path(r"^database/migrations/")],
+        migration: migration("PORT=3333 node build/ace.js migration:run --force", r"migration:run.*--force"),
+        ..DEFAULT },
+    Framework { name: "Expo", signs: &[Follows(FrameworkVariants), Package("expo"), Package("react-native-web")],
+        replaces: Some("expo start"), output: Some(Pages("dist", "_expo/static", "expo export --platform web")),
+        ..DEFAULT },
+    // A project for Vercel only exports its application in production.
+    Framework { name: "Express",
+        signs: &[
+            Package("express"),
+            Text(r"^(src/|api/)?(app|server|index)\.js$",
+                r"(?s)\nif \([\w.]*NODE_ENV !==? .production.\) \{[^}]*\.listen\(.*\nmodule\.exports = app"),
+        ],
+        output: Some(Server("node -e 'require(process.argv[1]).listen(process.env.PORT)' ./{file}")),
+        replaces: Some("node"), ..DEFAULT },
     Framework { name: "Express", signs: &[Package("express")], ..DEFAULT },
 
-    Framework { name: "Astro", signs: &[Package("astro")], development: &["astro dev"], output: Some(Pages("dist", "_astro", "astro build")), ..DEFAULT },
-    Framework { name: "Eleventy", signs: &[Package("@11ty/eleventy")], development: &["eleventy", "@11ty/eleventy"], output: Some(Pages("_site", "", "eleventy")), ..DEFAULT },
-    Framework { name: "Docusaurus", signs: &[Package("@docusaurus/core")], development: &["docusaurus"], output: Some(Pages("build", "assets", "docusaurus build")), ..DEFAULT },
-    Framework { name: "VitePress", signs: &[Package("vitepress")], development: &["vitepress"], output: Some(Pages(".vitepress/dist", "assets", "vitepress build")), ..DEFAULT },
-    Framework { name: "Gatsby", signs: &[Package("gatsby")], development: &["gatsby"], output: Some(Pages("public", "static", "gatsby build")), ..DEFAULT },
-    Framework { name: "Hexo", signs: &[Package("hexo")], development: &["hexo"], output: Some(Pages("public", "", "hexo generate")), ..DEFAULT },
-    Framework { name: "React", signs: &[Package("react-scripts")], development: &["react-scripts start"], output: Some(SinglePage("build", "static")), ..DEFAULT },
-    Framework { name: "Vue", signs: &[Package("@vue/cli-service")], development: &["vue-cli-service serve"], output: Some(SinglePage("dist", "")), ..DEFAULT },
-    Framework { name: "Angular", signs: &[Package("@angular/cli")], development: &["ng serve"], output: Some(SinglePage("dist", "")), ..DEFAULT },
-    Framework { name: "Angular", signs: &[Follows(FrameworkVariants), Package("@angular/ssr")], variables: &[("NG_ALLOWED_HOSTS", "${{app.hostname}}"),
-        ("NG_TRUST_PROXY_HEADERS", "x-forwarded-host,x-forwarded-port,x-forwarded-proto,x-forwarded-for")], ..DEFAULT },
-    Framework { name: "Vite", signs: &[Package("vite")], development: &["vite"], output: Some(SinglePage("dist", "assets")), ..DEFAULT },
-    Framework { name: "Parcel", signs: &[Package("parcel")], development: &["parcel"], output: Some(SinglePage("dist", "")), ..DEFAULT },
+    Framework { name: "Astro", signs: &[Package("astro")],
+        development: &["astro dev"], output: Some(Pages("dist", "_astro", "astro build")), ..DEFAULT },
+    Framework { name: "Eleventy", signs: &[Package("@11ty/eleventy")],
+        development: &["eleventy", "@11ty/eleventy"], output: Some(Pages("_site", "", "eleventy")), ..DEFAULT },
+    Framework { name: "Docusaurus", signs: &[Package("@docusaurus/core")],
+        development: &["docusaurus"], output: Some(Pages("build", "assets", "docusaurus build")), ..DEFAULT },
+    Framework { name: "VitePress", signs: &[Package("vitepress")],
+        development: &["vitepress"], output: Some(Pages(".vitepress/dist", "assets", "vitepress build")), ..DEFAULT },
+    Framework { name: "Gatsby", signs: &[Package("gatsby")],
+        development: &["gatsby"], output: Some(Pages("public", "static", "gatsby build")), ..DEFAULT },
+    Framework { name: "Hexo", signs: &[Package("hexo")],
+        development: &["hexo"], output: Some(Pages("public", "", "hexo generate")), ..DEFAULT },
+    Framework { name: "React", signs: &[Package("react-scripts")],
+        development: &["react-scripts start"], output: Some(SinglePage("build", "static")), ..DEFAULT },
+    Framework { name: "Vue", signs: &[Package("@vue/cli-service")],
+        development: &["vue-cli-service serve"], output: Some(SinglePage("dist", "")), ..DEFAULT },
+    Framework { name: "Angular", signs: &[Package("@angular/cli")],
+        development: &["ng serve"], output: Some(SinglePage("dist", "")), ..DEFAULT },
+    Framework { name: "Angular", signs: &[Follows(FrameworkVariants), Package("@angular/ssr")],
+        variables: &[
+            ("NG_ALLOWED_HOSTS", "${{app.hostname}}"),
+            ("NG_TRUST_PROXY_HEADERS", "x-forwarded-host,x-forwarded-port,x-forwarded-proto,x-forwarded-for"),
+        ], ..DEFAULT },
+    Framework { name: "Vite", signs: &[Package("vite")],
+        development: &["vite"], output: Some(SinglePage("dist", "assets")), ..DEFAULT },
+    Framework { name: "Parcel", signs: &[Package("parcel")],
+        development: &["parcel"], output: Some(SinglePage("dist", "")), ..DEFAULT },
 
-    Framework { name: "Auth.js", signs: &[Package("next-auth")], variables: &[("NEXTAUTH_URL", URL), ("AUTH_TRUST_HOST", "true")],
+    Framework { name: "Auth.js", signs: &[Package("next-auth")],
+        variables: &[("NEXTAUTH_URL", URL), ("AUTH_TRUST_HOST", "true")],
         secrets: &[("NEXTAUTH_SECRET", SECRET_LENGTH)], ..DEFAULT },
-    Framework { name: "Auth.js", signs: &[Package("@auth/sveltekit|@auth/express|auth-astro")], variables: &[("AUTH_TRUST_HOST", "true")],
-        secrets: &[("AUTH_SECRET", SECRET_LENGTH)], ..DEFAULT },
+    Framework { name: "Auth.js", signs: &[Package("@auth/sveltekit|@auth/express|auth-astro")],
+        variables: &[("AUTH_TRUST_HOST", "true")], secrets: &[("AUTH_SECRET", SECRET_LENGTH)], ..DEFAULT },
     Framework { name: "Better Auth", signs: &[Package("better-auth")], variables: &[("BETTER_AUTH_URL", URL)],
         secrets: &[("BETTER_AUTH_SECRET", SECRET_LENGTH)], ..DEFAULT },
-    Framework { name: "nuxt-auth-utils", signs: &[Package("nuxt-auth-utils")], secrets: &[("NUXT_SESSION_PASSWORD", SECRET_LENGTH)], ..DEFAULT },
+    Framework { name: "nuxt-auth-utils", signs: &[Package("nuxt-auth-utils")],
+        secrets: &[("NUXT_SESSION_PASSWORD", SECRET_LENGTH)], ..DEFAULT },
 
     // With `strict`, `push` asks a question, and succeeds without changes if there is no terminal.
     Framework { name: "Drizzle", signs: &[Package("drizzle-kit"), Text(r"^drizzle\.config\.", r"strict: *true")],
         finish: Some("sed -i 's/strict: *true/strict: false/' drizzle.config.*"), ..DEFAULT },
-    Framework { name: "Prisma", signs: &[Package("prisma"), NEW_PRISMA, Path(r"(^|/)migrations/.+/migration\.(json|ts)$")],
+    Framework { name: "Prisma",
+        signs: &[Package("prisma"), NEW_PRISMA, Path(r"(^|/)migrations/.+/migration\.(json|ts)$")],
         migration: migration("npx prisma db migrate", r"prisma db migrate"), ..DEFAULT },
     // `init` only adds what is missing.
     Framework { name: "Prisma", signs: &[Package("prisma"), NEW_PRISMA], setup: Some("npx prisma contract emit"),
         migration: migration("npx prisma db init", r"prisma db (init|update)"), ..DEFAULT },
     // Without migrations, `push` refuses changes that would lose data.
-    Framework { name: "Prisma", signs: &[Package("prisma"), OLD_PRISMA, Path(r"\.prisma$"), Path(r"(^|/)migrations/.+/migration\.sql$")],
+    Framework { name: "Prisma",
+        signs: &[Package("prisma"), OLD_PRISMA, Path(r"\.prisma$"), Path(r"(^|/)migrations/.+/migration\.sql$")],
         migration: migration("npx prisma migrate deploy", r"prisma migrate deploy"), ..DEFAULT },
-    Framework { name: "Prisma", signs: &[Package("prisma"), OLD_PRISMA, Path(r"\.prisma$")], setup: Some("npx prisma generate"), ..DEFAULT },
-    Framework { name: "Prisma", signs: &[Package("prisma"), OLD_PRISMA, Path(r"\.prisma$"), NoText(r"\.prisma$", r#"provider *= *"mongodb""#)],
+    Framework { name: "Prisma", signs: &[Package("prisma"), OLD_PRISMA, Path(r"\.prisma$")],
+        setup: Some("npx prisma generate"), ..DEFAULT },
+    Framework { name: "Prisma",
+        signs: &[Package("prisma"), OLD_PRISMA, Path(r"\.prisma$"), NoText(r"\.prisma$", r#"provider *= *"mongodb""#)],
         migration: migration("npx prisma db push", r"prisma db push"), ..DEFAULT },
-    Framework { name: "Drizzle", signs: &[Package("pg|postgres"), OLD_DRIZZLE], migration: migration("npx drizzle-kit push:pg", DRIZZLE_SCRIPT), ..DEFAULT },
-    Framework { name: "Drizzle", signs: &[Package("mysql2"), OLD_DRIZZLE], migration: migration("npx drizzle-kit push:mysql", DRIZZLE_SCRIPT), ..DEFAULT },
-    Framework { name: "Drizzle", signs: &[OLD_DRIZZLE], migration: migration("npx drizzle-kit push:sqlite", DRIZZLE_SCRIPT), ..DEFAULT },
-    Framework { name: "Drizzle", signs: &[Package("drizzle-kit"), Path(r"^drizzle\.config\."), Path(r"/meta/_journal\.json$|/\d+_\w+/migration\.sql$")],
+    Framework { name: "Drizzle", signs: &[Package("pg|postgres"), OLD_DRIZZLE],
+        migration: migration("npx drizzle-kit push:pg", DRIZZLE_SCRIPT), ..DEFAULT },
+    Framework { name: "Drizzle", signs: &[Package("mysql2"), OLD_DRIZZLE],
+        migration: migration("npx drizzle-kit push:mysql", DRIZZLE_SCRIPT), ..DEFAULT },
+    Framework { name: "Drizzle", signs: &[OLD_DRIZZLE],
+        migration: migration("npx drizzle-kit push:sqlite", DRIZZLE_SCRIPT), ..DEFAULT },
+    Framework { name: "Drizzle",
+        signs: &[
+            Package("drizzle-kit"), Path(r"^drizzle\.config\."),
+            Path(r"/meta/_journal\.json$|/\d+_\w+/migration\.sql$"),
+        ],
         migration: migration("npx drizzle-kit migrate", DRIZZLE_SCRIPT), ..DEFAULT },
     Framework { name: "Drizzle", signs: &[Package("drizzle-kit"), Path(r"^drizzle\.config\.")],
         migration: migration("npx drizzle-kit push", r"drizzle-kit push"), ..DEFAULT },
-    Framework { name: "Knex", signs: &[Package("knex"), Text(KNEXFILE, r"\bdevelopment\W?:"), NoText(KNEXFILE, "production"), MIGRATIONS],
-        migration: migration("npx knex migrate:latest --knexfile {file} --env development", r"knex.* migrate:latest.* development"), ..DEFAULT },
+    Framework { name: "Knex",
+        signs: &[Package("knex"), Text(KNEXFILE, r"\bdevelopment\W?:"), NoText(KNEXFILE, "production"), MIGRATIONS],
+        migration: migration(
+            "npx knex migrate:latest --knexfile {file} --env development", r"knex.* migrate:latest.* development",
+        ), ..DEFAULT },
     Framework { name: "Knex", signs: &[Package("knex"), Path(KNEXFILE), MIGRATIONS],
         migration: migration("npx knex migrate:latest --knexfile {file}", r"knex.* migrate:latest"), ..DEFAULT },
-    Framework { name: "Sequelize", signs: &[Package("sequelize"), Text(r"(^|/)migrations/.+\.c?js$", "queryInterface"), Path(r"^(\.sequelizerc|config/config\.js(on)?)$")],
+    Framework { name: "Sequelize",
+        signs: &[
+            Package("sequelize"), Text(r"(^|/)migrations/.+\.c?js$", "queryInterface"),
+            Path(r"^(\.sequelizerc|config/config\.js(on)?)$"),
+        ],
         migration: migration("npx --yes sequelize-cli db:migrate", r"sequelize.* db:migrate($|[^:])"), ..DEFAULT },
-    Framework { name: "TypeORM", signs: &[Package("typeorm"), Text(r"(?i)(data-?source|orm\.?config)[^/]*\.ts$", r"new DataSource\("), Path(r"(^|/)migrations?/.+\.ts$")],
+    Framework { name: "TypeORM",
+        signs: &[
+            Package("typeorm"), Text(r"(?i)(data-?source|orm\.?config)[^/]*\.ts$", r"new DataSource\("),
+            Path(r"(^|/)migrations?/.+\.ts$"),
+        ],
         migration: migration("npx typeorm-ts-node-commonjs migration:run -d {file}", r"migration:run"), ..DEFAULT },
     Framework { name: "node-pg-migrate", signs: &[Package("node-pg-migrate"), Path(r"^migrations/")],
         migration: migration("npx node-pg-migrate up", r"node-pg-migrate.* up"), ..DEFAULT },
@@ -184,20 +272,31 @@ pub(super) const NODE: &[Framework] = &[
 pub(super) const RUBY: &[Framework] = &[
     Framework { name: "Rails", signs: &[Path(r"^bin/rails$")], output: Some(Server("rails server -b 0.0.0.0 -p $PORT")),
         secrets: &[("SECRET_KEY_BASE", SECRET_LENGTH)], ..DEFAULT },
-    Framework { name: "Active Record", signs: &[Path(r"^config/database\.yml$"), Path(r"^bin/rails$"), Path(r"^db/(migrate/|schema\.rb$)")],
+    Framework { name: "Active Record",
+        signs: &[Path(r"^config/database\.yml$"), Path(r"^bin/rails$"), Path(r"^db/(migrate/|schema\.rb$)")],
         migration: migration("bundle exec rails db:prepare", r"db:(migrate|prepare)"), ..DEFAULT },
-    Framework { name: "Active Record", signs: &[Follows(FrameworkVariants), Path(r"^config/database\.yml$"), Path(r"^bin/rails$"), Path(r"^db/\w+_schema\.rb$")],
+    Framework { name: "Active Record",
+        signs: &[
+            Follows(FrameworkVariants), Path(r"^config/database\.yml$"), Path(r"^bin/rails$"),
+            Path(r"^db/\w+_schema\.rb$"),
+        ],
         migration: migration("bundle exec rails db:prepare", r"db:(migrate|prepare)"), ..DEFAULT },
-    Framework { name: "Active Storage", signs: &[Text(r"^config/environments/production\.rb$", r"(?m)^\s*config.active_storage.service = :local"), Text(r"^db/schema\.rb$", "active_storage_blobs")],
+    Framework { name: "Active Storage",
+        signs: &[
+            Text(r"^config/environments/production\.rb$", r"(?m)^\s*config.active_storage.service = :local"),
+            Text(r"^db/schema\.rb$", "active_storage_blobs"),
+        ],
         keep: &["storage"], ..DEFAULT },
-    Framework { name: "Rack", signs: &[Path(r"^config\.ru$")], output: Some(Server("rackup --host 0.0.0.0 --port $PORT")), ..DEFAULT },
+    Framework { name: "Rack", signs: &[Path(r"^config\.ru$")],
+        output: Some(Server("rackup --host 0.0.0.0 --port $PORT")), ..DEFAULT },
 ];
 
 #[rustfmt::skip]
 pub(super) const PHP: &[Framework] = &[
     // The key of AES-256 has 32 bytes.
     Framework { name: "Laravel", signs: &[Package("laravel/framework"), Path(r"^artisan$")],
-        setup: Some("mkdir -p storage/app/public storage/framework/{cache,sessions,views} bootstrap/cache && { [ -e public/storage ] || ln -sf ../storage/app/public public/storage; }"),
+        setup: Some("mkdir -p storage/app/public storage/framework/{cache,sessions,views} bootstrap/cache && { [ -e \
+             public/storage ] || ln -sf ../storage/app/public public/storage; }"),
         variables: &[("APP_ENV", "production"), ("APP_DEBUG", "false"), ("APP_URL", URL), ("LOG_CHANNEL", "stderr")],
         secrets: &[("APP_KEY", 32)], keep: &["storage/app"],
         migration: migration("php artisan migrate --force", r"artisan migrate"), ..DEFAULT },

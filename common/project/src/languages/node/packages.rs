@@ -1,4 +1,4 @@
-//! The package manager of a Node.js project: the one that it names, or else the one that wrote its lock file.
+//! The package manager of a Node.js project: the manager that it names, or else the manager that wrote its lock file.
 
 use common::launch::quoted;
 use common::toolchain::ANY;
@@ -50,26 +50,32 @@ pub(crate) struct PackageManager {
 impl PackageManager {
     /// Finds the package manager, and adds its toolchain.
     pub(super) fn add(source: &Source<'_>, draft: &mut Draft, package: &Value) -> Self {
-        let (name, lock, declared) = choose(source, package);
+        let ManagerChoice { name, lock, declared } = choose(source, package);
         let is_workspace = source.has("pnpm-workspace.yaml");
-        let text = lock.filter(|file| *file != "bun.lockb").and_then(|file| source.text(file));
-        let implied = implied_version(name, text.as_deref(), is_workspace);
-        // Later versions of Yarn would have to change the lock file of the first.
+        let lock_text = lock.filter(|file| *file != "bun.lockb").and_then(|file| source.text(file));
+        let implied = implied_version(name, lock_text.as_deref(), is_workspace);
+
+        // Later versions of Yarn would have to change the lock file of version 1.
         let is_classic = name == "yarn" && implied == "1" && lock.is_some();
-        let declared =
-            declared.filter(|(version, _)| !is_classic || source.toolchains.is_some() && version.starts_with("1."));
+        let declared = declared.filter(|(version, _)| {
+            let is_classic_toolchain = source.toolchains.is_some() && version.starts_with("1.");
+            !is_classic || is_classic_toolchain
+        });
+
         // Node.js brings its own npm.
         let needs_toolchain = name != NPM || declared.is_some();
         let (version, reason) = declared.unwrap_or_else(|| (implied.to_owned(), lock.unwrap_or(FILE)));
-        let request = (Some((version.clone(), reason)), reason);
-        let has_toolchain = needs_toolchain && toolchain::add(source, draft, name, request);
+        let wanted = Some((version.clone(), reason));
+        let has_toolchain = needs_toolchain && toolchain::add(source, draft, name, wanted, reason);
         if has_toolchain {
             draft.package_manager = name;
         }
+
         let scripts = package.get("scripts").map(Value::to_string).unwrap_or_default();
         if name != BUN && pattern!(r#"(:"|&& |; )bunx? "#).is_match(&scripts) {
-            toolchain::add(source, draft, BUN, (version_of(source, package, BUN), FILE));
+            toolchain::add(source, draft, BUN, version_of(source, package, BUN), FILE);
         }
+
         Self {
             name,
             lock,
@@ -86,7 +92,7 @@ impl PackageManager {
         self.version.chars().find(char::is_ascii_digit)
     }
 
-    /// The npm package with its program, unless that is installed.
+    /// The npm package with its program, unless the program is installed.
     pub(super) fn npx_package(&self) -> Option<String> {
         let package = match (self.name, self.major()) {
             ("yarn", Some('2'..)) => "@yarnpkg/cli-dist",
@@ -126,13 +132,14 @@ impl PackageManager {
             (NPM, _) => Some("prune --omit=dev --ignore-scripts"),
             ("yarn", Some('1')) => Some("install --frozen-lockfile --production --ignore-scripts --prefer-offline"),
             ("yarn", Some('4'..)) => Some("workspaces focus --all --production"),
-            // It would remove the packages of the other projects.
+            // In a workspace, pnpm would remove the packages of the other projects.
             ("pnpm", _) if !self.is_workspace => Some("prune --prod --config.ignore-scripts=true"),
             _ => None,
         }
     }
 
-    /// Makes npm try again without peer dependencies. Developers install with that option when those conflict.
+    /// Makes npm try again without peer dependencies. Developers install with that option when peer dependencies
+    /// conflict.
     fn with_fallback(&self, arguments: &str) -> String {
         let command = self.command(arguments);
         if self.name == NPM && self.checks_failure {
@@ -151,7 +158,7 @@ impl PackageManager {
         draft.prepare(self.install_command(), reason);
     }
 
-    /// Adds the installation of all packages. With a lock file, they come from the cache until that changes.
+    /// Adds the installation of all packages. With a lock file, they come from the cache until the lock file changes.
     pub(super) fn add_cached_install(&self, source: &Source<'_>, draft: &mut Draft, package: &Value, reason: &str) {
         let Some(lock) = self.lock else {
             return self.add_install(draft, reason);
@@ -160,8 +167,7 @@ impl PackageManager {
 
         let mut inputs = vec![lock.to_owned(), FILE.to_owned()];
         // A changed patch does not apply to packages that have its earlier version.
-        let mut commands = scripts.iter().filter_map(|name| script(package, name));
-        if commands.any(|command| command.contains("patch-package")) {
+        if scripts.iter().filter_map(|name| script(package, name)).any(|command| command.contains("patch-package")) {
             let patches = source.paths.iter().filter(|path| path.starts_with("patches/"));
             inputs.extend(patches.map(|path| quoted(path)));
         }
@@ -206,41 +212,55 @@ impl PackageManager {
     }
 }
 
-/// The name of the package manager, its lock file, and its version if the project declares that.
-fn choose(source: &Source<'_>, package: &Value) -> (&'static str, Option<&'static str>, Option<Declared<'static>>) {
+/// The package manager that a project's files ask for.
+struct ManagerChoice {
+    name: &'static str,
+    /// Its lock file.
+    lock: Option<&'static str>,
+    /// Its version, if the project declares a version.
+    declared: Option<Declared<'static>>,
+}
+
+fn choose(source: &Source<'_>, package: &Value) -> ManagerChoice {
     let locks = || LOCKS.into_iter().filter(|(file, _)| source.has(file));
-    let known = |name: &str| Some(LOCKS.iter().find(|(_, known)| *known == name)?.1);
-    let named = package_manager(package).and_then(|(name, version)| Some((known(name)?, version)));
+    let known_manager = |name: &str| Some(LOCKS.iter().find(|(_, manager)| *manager == name)?.1);
+    let named = package_manager(package).and_then(|(name, version)| Some((known_manager(name)?, version)));
     // Lock files of another manager are often left over.
     let lock = locks().find(|(_, name)| named.is_some_and(|(named, _)| named == *name));
+
     if source.toolchains.is_none() {
         let is_plain = |version: &&str| {
             version.chars().all(|character| character.is_ascii_alphanumeric() || ".-".contains(character))
         };
         let version = lock.and(named).and_then(|(_, version)| version).filter(is_plain);
         let (file, name) = lock.or_else(|| locks().next()).unzip();
-        return (name.unwrap_or(NPM), file, version.map(|version| (version.to_owned(), FILE)));
+        let declared = version.map(|version| (version.to_owned(), FILE));
+        return ManagerChoice { name: name.unwrap_or(NPM), lock: file, declared };
     }
+
     let in_engines =
         || ["pnpm", "yarn", BUN].into_iter().find(|name| package.pointer(&format!("/engines/{name}")).is_some());
     let name = named.map(|(name, _)| name).or_else(|| Some(locks().next()?.1)).or_else(in_engines).unwrap_or(NPM);
     let file = locks().find(|(_, owner)| *owner == name).map(|(file, _)| file);
+
     let declared = named.and_then(|(_, version)| Some((version?.to_owned(), FILE)));
-    // A range for npm is a lower limit, and newer versions of the others often cannot read an older lock file.
-    let others = || {
+    // A range for npm is a lower limit, and newer versions of the other managers often cannot read an older lock file.
+    let from_other_files = || {
         version_of(source, package, name)
             .filter(|(version, _)| name != NPM && (file.is_none() || !version.starts_with('>')))
     };
-    (name, file, declared.or_else(others))
+    ManagerChoice { name, lock: file, declared: declared.or_else(from_other_files) }
 }
 
 /// The name and the version under `packageManager` or `devEngines`.
 fn package_manager(package: &Value) -> Option<(&str, Option<&str>)> {
     // `pnpm@9.1.0+sha512.…`
-    let declared = package.get("packageManager").and_then(Value::as_str);
-    let declared = declared.and_then(|text| text.split('+').next()?.split_once('@'));
-    let declared = declared.map(|(name, version)| (name, Some(version).filter(|version| !version.is_empty())));
-    declared.or_else(|| dev_engine(package, "packageManager"))
+    package
+        .get("packageManager")
+        .and_then(Value::as_str)
+        .and_then(|text| text.split('+').next()?.split_once('@'))
+        .map(|(name, version)| (name, Some(version).filter(|version| !version.is_empty())))
+        .or_else(|| dev_engine(package, "packageManager"))
 }
 
 /// The version of a tool in its own file, in the project's list of tools, or under `engines`.
@@ -264,7 +284,8 @@ fn implied_version(name: &str, lock: Option<&str>, is_workspace: bool) -> &'stat
             None if lock.is_none() => ANY,
             Some('5') => "7",
             Some('6') => "8",
-            // Version 10 keeps its settings there. Version 9 needs none to run the install scripts of packages.
+            // Version 10 keeps its settings in `pnpm-workspace.yaml`. Version 9 needs none to run the install scripts
+            // of packages.
             _ if is_workspace => "10",
             _ => "9",
         },

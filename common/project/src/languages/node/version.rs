@@ -32,27 +32,30 @@ pub(super) fn language(source: &Source<'_>, draft: &mut Draft, package: &Value) 
 /// Adds the toolchain of Node.js, and returns its runtime. None if the nodes' program is to be used.
 pub(super) fn toolchain(source: &Source<'_>, draft: &mut Draft, package: &Value) -> Option<Language> {
     source.toolchains?;
+
     let development = dev_engine(package, "runtime").filter(|(name, _)| *name == "node");
-    let own = [
+    let in_package_file = [
         text_at(package, "/volta/node"),
         text_at(package, "/engines/node"),
         development.and_then(|(_, version)| Some((version?.to_owned(), FILE))),
     ];
-    let mut all = VERSION.declared(source, own.into_iter().flatten());
+    let mut declarations = VERSION.declared(source, in_package_file.into_iter().flatten());
+
     if let Some(engine) = text_at(package, "/engines/node")
         && source.follows(Rule::EnginesFirst)
-        && all.first().is_some_and(|(text, _)| contradicts(text, &engine.0))
+        && declarations.first().is_some_and(|(text, _)| contradicts(text, &engine.0))
     {
-        let (text, file) = all.remove(0);
+        let (text, file) = declarations.remove(0);
         draft.notice(format!("{file} names Node.js {text}, which `engines` in {FILE} excludes, so it is left out"));
     }
-    let declared = all.into_iter().next();
+
+    let declared = declarations.into_iter().next();
     let wanted = declared.as_ref().and_then(|(text, _)| normalize(text));
     let narrowed = narrow(source, wanted.as_deref().unwrap_or(ANY));
     VERSION.toolchain(source, draft, narrowed.or(declared), FILE)
 }
 
-/// True if a version is of a series that is older than all that a range allows.
+/// True if a version is of a series that is older than all series that a range allows.
 fn contradicts(version: &str, allowed: &str) -> bool {
     let major = |pattern, text| capture(pattern, text)?.parse::<u32>().ok();
     let lowest = major(pattern!(r"^\s*>= *(\d+)[^|]*$"), allowed);
@@ -74,17 +77,19 @@ fn text_at(package: &Value, pointer: &str) -> Option<Declared<'static>> {
 fn narrow(source: &Source<'_>, wanted: &str) -> Option<Declared<'static>> {
     let (text, file) = LOCKS.into_iter().find_map(|file| Some((source.text(file)?, file)))?;
     let engines = pattern!(r#"engines"?:\s*\{[^}]*?\bnode"?:\s*['"]?([^'"},\n]*\d[^'"},\n]*)"#).captures_iter(&text);
-    let ranges: BTreeSet<&str> = engines.filter_map(|found| Some(found.get(1)?.as_str())).collect();
+    let ranges: BTreeSet<&str> = engines.filter_map(|captures| Some(captures.get(1)?.as_str())).collect();
+
     let node = Tool::of_runtime(runtime::NODE)?;
-    // The first minor release from which on a series fits, for each series.
+    // For each series, the first minor release that fits together with all later releases.
     let fitting = |ranges: &[&str]| -> Vec<(u32, u32)> {
         let fits = |major, minor| ranges.iter().all(|range| node.allows(range, &[major, minor, u32::MAX]));
-        let majors = node.support.iter().flat_map(|(series, ..)| range::numbers(series));
+        let majors = node.support.iter().flat_map(|supported| range::numbers(supported.series));
         let first = |major| Some((major, (0..=MINOR_MAX).rev().take_while(|minor| fits(major, *minor)).last()?));
         majors.filter_map(first).collect()
     };
-    let all: Vec<&str> = ranges.into_iter().chain([wanted]).collect();
-    let narrowed = fitting(&all);
+
+    let all_ranges: Vec<&str> = ranges.into_iter().chain([wanted]).collect();
+    let narrowed = fitting(&all_ranges);
     let parts: Vec<String> = narrowed.iter().map(|(major, minor)| format!("^{major}.{minor}")).collect();
     (!narrowed.is_empty() && narrowed != fitting(&[wanted])).then(|| (parts.join(" || "), file))
 }

@@ -46,6 +46,7 @@ pub(crate) fn find(source: &Source<'_>) -> Option<WebServer> {
     } else if source.has("manage.py") && !source.follows(Rule::Frameworks) {
         return None;
     }
+
     let packages = Dependencies::python(source);
     let used = frameworks::find(source, runtime::PYTHON, &packages);
     let application = find_application(source)
@@ -56,11 +57,15 @@ pub(crate) fn find(source: &Source<'_>) -> Option<WebServer> {
         {
             return Some(WebServer::own(command, file));
         }
+
         let file = MODULES.iter().find(|file| source.has(file))?;
         // A script that only runs an imported application would start Flask's server for development, and its debugger.
         let text = source.text(file).unwrap_or_default();
-        let mut main = text.lines().skip_while(|line| !line.contains("__main__"));
-        let call = main.nth(1).and_then(|line| line.trim().split_once(".run("));
+        let call = text
+            .lines()
+            .skip_while(|line| !line.contains("__main__"))
+            .nth(1)
+            .and_then(|line| line.trim().split_once(".run("));
         let may_serve = source.follows(Rule::OwnStart) && packages.has("flask");
         if may_serve && let Some((name @ ("app" | "application"), _)) = call {
             return Some(serve(source, file, &Application::Wsgi(name.to_owned())));
@@ -81,22 +86,26 @@ pub(crate) fn managed_wsgi(source: &Source<'_>) -> Option<String> {
     let text = source.text("manage.py")?;
     let (_, rest) = text.split_once("DJANGO_SETTINGS_MODULE")?;
     let settings = rest.split(['"', '\'']).nth(2)?.replace('.', "/");
-    let ends = settings.rmatch_indices('/').take(2);
-    ends.map(|(end, _)| format!("{}/wsgi.py", settings.split_at(end).0))
+    settings
+        .rmatch_indices('/')
+        .take(2)
+        .map(|(end, _)| format!("{}/wsgi.py", settings.split_at(end).0))
         .find(|path| source.follows(Rule::OwnStart) && source.has(path))
 }
 
 /// The server of a Django project, which may be in a directory such as `src`.
 pub(super) fn django(source: &Source<'_>) -> Option<WebServer> {
     let files = source.paths.iter().filter_map(|path| {
-        let found = pattern!(r"^(|\w+/)[^/.]+/wsgi\.py$").captures(path)?;
-        let top = found.get(1)?.as_str();
+        let captures = pattern!(r"^(|\w+/)[^/.]+/wsgi\.py$").captures(path)?;
+        let top = captures.get(1)?.as_str();
         let is_project = source.has(&format!("{top}manage.py")) && (top.is_empty() || source.follows(Rule::Frameworks));
         is_project.then_some((path, top))
     });
+
     let managed = managed_wsgi(source);
     let preferred = managed.iter().map(|path| (path, ""));
     let (path, top) = preferred.chain(files).min_by_key(|(_, top)| !top.is_empty())?;
+
     let module = path.strip_prefix(top)?.strip_suffix(".py")?;
     let target = quoted(&module.replace('/', "."));
     let option = if top.is_empty() { String::new() } else { format!("--pythonpath {top} ") };
@@ -130,19 +139,21 @@ pub(crate) fn flask_application(source: &Source<'_>) -> Option<String> {
 /// The most likely application, and its file.
 fn find_application<'a>(source: &Source<'a>) -> Option<(&'a str, Application)> {
     let script = MODULES.iter().find(|file| source.has(file));
-    // Such a script starts the application itself.
+    // A script with one of these signs starts the application itself.
     let has_own_server = script
         .and_then(|file| source.text(file))
         .is_some_and(|text| ["PORT", "__main__", ".run("].iter().any(|sign| text.contains(sign)));
-    let accepts_rare = source.follows(Rule::OwnStart);
-    let rare = accepts_rare.then_some(&"web.py");
-    let modules = MODULES.iter().chain(&["__init__.py"]).chain(rare);
+
+    let accepts_rare_names = source.follows(Rule::OwnStart);
+    let rare_module = accepts_rare_names.then_some(&"web.py");
+    let modules = MODULES.iter().chain(&["__init__.py"]).chain(rare_module);
     let nested = modules.flat_map(|module| {
         source.paths.iter().filter(move |path| {
             let inner = path.strip_prefix("src/").filter(|inner| inner.contains('/')).unwrap_or(path);
             inner.split_once('/').is_some_and(|(package, file)| file == *module && !NOT_SERVED.contains(&package))
         })
     });
+
     let mut files = MODULES.to_vec();
     let mut packages = None;
     if source.follows(Rule::Frameworks) {
@@ -152,35 +163,36 @@ fn find_application<'a>(source: &Source<'a>) -> Option<(&'a str, Application)> {
     if !has_own_server {
         files.extend(nested.map(String::as_str));
     }
+
     files.into_iter().find_map(|file| {
         let text = source.text(file)?;
-        let found = application(file, &text, packages.as_ref()).or_else(|| {
-            if accepts_rare && text.contains("Flask(") && has_factory(&text, "create_application") {
+        let detected = application(file, &text, packages.as_ref()).or_else(|| {
+            if accepts_rare_names && text.contains("Flask(") && has_factory(&text, "create_application") {
                 return Some(Application::Wsgi("create_application()".to_owned()));
             }
-            let mut variables = text.lines().filter_map(assignment);
-            let (name, _) = variables.find(|(_, value)| value.starts_with("create_app("))?;
-            let is_entry = file.ends_with("wsgi.py") && accepts_rare;
+            let (name, _) = text.lines().filter_map(assignment).find(|(_, value)| value.starts_with("create_app("))?;
+            let is_entry = file.ends_with("wsgi.py") && accepts_rare_names;
             is_entry.then(|| Application::Wsgi(name.to_owned()))
         })?;
-        Some((file, found))
+        Some((file, detected))
     })
 }
 
 fn serve(source: &Source<'_>, file: &str, application: &Application) -> WebServer {
-    let inner = if source.has("src/__init__.py") { None } else { file.strip_prefix("src/") };
-    let module = inner.unwrap_or(file).trim_end_matches(".py").trim_end_matches("/__init__").replace('/', ".");
+    let path_in_src = if source.has("src/__init__.py") { None } else { file.strip_prefix("src/") };
+    let module = path_in_src.unwrap_or(file).trim_end_matches(".py").trim_end_matches("/__init__").replace('/', ".");
     let target = |name: &str| quoted(&format!("{module}:{name}"));
     let uvicorn = |name: &str, option: &str| {
-        let directory = inner.map_or("", |_| " --app-dir src");
+        let directory = if path_in_src.is_some() { " --app-dir src" } else { "" };
         let command = ASGI.replace("{app}", &target(name));
         ("uvicorn", format!("{command}{option}{directory}"))
     };
+
     let (package, command) = match application {
         Application::Asgi(name) => uvicorn(name, ""),
         Application::AsgiFactory => uvicorn("create_app", " --factory"),
         Application::Wsgi(name) => {
-            let directory = inner.map_or("", |_| "--pythonpath src ");
+            let directory = if path_in_src.is_some() { "--pythonpath src " } else { "" };
             ("gunicorn", gunicorn(source, &format!("{directory}{}", target(name))))
         }
     };
@@ -189,31 +201,39 @@ fn serve(source: &Source<'_>, file: &str, application: &Application) -> WebServe
 
 /// The application in a file. With the project's `packages`, it may come from a factory in another file.
 fn application(file: &str, text: &str, packages: Option<&Dependencies>) -> Option<Application> {
-    let has = |name| packages.is_some_and(|all| all.has(name));
+    let has = |name| packages.is_some_and(|packages| packages.has(name));
     let is_asynchronous = file.ends_with("asgi.py")
         || ["FastAPI(", "Starlette("].iter().any(|class| text.contains(class))
         || (has("fastapi") && !has("flask") && !file.ends_with("wsgi.py"));
-    let named = |name: &str| match name.to_owned() {
-        name if is_asynchronous => Application::Asgi(name),
-        name => Application::Wsgi(name),
+    let named = |name: &str| {
+        if is_asynchronous { Application::Asgi(name.to_owned()) } else { Application::Wsgi(name.to_owned()) }
     };
     let has_framework = is_asynchronous || text.contains("Flask(") || has("flask");
     let is_entry = file.ends_with("sgi.py");
+
+    let is_factory = |function: &str| {
+        function == "create_app" || (packages.is_some() && pattern!(r"^(create|make|get|build)_app").is_match(function))
+    };
     let created = text.lines().filter_map(assignment).find(|(name, value)| {
-        // `flask.Flask(…)`
-        let called = value
-            .split_once('(')
-            .and_then(|(called, _)| called.rsplit('.').next());
-        ["FastAPI", "Starlette", "Flask"].contains(&called.unwrap_or_default())
+        // The function without its module, such as the `Flask` of `flask.Flask(…)`.
+        let called = value.split_once('(').and_then(|(called, _)| called.rsplit('.').next());
+        if ["FastAPI", "Starlette", "Flask"].contains(&called.unwrap_or_default()) {
+            return true;
+        }
+        match *name {
             // Tornado has its own server.
-            || (*name == "application" && (is_entry || !text.contains("tornado")))
-            || (*name == "app" && (is_entry || (has_framework && called.is_some_and(|name| name == "create_app" || (packages.is_some() && pattern!(r"^(create|make|get|build)_app").is_match(name))))))
+            "application" => is_entry || !text.contains("tornado"),
+            "app" => is_entry || (has_framework && called.is_some_and(is_factory)),
+            _ => false,
+        }
     });
     let defines = |function: &str| text.lines().any(|line| line.starts_with(function));
-    let imported = text.lines().filter(|line| is_entry && line.starts_with("from "));
-    let mut imported = imported
+    let mut imported = text
+        .lines()
+        .filter(|line| is_entry && line.starts_with("from "))
         .filter_map(|line| line.split('#').next()?.split_once(" import "))
         .flat_map(|(_, names)| names.split(',').filter_map(|name| name.split_whitespace().last()));
+
     if let Some((name, _)) = created {
         Some(named(name))
     } else if defines("def application(") {

@@ -30,48 +30,64 @@ const FIRST_RELEASES: [(&str, [[u32; 3]; 5]); 10] = [
 /// Packages without wheels, and the Debian packages that they are compiled with.
 #[rustfmt::skip]
 const LIBRARIES: [(&str, &[&str], Rule); 2] = [
-    ("mysqlclient|mysql|flask-mysqldb", &["libmariadb-dev", "libmariadb-dev-compat", "pkg-config"], Rule::FittedVersions),
+    ("mysqlclient|mysql|flask-mysqldb", &["libmariadb-dev", "libmariadb-dev-compat", "pkg-config"],
+        Rule::FittedVersions),
     ("python-ldap|django-auth-ldap", &["libldap-dev", "libsasl2-dev"], Rule::LdapHeaders),
 ];
 
-/// Packages that accept later releases of another, but fail with them: each with its first release that does not, the
-/// other package, and that one's limit.
-const LIMITS: [(&str, [u32; 2], &str, &str); 5] = [
-    ("flask", [2, 3], "werkzeug", "2.3"),
-    ("flask", [3, 0], "werkzeug", "3"),
-    ("flask-sqlalchemy", [3, 0], "sqlalchemy", "2"),
-    ("pandas", [2, 2], "numpy", "2"),
-    ("passlib", [2, 0], "bcrypt", "4.1"),
+/// A package that accepts later releases of a dependency, but fails with them.
+struct DependencyLimit {
+    package: &'static str,
+    /// The package's first release that does not fail.
+    fixed_in: [u32; 2],
+    dependency: &'static str,
+    /// The dependency's first release with which the package fails.
+    below: &'static str,
+}
+
+const LIMITS: [DependencyLimit; 5] = [
+    DependencyLimit { package: "flask", fixed_in: [2, 3], dependency: "werkzeug", below: "2.3" },
+    DependencyLimit { package: "flask", fixed_in: [3, 0], dependency: "werkzeug", below: "3" },
+    DependencyLimit { package: "flask-sqlalchemy", fixed_in: [3, 0], dependency: "sqlalchemy", below: "2" },
+    DependencyLimit { package: "pandas", fixed_in: [2, 2], dependency: "numpy", below: "2" },
+    DependencyLimit { package: "passlib", fixed_in: [2, 0], dependency: "bcrypt", below: "4.1" },
 ];
 
 /// The option of pip that holds back packages for which a requirements file has no version; empty if none needs that.
 pub(super) fn constraints(source: &Source<'_>, file: &str) -> String {
     let packages = Dependencies::python(source);
-    let texts = included(source, file).into_iter().filter_map(|file| source.text(&file));
-    let text = texts.collect::<Vec<_>>().join("\n");
-    let limits = LIMITS.iter().filter(|(name, first, other, _)| {
-        // The last release of passlib is from 2020.
-        let is_old = |package: &Dependency| {
-            *name == "passlib" || (!package.version.is_empty() && package.version.as_slice() < first.as_slice())
-        };
-        packages.get(name).is_some_and(is_old) && !compile(&format!(r"(?mi)^{other}\S*? *[<>=~!@]")).is_match(&text)
-    });
-    let mut limits: Vec<_> = limits.collect();
-    limits.dedup_by_key(|(.., other, _)| *other);
-    let options = limits.iter().map(|(.., other, limit)| format!(" -c <(echo \"{other}<{limit}\")"));
-    options.collect::<Vec<_>>().concat()
+    let text = included(source, file).into_iter().filter_map(|file| source.text(&file)).collect::<Vec<_>>().join("\n");
+
+    let mut limits: Vec<_> = LIMITS
+        .iter()
+        .filter(|DependencyLimit { package: name, fixed_in, dependency, .. }| {
+            // The last release of passlib is from 2020.
+            let is_old = |package: &Dependency| {
+                *name == "passlib" || (!package.version.is_empty() && package.version.as_slice() < fixed_in.as_slice())
+            };
+            packages.get(name).is_some_and(is_old)
+                && !compile(&format!(r"(?mi)^{dependency}\S*? *[<>=~!@]")).is_match(&text)
+        })
+        .collect();
+    limits.dedup_by_key(|limit| limit.dependency);
+
+    limits
+        .iter()
+        .map(|DependencyLimit { dependency, below, .. }| format!(" -c <(echo \"{dependency}<{below}\")"))
+        .collect::<Vec<_>>()
+        .concat()
 }
 
 /// Chooses an older Python if the project names none and its packages are older than the newest.
 pub(super) fn fit(source: &Source<'_>, packages: &Dependencies, draft: &mut Draft) {
-    let rows = LIBRARIES.into_iter();
-    for (names, libraries, _) in rows.filter(|(.., rule)| source.follows(*rule)) {
+    for (names, libraries, _) in LIBRARIES.into_iter().filter(|(.., rule)| source.follows(*rule)) {
         if let Some(package) = packages.get(names) {
             for library in libraries {
                 apt::add(library, &package.file, source, draft);
             }
         }
     }
+
     let limits = FIRST_RELEASES.iter().filter_map(|(name, releases)| {
         let package = packages.get(name).filter(|package| !package.version.is_empty())?;
         let version = [package.version.as_slice(), &[0; 2]].concat();
@@ -81,23 +97,24 @@ pub(super) fn fit(source: &Source<'_>, packages: &Dependencies, draft: &mut Draf
     let Some((limit, file)) = limits.min() else {
         return;
     };
+
     if let Some((tool, added)) =
         Tool::of_runtime(runtime::PYTHON).and_then(|tool| Some((tool, draft.tools.get(tool.name)?)))
     {
         // Only a range is narrowed, and a running application keeps its version.
         let is_open = [u32::MAX, limit].iter().all(|minor| tool.allows(&added.wanted, &[3, *minor, u32::MAX]));
-        if is_open && source.toolchains.is_some_and(|known| known.current.is_empty()) {
+        if is_open && source.toolchains.is_some_and(|toolchains| toolchains.current.is_empty()) {
             let declared = Some((format!("3.{limit}"), file.as_str()));
-            toolchain::add(source, draft, tool.name, (declared, file));
+            toolchain::add(source, draft, tool.name, declared, file);
         }
         return;
     }
-    let installed = source.runtimes.iter().filter(|offered| offered.plugin == runtime::PYTHON);
-    let minors = installed.filter_map(|python| {
+
+    let minors = source.runtimes.iter().filter(|offered| offered.plugin == runtime::PYTHON).filter_map(|python| {
         let rest = python.version.strip_prefix("3.")?;
         rest.split('.').next()?.parse::<u32>().ok()
     });
-    // The newest that fits, or else the nearest.
+    // The newest version that fits, or else the nearest.
     let best = minors.filter(|minor| *minor >= OLDEST).min_by_key(|minor| (*minor > limit, minor.abs_diff(limit)));
     let is_open = |language: &Language| language.version == runtime::LATEST;
     if let Some(minor) = best

@@ -1,4 +1,4 @@
-//! The versions that a project declares in files: those of one tool, and those of `asdf`, `mise` and SDKMAN.
+//! The versions that a project declares in files: the files of one tool, and the files of `asdf`, `mise` and SDKMAN.
 
 use common::suggestions::VERSIONS;
 
@@ -17,7 +17,7 @@ const MISE_LOCK: &str = "mise.lock";
 /// Files with a line for each tool.
 const SHARED_FILES: [&str; 6] =
     [".tool-versions", "mise.toml", ".mise.toml", ".config/mise.toml", "mise/config.toml", ".sdkmanrc"];
-/// Other names of tools in those files.
+/// Other names of tools in the [`SHARED_FILES`].
 const ALIASES: [(&str, &str); 4] =
     [("node", "nodejs"), ("go", "golang"), ("dotnet", "dotnet-core"), ("hugo", "hugo-extended")];
 /// The names of Node.js's long-term releases, as in `lts/iron`.
@@ -26,20 +26,22 @@ const CODE_NAMES: [(&str, &str); 6] =
 
 /// The versions in files that contain nothing else.
 pub(super) fn in_own_files<'a>(source: &Source<'_>, files: &[&'a str]) -> Vec<Declared<'a>> {
-    let found = files.iter().filter_map(|file| {
-        let text = source.text(file)?;
-        let mut lines = text.lines().map(str::trim);
-        let requested = lines.find(|line| !line.is_empty() && !line.starts_with('#'))?;
-        Some((requested.to_owned(), *file))
-    });
-    found.collect()
+    files
+        .iter()
+        .filter_map(|file| {
+            let text = source.text(file)?;
+            let requested = text.lines().map(str::trim).find(|line| !line.is_empty() && !line.starts_with('#'))?;
+            Some((requested.to_owned(), *file))
+        })
+        .collect()
 }
 
 /// The versions of a tool in the files that all tools share.
 pub(super) fn in_shared_files(source: &Source<'_>, tool: &str) -> Vec<Declared<'static>> {
     let alias = ALIASES.iter().find(|(name, _)| *name == tool).map(|(_, alias)| *alias);
-    let lock = source.toolchains.and_then(|_| source.text(MISE_LOCK));
+    let lock = if source.toolchains.is_some() { source.text(MISE_LOCK) } else { None };
     let locked = lock.and_then(|text| Some((toml_text(&text, &["tools", tool, "version"])?, MISE_LOCK)));
+
     let listed = SHARED_FILES.into_iter().filter_map(|file| {
         let text = (source.read)(file)?;
         let in_table = |name| toml_text(&text, &["tools", name, "version"]);
@@ -48,14 +50,15 @@ pub(super) fn in_shared_files(source: &Source<'_>, tool: &str) -> Vec<Declared<'
         {
             return Some((version, file));
         }
-        let mut lines = text.lines().filter_map(name_and_version);
-        let (_, version) = lines.find(|(name, _)| *name == tool || Some(*name) == alias)?;
+        let (_, version) =
+            text.lines().filter_map(name_and_version).find(|(name, _)| *name == tool || Some(*name) == alias)?;
         Some((version.to_owned(), file))
     });
+
     locked.into_iter().chain(listed).collect()
 }
 
-/// The first version that a variable, a tool's own files or the shared ones declare.
+/// The first version that a variable, a tool's own files or the shared files declare.
 pub(crate) fn first<'a>(source: &Source<'_>, tool: &str, files: &[&'a str]) -> Option<Declared<'a>> {
     in_variables(source, tool)
         .into_iter()
@@ -66,20 +69,24 @@ pub(crate) fn first<'a>(source: &Source<'_>, tool: &str, files: &[&'a str]) -> O
 
 /// Names a version that only the rules for new applications would read.
 pub(super) fn warn_if_ignored(source: &Source<'_>, tool: &str, files: &[&str], draft: &mut Draft) {
-    let existing = Some(&crate::Existing::default());
+    let existing = Some(&crate::ExistingApplication::default());
     if let Some((version, file)) = first(&Source { existing, ..*source }, tool, files)
         && first(source, tool, files).is_none_or(|(used, _)| used != version)
         && in_setting(source, tool).is_none()
     {
-        draft.warn(format!("{file}: {tool} {version:.40} is ignored, because the application keeps the rules of its first deployment: `pm env set APP {VERSIONS}={tool}@VERSION` chooses a version"));
+        draft.warn(format!(
+            "{file}: {tool} {version:.40} is ignored, because the application keeps the rules of its first \
+             deployment: `pm env set APP {VERSIONS}={tool}@VERSION` chooses a version"
+        ));
     }
 }
 
 /// `nodejs 20.1.0` of `asdf`; `node = "20"`, `node = ["20", "18"]` or `node = { version = "20" }` of `mise`.
 fn name_and_version(line: &str) -> Option<(&str, &str)> {
     let line = line.split('#').next().unwrap_or_default();
-    let words = line.split(|character: char| character.is_whitespace() || "=[]{},\"'".contains(character));
-    let mut words = words.filter(|word| !["", "version"].contains(word));
+    let mut words = line
+        .split(|character: char| character.is_whitespace() || "=[]{},\"'".contains(character))
+        .filter(|word| !["", "version"].contains(word));
     words.next().zip(words.next())
 }
 
@@ -92,6 +99,7 @@ pub(crate) fn normalize(declared: &str) -> Option<String> {
     if let Some((_, series)) = CODE_NAMES.iter().find(|(name, _)| text.strip_prefix("lts/") == Some(name)) {
         return Some((*series).to_owned());
     }
+
     // A Gemfile may continue with options, such as `patchlevel: "20"`.
     let text = pattern!(r",?\s*(#|:?[a-z_]+:|:[a-z]).*").replace(&text, "");
     let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
@@ -106,26 +114,31 @@ pub(crate) fn normalize(declared: &str) -> Option<String> {
 /// The version that the application's setting has for a tool.
 pub(super) fn in_setting(source: &Source<'_>, tool: &str) -> Option<Declared<'static>> {
     let setting = source.existing?.variables.get(VERSIONS)?.to_lowercase();
-    let mut entries = setting.split(',').filter_map(|entry| entry.trim().split_once([' ', '@', '=']));
-    let (_, version) = entries.find(|(name, _)| name.trim_end_matches("js").trim_end_matches('.') == tool)?;
+    let (_, version) = setting
+        .split(',')
+        .filter_map(|entry| entry.trim().split_once([' ', '@', '=']))
+        .find(|(name, _)| name.trim_end_matches("js").trim_end_matches('.') == tool)?;
     Some((version.trim().to_owned(), VERSIONS))
 }
 
-/// The version in a variable such as `NODE_VERSION`: that of `render.yaml`, or else that of `nixpacks.toml`.
+/// The version in a variable such as `NODE_VERSION`: from `render.yaml`, or else from `nixpacks.toml`.
 pub(super) fn in_variables(source: &Source<'_>, tool: &str) -> Option<Declared<'static>> {
-    source.follows(Rule::VersionVariables).then_some(())?;
+    if !source.follows(Rule::VersionVariables) {
+        return None;
+    }
+
     let name = format!("{}_VERSION", tool.to_uppercase());
-    let of_nixpacks = format!("variables.NIXPACKS_{}", name.replace("JAVA", "JDK"));
-    let mut files = ["render.yaml", "nixpacks.toml"].into_iter();
-    files.find_map(|file| {
+    let nixpacks_path = format!("variables.NIXPACKS_{}", name.replace("JAVA", "JDK"));
+    ["render.yaml", "nixpacks.toml"].into_iter().find_map(|file| {
         let root = Declaration::open(source, file).ok()?;
         let paths = ["services", "projects.environments.services", "envVarGroups"];
         let mut owners = paths.map(|path| root.all(path)).concat();
         owners.retain(|owner| matches!(owner.text("rootDir"), None | Some("." | "./" | "")));
         owners.sort_by_key(|owner| owner.text("type") != Some("web"));
-        let mut variables = owners.iter().flat_map(|owner| owner.all("envVars"));
-        let found = variables.find(|variable| variable.text("key") == Some(&name));
-        let version = found.map_or_else(|| root.text(&of_nixpacks), |found| found.text("value"))?;
+
+        let variable =
+            owners.iter().flat_map(|owner| owner.all("envVars")).find(|variable| variable.text("key") == Some(&name));
+        let version = variable.map_or_else(|| root.text(&nixpacks_path), |variable| variable.text("value"))?;
         Some((version.to_owned(), file))
     })
 }

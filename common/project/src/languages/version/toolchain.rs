@@ -21,17 +21,19 @@ pub struct Toolchains<'a> {
     pub prefers_installed_at: Option<Timestamp>,
 }
 
-/// Gives a project a tool in the version that it declares, or else in the default one. `reason` is the file that needs
-/// the tool. Returns false if the nodes' program is to be used.
+/// Gives a project a tool in the version that it declares, or else in the default version. `reason` is the file that
+/// needs the tool. Returns false if the nodes' program is to be used.
 pub(crate) fn add(
     source: &Source<'_>,
     draft: &mut Draft,
     name: &str,
-    (declared, reason): (Option<Declared<'_>>, &str),
+    declared: Option<Declared<'_>>,
+    reason: &str,
 ) -> bool {
     let Some((toolchains, tool)) = source.toolchains.zip(Tool::find(name)) else {
         return false;
     };
+
     let (text, reason) = declared.unwrap_or_else(|| (ANY.to_owned(), reason));
     let wanted = normalize(&text).unwrap_or_else(|| {
         draft.warn(format!(
@@ -40,6 +42,7 @@ pub(crate) fn add(
         ));
         ANY.to_owned()
     });
+
     let current = toolchains.current.iter().find(|used| {
         used.name == name
             && !used.is_installed
@@ -49,6 +52,7 @@ pub(crate) fn add(
     if current.is_none() && toolchains.prefers_installed_at.is_some_and(is_suitable) {
         return false;
     }
+
     let summary = current.map_or_else(
         || describe(tool, &wanted, toolchains.available),
         |used| format!("{used}, as in the current release"),
@@ -60,24 +64,29 @@ pub(crate) fn add(
 
 /// Adds the other languages that the project's list of tools names.
 pub(crate) fn add_other_languages(source: &Source<'_>, draft: &mut Draft) {
-    let own = draft.language.as_ref().and_then(|language| Tool::of_runtime(language.plugin));
+    let own_language = draft.language.as_ref().and_then(|language| Tool::of_runtime(language.plugin));
     for name in OTHER_LANGUAGES {
-        let is_new =
-            !draft.tools.contains_key(name) && own.is_none_or(|tool| tool.name != name) && !draft.prepare.is_empty();
+        let is_new = !draft.tools.contains_key(name)
+            && own_language.is_none_or(|tool| tool.name != name)
+            && !draft.prepare.is_empty();
         if is_new && let Some(declared) = in_shared_files(source, name).into_iter().next() {
-            add(source, draft, name, (Some(declared), ""));
+            add(source, draft, name, Some(declared), "");
         }
     }
 }
 
 /// The newest version on the nodes that a request allows.
 fn installed(source: &Source<'_>, tool: &Tool, wanted: &str) -> Option<Vec<u32>> {
-    let offered = source.runtimes.iter().filter(|runtime| Some(&*runtime.plugin) == tool.runtime);
-    let versions = offered.filter_map(|runtime| range::release(&runtime.version));
-    versions.filter(|version| version.len() > tool.series_length && tool.allows(wanted, version)).max()
+    source
+        .runtimes
+        .iter()
+        .filter(|runtime| Some(&*runtime.plugin) == tool.runtime)
+        .filter_map(|runtime| range::release(&runtime.version))
+        .filter(|version| version.len() > tool.series_length && tool.allows(wanted, version))
+        .max()
 }
 
-/// The line of the plan for a tool that the build will fetch. Without its `available` versions, that is the request.
+/// The line of the plan for a tool that the build will fetch. Without its `available` versions, it has the request.
 fn describe(tool: &Tool, wanted: &str, available: &[(String, Vec<Vec<u32>>)]) -> String {
     let title = tool.title;
     let available = available.iter().find(|(name, _)| name == tool.name);
@@ -85,6 +94,7 @@ fn describe(tool: &Tool, wanted: &str, available: &[(String, Vec<Vec<u32>>)]) ->
     let Some(chosen) = chosen else {
         return if wanted == ANY { format!("the current {title}") } else { format!("{title} `{wanted}`") };
     };
+
     let version = range::dotted(chosen);
     if wanted == ANY {
         format!("{title} {version}, the default")

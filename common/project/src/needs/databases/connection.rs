@@ -19,6 +19,7 @@ pub(super) fn complete(survey: &Survey<'_>, product: &Product, env: &mut BTreeMa
         (None, POSTGRES) => ["PGUSER", "PGPASSWORD", "PGDATABASE"],
         (None, _) => return,
     };
+
     for (name, part) in names.into_iter().zip(["{username}", "{password}", "{database}"]) {
         if lacks(env, part) {
             env.insert(name.to_owned(), part.to_owned());
@@ -36,9 +37,10 @@ fn lacks(env: &BTreeMap<String, String>, part: &str) -> bool {
 pub(super) fn gap(
     survey: &Survey<'_>,
     product: &Product,
-    (variables, env): (&Variables, &BTreeMap<String, String>),
+    variables: &Variables,
+    env: &BTreeMap<String, String>,
 ) -> Option<String> {
-    let selects = pattern!(r"(^|_)(DB|DATABASE|SQL)_(CLIENT|TYPE|DIALECT|ENGINE|DRIVER|CONNECTION|BACKEND)$");
+    let selector_name = pattern!(r"(^|_)(DB|DATABASE|SQL)_(CLIENT|TYPE|DIALECT|ENGINE|DRIVER|CONNECTION|BACKEND)$");
     let selector = variables.iter().find(|(name, variable)| {
         let value = survey
             .existing
@@ -46,10 +48,11 @@ pub(super) fn gap(
             .get(*name)
             .map(String::as_str)
             .or_else(|| variable.samples().find(|value| !value.is_empty()));
-        selects.is_match(name)
+        selector_name.is_match(name)
             && value.is_some_and(|value| value.contains("sqlite"))
             && !env.get(*name).is_some_and(|value| value.starts_with("django."))
     });
+
     if let Some((name, _)) = selector
         && ![REDIS, MONGODB].contains(&product.plugin)
     {
@@ -66,6 +69,7 @@ pub(in super::super) fn report(plugin: &str, gap: &str, reason: &str, draft: &mu
     let title = service::database(plugin).map_or("", |kind| kind.title);
     let short = plugin.rsplit('.').next().unwrap_or(plugin);
     draft.notice(format!(
-        "{reason} has a driver for {title}, but no database is added, because {gap}: if the application needs one, run `pm service create APP {short} --plugin {short}`, and set its variables"
+        "{reason} has a driver for {title}, but no database is added, because {gap}: \
+         if the application needs one, run `pm service create APP {short} --plugin {short}`, and set its variables"
     ));
 }

@@ -56,9 +56,9 @@ impl Database {
     pub(crate) fn with_image(mut self, image: &str, source: &Source<'_>) -> Self {
         let is_postgres = server(self.plugin).is_some_and(|kind| kind.shared == POSTGRES);
         if is_postgres && source.toolchains.is_some() {
-            let major = capture(pattern!(r":(?:pg)?(\d{1,2})(?:[.@-][^/]*)?$"), image);
-            let major = major.and_then(|major| major.parse::<u32>().ok());
-            self.version = major.map(|major| major.max(*POSTGRES_VERSIONS.start()));
+            self.version = capture(pattern!(r":(?:pg)?(\d{1,2})(?:[.@-][^/]*)?$"), image)
+                .and_then(|major| major.parse::<u32>().ok())
+                .map(|major| major.max(*POSTGRES_VERSIONS.start()));
         }
         self
     }
@@ -95,14 +95,16 @@ impl Database {
             // `${DB_HOST:-db}`
             let default = value.strip_prefix("${").and_then(|rest| rest.strip_suffix('}')?.split_once('-'));
             let value = default.map_or(value, |(_, default)| default);
+
             if let Some((scheme, rest)) = value.split_once("://") {
                 let host = rest.rsplit('@').next().and_then(|rest| rest.split([':', '/', '?']).next());
-                // One for tests must not lead to the live tables, which tests drop.
+                // A variable for tests must not lead to the live tables, which tests drop.
                 if self.is_host(host) && !variable.contains("TEST") {
-                    let options = rest
-                        .split_once('?')
-                        .filter(|_| self.plugin != REDIS && !scheme.starts_with("jdbc:") && !value.contains('$'));
-                    let options = options.map(|(_, options)| format!("?{options}")).unwrap_or_default();
+                    let keeps_options = self.plugin != REDIS && !scheme.starts_with("jdbc:") && !value.contains('$');
+                    let options = match rest.split_once('?') {
+                        Some((_, options)) if keeps_options => format!("?{options}"),
+                        _ => String::new(),
+                    };
                     self.set(variable, &(self.url_template(scheme) + &options));
                 }
             } else if let Some(prefix) =
@@ -112,6 +114,7 @@ impl Database {
                 self.adopt_parts(variable, value, prefix, variables);
             }
         }
+
         self.is_used |= !self.env.is_empty();
     }
 
@@ -125,14 +128,17 @@ impl Database {
         if prefix.is_empty() {
             return;
         }
+
         // The port is rarely the usual one here, and Redis has a password.
         self.set(&format!("{prefix}PORT"), "{port}");
         if self.plugin == REDIS {
             self.set(&format!("{prefix}PASSWORD"), "{password}");
         }
+
         for (variable, _) in variables {
             let part = PARTS.iter().find(|(suffix, _)| variable.strip_prefix(prefix) == Some(suffix));
-            if let Some((_, template)) = part.filter(|(_, template)| self.plugin != REDIS || *template != "{database}")
+            if let Some((_, template)) = part
+                && (self.plugin != REDIS || *template != "{database}")
             {
                 self.set(variable, template);
             }
@@ -156,13 +162,14 @@ pub(crate) fn finalize(draft: &mut Draft) {
     for mut database in std::mem::take(&mut draft.databases) {
         database.name = label(&database.name);
         let Database { name, plugin, reason, .. } = &database;
-        // With a database, its files would not be kept, although it may never use that.
+        // With a database, the application's files would not be kept, although it may never use the database.
         let has_own_data = !database.is_used && *plugin != REDIS && !draft.keep.is_empty();
         let is_surplus =
             draft.databases.len() == SERVICES_MAX || draft.databases.iter().any(|other| other.name == *name);
         if has_own_data || is_surplus {
             draft.notice(format!(
-                "{reason}: `{name}` is left out; if the application needs it, run `pm service create APP {name} --plugin {plugin}`"
+                "{reason}: `{name}` is left out; if the application needs it, run \
+                 `pm service create APP {name} --plugin {plugin}`"
             ));
         } else {
             draft.databases.push(database);

@@ -11,12 +11,14 @@ pub(super) const OWN_PROGRAMS: &str = "PATH=$PWD/node_modules/.bin:$PATH; ";
 
 impl Draft {
     /// Adds the tools and the build of a directory. If that fails, the rest of the build continues.
-    pub(crate) fn add_optional_build(&mut self, directory: &str, part: Self) {
-        for (name, mut tool) in part.tools {
+    pub(crate) fn add_optional_build(&mut self, directory: &str, nested_draft: Self) {
+        for (name, mut tool) in nested_draft.tools {
             tool.reason = format!("{directory}/{}", tool.reason);
             self.tools.entry(name).or_insert(tool);
         }
-        let steps: Vec<String> = part.prepare.iter().map(|command| format!("{{ {}\n}}", command.text)).collect();
+
+        let steps: Vec<String> =
+            nested_draft.prepare.iter().map(|command| format!("{{ {}\n}}", command.text)).collect();
         if !steps.is_empty() {
             let warning = quoted(&format!("could not build {directory}: pages may lack style sheets or scripts"));
             let text = format!("(cd ./{} && {}) || echo {warning}", quoted(directory), steps.join(" && "));
@@ -33,15 +35,18 @@ impl Draft {
             ..command
         };
         self.prepare.extend(member.prepare.into_iter().map(moved));
-        self.release.extend(member.release.into_iter().map(moved));
+        self.release_commands.extend(member.release_commands.into_iter().map(moved));
+
         // The build and the release commands get the first value of a variable.
-        let (mut own, mut shared) = (member.env.clone(), member.env);
-        own.retain(|name, value| self.env.get(name).is_some_and(|other| other != value));
-        shared.append(&mut self.env);
-        self.env = shared;
+        let mut differing_env = member.env.clone();
+        let mut shared_env = member.env;
+        differing_env.retain(|name, value| self.env.get(name).is_some_and(|other| other != value));
+        shared_env.append(&mut self.env);
+        self.env = shared_env;
+
         for mut process in member.processes {
             process.reason = below(&process.reason);
-            process.env.extend(own.clone());
+            process.env.extend(differing_env.clone());
             match &mut process.program {
                 Program::Shell(command) => {
                     *command = format!("{OWN_PROGRAMS}{}", with_exec(command));
@@ -56,26 +61,28 @@ impl Draft {
             }
             self.processes.push(process);
         }
+
         for mut database in member.databases {
             database.reason = below(&database.reason);
             match self.databases.iter_mut().find(|other| other.plugin == database.plugin) {
-                Some(same) => {
-                    same.env.extend(database.env);
-                    same.is_used = true;
+                Some(existing) => {
+                    existing.env.extend(database.env);
+                    existing.is_used = true;
                 }
                 None => self.databases.push(database),
             }
         }
+
         for (path, reason) in &member.keep {
             self.keep(&below(&path.to_string()), &below(reason));
         }
         self.needs.generated.extend(member.needs.generated);
-        let required = member.needs.required.into_iter();
-        self.needs.required.extend(required.map(|(name, place)| (name, below(&place))));
+        self.needs.required.extend(member.needs.required.into_iter().map(|(name, place)| (name, below(&place))));
         self.needs.hides_its_files |= member.needs.hides_its_files;
         self.needs.may_create_database |= member.needs.may_create_database;
-        for (place, conclusion) in member.conclusions {
-            self.explain(&below(&place), conclusion);
+
+        for conclusion in member.conclusions {
+            self.explain(&below(&conclusion.place), conclusion.text);
         }
         let located = |text: String| format!("in {directory}: {text}");
         self.warnings.extend(member.warnings.into_iter().map(located));

@@ -28,6 +28,7 @@ impl Draft {
         for tool in self.tools.values() {
             conclude(PlanTopic::Language, &tool.reason, tool.summary.clone());
         }
+
         let has_toolchain = |plugin| Tool::of_runtime(plugin).is_some_and(|tool| self.tools.contains_key(tool.name));
         if let Some(language) = &self.language
             && !has_toolchain(language.plugin)
@@ -36,30 +37,35 @@ impl Draft {
             let text = format!("{name}, version {}", language.version);
             conclude(PlanTopic::Language, &language.reason, text);
         }
+
         for (name, reason) in &self.apt {
             let text = format!("the Debian package `{}`", name.trim_end_matches('?'));
             conclude(PlanTopic::Build, reason, text);
         }
-        for (commands, when) in [(&self.prepare, ""), (&self.release, " runs before each release")] {
+        for (commands, when) in [(&self.prepare, ""), (&self.release_commands, " runs before each release")] {
             for command in commands.iter().filter(|command| command.summary != Some("")) {
                 conclude(PlanTopic::Build, &command.reason, command.describe(when));
             }
         }
+
         for process in &self.processes {
             conclude(PlanTopic::Start, &process.reason, process.describe());
         }
+
         for database in &self.databases {
-            let title = service::database(database.plugin).map_or("", |known| known.title);
+            let title = service::database(database.plugin).map_or("", |kind| kind.title);
             let version = String::from_iter(database.version.map(|major| format!(" {major}")));
             let text = format!("`{}` is a {title}{version}", database.name);
             conclude(PlanTopic::Database, &database.reason, text);
         }
+
         for (path, reason) in &self.keep {
             conclude(PlanTopic::Files, reason, describe_kept(path, reason));
         }
-        for (place, conclusion) in &self.conclusions {
-            conclude(PlanTopic::Other, place, conclusion.clone());
+        for conclusion in &self.conclusions {
+            conclude(PlanTopic::Other, &conclusion.place, conclusion.text.clone());
         }
+
         plan
     }
 }
@@ -85,6 +91,7 @@ impl Process {
                 let preamble = pattern!(r"^(export PORT_\w+=\$PORT; )*(cd (~|~/current|/app/current) && )(exec )?");
                 let text =
                     text.strip_prefix(OWN_PROGRAMS).map_or(text.as_str(), |rest| rest.trim_start_matches("exec "));
+
                 if text == BUILT_SERVER {
                     return format!("`{name}` runs the server that the build has made");
                 }
@@ -107,7 +114,7 @@ impl Process {
     }
 }
 
-/// True for a line of code, which only suggests a path, unlike a whole file or another platform's.
+/// True for a line of code, which only suggests a path, unlike a whole file or another platform's file.
 pub(crate) fn is_guess(place: &str) -> bool {
     pattern!(r"\.([cm]?[jt]sx?|py|rb|php):\d+$").is_match(place)
 }
@@ -121,9 +128,11 @@ fn describe_kept(path: &KeptPath, place: &str) -> String {
 /// Replaces the placeholder where it is a whole word, unlike in `APP_KEY`.
 fn with_name(notice: &str, name: &str) -> String {
     let is_separator = |character: char| !character.is_ascii_alphanumeric() && character != '_';
-    let parts = notice.split_inclusive(is_separator).map(|part| match part.trim_end_matches(is_separator) {
-        APP => part.replacen(APP, name, 1),
-        _ => part.to_owned(),
-    });
-    parts.collect()
+    notice
+        .split_inclusive(is_separator)
+        .map(|part| match part.trim_end_matches(is_separator) {
+            APP => part.replacen(APP, name, 1),
+            _ => part.to_owned(),
+        })
+        .collect()
 }

@@ -7,20 +7,26 @@ use common::manifest::runtime;
 use common::suggestions::SERVICES_KEY;
 
 use super::database::Database;
-use super::{Command, Cron, Draft, Language, Process, Program};
+use super::{Command, Cron, Draft, Language, Process, Program, StopSettings};
 
 /// The beginning of the line with the kept paths.
 const KEEP: &str = "  keep: [";
 
 /// A concluded manifest without its kept paths and services. Only the cluster knows whether the application needs them.
 pub fn without_suggestions(manifest: &str) -> String {
-    let lines = manifest.split_inclusive('\n').take_while(|line| !line.starts_with(SERVICES_KEY));
-    lines.filter(|line| !line.starts_with(KEEP)).collect()
+    manifest
+        .split_inclusive('\n')
+        .take_while(|line| !line.starts_with(SERVICES_KEY))
+        .filter(|line| !line.starts_with(KEEP))
+        .collect()
 }
 
 /// The text of the manifest.
 pub(crate) fn manifest(draft: &Draft) -> String {
-    let mut text = "# What pm concluded from this project's files. Correct anything that is wrong.\nmanifest: {format: 1}\napplication:\n".to_owned();
+    let mut text =
+        "# What pm concluded from this project's files. Correct anything that is wrong.\nmanifest: {format: 1}\n\
+         application:\n"
+            .to_owned();
     // Writing to a string cannot fail.
     application(&mut text, draft)
         .and_then(|()| instances(&mut text, draft))
@@ -35,10 +41,10 @@ fn application(text: &mut String, draft: &Draft) -> fmt::Result {
         writeln!(text, "  home: {}", quoted(home))?;
     }
     if let Some((_, reason)) = draft.keep.first() {
-        let paths = draft.keep.iter().map(|(path, _)| quoted(&path.to_string()));
-        let paths = paths.collect::<Vec<String>>().join(", ");
+        let paths = draft.keep.iter().map(|(path, _)| quoted(&path.to_string())).collect::<Vec<String>>().join(", ");
         writeln!(text, "{KEEP}{paths}]   # {reason}; runs on one machine, and pauses at each deployment")?;
     }
+
     variables(text, "  ", &draft.env)?;
     if !draft.secrets.is_empty() {
         writeln!(text, "  secrets:   # generated, unless they are set")?;
@@ -46,18 +52,21 @@ fn application(text: &mut String, draft: &Draft) -> fmt::Result {
     for (name, format) in &draft.secrets {
         writeln!(text, "    {name}: {}", quoted(&format.to_string()))?;
     }
+
     if !draft.tools.is_empty() {
         writeln!(text, "  tools:")?;
     }
     for (name, tool) in &draft.tools {
         writeln!(text, "    {name}: {}   # {}", quoted(&tool.wanted), tool.reason)?;
     }
+
     if !draft.apt.is_empty() {
         writeln!(text, "  apt:")?;
     }
     for (name, reason) in &draft.apt {
         writeln!(text, "    - {}   # {reason}", quoted(name))?;
     }
+
     if let Some(name) = &draft.release_type {
         writeln!(text, "  release: {{instance: {}}}", quoted(name))?;
     }
@@ -70,9 +79,9 @@ fn application(text: &mut String, draft: &Draft) -> fmt::Result {
         writeln!(text, "    commands:")?;
         script(text, "      ", "paasmaker.prepare.shell", &draft.prepare)?;
     }
-    if !draft.release.is_empty() {
+    if !draft.release_commands.is_empty() {
         writeln!(text, "  release:\n    commands:")?;
-        commands(text, "      ", &draft.release)?;
+        commands(text, "      ", &draft.release_commands)?;
     }
     Ok(())
 }
@@ -91,16 +100,19 @@ fn instances(text: &mut String, draft: &Draft) -> fmt::Result {
         for (key, value) in &process.keys {
             writeln!(text, "    {key}: {value}")?;
         }
+
         variables(text, "    ", &process.env)?;
         if !process.startup.is_empty() {
             writeln!(text, "    startup:")?;
             script(text, "      ", "paasmaker.startup.shell", &process.startup)?;
         }
+
         let language = process.language.as_ref().or(draft.language.as_ref());
         runs(text, process, language)?;
-        if let Some((signal, seconds)) = &process.stop {
-            writeln!(text, "    stop: {{signal: {signal}, grace: {seconds}s}}")?;
+        if let Some(StopSettings { signal, grace_seconds }) = &process.stop {
+            writeln!(text, "    stop: {{signal: {signal}, grace: {grace_seconds}s}}")?;
         }
+
         if !process.crons.is_empty() {
             writeln!(text, "    crons:")?;
         }
@@ -141,9 +153,11 @@ fn runs(text: &mut String, process: &Process, language: Option<&Language>) -> fm
             return keys.iter().try_for_each(|(key, value)| image_parameter(text, key, value));
         }
     };
+
     let language = language.map(|language| (language.plugin, language.version.as_str()));
     let (plugin, version) = extra_runtime.or(language).unwrap_or((runtime::SHELL, "1"));
     writeln!(text, "    runtime:\n      plugin: {plugin}\n      version: {}", quoted(version))?;
+
     // The same as on Heroku: some applications load slowly, especially during a build.
     let limit = match (program, process.is_worker) {
         (Program::Shell(_), false) => ", start_timeout: 60s",
@@ -154,31 +168,31 @@ fn runs(text: &mut String, process: &Process, language: Option<&Language>) -> fm
 
 /// Writes a parameter of an image. Each of its variables and files gets a line.
 fn image_parameter(text: &mut String, key: &str, value: &serde_json::Value) -> fmt::Result {
-    let entries = value.as_object().filter(|all| !all.is_empty() && ["environment", "contents"].contains(&key));
-    let Some(entries) = entries else {
+    let is_listed = ["environment", "contents"].contains(&key);
+    let Some(entries) = value.as_object().filter(|entries| is_listed && !entries.is_empty()) else {
         return writeln!(text, "        {key}: {value}");
     };
     writeln!(text, "        {key}:")?;
     entries.iter().try_for_each(|(name, value)| writeln!(text, "          {}: {value}", quoted_name(name)))
 }
 
-fn variables(text: &mut String, indent: &str, all: &BTreeMap<String, String>) -> fmt::Result {
-    if !all.is_empty() {
+fn variables(text: &mut String, indent: &str, env: &BTreeMap<String, String>) -> fmt::Result {
+    if !env.is_empty() {
         writeln!(text, "{indent}env:")?;
     }
-    for (name, value) in all {
+    for (name, value) in env {
         writeln!(text, "{indent}  {}: {}", quoted_name(name), quoted(value))?;
     }
     Ok(())
 }
 
-fn script(text: &mut String, indent: &str, plugin: &str, all: &[Command]) -> fmt::Result {
+fn script(text: &mut String, indent: &str, plugin: &str, steps: &[Command]) -> fmt::Result {
     writeln!(text, "{indent}- plugin: {plugin}\n{indent}  parameters:\n{indent}    commands:")?;
-    commands(text, &format!("{indent}      "), all)
+    commands(text, &format!("{indent}      "), steps)
 }
 
-fn commands(text: &mut String, indent: &str, all: &[Command]) -> fmt::Result {
-    for command in all {
+fn commands(text: &mut String, indent: &str, steps: &[Command]) -> fmt::Result {
+    for command in steps {
         writeln!(text, "{indent}- {}   # {}", quoted(&command.located()), command.reason)?;
     }
     Ok(())
@@ -191,10 +205,11 @@ fn quoted(text: &str) -> String {
 
 /// The name of a variable, which rarely needs quotation marks.
 fn quoted_name(name: &str) -> String {
-    let is_word = |one: char| one.is_ascii_alphanumeric() || one == '_';
-    match name.starts_with(|first: char| first.is_ascii_alphabetic()) && name.chars().all(is_word) {
-        true => name.to_owned(),
-        false => quoted(name),
+    let is_word = |character: char| character.is_ascii_alphanumeric() || character == '_';
+    if name.starts_with(|first: char| first.is_ascii_alphabetic()) && name.chars().all(is_word) {
+        name.to_owned()
+    } else {
+        quoted(name)
     }
 }
 

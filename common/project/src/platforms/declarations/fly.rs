@@ -19,38 +19,42 @@ pub(super) fn add(source: &Source<'_>, root: &Declaration, draft: &mut Draft) {
         draft.set(&variable.key, value);
     }
     for (key, command) in root.texts("deploy.release_command") {
-        draft.release = vec![Command::new(command, &key.place)];
+        draft.release_commands = vec![Command::new(command, &key.place)];
     }
     accept_dockerfile(root, "build.dockerfile", draft);
+
     let mut service = root.get("http_service");
     if service.or_else(|| root.get("services")).is_none() {
         draft.notice(format!(
             "{FILE} declares no service, but here the application gets a hostname: `pm route access` restricts it"
         ));
     }
+
     if source.follows(Rule::WholeDeclarations) {
-        let mut listed = root.all("services").into_iter();
-        service = service.or_else(|| listed.find(|service| is_http(service)));
+        service = service.or_else(|| root.all("services").into_iter().find(|service| is_http(service)));
         add_build_options(root, draft);
         add_stop(root, draft);
     } else if root.get("processes").is_some() && !draft.is_image() {
         // Under earlier rules, even an empty list removes the command of a translated Dockerfile.
         draft.processes.clear();
     }
-    let port = service.and_then(|service| service.read("internal_port", |port| port.parse().ok()));
-    let port: u16 = port.unwrap_or(8080);
-    let served = service.and_then(|service| service.text("processes"));
-    add_processes(root, served, port, draft);
+
+    let declared_port = service.and_then(|service| service.read("internal_port", |port| port.parse().ok()));
+    let port: u16 = declared_port.unwrap_or(8080);
+    let served_process = service.and_then(|service| service.text("processes"));
+    add_processes(root, served_process, port, draft);
+
     if !source.follows(Rule::PlatformFiles) {
         return;
     }
+
     root.ignore("mounts.source");
     for (_, path) in root.texts("mounts.destination") {
         add_disk(path, FILE, draft);
     }
+
     let has_port = draft.is_image() && service.is_some();
-    let mut processes = draft.processes.iter_mut();
-    if has_port && let Some(web) = processes.find(|process| !process.is_worker) {
+    if has_port && let Some(web) = draft.processes.iter_mut().find(|process| !process.is_worker) {
         web.keys.insert("port", port.into());
     }
 }
@@ -64,30 +68,35 @@ pub(crate) fn stage(source: &Source<'_>) -> Option<String> {
 
 /// True for an entry of `services` that takes web requests, or does not say.
 fn is_http(service: &Declaration) -> bool {
-    let web = |port| ["80", "443"].contains(&port).then_some(());
+    let accept_web_port = |port| ["80", "443"].contains(&port).then_some(());
     let mut ports = service.all("ports");
-    ports.retain(|entry| entry.read("port", web).is_some());
+    ports.retain(|entry| entry.read("port", accept_web_port).is_some());
     for entry in &ports {
         entry.ignore("handlers");
         service.ignore("protocol");
     }
-    !ports.is_empty() || service.get("ports").is_none() && !service.children.is_empty()
+
+    let names_no_ports = service.get("ports").is_none() && !service.children.is_empty();
+    !ports.is_empty() || names_no_ports
 }
 
-/// Replaces the command of an image, if the file has processes. `served` is the one that its service names.
-fn add_processes(root: &Declaration, served: Option<&str>, port: u16, draft: &mut Draft) {
+/// Replaces the command of an image, if the file has processes. `served_process` is the process that the file's
+/// service names.
+fn add_processes(root: &Declaration, served_process: Option<&str>, port: u16, draft: &mut Draft) {
     let declared = Vec::from_iter(root.texts("processes.*"));
     let Some((first, _)) = declared.first() else {
         return;
     };
+
     let exists = |name: &&str| declared.iter().any(|(entry, _)| entry.key == *name);
-    let public = served.or_else(|| [WEB, "app"].into_iter().find(exists));
+    let public_process = served_process.or_else(|| [WEB, "app"].into_iter().find(exists));
     let image = image_of(draft);
+
     draft.processes.clear();
     for (entry, command) in &declared {
-        let (command, _) = with_port(command, &port.to_string());
+        let command = with_port(command, &port.to_string()).text;
         let mut process = Process::new(&entry.key, program(image.as_ref(), &command), &entry.place);
-        process.is_worker = public.unwrap_or(&first.key) != entry.key;
+        process.is_worker = public_process.unwrap_or(&first.key) != entry.key;
         draft.add_process(process);
     }
 }
@@ -97,11 +106,11 @@ fn add_build_options(root: &Declaration, draft: &mut Draft) {
         if let Program::Image(keys) = &mut process.program
             && let Some(Value::Object(build)) = keys.get_mut("build")
         {
-            // `stage` has read it.
+            // `stage` has already read this key.
             root.ignore("build.build-target");
             for (argument, value) in root.texts("build.args.*") {
-                if let Value::Object(all) = build.entry("args").or_insert_with(|| json!({})) {
-                    all.insert(argument.key.clone(), value.into());
+                if let Value::Object(arguments) = build.entry("args").or_insert_with(|| json!({})) {
+                    arguments.insert(argument.key.clone(), value.into());
                 }
             }
         }
@@ -109,14 +118,16 @@ fn add_build_options(root: &Declaration, draft: &mut Draft) {
 }
 
 fn add_stop(root: &Declaration, draft: &mut Draft) {
-    // Manifests cannot name this signal.
+    // Manifests cannot name the signal WINCH.
     let parse = |name| StopSignal::parse(name).filter(|signal| *signal != StopSignal::Winch);
     let signal = root.read("kill_signal", parse);
     let mut stop = Map::from_iter(signal.map(|signal| ("signal".to_owned(), json!(signal))));
+
     let grace = root.read("kill_timeout", |text| {
         let has_unit = text.ends_with(char::is_alphabetic);
         seconds(&format!("{text}{}", if has_unit { "" } else { "s" }))
     });
     stop.extend(grace.map(|grace| ("grace".to_owned(), format!("{grace}s").into())));
+
     draft.stop = (!stop.is_empty()).then(|| stop.into());
 }

@@ -13,21 +13,23 @@ const DEFAULTS: &str = "...";
 /// Adds whatever the file of a platform has not declared.
 pub(super) fn add(source: &Source<'_>, root: &Declaration, draft: &mut Draft) {
     for (variable, value) in root.texts("variables.*") {
-        let entry = draft.env.entry(variable.key.clone());
-        entry.or_insert_with(|| value.to_owned());
+        draft.env.entry(variable.key.clone()).or_insert_with(|| value.to_owned());
     }
+
     let items = |path| root.texts(path).filter(|(_, item)| *item != DEFAULTS);
     for (item, name) in items("phases.*.aptPkgs") {
         apt::add(name, &item.place, source, draft);
     }
-    let of_platform = std::mem::take(&mut draft.declared_build);
+
+    let platform_build = std::mem::take(&mut draft.declared_build);
     let mut steps = Vec::from_iter(items("phases.setup.cmds").chain(items("phases.install.cmds")));
-    if of_platform.is_empty() {
+    if platform_build.is_empty() {
         steps.extend(root.texts("phases.build.cmds"));
         if root.get("phases.build.cmds").is_none() && !steps.is_empty() {
             steps.push((root, DEFAULTS));
         }
     }
+
     // Any declared command replaces the script `build` of Node.js, so the defaults must call it.
     let package = Declaration::open(source, "package.json");
     let has_script = package.is_ok_and(|package| package.get("scripts.build").is_some());
@@ -39,7 +41,8 @@ pub(super) fn add(source: &Source<'_>, root: &Declaration, draft: &mut Draft) {
             draft.declared_build.push(build);
         }
     }
-    draft.declared_build.extend(of_platform);
+    draft.declared_build.extend(platform_build);
+
     if draft.has_no_processes()
         && let Some(command) = root.text("start.cmd")
         && !command.trim().is_empty()

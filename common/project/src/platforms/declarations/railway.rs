@@ -8,16 +8,17 @@ use crate::platforms::document::Declaration;
 
 pub(super) fn add(source: &Source<'_>, root: &Declaration, draft: &mut Draft) {
     let file = draft.platform_file.unwrap_or_default();
-    let is_current = source.follows(Rule::WholeDeclarations);
-    // The path of a setting. One for production replaces the general one.
+    let has_current_rules = source.follows(Rule::WholeDeclarations);
+    // The path of a setting. A setting for production replaces the general setting.
     let path = |general: &str| {
         let specific = format!("environments.production.{general}");
-        if is_current && root.get(&specific).is_some() {
+        if has_current_rules && root.get(&specific).is_some() {
             root.ignore(general);
             return specific;
         }
         general.to_owned()
     };
+
     root.ignore("$schema deploy.runtime deploy.region");
     accept_dockerfile(root, &path("build.dockerfilePath"), draft);
     let mut image = image_of(draft);
@@ -27,21 +28,24 @@ pub(super) fn add(source: &Source<'_>, root: &Declaration, draft: &mut Draft) {
     {
         add_build(source, command, file, draft);
     }
+
     // Railway builds a Dockerfile whatever the builder is, and its start command replaces the entrypoint.
-    if is_current && let Some(keys) = &mut image {
+    if has_current_rules && let Some(keys) = &mut image {
         keys.insert("entrypoint", "".into());
     }
-    if is_current || image.is_none() || builder.is_none_or(|builder| builder == "DOCKERFILE") {
+
+    if has_current_rules || image.is_none() || builder.is_none_or(|builder| builder == "DOCKERFILE") {
         let start = root.text(&path("deploy.startCommand"));
-        if let Some(command) = start.filter(|command| !is_current || !command.trim().is_empty()) {
+        if let Some(command) = start.filter(|command| !has_current_rules || !command.trim().is_empty()) {
             let web = Process::new(WEB, program(image.as_ref(), command), file);
             draft.processes.retain(|process| process.is_worker);
             draft.processes.insert(0, web);
         }
         for (_, command) in root.texts(&path("deploy.preDeployCommand")) {
-            draft.release.push(Command::new(command, file));
+            draft.release_commands.push(Command::new(command, file));
         }
     }
+
     if let Some(disk) = root.text(&path("deploy.requiredMountPath")) {
         add_disk(disk, file, draft);
     }

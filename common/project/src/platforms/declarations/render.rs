@@ -26,6 +26,7 @@ struct Blueprint<'a> {
 pub(super) fn add(source: &Source<'_>, root: &Declaration, draft: &mut Draft) {
     root.ignore("projects.name projects.environments.name");
     let blueprint = Blueprint { source, root, image: image_of(draft) };
+
     let (caches, mut services): (Vec<_>, Vec<_>) = list(root, "services")
         .into_iter()
         .partition(|service| matches!(service.text("type"), Some("keyvalue" | "redis")));
@@ -37,19 +38,21 @@ pub(super) fn add(source: &Source<'_>, root: &Declaration, draft: &mut Draft) {
     for node in caches {
         add_database(database(node, REDIS), draft);
     }
+
     // The first service for requests becomes `web`.
     services.sort_by_key(|service| service.text("type") != Some("web"));
     let mut is_first = true;
     for service in services {
         let name = service.text("name").unwrap_or("worker");
-        let is_here = [".", "./", ""].contains(&service.text("rootDir").unwrap_or_default());
-        if is_here && (is_first || service.get("image").is_none()) {
+        let is_in_root = [".", "./", ""].contains(&service.text("rootDir").unwrap_or_default());
+        if is_in_root && (is_first || service.get("image").is_none()) {
             blueprint.add_service(service, if is_first { WEB } else { name }, draft);
             is_first = false;
         } else {
             service.ignore("*");
             draft.warn(format!(
-                "{}: `{name:.80}` has other code, and is left out: deploy it as a separate application",
+                "{}: `{name:.80}` is built from another directory or image, and is left out: \
+                 deploy it as a separate application",
                 service.place
             ));
         }
@@ -58,51 +61,53 @@ pub(super) fn add(source: &Source<'_>, root: &Declaration, draft: &mut Draft) {
 
 /// The resources of a kind, at the top or in the first environment of each project.
 pub(super) fn list<'a>(root: &'a Declaration, kind: &str) -> Vec<&'a Declaration> {
-    let projects = root.all("projects").into_iter();
-    let environments = projects.filter_map(|project| project.get("environments"));
+    let environments = root.all("projects").into_iter().filter_map(|project| project.get("environments"));
     let parents = [root].into_iter().chain(environments);
-    let all = parents.flat_map(|parent| parent.all(kind));
-    all.filter(|item| !item.children.is_empty()).collect()
+    parents.flat_map(|parent| parent.all(kind)).filter(|resource| !resource.children.is_empty()).collect()
 }
 
 /// The beginning of a web service's list of allowed addresses, unless it admits everyone.
 pub(super) fn allow_list(service: &Declaration) -> Option<&Declaration> {
-    let mut sources = service.texts("ipAllowList.source");
-    let is_open = sources.any(|(_, network)| network == "0.0.0.0/0");
-    let applies = !is_open && service.text("type") == Some("web");
-    applies.then(|| service.get("ipAllowList"))?
+    let is_open = service.texts("ipAllowList.source").any(|(_, network)| network == "0.0.0.0/0");
+    if is_open || service.text("type") != Some("web") {
+        return None;
+    }
+    service.get("ipAllowList")
 }
 
-/// Carries a restriction of access over to a type. `review` refuses a list that this leaves out.
+/// Carries a restriction of access over to a type. `review` refuses a list that is not carried over.
 fn restrict(service: &Declaration, name: &str, draft: &mut Draft) {
     draft.restrictions.entry(label(name)).or_default();
-    let mut key = ("public", json!(false));
+
+    let mut restriction = ("public", json!(false));
     if let Some(first) = allow_list(service) {
         let parse = |entry: &Declaration| entry.text("source")?.parse::<Network>().ok();
         let networks: Option<Vec<_>> = service.all("ipAllowList").into_iter().map(parse).collect();
         match networks {
-            Some(networks) => key = ("access", json!({ "networks": networks })),
+            Some(networks) => restriction = ("access", json!({ "networks": networks })),
             // An empty list blocks all visitors.
             None if first.children.is_empty() && first.text("").is_none() => {}
             None => return,
         }
-        draft.used.insert(first.place.clone());
+        draft.used_declarations.insert(first.place.clone());
         draft.explain(&first.place, format!("access to `{name}` is restricted"));
     } else if service.text("type") != Some("pserv") {
         return;
     }
-    draft.restrictions.insert(label(name), Some(key));
+
+    draft.restrictions.insert(label(name), Some(restriction));
 }
 
 fn database(node: &Declaration, plugin: &'static str) -> Database {
     // Databases have no public address here.
     node.ignore("plan region ipAllowList");
+
     Database::new(node.text("name").unwrap_or("db"), plugin, &node.place)
 }
 
-/// Adds a database in place of the one that a compose file has for development.
+/// Adds a database in place of the database that a compose file has for development.
 fn add_database(database: Database, draft: &mut Draft) {
-    draft.databases.retain(|other| other.plugin != database.plugin || other.reason.starts_with(FILE));
+    draft.databases.retain(|earlier| earlier.plugin != database.plugin || earlier.reason.starts_with(FILE));
     draft.databases.push(database);
 }
 
@@ -111,49 +116,53 @@ impl Blueprint<'_> {
         let reason = &service.place;
         service.ignore("plan region repo branch autoDeploy autoDeployTrigger disk.name ipAllowList");
         accept_dockerfile(service, "dockerfilePath", draft);
+
         // A guess could make a private service public.
         let kind = service.text("type").unwrap_or_default();
-        let is_known = matches!(kind, "web" | "pserv" | "worker" | "cron");
+        let is_known_kind = matches!(kind, "web" | "pserv" | "worker" | "cron");
         let fault = format!("{reason}: `type` must be web, pserv, worker, cron or keyvalue");
-        match (is_known, self.source.follows(Rule::WholeDeclarations)) {
+        match (is_known_kind, self.source.follows(Rule::WholeDeclarations)) {
             (true, true) => restrict(service, name, draft),
             (true, false) => {}
             (false, true) => draft.refuse(format!("{fault}, in lower case: correct `{kind:.80}`")),
             (false, false) => draft.warn(format!("{fault}, so `{kind:.80}` counts as a worker")),
         }
+
         let runtime = service.text("runtime").or_else(|| service.text("env"));
-        // Commands for an image do not work without it, and those for a language may not work in one.
+        // Commands for an image do not work without the image, and commands for a language may not work in an image.
         let has_commands = self.image.is_some() == matches!(runtime, Some("docker" | "image"));
         let command = |key| has_commands.then(|| service.text(key)).flatten();
         let start = command("startCommand").or_else(|| command("dockerCommand"));
+
         if self.image.is_none()
             && let Some(build) = command("buildCommand")
         {
             add_build(self.source, build, reason, draft);
         }
         if name == WEB {
-            draft.release.extend(command("preDeployCommand").map(|command| Command::new(command, reason)));
+            draft.release_commands.extend(command("preDeployCommand").map(|command| Command::new(command, reason)));
         }
+
         let site = command("staticPublishPath").map(|root| Program::Files(root.trim_start_matches("./").to_owned()));
         let mut variables = self.variables(service);
         if let Some(runspec) = service.text("schedule") {
             let exports = self.take_exports(&mut variables, draft);
             let command = start.map(|command| format!("{exports}{command}"));
-            let added = command.and_then(|command| draft.add_cron(runspec, &command, reason));
-            if added.is_none() {
+            let added_cron = command.and_then(|command| draft.add_cron(runspec, &command, reason));
+            if added_cron.is_none() {
                 draft.warn(format!("{reason}: the cron is left out: add it with `pm cron add APP`"));
             }
         } else if let Some(program) = site.or_else(|| Some(program(self.image.as_ref(), start?))) {
             let mut process = Process::new(name, program, reason);
             process.is_worker = kind != "web";
             draft.processes.retain(|other| other.name != process.name);
-            let end = draft.processes.len();
-            let position = if name == WEB { 0 } else { end };
+            let position = if name == WEB { 0 } else { draft.processes.len() };
             draft.processes.insert(position, process);
         } else if name != WEB {
             return draft.warn(format!("{reason}: `{name:.80}` has no command for this build, and is left out"));
         }
-        if let Some(process) = draft.processes.iter_mut().find(|own| own.name == name) {
+
+        if let Some(process) = draft.processes.iter_mut().find(|process| process.name == name) {
             process.keys.extend(service.read("healthCheckPath", health));
         }
         for variable in variables {
@@ -164,19 +173,19 @@ impl Blueprint<'_> {
         }
     }
 
-    /// The variables of a service, with those of its groups.
+    /// The variables of a service, including the variables of its groups.
     fn variables<'a>(&'a self, service: &'a Declaration) -> Vec<&'a Declaration> {
         let mut owners = list(self.root, "envVarGroups");
         owners.retain(|group| {
             let is_group = |name| (Some(name) == group.text("name")).then_some(());
-            let mut names = service.all("envVars.fromGroup").into_iter();
-            names.any(|name| name.read("", is_group).is_some())
+            service.all("envVars.fromGroup").into_iter().any(|name| name.read("", is_group).is_some())
         });
         owners.push(service);
         Vec::from_iter(owners.iter().flat_map(|owner| owner.all("envVars")))
     }
 
-    /// Turns the plain variables of a cron into the beginning of its command, because it shares the others with `web`.
+    /// Turns the plain variables of a cron into the beginning of its command, because a cron shares its environment
+    /// with `web`.
     fn take_exports(&self, variables: &mut Vec<&Declaration>, draft: &mut Draft) -> String {
         let mut exports = Vec::new();
         variables.retain(|variable| {
@@ -187,6 +196,7 @@ impl Blueprint<'_> {
             if is_shared || variable_name(name).is_err() {
                 return true;
             }
+
             let is_separate = self.source.follows(Rule::WholeDeclarations);
             if is_separate {
                 exports.push(format!("export {name}={}; ", quoted(value)));
@@ -195,32 +205,34 @@ impl Blueprint<'_> {
             }
             !is_separate
         });
+
         exports.concat()
     }
 
-    fn add_variable(&self, variable: &Declaration, process: &str, draft: &mut Draft) {
+    fn add_variable(&self, variable: &Declaration, type_name: &str, draft: &mut Draft) {
         let Some((name, existing)) = variable.text("key").zip(self.source.existing) else {
             return;
         };
+
         variable.ignore("sync fromService.type");
         let origin = variable.get("fromDatabase").or_else(|| variable.get("fromService"));
         let part = |key| origin.and_then(|origin| origin.text(key));
-        let mut databases = draft.databases.iter_mut();
-        let database = databases.find(|database| Some(database.name.as_str()) == part("name"));
+        let database = draft.databases.iter_mut().find(|database| Some(database.name.as_str()) == part("name"));
         let own_address = match part("envVarKey") {
             Some("RENDER_EXTERNAL_URL") => Some(URL),
             Some("RENDER_EXTERNAL_HOSTNAME") => Some("${{app.hostname}}"),
             Some(_) | None => None,
         };
+
         if let Some((database, template)) = database.zip(part("property").and_then(credential)) {
             database.set(name, template);
         } else if let Some(value) = variable.text("value").or(own_address) {
-            // Those of `web` are also for the build, the release commands and the crons.
-            let mut processes = draft.processes.iter_mut();
-            let own = processes.find(|own| process != WEB && own.name == label(process));
-            own.map_or(&mut draft.env, |own| &mut own.env).insert(name.to_owned(), value.to_owned());
+            // The variables of `web` are also for the build, the release commands and the crons.
+            let owner = draft.processes.iter_mut().find(|process| type_name != WEB && process.name == label(type_name));
+            let env = owner.map_or(&mut draft.env, |process| &mut process.env);
+            env.insert(name.to_owned(), value.to_owned());
         } else if variable.text("generateValue").is_some_and(|value| value.eq_ignore_ascii_case("true")) {
-            needs::generate(existing, (name, SECRET_LENGTH), &variable.place, draft);
+            needs::generate(existing, name, SECRET_LENGTH, &variable.place, draft);
         } else if !existing.variables.contains_key(name)
             && !draft.has_variable(name)
             && !draft.needs.generated.contains_key(name)

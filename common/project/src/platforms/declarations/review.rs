@@ -7,19 +7,21 @@ use crate::plan::rules::Rule;
 use crate::platforms::app_json;
 use crate::platforms::document::Declaration;
 use crate::platforms::netlify::NETLIFY;
-use crate::{Source, Unknown};
+use crate::{DetectionError, Source};
 
 /// The successor of Railway's files, which is a program.
 const RAILWAY_CODE: &str = ".railway/railway.ts";
 
 /// Adds warnings and notices to a plan, or refuses it.
-pub(crate) fn review(source: &Source<'_>, planned: Result<Draft, Unknown>) -> Result<Draft, Unknown> {
-    let used = planned.as_ref().ok().map(|draft| &draft.used);
+pub(crate) fn review(source: &Source<'_>, planned: Result<Draft, DetectionError>) -> Result<Draft, DetectionError> {
+    let used = planned.as_ref().ok().map(|draft| &draft.used_declarations);
     let is_used = |name: &str| used.is_none_or(|used| used.contains(name));
     let is_strict = source.follows(Rule::WholeDeclarations);
-    let (mut unread, mut warnings) = (Vec::new(), Vec::new());
-    let others = [nixpacks::FILE, app_json::FILE, NETLIFY];
-    let files = PLATFORMS.iter().map(|(file, ..)| *file).chain(others);
+
+    let mut unread_files = Vec::new();
+    let mut warnings = Vec::new();
+    let other_files = [nixpacks::FILE, app_json::FILE, NETLIFY];
+    let files = PLATFORMS.iter().map(|(file, ..)| *file).chain(other_files);
     for file in files.filter(|file| source.has(file)) {
         let root = Declaration::open(source, file);
         let rules = root.iter().flat_map(restrictions);
@@ -27,29 +29,33 @@ pub(crate) fn review(source: &Source<'_>, planned: Result<Draft, Unknown>) -> Re
             let Declaration { place, key, .. } = rule;
             let reason = format!("{place}: `{key}` restricts access, but is not carried over");
             if is_strict {
-                return Err(Unknown(format!(
+                return Err(DetectionError(format!(
                     "{reason}: correct it, or remove it and set `access` in the manifest that `pm init` writes"
                 )));
             }
             warnings.push(format!("{reason}: use `pm route access`"));
         }
+
         match root {
-            _ if !is_used(file) => unread.push(file),
+            _ if !is_used(file) => unread_files.push(file),
             Ok(_) => {}
             Err(fault) if is_strict || planned.is_err() || may_have_used(source, file) => {
-                return Err(Unknown(format!(
+                return Err(DetectionError(format!(
                     "{fault}. Correct the file, or rename it to {file}.off to continue without what it declares"
                 )));
             }
             Err(fault) => warnings.push(format!("{fault}, so the file is left out")),
         }
     }
-    unread.extend(source.has_anywhere(RAILWAY_CODE).then_some(RAILWAY_CODE));
+    if source.has_anywhere(RAILWAY_CODE) {
+        unread_files.push(RAILWAY_CODE);
+    }
+
     let mut draft = planned?;
     for warning in warnings {
         draft.warn(warning);
     }
-    for file in unread {
+    for file in unread_files {
         draft.notice(format!("{file} is not read: `pm init` writes a manifest, where you can set the same"));
     }
     Ok(draft)
@@ -57,24 +63,26 @@ pub(crate) fn review(source: &Source<'_>, planned: Result<Draft, Unknown>) -> Re
 
 /// The keys of Render and Netlify that keep visitors out.
 fn restrictions(root: &Declaration) -> Vec<&Declaration> {
-    let mut found = root.all("headers.values.*");
-    found.extend(root.all("redirects.conditions.*"));
-    found.retain(|rule| ["basic-auth", "role"].contains(&&*rule.key.to_lowercase()));
-    let services = render::list(root, "services").into_iter();
-    found.extend(services.filter_map(render::allow_list));
-    found
+    let mut rules = root.all("headers.values.*");
+    rules.extend(root.all("redirects.conditions.*"));
+    rules.retain(|rule| ["basic-auth", "role"].contains(&&*rule.key.to_lowercase()));
+    rules.extend(render::list(root, "services").into_iter().filter_map(render::allow_list));
+    rules
 }
 
 /// True if a broken file mentions something that the current release has. Releases do not record their files, and the
 /// cluster does not show their commands, so any command counts.
 fn may_have_used(source: &Source<'_>, file: &str) -> bool {
     let existing = source.existing.or(source.compose.existing);
-    let Some((existing, kept)) = existing.and_then(|own| Some((own, own.kept.as_ref()?))) else {
-        return false;
-    };
+    let Some(existing) = existing else { return false };
+    let Some(kept_paths) = &existing.kept else { return false };
+
     let mut signs = vec!["command", "processes", "schedule", "publish"];
-    signs.extend((!kept.is_empty() || !existing.volumes.is_empty()).then_some("mount"));
+    if !kept_paths.is_empty() || !existing.volumes.is_empty() {
+        signs.push("mount");
+    }
     signs.extend(existing.manifest_variables.iter().map(String::as_str));
+
     let text = source.text(file).unwrap_or_default().to_lowercase();
     signs.iter().any(|sign| text.contains(&sign.to_lowercase()))
 }

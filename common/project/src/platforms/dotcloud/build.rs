@@ -9,39 +9,47 @@ use crate::plan::draft::{Command, Draft};
 
 /// Adds the build steps of all services, which share one package.
 pub(super) fn add(services: &[Service], source: &Source<'_>, draft: &mut Draft) {
-    let hook = |key| {
-        let hooks = services.iter().filter_map(move |service| {
-            let command = service.text(key)?;
-            let command = program(command, service, source);
-            Some(in_directory(&service.directory, &command, &service.reason))
-        });
-        hooks.collect::<Vec<Command>>()
+    let hook_commands = |key| {
+        services
+            .iter()
+            .filter_map(move |service| {
+                let command = program(service.text(key)?, service, source);
+                Some(in_directory(&service.directory, &command, &service.reason))
+            })
+            .collect::<Vec<Command>>()
     };
-    draft.prepare.extend(hook("prebuild"));
+
+    draft.prepare.extend(hook_commands("prebuild"));
     add_python(services, source, draft);
+
     for service in services {
         add_pear(service, source, draft);
         for command in installs(service, source) {
             let command = in_directory(&service.directory, &command, &service.reason);
-            if !draft.prepare.iter().any(|known| known.text == command.text) {
+            if !draft.prepare.iter().any(|earlier| earlier.text == command.text) {
                 draft.prepare.push(command);
             }
         }
+
         if let Some(script) = service.text("buildscript") {
-            let variables = service.build_variables.iter();
-            let variables = variables.map(|(name, value)| format!("{name}={} ", quoted(value)));
-            let variables: String = variables.collect();
+            let variables: String =
+                service.build_variables.iter().map(|(name, value)| format!("{name}={} ", quoted(value))).collect();
             let script = quoted(&format!("./{}", script.trim_start_matches("./")));
             let command = format!("env {variables}{script}");
             draft.prepare.push(in_directory("code", &command, &service.reason));
         }
     }
-    draft.prepare.extend(hook("postbuild"));
+
+    draft.prepare.extend(hook_commands("postbuild"));
 }
 
 /// The `requirements` of PHP are packages of PEAR and PECL, which Debian names like `php-mail-mime`.
 fn add_pear(service: &Service, source: &Source<'_>, draft: &mut Draft) {
-    for package in service.requirements.iter().filter(|_| service.kind == ServiceKind::Php) {
+    if service.kind != ServiceKind::Php {
+        return;
+    }
+
+    for package in &service.requirements {
         let name =
             package.rsplit('/').next().and_then(|name| name.split('-').next()).unwrap_or_default().to_ascii_lowercase();
         let name = name.trim_start_matches("pecl_").replace('_', "-").replace("phpredis", "redis");
@@ -49,9 +57,9 @@ fn add_pear(service: &Service, source: &Source<'_>, draft: &mut Draft) {
     }
 }
 
-/// Installs the packages of a service: first those that its files name, then those in its configuration.
+/// The commands that install the packages of a service: first the packages in its files, then its `requirements`.
 fn installs(service: &Service, source: &Source<'_>) -> Vec<String> {
-    let (file, all, one) = match service.kind {
+    let (file, install_from_file, install_package) = match service.kind {
         ServiceKind::Node => ("package.json", "npm install", "npm install "),
         ServiceKind::Ruby => (
             "Gemfile",
@@ -68,14 +76,16 @@ fn installs(service: &Service, source: &Source<'_>) -> Vec<String> {
             return Vec::new();
         }
     };
-    let has_file = source.has(&format!("{}{file}", service.base));
-    let first = has_file.then(|| all.to_owned()).into_iter();
-    let others = service
-        .requirements
-        .iter()
-        .filter(|_| service.kind != ServiceKind::Php)
-        .map(|package| format!("{one}{package}"));
-    first.chain(others).collect()
+
+    let mut commands = Vec::new();
+    if source.has(&format!("{}{file}", service.base)) {
+        commands.push(install_from_file.to_owned());
+    }
+    // `add_pear` handles the `requirements` of PHP.
+    if service.kind != ServiceKind::Php {
+        commands.extend(service.requirements.iter().map(|package| format!("{install_package}{package}")));
+    }
+    commands
 }
 
 /// One environment for all Python services: `env`, where programs look for it, and `.venv`, whose programs come first
@@ -83,9 +93,8 @@ fn installs(service: &Service, source: &Source<'_>) -> Vec<String> {
 fn add_python(services: &[Service], source: &Source<'_>, draft: &mut Draft) {
     let mut files: Vec<String> = Vec::new();
     let mut packages: Vec<String> = Vec::new();
-    let services = services.iter().filter(|service| service.kind == ServiceKind::Python);
     let mut reason = None;
-    for service in services {
+    for service in services.iter().filter(|service| service.kind == ServiceKind::Python) {
         reason.get_or_insert_with(|| service.reason.clone());
         if source.has(&format!("{}requirements.txt", service.base)) {
             files.push(format!("{}/requirements.txt", service.directory));
@@ -93,21 +102,24 @@ fn add_python(services: &[Service], source: &Source<'_>, draft: &mut Draft) {
         if !service.is_worker {
             packages.push("gunicorn".to_owned());
         }
+
         // dotCloud treated `name=1.2` like `name==1.2`.
-        let named = service.requirements.iter().map(|package| match package.split_once('=') {
+        let requirements = service.requirements.iter().map(|package| match package.split_once('=') {
             Some((name, version)) if !version.starts_with('=') && !name.ends_with(['<', '>', '!', '~']) => {
                 format!("{name}=={version}")
             }
             _ => package.clone(),
         });
-        packages.extend(named);
+        packages.extend(requirements);
     }
     let Some(reason) = reason else {
         return;
     };
+
     files.dedup();
     packages.sort();
     packages.dedup();
+
     draft.arrange("python3 -m venv .venv && ln -s .venv env", &reason);
     let files: String = files.iter().map(|file| format!(" -r {}", quoted(file))).collect();
     let packages: String = packages.iter().map(|package| format!(" {}", quoted(package))).collect();

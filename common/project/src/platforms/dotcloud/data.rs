@@ -20,17 +20,21 @@ pub(super) fn add(service: &Service, kind: &str, draft: &mut Draft) {
         }
         _ => {
             return draft.warn(format!(
-                "{reason}: `{name}` was a service of dotCloud: set the address of yours with `pm env set APP {variable}_URL`, and {variable}_HOST, _PORT, _LOGIN and _PASSWORD if the application reads those"
+                "{reason}: `{name}` was a service of dotCloud: set the address of yours with \
+                 `pm env set APP {variable}_URL`, and {variable}_HOST, _PORT, _LOGIN and _PASSWORD if the \
+                 application reads those"
             ));
         }
     };
+
     let mut database = Database::new(name, plugin, reason);
     database.set_parts(&format!("{variable}_"), &["LOGIN", "PASSWORD"]);
     database.set(&format!("{variable}_URL"), "{protocol}://{username}:{password}@{hostname}:{port}");
     if plugin != REDIS && plugin != MONGODB {
         database.set(&format!("{variable}_DATABASE"), "{database}");
         draft.warn(format!(
-            "{reason}: the application cannot create databases in `{name}`: let it use the one that {variable}_DATABASE names"
+            "{reason}: the application cannot create databases in `{name}`: \
+             let it use the one that {variable}_DATABASE names"
         ));
     }
     draft.databases.push(database);

@@ -73,19 +73,22 @@ impl Service {
         source: &Source<'_>,
         draft: &mut Draft,
     ) -> Result<Option<Self>, LineError> {
-        let (name, node) = (entry.key.as_str(), &*entry.value);
+        let name = entry.key.as_str();
+        let node = &*entry.value;
         let line = entry.position.line;
         check(name, node, line)?;
+
         let base = base(name, node).map_err(|reason| (line, reason))?;
         let kind = match node.get("type").and_then(Node::text) {
             Some(kind) => kind.to_owned(),
             None if file == "dotcloud_build.yml" => guess_kind(name, &base, source).to_owned(),
             None => return Err((line, format!("`{name}` needs a `type`"))),
         };
-        let Some((kind, is_worker)) = parse_kind(&kind) else {
+        let Some(ServiceType { kind, is_worker }) = parse_kind(&kind) else {
             draft.notice(format!("{file}:{line}: `{name}` is left out: `{kind}` cannot run here"));
             return Ok(None);
         };
+
         let service = Self {
             name: name.to_owned(),
             kind,
@@ -101,6 +104,7 @@ impl Service {
             environment: pairs(node.get("environment")).into_iter().collect(),
             build_variables: variables("SERVICE", node),
         };
+
         for package in texts(node.get("systempackages")) {
             crate::platforms::apt::add(&package, &service.reason, source, draft);
         }
@@ -119,9 +123,11 @@ impl Service {
                 ));
             }
         }
-        let config = node.get("config").map(Node::entries).unwrap_or_default();
-        for entry in config.iter().filter(|_| self.kind != ServiceKind::Custom) {
-            let (line, key) = (entry.position.line, entry.key.as_str());
+
+        let config = if self.kind == ServiceKind::Custom { None } else { node.get("config") };
+        for entry in config.map(Node::entries).unwrap_or_default() {
+            let line = entry.position.line;
+            let key = entry.key.as_str();
             let value = entry.value.text().unwrap_or_default();
             let reason = match key {
                 "uwsgi_processes" | "uwsgi_harakiri" | "rack-env" => continue,
@@ -137,10 +143,14 @@ impl Service {
             };
             draft.notice(format!("{file}:{line}: `{key}: {value}` of `{name}`: {reason}"));
         }
+
         let environment = node.get("environment").map(Node::entries).unwrap_or_default();
         for entry in environment {
-            let changed = entry.value.scalar().filter(|scalar| scalar.plain);
-            if let Some(text) = changed.map(|scalar| &scalar.text).filter(|text| was_changed(text)) {
+            if let Some(scalar) = entry.value.scalar()
+                && scalar.plain
+                && was_changed(&scalar.text)
+            {
+                let text = &scalar.text;
                 draft.notice(format!(
                     "{file}:{}: `{}` stays `{text}`; dotCloud converted it to a boolean or a number",
                     entry.position.line, entry.key
@@ -155,14 +165,13 @@ impl Service {
 
     /// The ports for visitors.
     pub(super) fn public_ports(&self) -> Vec<&str> {
-        let public = self.ports.iter().filter(|(_, kind)| kind == "http");
-        public.map(|(name, _)| name.as_str()).collect()
+        self.ports.iter().filter(|(_, kind)| kind == "http").map(|(name, _)| name.as_str()).collect()
     }
 }
 
 /// Checks for what dotCloud refused.
 fn check(name: &str, node: &Node, line: u32) -> Result<(), LineError> {
-    let is_allowed = |one: char| one.is_ascii_lowercase() || one.is_ascii_digit() || one == '_';
+    let is_allowed = |character: char| character.is_ascii_lowercase() || character.is_ascii_digit() || character == '_';
     if name.is_empty() || name.len() > 16 || !name.chars().all(is_allowed) {
         let reason = format!("`{name}` is not a valid name for a service: use up to 16 of a-z, 0-9 and _");
         return Err((line, reason));
@@ -172,46 +181,46 @@ fn check(name: &str, node: &Node, line: u32) -> Result<(), LineError> {
         let reason = format!("`{name}` needs a mapping with a `type`, not `{found}`: put a space after each colon");
         return Err((line, reason));
     }
+
     for (key, is_list) in SHAPES {
         let Some(entry) = node.entry(key).filter(|entry| !is_empty(&entry.value)) else {
             continue;
         };
-        let (is_valid, expected) = match is_list {
-            true => (!entry.value.items().is_empty(), "a list"),
-            false => (!entry.value.entries().is_empty(), "a mapping"),
+        let (is_valid, expected) = if is_list {
+            (!entry.value.items().is_empty(), "a list")
+        } else {
+            (!entry.value.entries().is_empty(), "a mapping")
         };
         if !is_valid {
             let reason = format!("`{key}` of `{name}` must be {expected}");
             return Err((entry.position.line, reason));
         }
     }
+
     if node.get("process").is_some() && node.get("processes").is_some() {
         let reason = format!("`{name}` has both `process` and `processes`: only one is allowed");
         return Err((line, reason));
     }
+
     let ports = pairs(node.get("ports"));
-    let mut invalid = ports.iter().filter(|(_, kind)| !["http", "tcp", "udp"].contains(&kind.as_str()));
-    match invalid.next() {
-        Some((port, kind)) => {
-            let reason = format!("port `{port}` of `{name}` is `{kind}`, which is not http, tcp or udp");
-            Err((line, reason))
-        }
-        None => Ok(()),
+    if let Some((port, kind)) = ports.iter().find(|(_, kind)| !["http", "tcp", "udp"].contains(&kind.as_str())) {
+        let reason = format!("port `{port}` of `{name}` is `{kind}`, which is not http, tcp or udp");
+        return Err((line, reason));
     }
+    Ok(())
 }
 
 /// The service's part of the source, as a prefix of paths: empty, or `…/`.
 fn base(name: &str, node: &Node) -> Result<String, String> {
     let directory = node.get("approot").and_then(Node::text).unwrap_or(".");
-    let parts = directory.split('/').filter(|part| !["", "."].contains(part));
-    let parts: Vec<&str> = parts.collect();
+    let parts: Vec<&str> = directory.split('/').filter(|part| !["", "."].contains(part)).collect();
     if parts.contains(&"..") {
         return Err(format!("the approot `{directory}` of `{name}` is outside the source"));
     }
     Ok(parts.iter().map(|part| format!("{part}/")).collect())
 }
 
-/// Keys that take a list, and keys that take a mapping.
+/// The keys that take a list (true) or a mapping (false).
 const SHAPES: [(&str, bool); 6] = [
     ("requirements", true),
     ("systempackages", true),
@@ -226,15 +235,22 @@ fn is_empty(node: &Node) -> bool {
     node.scalar().is_none()
 }
 
+/// True if dotCloud's conversion of an unquoted value to a boolean or a number may have changed its text.
 fn was_changed(text: &str) -> bool {
-    let is_word = ["yes", "no", "on", "off", "true", "false"].contains(&text.to_ascii_lowercase().as_str());
+    let is_boolean = ["yes", "no", "on", "off", "true", "false"].contains(&text.to_ascii_lowercase().as_str());
     let is_number = text.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.');
-    let is_short = text.len() > 1 && (text.starts_with('0') || (text.contains('.') && text.ends_with('0')));
-    is_word || (is_number && is_short)
+    let loses_zeros = text.len() > 1 && (text.starts_with('0') || (text.contains('.') && text.ends_with('0')));
+    is_boolean || (is_number && loses_zeros)
 }
 
-/// The type with this name, and whether it has no web server.
-fn parse_kind(kind: &str) -> Option<(ServiceKind, bool)> {
+/// The meaning of a service's `type`.
+struct ServiceType {
+    kind: ServiceKind,
+    /// True if it has no web server.
+    is_worker: bool,
+}
+
+fn parse_kind(kind: &str) -> Option<ServiceType> {
     let (kind, is_worker) = match kind.strip_suffix("-worker") {
         Some(kind) => (kind, true),
         None => (kind, false),
@@ -256,7 +272,7 @@ fn parse_kind(kind: &str) -> Option<(ServiceKind, bool)> {
         "smtp" => ServiceKind::Data("SMTP"),
         _ => return None,
     };
-    Some((kind, is_worker))
+    Some(ServiceType { kind, is_worker })
 }
 
 /// In its first year, dotCloud got the type from the command line.
@@ -285,23 +301,27 @@ fn texts(node: Option<&Node>) -> Vec<String> {
 
 fn pairs(node: Option<&Node>) -> Vec<(String, String)> {
     let entries = node.map(Node::entries).unwrap_or_default();
-    let pairs = entries.iter().map(|entry| {
-        let value = entry.value.scalar().map(|scalar| scalar.text.clone());
-        (entry.key.clone(), value.unwrap_or_default())
-    });
-    pairs.collect()
+    entries
+        .iter()
+        .map(|entry| {
+            let value = entry.value.scalar().map(|scalar| scalar.text.clone());
+            (entry.key.clone(), value.unwrap_or_default())
+        })
+        .collect()
 }
 
 /// Every value, named by its path of keys: `SERVICE_CONFIG_PORT`.
 fn variables(prefix: &str, node: &Node) -> BTreeMap<String, String> {
     // Builds do not send mail, and passwords must not appear in commands.
-    let entries = node.entries().iter().filter(|entry| !entry.key.starts_with("smtp_"));
-    let entries = entries.flat_map(|entry| {
-        let name = format!("{prefix}_{}", entry.key.to_ascii_uppercase().replace('-', "_"));
-        match entry.value.text() {
-            Some(text) => BTreeMap::from([(name, text.to_owned())]),
-            None => variables(&name, &entry.value),
-        }
-    });
-    entries.collect()
+    node.entries()
+        .iter()
+        .filter(|entry| !entry.key.starts_with("smtp_"))
+        .flat_map(|entry| {
+            let name = format!("{prefix}_{}", entry.key.to_ascii_uppercase().replace('-', "_"));
+            match entry.value.text() {
+                Some(text) => BTreeMap::from([(name, text.to_owned())]),
+                None => variables(&name, &entry.value),
+            }
+        })
+        .collect()
 }

@@ -1,6 +1,6 @@
 //! A project's Dockerfile is found in any folder, and its compose services are its plan.
 
-use project::{Approach, Existing, Generation};
+use project::{Approach, ExistingApplication, Generation};
 
 use super::declared::{check_new, new_plan};
 use super::{FLASK, assert_has, check, plan_for};
@@ -10,8 +10,8 @@ const IMAGE: &str = "FROM python\nWORKDIR /opt/ledger\nCOPY . .\nCMD serve\n";
 const PACKAGES: (&str, &str) = ("requirements.txt", "flask\npsycopg2\n");
 const APP: (&str, &str) = ("app.py", FLASK);
 
-fn deployed() -> Existing {
-    Existing { generation: Generation::Second, ..Existing::default() }
+fn deployed() -> ExistingApplication {
+    ExistingApplication { generation: Generation::Second, ..ExistingApplication::default() }
 }
 
 /// D9
@@ -38,7 +38,7 @@ fn equal_dockerfiles_are_a_choice_and_the_flag_is_never_ignored() {
         [("ops/a.Dockerfile", IMAGE), ("ops/b.Dockerfile", IMAGE), ("api/Dockerfile", IMAGE), ("api/go.mod", "")];
     let detect = |files: &[_], path| {
         let files = [files, &[PACKAGES, APP, ("--dockerfile", path)]].concat();
-        detect_with(&files, &[], Approach::Dockerfile, Some(&Existing::default()))
+        detect_with(&files, &[], Approach::Dockerfile, Some(&ExistingApplication::default()))
     };
 
     assert_eq!(detect(&files, "").unwrap().settings.dockerfile_choices, ["ops/a.Dockerfile", "ops/b.Dockerfile"]);
@@ -60,7 +60,8 @@ fn compose_services_in_a_folder_give_everything_but_samples() {
   shell: {<<: *own, profiles: [tools]}
   store: {image: 'postgres:17'}
   search: {image: solr}";
-    let sample = "KIND=postgres\nDB_HOST=store\nDB_PASSWORD=hunter2\nSECRET_KEY=hunter2\nSMTP_PASSWORD=hunter2\nDEBUG=1\nROOT=http://localhost:8000/a\nINDEX=http://search:8983\n";
+    let sample = "KIND=postgres\nDB_HOST=store\nDB_PASSWORD=hunter2\nSECRET_KEY=hunter2\nSMTP_PASSWORD=hunter2\n\
+         DEBUG=1\nROOT=http://localhost:8000/a\nINDEX=http://search:8983\n";
 
     check_new(
         &[
@@ -95,7 +96,8 @@ fn service_with_the_published_image_decides_on_the_database() {
 
     check_new(
         &with(
-            "services: {db: {image: postgres}, app: {image: 'acme/ledger:${TAG}', environment: [LEDGER_DBHOST=db, 'BOOKS=postgres://a:b@db/c']}}",
+            "services: {db: {image: postgres}, app: {image: 'acme/ledger:${TAG}', environment: \
+             [LEDGER_DBHOST=db, 'BOOKS=postgres://a:b@db/c']}}",
         ),
         &[r#"BOOKS: "postgres://{username}"#, r#"LEDGER_DBPASS: "{password}""#, "!does not run here"],
     );
@@ -119,7 +121,7 @@ fn web_address_does_not_get_the_url_of_the_database() {
 /// The plan or the refusal of a new application with a compose file in a folder.
 fn with_compose(file: &str, text: &str) -> String {
     let files = [("Dockerfile", IMAGE), (file, text)];
-    match detect_with(&files, &[], Approach::Best, Some(&Existing::default())) {
+    match detect_with(&files, &[], Approach::Best, Some(&ExistingApplication::default())) {
         Ok(project) => project.notices().concat() + &project.manifest,
         Err(reason) => format!("refused: {reason}"),
     }
@@ -155,7 +157,7 @@ fn sample_passwords_and_open_logins_do_not_get_through() {
 
 #[test]
 fn declared_dockerfile_beats_the_remembered_file() {
-    let existing = Existing { dockerfile: Some("old".to_owned()), ..deployed() };
+    let existing = ExistingApplication { dockerfile: Some("old".to_owned()), ..deployed() };
     let fly = ("fly.toml", "[build]\ndockerfile = 'Dockerfile'");
     let plan = |more: &[_]| {
         let files = [more, &[("old", IMAGE), ("Dockerfile", IMAGE)]].concat();
@@ -186,10 +188,10 @@ fn check_service(keys: &str, expected: &[&str]) {
 
 #[test]
 fn server_that_mounts_its_checkout_read_only_keeps_its_variables() {
-    let long = "{type: bind, source: ., target: /opt/ledger, read_only: true}";
+    let long_form = "{type: bind, source: ., target: /opt/ledger, read_only: true}";
     for (restart, mount, expected) in [
         ("always", "'.:/opt/ledger:ro,z'", "BEHIND_PROXY"),
-        ("unless-stopped", long, "BEHIND_PROXY"),
+        ("unless-stopped", long_form, "BEHIND_PROXY"),
         ("always", "'.:/opt/ro'", "!BEHIND_PROXY"),
         ("on-failure", "'.:/opt/ledger:ro'", "!BEHIND_PROXY"),
     ] {

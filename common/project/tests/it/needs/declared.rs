@@ -2,7 +2,7 @@
 
 use common::api::runtimes::RuntimeView;
 use common::manifest;
-use project::{Approach, Existing};
+use project::{Approach, ExistingApplication};
 
 use super::{FLASK, Files, assert_has, check, first_plan};
 use crate::projects::detect_with;
@@ -39,16 +39,16 @@ envVarGroups: [{name: shared, envVars: [{key: REGION, value: north}]}]
 ";
 
 /// The manifest and the plan of a new application on a cluster with these runtimes.
-pub(super) fn new_plan(files: &Files<'_>, runtimes: &[RuntimeView], existing: &Existing) -> String {
-    let found = detect_with(files, runtimes, Approach::Best, Some(existing)).unwrap();
-    let text = &found.manifest;
+pub(super) fn new_plan(files: &Files<'_>, runtimes: &[RuntimeView], existing: &ExistingApplication) -> String {
+    let project = detect_with(files, runtimes, Approach::Best, Some(existing)).unwrap();
+    let text = &project.manifest;
     manifest::parse(text).unwrap_or_else(|faults| panic!("{faults:?}\n{text}"));
-    format!("{text}\n{}", [found.reasons(), found.notices()].concat().join("\n"))
+    format!("{text}\n{}", [project.reasons(), project.notices()].concat().join("\n"))
 }
 
 #[track_caller]
 pub(super) fn check_new(files: &Files<'_>, expected: &[&str]) {
-    assert_has(&new_plan(files, &[], &Existing::default()), expected);
+    assert_has(&new_plan(files, &[], &ExistingApplication::default()), expected);
 }
 
 /// D8
@@ -60,7 +60,7 @@ fn dockerfile_is_built_where_a_node_can_and_translated_with_a_notice_elsewhere()
 
     check_new(&files, &["`web` is built as an image", "!not built"]);
     assert_has(
-        &new_plan(&files, &without_buildah, &Existing::default()),
+        &new_plan(&files, &without_buildah, &ExistingApplication::default()),
         &["`web` runs `node main.js`", "is not built as an image, because that takes a node with"],
     );
     check(&files, &["`web` runs `node main.js`", "!is built as an image"]);
@@ -84,17 +84,18 @@ fn paths_that_a_translation_would_keep_become_volumes() {
 /// D7
 #[test]
 fn image_gets_the_database_and_the_variables_of_app_json() {
-    let declared = r#"{"addons": ["mongolab:sandbox"], "env": {"MOUNT": "/api", "MASTER": {"generator": "secret"}}}"#;
+    let app_json = r#"{"addons": ["mongolab:sandbox"], "env": {"MOUNT": "/api", "MASTER": {"generator": "secret"}}}"#;
 
     check_new(
-        &[DOCKERFILE, ("app.json", declared)],
+        &[DOCKERFILE, ("app.json", app_json)],
         &["as an image", "`db` is a MongoDB", "MOUNT: \"/api\"", "MASTER is a generated secret"],
     );
 }
 
 #[test]
 fn fly_gives_an_image_its_processes_port_and_volume() {
-    let fly = "[processes]\napp = 'node main.js'\nmail = 'node mail.js'\n[http_service]\ninternal_port = 3000\n[[mounts]]\ndestination = '/data'\n[deploy]\nrelease_command = 'node migrate.js'\n";
+    let fly = "[processes]\napp = 'node main.js'\nmail = 'node mail.js'\n[http_service]\ninternal_port = 3000\n\
+         [[mounts]]\ndestination = '/data'\n[deploy]\nrelease_command = 'node migrate.js'\n";
 
     check_new(
         &[DOCKERFILE, ("fly.toml", fly)],
@@ -141,7 +142,7 @@ fn render_gives_commands_variables_databases_and_the_disk() {
 
 #[test]
 fn setting_overrides_the_version_in_a_file() {
-    let mut existing = Existing::default();
+    let mut existing = ExistingApplication::default();
     existing.variables.insert("PAASMAKER_VERSIONS".to_owned(), "Python 3.12, Node.js 22".to_owned());
 
     let plan = super::plan_for(&[(".nvmrc", "20"), ("package.json", "{}"), ("server.js", "")], &existing);
@@ -152,6 +153,7 @@ fn setting_overrides_the_version_in_a_file() {
 #[test]
 fn procfile_gives_the_commands_and_fly_the_disk() {
     let fly = "[env]\nSTORE = '/data/files'\n[processes]\napp = 'node other.js'\n[mounts]\ndestination = '/data'";
+
     check(
         &[("package.json", "{}"), ("Procfile", "web: node main.js"), ("fly.toml", fly)],
         &[
@@ -166,8 +168,11 @@ fn procfile_gives_the_commands_and_fly_the_disk() {
 
 #[test]
 fn railway_gives_commands_and_names_what_is_left_out() {
-    let railway = r#"{"build": {"builder": "RAILPACK", "buildCommand": "npm ci && npm run bundle"},
-        "deploy": {"startCommand": "node out.js", "preDeployCommand": ["node up.js"], "numReplicas": 2, "cronSchedule": null}}"#;
+    let railway = concat!(
+        r#"{"build": {"builder": "RAILPACK", "buildCommand": "npm ci && npm run bundle"},
+        "deploy": {"startCommand": "node out.js", "preDeployCommand": ["node up.js"], "numReplicas": 2, "#,
+        r#""cronSchedule": null}}"#,
+    );
 
     check(
         &[("railway.json", railway), ("package.json", r#"{"scripts": {"build": "x"}}"#)],
@@ -192,10 +197,12 @@ fn broken_file_is_left_out_and_is_the_error_if_nothing_else_runs() {
     ] {
         let files = [(file, "a: ["), PACKAGE, ("main.js", "")];
 
-        let refusal = detect_with(&files[..2], &[], Approach::Best, Some(&Existing::default())).unwrap_err();
+        let refusal = detect_with(&files[..2], &[], Approach::Best, Some(&ExistingApplication::default())).unwrap_err();
 
         assert_has(&refusal.to_string(), &[cause]);
-        let deployed = Existing { generation: project::Generation::Second, ..Existing::default() };
+
+        let deployed =
+            ExistingApplication { generation: project::Generation::Second, ..ExistingApplication::default() };
         let plan = super::plan_for(&files, &deployed);
         assert_has(&plan, &[cause, "`web` runs `node main.js`"]);
     }
@@ -204,7 +211,7 @@ fn broken_file_is_left_out_and_is_the_error_if_nothing_else_runs() {
 #[test]
 fn volumes_follow_the_last_stage_and_outlast_their_guess() {
     let stages = ("Dockerfile", "FROM node AS build\nWORKDIR /build\nFROM node\nWORKDIR srv\nCMD node main.js\n");
-    let running = Existing { volumes: ["/srv/data".to_owned()].into(), ..Existing::default() };
+    let running = ExistingApplication { volumes: ["/srv/data".to_owned()].into(), ..ExistingApplication::default() };
 
     let plan = new_plan(&[stages, PACKAGE, ("main.js", "multer({dest: 'uploads'})")], &[], &running);
 
@@ -234,7 +241,8 @@ fn image_gets_the_data_directories_of_its_compose_service() {
   notes:
     build: .
     environment: [FILES=/var/uploads, DEBUG=1]
-    volumes: ['${FILES:-./files}:/var/uploads', 'state:/state:rw', '.:/srv/notes', './conf:/conf', 'x.ini:/x.ini', 'log:/var/log/notes']
+    volumes: ['${FILES:-./files}:/var/uploads', 'state:/state:rw', '.:/srv/notes', './conf:/conf', 'x.ini:/x.ini', \
+      'log:/var/log/notes']
   other: {image: nginx, volumes: ['cache:/cache']}";
     let files =
         [DOCKERFILE, PACKAGE, ("main.js", "multer({dest: 'uploads'})"), ("conf/a", ""), ("compose.yml", compose)];
@@ -255,11 +263,11 @@ fn database_in_a_variable_of_the_image_gets_its_directory_as_a_volume() {
 
 #[test]
 fn dockerfile_that_another_platform_names_is_built() {
-    let named = [
+    let platform_files = [
         ("fly.toml", "[build]\ndockerfile = 'docker/live'"),
         ("railway.json", r#"{"build": {"dockerfilePath": "./docker/live"}}"#),
     ];
-    for file in named {
+    for file in platform_files {
         check_new(
             &[file, PACKAGE, ("main.js", ""), ("docker/live", "FROM node\nVOLUME /data\nCMD node main.js")],
             &[r#"build: {"dockerfile":"docker/live"}"#, r#"volumes: ["/data"]"#, "!not carried over"],
@@ -269,12 +277,12 @@ fn dockerfile_that_another_platform_names_is_built() {
 
 #[test]
 fn required_variables_of_app_json_get_their_database_or_a_question() {
-    let declared =
+    let app_json =
         r#"{"env": {"MONGODB_URI": {"value": "", "required": true}, "PHRASE": {"value": "", "required": true}}}"#;
     let package = r#"{"main": "main.js", "dependencies": {"mongodb": "6"}}"#;
 
     check(
-        &[("app.json", declared), ("package.json", package), ("main.js", "read('MONGODB_URI')")],
+        &[("app.json", app_json), ("package.json", package), ("main.js", "read('MONGODB_URI')")],
         &["is a MongoDB", "ask PHRASE app.json:1", "!ask MONGODB_URI"],
     );
 }

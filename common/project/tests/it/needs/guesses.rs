@@ -47,6 +47,7 @@ fn database_is_connected_completely_or_named_as_missing() {
 
     check(&[package, ("main.js", &whole)], &["`db` is a PostgreSQL"]);
     check(&[package, ("main.js", host)], &["PGUSER: \"{username}\"", "PGPASSWORD"]);
+
     let mysql = ("package.json", r#"{"main": "main.js", "dependencies": {"mysql2": "3"}}"#);
     check(
         &[mysql, ("main.js", host)],
@@ -56,6 +57,7 @@ fn database_is_connected_completely_or_named_as_missing() {
         &[package, ("main.js", &whole), (".env.example", "DB_CLIENT=better-sqlite3")],
         &["!is a PostgreSQL", "DB_CLIENT chooses SQLite"],
     );
+
     check(&[("index.php", "<?php new mysqli('localhost');")], &["index.php has a driver for MySQL"]);
     check(
         &[("go.mod", "module a\nrequire github.com/jackc/pgx/v5 v5.7.0"), ("main.go", "package main\nfunc main() {}")],
@@ -73,7 +75,10 @@ fn django_without_a_key_gets_one() {
 /// X6
 #[test]
 fn prisma_gets_the_commands_of_its_major_version() {
-    let package = r#"{"main": "main.js", "dependencies": {"@prisma/orm-postgres": "8.0.1"}, "devDependencies": {"prisma": "^8.0.1"}}"#;
+    let package = concat!(
+        r#"{"main": "main.js", "dependencies": {"@prisma/orm-postgres": "8.0.1"}, "#,
+        r#""devDependencies": {"prisma": "^8.0.1"}}"#,
+    );
     let mut files = vec![
         ("package.json", package),
         ("main.js", ""),
@@ -82,6 +87,7 @@ fn prisma_gets_the_commands_of_its_major_version() {
     ];
 
     check(&files, &["prisma contract emit", "prisma db init", "!prisma generate", "!db push", "`db` is a PostgreSQL"]);
+
     files.push(("migrations/app/1_start/migration.json", ""));
     check(&files, &["prisma contract emit", "prisma db migrate", "!db init"]);
 }
@@ -89,7 +95,8 @@ fn prisma_gets_the_commands_of_its_major_version() {
 /// X7
 #[test]
 fn each_database_of_rails_gets_a_service() {
-    let databases = "production:\n  primary: &primary_production\n    <<: *default\n  cache:\n    <<: *primary_production\n  queue:\n    <<: *primary_production\n  copy:\n    replica: true\n";
+    let databases = "production:\n  primary: &primary_production\n    <<: *default\n  cache:\n    <<: \
+         *primary_production\n  queue:\n    <<: *primary_production\n  copy:\n    replica: true\n";
 
     check(
         &[
@@ -177,8 +184,10 @@ fn strapi_gets_its_secrets_and_keeps_its_own_database_file() {
 #[test]
 fn variable_of_an_existing_service_is_not_asked_for() {
     let files = [("package.json", r#"{"main": "env.js"}"#), ("env.js", "DATABASE_URL: z.string(),")];
-    let running =
-        project::Existing { service_variables: ["DATABASE_URL".to_owned()].into(), ..project::Existing::default() };
+    let running = project::ExistingApplication {
+        service_variables: ["DATABASE_URL".to_owned()].into(),
+        ..project::ExistingApplication::default()
+    };
 
     assert_has(&plan_for(&files, &running), &["!ask DATABASE_URL"]);
 }

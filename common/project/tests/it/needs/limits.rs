@@ -1,11 +1,11 @@
 //! Files that are far larger than any real one are refused while they are read (G14).
 
-use project::{Approach, DetectedProject, Existing, Source, Unknown};
+use project::{Approach, DetectedProject, DetectionError, ExistingApplication, Source};
 
 use super::Files;
 
 /// Plans a project without a snapshot, which would be as large as its files.
-fn plan(files: &Files<'_>) -> Result<DetectedProject, Unknown> {
+fn plan(files: &Files<'_>) -> Result<DetectedProject, DetectionError> {
     let paths = files.iter().map(|(path, _)| (*path).to_owned()).collect();
     let read = |wanted: &str| {
         let (_, text) = files.iter().find(|(path, _)| *path == wanted)?;
@@ -19,7 +19,7 @@ fn plan(files: &Files<'_>) -> Result<DetectedProject, Unknown> {
         runtimes: &[],
         toolchains: None,
         approach: Approach::LanguageWithPort,
-        existing: Some(&Existing::default()),
+        existing: Some(&ExistingApplication::default()),
         compose: project::ComposeOptions::default(),
         member: None,
         dockerfile: None,

@@ -35,10 +35,12 @@ fn each_tool_migrates_before_the_release() {
         ),
         ("node-pg-migrate", &[("migrations/1.js", "")], "node-pg-migrate up"),
     ];
-    for (tool, own, command) in tools {
+
+    for (tool, tool_files, command) in tools {
         let json = package(&format!("{tool} pg"), "");
-        let usual = [("package.json", json.as_str()), ("server.js", "connect(process.env.DATABASE_URL)\n")];
-        check(&[&usual, own].concat(), &[command, "is a PostgreSQL"]);
+        let common_files = [("package.json", json.as_str()), ("server.js", "connect(process.env.DATABASE_URL)\n")];
+
+        check(&[&common_files, tool_files].concat(), &[command, "is a PostgreSQL"]);
     }
 }
 
@@ -61,6 +63,7 @@ fn a_script_migrates_only_if_it_does_nothing_else() {
 #[test]
 fn a_variable_for_tests_never_leads_to_the_database() {
     let server = "const { PGHOST, PGUSER } = process.env\nconnect(process.env.TEST_DATABASE_URL)\n";
+
     check(
         &[("package.json", &package("pg", "")), ("server.js", server)],
         &["by PGDATABASE, PGHOST, PGPASSWORD, PGPORT, PGUSER", "!TEST_DATABASE_URL:"],
@@ -82,7 +85,9 @@ fn an_address_in_the_code_is_reported_even_if_an_example_has_a_variable() {
 #[test]
 fn express_gets_mongodb_redis_its_port_and_its_uploads() {
     let server = "mongoose.connect(process.env.DB_URL)\nnew Redis(process.env.REDIS_URL)
-multer({ dest: 'public/uploads' })\nsession({ secret: process.env.SESSION_SECRET })\nconst port = 3000;\napp.listen(port)\n";
+multer({ dest: 'public/uploads' })\nsession({ secret: process.env.SESSION_SECRET })\nconst port = 3000;\n\
+app.listen(port)\n";
+
     check(
         &[("package.json", &package("express mongoose ioredis", "")), ("server.js", server)],
         &[
@@ -99,6 +104,7 @@ multer({ dest: 'public/uploads' })\nsession({ secret: process.env.SESSION_SECRET
 fn an_example_gives_only_values_that_suit_production() {
     let server = "const { CURRENCY, SKIP_LOGIN, MAPS_KEY, APP_URL } = process.env\n";
     let example = "CURRENCY=EUR\nSKIP_LOGIN=true\nMAPS_KEY=your-key\nAPP_URL=http://localhost:3000\n";
+
     check(
         &[("package.json", &package("express", "")), ("server.js", server), (".env.example", example)],
         &["are used for CURRENCY\n", "may need MAPS_KEY, SKIP_LOGIN", "${{app.url}}", "!your-key"],
@@ -107,7 +113,7 @@ fn an_example_gives_only_values_that_suit_production() {
 
 #[test]
 fn each_framework_runs_its_server_for_production() {
-    for (name, own, expected) in [
+    for (name, config_file, expected) in [
         ("@sveltejs/kit", ("svelte.config.js", "import adapter from '@sveltejs/adapter-auto'"), "`node build`"),
         ("nuxt", ("nuxt.config.ts", ""), ".output/server/index.mjs"),
         ("next", ("next.config.js", ""), "`next start`"),
@@ -117,8 +123,9 @@ fn each_framework_runs_its_server_for_production() {
     ] {
         let json =
             format!(r#"{{"dependencies": {{"{name}": "*", "vite": "*"}}, "scripts": {{"build": "nest build"}}}}"#);
-        check(&[("package.json", &json), own], &[expected]);
+        check(&[("package.json", &json), config_file], &[expected]);
     }
+
     check(&[("requirements.txt", "streamlit"), ("app.py", "import streamlit as st")], &["streamlit run app.py"]);
 }
 
@@ -131,6 +138,7 @@ fn a_monorepo_with_a_compose_file_is_offered_that() {
         ("api/Dockerfile", "FROM node".to_owned()),
         ("web/Dockerfile", "FROM node".to_owned()),
     ];
+
     check(&files.each_ref().map(|(path, text)| (*path, text.as_str())), &["--compose"]);
 }
 
@@ -138,6 +146,7 @@ fn a_monorepo_with_a_compose_file_is_offered_that() {
 fn committed_packages_are_installed_again() {
     let json = package("express", "");
     let files = [("package.json", json.as_str()), ("node_modules/a/index.js", ""), (".gitignore", "node_modules")];
+
     check(&files[..2], &["rm -rf node_modules"]);
     check(&files, &["!rm -rf"]);
 }
@@ -146,6 +155,7 @@ fn committed_packages_are_installed_again() {
 fn sqlite_is_kept_although_an_example_names_a_server() {
     let server = "const path = require('path')\nconst dataDir = path.resolve(__dirname, 'data')
 open(path.join(dataDir, 'shop.sqlite'))\nstore({ dir, db: 'sessions.sqlite' })\n";
+
     check(
         &[
             ("package.json", &package("sqlite3 mysql2", "")),
@@ -160,6 +170,7 @@ open(path.join(dataDir, 'shop.sqlite'))\nstore({ dir, db: 'sessions.sqlite' })\n
 #[test]
 fn an_application_that_listens_only_in_development_is_served() {
     let server = "\nif (process.env.NODE_ENV !== 'production') {\n  app.listen(3000)\n}\nmodule.exports = app\n";
+
     check(&[("package.json", &package("express", "")), ("server.js", server)], &["PORT)' ./server.js", "!port 3000"]);
 }
 
@@ -167,6 +178,7 @@ fn an_application_that_listens_only_in_development_is_served() {
 fn a_configuration_only_for_development_is_completed() {
     let json = package("sequelize pg", "");
     let development = r#"{"development": {"host": "127.0.0.1", "dialect": "postgres"}"#;
+
     for (rest, expected) in
         [("}", "all.production ="), (r#", "production": {"use_env_variable": "DATABASE_URL"}}"#, "!all.production")]
     {
@@ -181,6 +193,7 @@ fn a_configuration_only_for_development_is_completed() {
 fn credentials_and_addresses_go_only_where_they_belong() {
     let server = "const { DATABASE_URL, NEXT_PUBLIC_DATABASE_URL, PASSWORD } = process.env
 const login = process.env.AUTH_URL || 'https://login.acme.com'\nconst salt = process.env.PASSWORD_SALT || 'old'\n";
+
     check(
         &[("package.json", &package("pg", "")), ("server.js", server)],
         &["by DATABASE_URL", "!NEXT_PUBLIC", "!AUTH_URL", "!{password}", "!SALT is"],
@@ -191,6 +204,7 @@ const login = process.env.AUTH_URL || 'https://login.acme.com'\nconst salt = pro
 fn imports_in_another_letter_case_get_links() {
     let server =
         "require('./routes/Users')\nrequire('./Models/user.js')\nrequire('./routes/users')\nrequire('./none')\n";
+
     check(
         &[
             ("package.json", &package("express", "")),
@@ -207,6 +221,7 @@ fn the_variable_for_an_sqlite_file_gets_a_kept_one() {
     let server = "import Database from 'better-sqlite3'\nnew Database(process.env.DATABASE_URL)\n";
     let json = package("better-sqlite3", "");
     let files = [("package.json", json.as_str()), ("server.js", server), (".env.example", "DATABASE_URL=local.db")];
+
     check(&files[..2], &["data in `database.sqlite`"]);
     check(&files, &["data in `local.db`"]);
 }
@@ -214,6 +229,7 @@ fn the_variable_for_an_sqlite_file_gets_a_kept_one() {
 #[test]
 fn a_pool_on_localhost_and_its_schema_are_reported() {
     let server = "const { Pool } = require('pg')\nnew Pool({ host: 'localhost', password: '1' })\n";
+
     check(
         &[
             ("package.json", &package("pg", "")),
@@ -228,6 +244,7 @@ fn a_pool_on_localhost_and_its_schema_are_reported() {
 #[test]
 fn a_script_with_the_tables_runs_unless_the_application_imports_it() {
     let seed = ("db/seed.js", "query(`CREATE TABLE a ()`, process.env.DATABASE_URL)");
+
     for (driver, server, expected) in [
         ("pg", "", "db/seed.js: it creates the tables"),
         ("pg", "require('./db/seed')", "!seed.js"),
@@ -248,6 +265,7 @@ fn nothing_in_a_build_or_a_release_waits_for_an_answer() {
 #[test]
 fn a_project_that_reads_no_port_gets_a_variable_for_it() {
     let server = ("server.js", "const { DB_PROD_HOST, DB_USER, DB_PASS, DB_NAME, ADMIN_PASSWORD } = process.env");
+
     check(
         &[("package.json", &package("pg", "")), server],
         &["DB_PROD_HOST, DB_USER, PGPORT", "may need ADMIN_PASSWORD", "pm env set My-shop ADMIN_PASSWORD"],
@@ -258,6 +276,7 @@ fn a_project_that_reads_no_port_gets_a_variable_for_it() {
 #[test]
 fn accounts_with_known_passwords_are_not_created() {
     let tables = ("tables.sql", "CREATE TABLE users (); INSERT INTO users DEFAULT VALUES");
+
     check(
         &[("package.json", &package("pg", "")), ("server.js", "process.env.DATABASE_URL"), tables],
         &["db < ./tables.sql`", "!it creates"],
@@ -268,8 +287,8 @@ fn accounts_with_known_passwords_are_not_created() {
 fn an_application_from_before_plans_keeps_its_command() {
     for (name, command) in [("@sveltejs/adapter-node", "node build"), ("@astrojs/node", "node server.js")] {
         let json = format!(r#"{{"dependencies": {{"{name}": "*"}}}}"#);
-        let found = launch_command(&[("package.json", &json), ("server.js", "")]);
-        assert!(found.contains(command), "{found}");
+        let actual = launch_command(&[("package.json", &json), ("server.js", "")]);
+        assert!(actual.contains(command), "{actual}");
     }
 }
 

@@ -1,13 +1,13 @@
 //! Projects that connect, migrate and start in their own way.
 
-use project::{Approach, Existing, Generation};
+use project::{Approach, ExistingApplication, Generation};
 
 use super::{FLASK, Files, assert_has, check, django, plan_for};
 use crate::projects::detect_with;
 
 #[track_caller]
 fn check_deployed(files: &Files<'_>, expected: &[&str]) {
-    let deployed = Existing { generation: Generation::Second, ..Existing::default() };
+    let deployed = ExistingApplication { generation: Generation::Second, ..ExistingApplication::default() };
     assert_has(&plan_for(files, &deployed), expected);
 }
 
@@ -191,7 +191,8 @@ fn server_and_settings_come_from_the_same_django_project() {
     let entry = |package: &str| {
         format!("import django\nos.environ.setdefault('DJANGO_SETTINGS_MODULE', '{package}.settings')\n")
     };
-    let (shop, kiosk) = (entry("shop.conf"), entry("kiosk.conf"));
+    let shop = entry("shop.conf");
+    let kiosk = entry("kiosk.conf");
     let files = [
         ("requirements.txt", "Django"),
         ("manage.py", &shop),
@@ -221,7 +222,7 @@ fn postinstall_of_a_python_project_gets_its_packages() {
 fn notice_about_a_missing_volume_says_that_databases_stay() {
     let files = [("Dockerfile", "FROM busybox\nEXPOSE 80\nCMD httpd -f\n")];
 
-    let found = detect_with(&files, &[], Approach::Dockerfile, Some(&Existing::default())).unwrap();
+    let project = detect_with(&files, &[], Approach::Dockerfile, Some(&ExistingApplication::default())).unwrap();
 
-    assert_has(&found.notices().join("\n"), &["except for the SQLite"]);
+    assert_has(&project.notices().join("\n"), &["except for the SQLite"]);
 }

@@ -1,6 +1,6 @@
 //! A declaration in the file of another platform is read or named, never dropped.
 
-use project::{Approach, ComposeOptions, Existing, Generation};
+use project::{Approach, ComposeOptions, ExistingApplication, Generation};
 
 use super::{Files, assert_has, check, plan_for};
 use crate::projects::{detect_compose, detect_with};
@@ -9,12 +9,12 @@ const IMAGE: (&str, &str) = ("Dockerfile", "FROM scratch\nCMD [\"/server\"]\n");
 const PROCFILE: (&str, &str) = ("Procfile", "web: ./server");
 const PACKAGE: (&str, &str) = ("package.json", r#"{"scripts": {"start": "node a.js", "build": "tsc"}}"#);
 
-fn deployed() -> Existing {
-    Existing { generation: Generation::Second, kept: Some(Vec::new()), ..Existing::default() }
+fn deployed() -> ExistingApplication {
+    ExistingApplication { generation: Generation::Second, kept: Some(Vec::new()), ..ExistingApplication::default() }
 }
 
 /// The manifest with its notices, or the refusal.
-fn outcome(files: &Files<'_>, existing: &Existing) -> String {
+fn outcome(files: &Files<'_>, existing: &ExistingApplication) -> String {
     match detect_with(files, &[], Approach::Best, Some(existing)) {
         Ok(project) => {
             common::manifest::parse(&project.manifest).unwrap();
@@ -26,7 +26,7 @@ fn outcome(files: &Files<'_>, existing: &Existing) -> String {
 
 #[track_caller]
 fn check_new(files: &Files<'_>, expected: &[&str]) {
-    assert_has(&outcome(files, &Existing::default()), expected);
+    assert_has(&outcome(files, &ExistingApplication::default()), expected);
 }
 
 #[test]
@@ -89,7 +89,8 @@ fn broken_file_stops_a_new_application_until_it_is_renamed() {
 #[test]
 fn broken_file_stops_a_deployed_application_that_has_its_disk_or_variables() {
     let files = [PROCFILE, ("fly.toml", "[mounts]\ndestination = '/app/uploads'\n[env]\nCOLOR = red")];
-    let (mut with_disk, mut with_variable) = (deployed(), deployed());
+    let mut with_disk = deployed();
+    let mut with_variable = deployed();
     with_disk.kept = Some(vec!["uploads".to_owned().try_into().unwrap()]);
     with_variable.manifest_variables.insert("COLOR".to_owned());
 
@@ -126,6 +127,7 @@ fn restriction_of_access_is_carried_over_or_refused() {
     ] {
         check_new(&[IMAGE, ("render.yaml", &render(list))], &[expected]);
     }
+
     check_new(&[IMAGE, office, ("fly.toml", "")], &[refused]);
     check_new(&[IMAGE, ("render.yaml", "services: [{type: pserv}]")], &["public: false"]);
     check_new(
@@ -197,6 +199,7 @@ fn variables_and_tables_declare_versions() {
     ] {
         check(&[PACKAGE, (file, text)], &[&format!("{file}: node, version 20")]);
     }
+
     let render = "services: [{type: web, envVars: [{key: PYTHON_VERSION, value: 3.10}]}]";
     check(
         &[PROCFILE, ("requirements.txt", ""), (".python-version", "3.13"), ("render.yaml", render)],
@@ -216,7 +219,7 @@ fn wsgi_application_of_30loops_gets_setuptools_and_keeps_its_uploads_in_later_re
     running.kept = Some(vec!["media".to_owned().try_into().unwrap()]);
     let options = ComposeOptions { existing: Some(&running), ..ComposeOptions::default() };
 
-    let first = plan_for(&files, &Existing::default());
+    let first = plan_for(&files, &ExistingApplication::default());
     let later = detect_compose(&files, &[], options).unwrap().manifest;
 
     assert_has(&first, &["keep: [\"media\"]", "setuptools"]);

@@ -23,7 +23,7 @@ fn javascript_of_a_python_project_is_built_before_its_files_are_collected() {
     let mut files = django("Django", "INSTALLED_APPS = ['django.contrib.staticfiles']\n");
     files.push(("package.json", r#"{"scripts": {"build": "tailwindcss"}}"#));
 
-    let plan = plan_for(&files, &project::Existing::default());
+    let plan = plan_for(&files, &project::ExistingApplication::default());
 
     assert!(plan.find("npm run build").unwrap() < plan.find("collectstatic").unwrap(), "{plan}");
     assert_has(&plan_for(&files, &first_plan()), &["!npm"]);
@@ -75,7 +75,10 @@ fn gradle_builds_the_project_that_has_the_program() {
 #[test]
 fn angular_accepts_its_hostname_and_sveltekit_leaves_native_drivers_unbundled() {
     let angular = r#"{"scripts": {"build": "ng build"}, "dependencies": {"@angular/cli": "22", "@angular/ssr": "22"}}"#;
-    let svelte = r#"{"scripts": {"build": "vite build"}, "devDependencies": {"@sveltejs/kit": "2", "@sveltejs/adapter-node": "5", "@libsql/client": "0"}}"#;
+    let svelte = concat!(
+        r#"{"scripts": {"build": "vite build"}, "#,
+        r#""devDependencies": {"@sveltejs/kit": "2", "@sveltejs/adapter-node": "5", "@libsql/client": "0"}}"#,
+    );
 
     check(&[("package.json", angular)], &["NG_ALLOWED_HOSTS: \"${{app.hostname}}\""]);
     check(&[("package.json", svelte)], &["delete own.devDependencies[name]"]);

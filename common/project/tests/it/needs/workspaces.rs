@@ -24,7 +24,10 @@ const WORKSPACE: &Files<'static> = &[
     ("apps/old/package.json", r#"{"name": "old", "scripts": {"start": "node old.js"}}"#),
     (
         "packages/store/package.json",
-        r#"{"name": "store", "main": "index.js", "scripts": {"build": "tsc"}, "dependencies": {"pg": "8", "node-pg-migrate": "8"}}"#,
+        concat!(
+            r#"{"name": "store", "main": "index.js", "scripts": {"build": "tsc"}, "#,
+            r#""dependencies": {"pg": "8", "node-pg-migrate": "8"}}"#,
+        ),
     ),
     ("packages/store/index.js", "new Pool({connectionString: process.env.DATABASE_URL})"),
     ("packages/store/migrations/1.js", ""),
@@ -79,7 +82,7 @@ fn workspaces_of_pnpm_and_yarn_are_one_build_too() {
 
 #[test]
 fn members_are_built_after_those_that_they_use() {
-    let plan = plan_for(WORKSPACE, &project::Existing::default());
+    let plan = plan_for(WORKSPACE, &project::ExistingApplication::default());
 
     let builds = ["packages/store", "apps/api", "apps/web"]
         .map(|member| plan.find(&format!("{member}/package.json: `npm run build`")).unwrap());
@@ -91,7 +94,6 @@ fn members_are_built_after_those_that_they_use() {
 #[test]
 fn only_a_member_that_uses_others_needs_its_workspace() {
     let read = |path: &str| WORKSPACE.iter().find(|(file, _)| *file == path).map(|(_, text)| (*text).to_owned());
-
     let paths = WORKSPACE.iter().map(|(path, _)| (*path).to_owned()).collect();
 
     let needs = ["apps/api", "apps/worker", "apps/old"].map(|member| needs_workspace(&paths, &read, member));
@@ -172,9 +174,13 @@ fn javascript_in_a_subdirectory_of_a_python_project_is_built() {
 fn nx_without_scripts_is_refused() {
     let files = [("nx.json", "{}"), ("package.json", r#"{"dependencies": {"next": "16"}}"#)];
 
-    let refusal =
-        crate::projects::detect_with(&files, &[], project::Approach::Best, Some(&project::Existing::default()))
-            .unwrap_err();
+    let refusal = crate::projects::detect_with(
+        &files,
+        &[],
+        project::Approach::Best,
+        Some(&project::ExistingApplication::default()),
+    )
+    .unwrap_err();
 
     assert_has(&refusal.to_string(), &["add the scripts `build` and `start`"]);
 }

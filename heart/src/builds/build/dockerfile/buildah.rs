@@ -25,16 +25,16 @@ pub(super) async fn recipe(build: &DockerfileBuild<'_>, text: &str) -> Result<Re
     let mut inputs = BuildInputs {
         version: host::spawn_blocking(buildah_version).await.unwrap_or(u32::MAX),
         architecture: node_architecture(),
-        arguments: build.values().0,
+        arguments: build.values().arguments,
         target: build.target.to_owned(),
         images: BTreeMap::new(),
     };
+
     let refused = |refusal| build.refused(&refusal);
     let mut rewritten = rewrite(text, &inputs).map_err(refused)?;
     if !rewritten.needed_images.is_empty() {
         for name in rewritten.needed_images {
-            let variables = Box::pin(variables_of(&name, registries)).await;
-            let variables = variables.map_err(|error| {
+            let variables = Box::pin(variables_of(&name, registries)).await.map_err(|error| {
                 let text = format!("could not read the variables of {name}: {error}");
                 failure(FailureCode::FetchFailed, text)
             })?;
@@ -42,6 +42,7 @@ pub(super) async fn recipe(build: &DockerfileBuild<'_>, text: &str) -> Result<Re
         }
         rewritten = rewrite(text, &inputs).map_err(refused)?;
     }
+
     let mut files = rewritten.documents;
     files.insert("Dockerfile".to_owned(), rewritten.text);
     Ok(Recipe {
@@ -52,11 +53,10 @@ pub(super) async fn recipe(build: &DockerfileBuild<'_>, text: &str) -> Result<Re
     })
 }
 
-/// The minor version of `buildah`. An unknown one counts as new, so that nothing is refused by mistake.
+/// The minor version of `buildah`. An unknown version counts as new, so that nothing is refused by mistake.
 fn buildah_version() -> u32 {
     let output = run_tool("buildah", &["--version"], "").unwrap_or_default();
-    let rest = output.strip_prefix("buildah version 1.");
-    rest.and_then(|rest| rest.split('.').next()?.parse().ok()).unwrap_or(u32::MAX)
+    output.strip_prefix("buildah version 1.").and_then(|rest| rest.split('.').next()?.parse().ok()).unwrap_or(u32::MAX)
 }
 
 async fn variables_of(name: &str, registries: &[RegistryAccess]) -> Result<Variables, RegistryError> {
@@ -69,7 +69,9 @@ async fn variables_of(name: &str, registries: &[RegistryAccess]) -> Result<Varia
 /// The mirrors in the format of `registries.conf`. Names without a host mean Docker Hub, as in Docker.
 fn mirrors(registries: &[RegistryAccess]) -> String {
     let entries = registries.iter().map(|access| {
-        let (prefix, location, insecure) = (&access.registry, access.host(), access.is_local());
+        let prefix = &access.registry;
+        let location = access.host();
+        let insecure = access.is_local();
         format!("[[registry]]\nprefix = \"{prefix}\"\nlocation = \"{location}\"\ninsecure = {insecure}\n")
     });
     format!("unqualified-search-registries = [\"docker.io\"]\n{}", entries.collect::<String>())

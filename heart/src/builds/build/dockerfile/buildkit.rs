@@ -43,9 +43,9 @@ pub(super) struct Engine {
 
 /// A flag that older engines lack.
 struct NewerFlag {
-    /// The first engine that has it.
+    /// The first engine that has the flag.
     since: u32,
-    /// True if the standard frontend adds it to older engines.
+    /// True if the standard frontend adds the flag to older engines.
     is_in_frontend: bool,
     alternative: &'static str,
 }
@@ -86,14 +86,15 @@ impl Engine {
 
     pub(super) async fn recipe(&self, build: &DockerfileBuild<'_>, text: &str) -> Result<Recipe, Failure> {
         let instructions = parse(text);
-        let (text, named) = normalize(text, &instructions);
+        let (text, named_frontend) = normalize(text, &instructions);
         let differences = instructions.iter().filter_map(|instruction| {
             let difference = self.difference(instruction, build)?;
             Some(format!("{}:{}: {difference}", build.file, instruction.line))
         });
         let mut notices: Vec<String> = differences.take(DIFFERENCES_LISTED).collect();
+
         let is_built_in = self.check(&instructions, None).is_ok();
-        let mut frontend = named.or_else(|| (!is_built_in).then(|| format!("{FRONTEND}:1")));
+        let mut frontend = named_frontend.or_else(|| (!is_built_in).then(|| format!("{FRONTEND}:1")));
         if let Some(name) = &frontend
             && is_standard(name)
             && !can_fetch(name, build.registries).await
@@ -104,56 +105,66 @@ impl Engine {
         }
         self.check(&instructions, frontend.as_deref()).map_err(|refusal| build.refused(&refusal))?;
 
-        // Like Docker's daemon, the engine pulls through the machine's proxy. Steps get that of the application.
-        let own = std::env::vars_os().filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
-        let mut variables: Variables = own.filter(|(name, _)| proxy_key(name).is_some()).collect();
+        // Like Docker's daemon, the engine pulls through the machine's proxy. Steps get the application's proxy.
+        let mut variables: Variables = std::env::vars_os()
+            .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()))
+            .filter(|(name, _)| proxy_key(name).is_some())
+            .collect();
         variables.extend([
             ("PM_PROGRAMS".to_owned(), format!("{FETCHED_PATH}/bin:{PLUGIN_PATH}")),
             ("PM_ENGINE".to_owned(), self.major.to_string()),
             ("PM_MIRRORS".to_owned(), mirrors(build.registries)),
         ]);
         variables.extend(frontend.map(|name| ("PM_VALUE_BUILDKIT_SYNTAX".to_owned(), name)));
+
         Ok(Recipe {
             script: include_str!("buildkit.sh"),
             files: [("Dockerfile".to_owned(), text)].into(),
-            programs: self.directory.as_ref().map(|outside| Mount::read(outside, FETCHED_PATH)),
+            programs: self.directory.as_ref().map(|directory| Mount::read(directory, FETCHED_PATH)),
             variables,
             notices,
         })
     }
 
-    /// The way in which a copy differs from that of today's Docker. A refusal would stop files that have always built.
+    /// How a copy differs from today's Docker. It is only a notice: a refusal would stop files that have always built.
     fn difference(&self, instruction: &Instruction, build: &DockerfileBuild<'_>) -> Option<&'static str> {
         if !instruction.documents.is_empty() {
             return (instruction.name != "RUN" && instruction.original.ends_with("\r\n"))
                 .then_some("the file gets Unix line endings, although Docker would keep those of Windows");
         }
+
         let flag = |name| instruction.flags.iter().find_map(|flag| flag.strip_prefix(name));
         if flag("--chmod=")?.trim_start_matches('0') == "755" || self.major >= FULL_CHMOD_ENGINE {
             return None;
         }
+
         let paths: Vec<&str> = words(&instruction.arguments).collect();
         let (_destination, sources) = paths.split_last()?;
-        (flag("--from=").is_some() || !sources.iter().all(|source| build.has_file(source)))
+        let may_copy_directory = flag("--from=").is_some() || !sources.iter().all(|source| build.has_file(source));
+        may_copy_directory
             .then_some("if this creates a directory, only its content gets the mode: add `RUN chmod` for the directory")
     }
 
     /// Refuses the first flag that neither this engine nor the frontend has.
     fn check(&self, instructions: &[Instruction], frontend: Option<&str>) -> Result<(), Refusal> {
-        let mut flags =
+        let flags =
             instructions.iter().flat_map(|instruction| instruction.flags.iter().map(|flag| (instruction.line, flag)));
-        flags.try_for_each(|(line, flag)| {
-            let Some(newer) = NewerFlag::find(flag).filter(|newer| self.major < newer.since) else {
-                return Ok(());
-            };
-            let cause = match (newer.is_in_frontend, frontend) {
-                (true, Some(_)) => return Ok(()),
-                (true, None) => format!(", and the newer frontend {FRONTEND} could not be fetched"),
-                (false, _) => String::new(),
+        for (line, flag) in flags {
+            let Some(newer) = NewerFlag::find(flag) else { continue };
+            let frontend_has_flag = newer.is_in_frontend && frontend.is_some();
+            if self.major >= newer.since || frontend_has_flag {
+                continue;
+            }
+
+            let cause = if newer.is_in_frontend {
+                format!(", and the newer frontend {FRONTEND} could not be fetched")
+            } else {
+                String::new()
             };
             let reason = format!("the builder of Docker {} lacks `{flag}`{cause}: {}", self.major, newer.alternative);
-            Err(Refusal { line, reason })
-        })
+            return Err(Refusal { line, reason });
+        }
+        Ok(())
     }
 }
 
@@ -161,8 +172,7 @@ impl Engine {
 fn normalize(text: &str, instructions: &[Instruction]) -> (String, Option<String>) {
     let mut lines: Vec<String> = text.lines().map(str::to_owned).collect();
     for instruction in instructions.iter().filter(|instruction| !instruction.documents.is_empty()) {
-        let own = lines.iter_mut().skip(instruction.line - 1);
-        for line in own.take(instruction.original.lines().count()) {
+        for line in lines.iter_mut().skip(instruction.line - 1).take(instruction.original.lines().count()) {
             // Only newer frontends accept the space in `<< EOF`.
             for word in instruction.documents.iter().map(|document| &document.word) {
                 let (operator, name) = word.split_once(' ').unwrap_or_default();
@@ -172,14 +182,15 @@ fn normalize(text: &str, instructions: &[Instruction]) -> (String, Option<String
             }
         }
     }
+
     let directives: Vec<_> = text.lines().map_while(directive).collect();
-    let named = directives.iter().find(|(key, _)| key == "syntax");
+    let syntax = directives.iter().find(|(key, _)| key == "syntax");
     // The built-in frontend stops reading directives at a comment, and at `check`.
-    let kept =
+    let kept_directives =
         ["escape", "check"].into_iter().flat_map(|wanted| directives.iter().filter(move |(key, _)| key == wanted));
-    let mut header = kept.map(|(key, value)| format!("# {key}={value}"));
+    let mut header = kept_directives.map(|(key, value)| format!("# {key}={value}"));
     lines[..directives.len()].fill_with(|| header.next().unwrap_or_else(|| "#".to_owned()));
-    (lines.join("\n") + "\n", named.map(|(_, value)| (*value).to_owned()))
+    (lines.join("\n") + "\n", syntax.map(|(_, value)| (*value).to_owned()))
 }
 
 /// The key and the value of a line such as `# syntax=docker/dockerfile:1`.
@@ -198,9 +209,10 @@ async fn can_fetch(name: &str, registries: &[RegistryAccess]) -> bool {
     let ask = || async move {
         let image = RemoteImage::new(name, registries)?;
         let digest = image.digest().await?;
-        // A pinned name has its digest without a request. For others, the manifest would count as one more pull.
+        // A pinned name has its digest without a request. For other names, the manifest would count as one more pull.
         if name.contains('@') { image.manifest(&digest).await.map(drop) } else { Ok(()) }
     };
+
     for _ in 0..FRONTEND_ATTEMPTS {
         if let Ok(answer) = tokio::time::timeout(FRONTEND_TIMEOUT, Box::pin(ask())).await {
             return answer.is_ok();
@@ -211,8 +223,7 @@ async fn can_fetch(name: &str, registries: &[RegistryAccess]) -> bool {
 
 /// The mirrors as a source policy, because the engine's own setting covers only Docker Hub, and no login.
 fn mirrors(registries: &[RegistryAccess]) -> String {
-    let mirrored = registries.iter().filter(|access| access.host() != access.registry);
-    let rules = mirrored.map(|access| {
+    let rules = registries.iter().filter(|access| access.host() != access.registry).map(|access| {
         json!({
             "action": "CONVERT",
             "selector": { "identifier": format!("docker-image://{}/*", access.registry) },
@@ -229,10 +240,12 @@ pub(super) fn explain(mut failure: Failure, file: &str) -> Failure {
         return failure;
     };
     let error = error.trim().trim_start_matches("build: failed to ").trim_start_matches("solve: ");
+
     let (before, place) = match before.rsplit_once("\nDockerfile:") {
         Some((before, line)) if line.parse::<usize>().is_ok() => (before, format!("{file}:{line}")),
         Some(_) | None => (before, file.to_owned()),
     };
+
     failure.message = format!("{place}: {error}");
     before.trim_start().clone_into(&mut failure.output_tail);
     failure
@@ -267,9 +280,9 @@ mod tests {
         let text =
             "# SYNTAX = docker/dockerfile:1\r\n#check=skip=all\n#escape=`\nFROM a\nRUN cat << 'E F'\r\n<< 'E F'\nE F";
 
-        let (normal, frontend) = normalize(text, &parse(text));
+        let (normalized, frontend) = normalize(text, &parse(text));
 
-        assert_eq!(normal, "# escape=`\n# check=skip=all\n#\nFROM a\nRUN cat <<'E F'\n<< 'E F'\nE F\n");
+        assert_eq!(normalized, "# escape=`\n# check=skip=all\n#\nFROM a\nRUN cat <<'E F'\n<< 'E F'\nE F\n");
         assert!(is_standard(&frontend.unwrap()) && !is_standard("acme/dockerfile:1"));
         assert_eq!(normalize("# comment\n# syntax=late\n", &[]).1, None);
     }

@@ -1,5 +1,5 @@
-//! The variables of a builder's script. Those of the application get a prefix, so that `PATH` and the like do not
-//! concern the builder.
+//! The variables of a builder's script. The application's variables get a prefix, so that `PATH` and the like do not
+//! affect the builder.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,19 +16,30 @@ use crate::process::shim::Secrets;
 /// The name under which clients look for the login of Docker Hub.
 const DOCKER_HUB_LOGIN: &str = "https://index.docker.io/v1/";
 
+/// The values that a Dockerfile can use.
+pub(super) struct BuildValues {
+    pub(super) arguments: Variables,
+    secrets: Variables,
+}
+
 impl DockerfileBuild<'_> {
-    /// The build arguments, and the secrets.
-    pub(super) fn values(&self) -> (Variables, Variables) {
-        let all = self.arguments.iter().chain(&self.assigned.env);
-        all.filter(|(name, _)| !name.starts_with(REGISTRY_PREFIX))
+    /// Divides the manifest's arguments and the application's variables into build arguments and secrets.
+    pub(super) fn values(&self) -> BuildValues {
+        let (arguments, secrets): (Variables, Variables) = self
+            .arguments
+            .iter()
+            .chain(&self.assigned.env)
+            .filter(|(name, _)| !name.starts_with(REGISTRY_PREFIX))
             .map(|(name, value)| (name.clone(), value.clone()))
-            .partition(|(name, _)| !self.assigned.secrets.contains(name))
+            .partition(|(name, _)| !self.assigned.secrets.contains(name));
+        BuildValues { arguments, secrets }
     }
 
     pub(super) fn environment(&self, recipe: &Recipe) -> (Variables, Secrets) {
-        let (arguments, secrets) = self.values();
+        let BuildValues { arguments, secrets } = self.values();
         let path = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin";
         let mut variables = for_own_script(&self.assigned.subject, path);
+
         let notices = recipe.notices.iter().cloned().chain(withheld_secrets(recipe, &secrets));
         variables.extend([
             ("PM_NOTICES".to_owned(), notices.map(|text| ["notice: ", &text, "\n"].concat()).collect()),
@@ -38,24 +49,34 @@ impl DockerfileBuild<'_> {
             variables.extend(values.into_iter().map(|(name, value)| (format!("{prefix}{name}"), value)));
         }
         variables.extend(recipe.variables.clone());
-        let hidden = variables.iter().filter(|(name, value)| {
-            *name == "PM_CLIENT" || name.starts_with("PM_SECRET_") || proxy_key(name).is_some() && value.contains('@')
-        });
-        let hidden: BTreeSet<String> = hidden.map(|(name, _)| name.clone()).collect();
-        let secrets = Secrets::part(&mut variables, &hidden);
+
+        let hidden: BTreeSet<String> = variables
+            .iter()
+            .filter(|(name, value)| {
+                let is_proxy_with_login = proxy_key(name).is_some() && value.contains('@');
+                *name == "PM_CLIENT" || name.starts_with("PM_SECRET_") || is_proxy_with_login
+            })
+            .map(|(name, _)| name.clone())
+            .collect();
+        let secrets = Secrets::extract_from(&mut variables, &hidden);
         (variables, secrets)
     }
 
     /// Docker's `config.json`, with the logins, and with the proxies that must not be in a list of arguments.
     fn client_settings(&self, secrets: &Variables) -> String {
-        let logins = self.registries.iter().filter_map(|access| {
-            let (name, password) = access.login.as_ref()?;
-            let auth = BASE64_STANDARD.encode(format!("{name}:{}", password.reveal()));
-            let host = if access.host() == DOCKER_HUB { DOCKER_HUB_LOGIN } else { access.host() };
-            Some((host, json!({ "auth": auth })))
-        });
-        let proxies = secrets.iter().filter_map(|(name, value)| Some((proxy_key(name)?, value)));
-        let (logins, proxies): (BTreeMap<_, _>, BTreeMap<_, _>) = (logins.collect(), proxies.collect());
+        let logins: BTreeMap<_, _> = self
+            .registries
+            .iter()
+            .filter_map(|access| {
+                let (name, password) = access.login.as_ref()?;
+                let auth = BASE64_STANDARD.encode(format!("{name}:{}", password.reveal()));
+                let host = if access.host() == DOCKER_HUB { DOCKER_HUB_LOGIN } else { access.host() };
+                Some((host, json!({ "auth": auth })))
+            })
+            .collect();
+        let proxies: BTreeMap<_, _> =
+            secrets.iter().filter_map(|(name, value)| Some((proxy_key(name)?, value))).collect();
+
         json!({ "auths": logins, "proxies": { "default": proxies } }).to_string()
     }
 }
@@ -70,8 +91,9 @@ pub(super) fn proxy_key(variable: &str) -> Option<String> {
 /// Notices about secrets that an `ARG` names. They are never build arguments, which the image would record.
 fn withheld_secrets(recipe: &Recipe, secrets: &Variables) -> BTreeSet<String> {
     let instructions = recipe.files.get("Dockerfile").map(|text| parse(text)).unwrap_or_default();
-    let declarations = instructions.iter().filter(|instruction| instruction.name == "ARG");
-    declarations
+    instructions
+        .iter()
+        .filter(|instruction| instruction.name == "ARG")
         .flat_map(|instruction| words(&instruction.arguments))
         .filter_map(|word| word.split('=').next())
         .filter(|name| secrets.contains_key(*name) && proxy_key(name).is_none())

@@ -11,14 +11,21 @@ use common::api::{LOG_OFFSET, jobs};
 
 use super::*;
 
-/// A job's log, and how many responses to lose before one arrives.
-type Log = Arc<Mutex<(Vec<u8>, u32)>>;
+/// The state of the log server.
+struct LogState {
+    /// The job's log.
+    bytes: Vec<u8>,
+    /// How many responses to lose before a response arrives.
+    responses_to_lose: u32,
+}
+
+type Log = Arc<Mutex<LogState>>;
 
 #[tokio::test]
 async fn chunk_resent_after_a_lost_response_is_logged_once() {
     let directory = tempfile::tempdir().unwrap();
     let output = log::segment_path(directory.path(), 0);
-    let log: Log = Arc::new(Mutex::new((Vec::new(), 1)));
+    let log: Log = Arc::new(Mutex::new(LogState { bytes: Vec::new(), responses_to_lose: 1 }));
     let routes = axum::Router::new().route(jobs::LOG.path, axum::routing::post(append)).with_state(Arc::clone(&log));
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let endpoint = format!("http://{}", listener.local_addr().unwrap());
@@ -27,25 +34,26 @@ async fn chunk_resent_after_a_lost_response_is_logged_once() {
     let mut forwarder = Forwarder::new(client, JobId(1), directory.path().to_owned());
 
     fs::write(&output, "one\n").unwrap();
-    assert_eq!(forwarder.send_chunk().await, SendOutcome::Nothing, "the response is lost");
+    assert_eq!(forwarder.send_chunk().await, SendOutcome::Failed, "the response is lost");
     fs::write(&output, "one\ntwo\n").unwrap();
-    while forwarder.send_chunk().await != SendOutcome::Everything {}
+    while forwarder.send_chunk().await != SendOutcome::NothingLeft {}
 
-    assert_eq!(log.lock().unwrap().0, b"one\ntwo\n");
+    assert_eq!(log.lock().unwrap().bytes, b"one\ntwo\n");
 }
 
 async fn append(State(log): State<Log>, Query(query): Query<BTreeMap<String, u64>>, chunk: Bytes) -> Response {
     let mut log = log.lock().unwrap();
-    let length = log.0.len() as u64;
+    let length = log.bytes.len() as u64;
     if query["offset"] != length {
         let header = [(LOG_OFFSET, length.to_string())];
         return (StatusCode::CONFLICT, header).into_response();
     }
-    log.0.extend_from_slice(&chunk);
-    if log.1 > 0 {
-        log.1 -= 1;
+
+    log.bytes.extend_from_slice(&chunk);
+    if log.responses_to_lose > 0 {
+        log.responses_to_lose -= 1;
         return StatusCode::INTERNAL_SERVER_ERROR.into_response();
     }
-    let header = [(LOG_OFFSET, log.0.len().to_string())];
+    let header = [(LOG_OFFSET, log.bytes.len().to_string())];
     (StatusCode::NO_CONTENT, header).into_response()
 }

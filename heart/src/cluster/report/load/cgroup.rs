@@ -5,7 +5,7 @@
 
 use std::path::Path;
 
-use crate::machine::control_groups::{number, second_version, used_memory, v1_paths};
+use crate::machine::control_groups::{number, used_memory, v1_paths, v2_path};
 use crate::machine::memory::limit_file;
 
 /// Version 1 shows a number near this if there is no limit.
@@ -23,27 +23,37 @@ pub(super) struct Memory {
 impl Memory {
     /// Reads the groups of the process whose `/proc/self/cgroup` is `memberships`.
     pub(super) fn read(memberships: &str, root: &Path) -> Self {
-        let first = v1_paths(memberships, root).and_then(|mut groups| groups.remove("memory"));
-        let (version, deepest) = match first {
+        let v1_group = v1_paths(memberships, root).and_then(|mut groups| groups.remove("memory"));
+        let (version, deepest) = match v1_group {
             Some(group) => (1, group),
-            None => (2, second_version(memberships, root)),
+            None => (2, v2_path(memberships, root)),
         };
-        deepest
+
+        let limited_groups: Vec<LimitedGroup> = deepest
             .ancestors()
             .take_while(|level| level.starts_with(root))
-            .filter_map(|level| limit_and_available(level, version))
-            .fold(Self::default(), |tightest, (limit, available)| Self {
-                limit: Some(tightest.limit.map_or(limit, |other| other.min(limit))),
-                available: Some(tightest.available.map_or(available, |other| other.min(available))),
-            })
+            .filter_map(|level| LimitedGroup::read(level, version))
+            .collect();
+        Self {
+            limit: limited_groups.iter().map(|group| group.limit).min(),
+            available: limited_groups.iter().map(|group| group.available).min(),
+        }
     }
 }
 
-/// The limit and the free memory of a group, if it has a limit.
-fn limit_and_available(group: &Path, version: u32) -> Option<(u64, u64)> {
-    let limit = number(&group.join(limit_file(version))).filter(|limit| *limit < UNLIMITED)?;
-    let used = used_memory(group, version).unwrap_or(0);
-    Some((limit, limit.saturating_sub(used)))
+/// The memory of one group that has a limit, in bytes.
+struct LimitedGroup {
+    limit: u64,
+    available: u64,
+}
+
+impl LimitedGroup {
+    /// Reads a group; none if it has no limit.
+    fn read(group: &Path, version: u32) -> Option<Self> {
+        let limit = number(&group.join(limit_file(version))).filter(|limit| *limit < UNLIMITED)?;
+        let used = used_memory(group, version).unwrap_or(0);
+        Some(Self { limit, available: limit.saturating_sub(used) })
+    }
 }
 
 #[cfg(test)]

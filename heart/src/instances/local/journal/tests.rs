@@ -32,9 +32,9 @@ fn an_entry_that_did_not_change_is_not_written_again() {
     let (mut journal, _) = Journal::open(&path).unwrap();
     journal.record(InstanceId(1), Some(&entry)).blocking_recv().unwrap();
 
-    let mut again = journal.record(InstanceId(1), Some(&entry));
+    let mut second_write = journal.record(InstanceId(1), Some(&entry));
 
-    assert_eq!(again.try_recv(), Ok(()));
+    assert_eq!(second_write.try_recv(), Ok(()));
 }
 
 #[test]
@@ -45,6 +45,7 @@ fn invalid_entry_is_dropped_and_the_others_are_kept() {
     let (mut journal, _) = Journal::open(&path).unwrap();
     journal.record(InstanceId(1), Some(&entry)).blocking_recv().unwrap();
     drop(journal);
+
     let database = open(&path).unwrap();
     let transaction = database.begin_write().unwrap();
     transaction.open_table(INSTANCES).unwrap().insert(2, &b"{\"package\": 7"[..]).unwrap();
@@ -77,6 +78,7 @@ async fn a_change_is_written_once_a_full_disk_has_room_again() {
 
     let in_time = tokio::time::timeout(RETRY_AFTER * 10, written).await;
     in_time.expect("there is room again").unwrap();
+
     drop(journal);
     let (_journal, entries) = Journal::open(&disk.path().join("journal.redb")).unwrap();
     assert_eq!(entries, BTreeMap::from([(InstanceId(1), entry)]));

@@ -104,8 +104,10 @@ fn backoff_resets_after_a_stable_run() {
 
     local.reset_restarts(Moment(299_999));
     assert_eq!(local_instance(&local).entry.restarts, 4);
+
     local.reset_restarts(Moment(300_000));
     assert_eq!(local_instance(&local).entry.restarts, 0);
+
     end(&mut local, FailureCode::Exited, Moment(300_001));
     assert_eq!(local_instance(&local).retry_at, Some(Moment(300_001)));
 }
@@ -147,6 +149,7 @@ fn failed_check_remains_the_reason_after_the_process_exits() {
     let (mut local, assigned) = node();
     launch(&mut local, &assigned, Moment(0));
     let run = run(&local);
+
     local.apply(
         Event::CheckFailed { instance: ONE, run, failure: failure(FailureCode::NotListening, "silent") },
         Moment(20_000),
@@ -154,8 +157,8 @@ fn failed_check_remains_the_reason_after_the_process_exits() {
     local.begin_stop(ONE, Moment(50_000));
     end(&mut local, FailureCode::Exited, Moment(20_010));
 
-    let found = local_instance(&local).entry.failure.clone().unwrap();
-    assert_eq!(found.code, FailureCode::NotListening);
+    let reason = local_instance(&local).entry.failure.clone().unwrap();
+    assert_eq!(reason.code, FailureCode::NotListening);
     assert_eq!(local_instance(&local).retry_at, Some(Moment(21_010)));
 }
 
@@ -173,10 +176,11 @@ fn instance_that_stops_listening_is_restarted() {
     local.apply(silent, Moment(40_000));
 
     assert_eq!(planned(&local, Moment(40_000)), [HeartAction::Stop(ONE)]);
+
     local.begin_stop(ONE, Moment(80_000));
     end(&mut local, FailureCode::Exited, Moment(40_010));
-    let found = local_instance(&local).entry.failure.clone().unwrap();
-    assert_eq!(found.code, FailureCode::NotListening);
+    let reason = local_instance(&local).entry.failure.clone().unwrap();
+    assert_eq!(reason.code, FailureCode::NotListening);
     let retry_at = local_instance(&local).retry_at.unwrap();
     assert_eq!(planned(&local, retry_at), [HeartAction::Launch(ONE)]);
 }
@@ -194,8 +198,8 @@ fn port_conflict_switches_ports_and_fails_only_on_the_third_try() {
     }
 
     assert_eq!(ports, [100, 101, 102]);
-    let found = local_instance(&local).entry.failure.clone().unwrap();
-    assert_eq!(found.code, FailureCode::PortTaken);
+    let reason = local_instance(&local).entry.failure.clone().unwrap();
+    assert_eq!(reason.code, FailureCode::PortTaken);
     assert_eq!(local_instance(&local).retry_at, Some(Moment(1000)));
 }
 
@@ -207,8 +211,8 @@ fn a_range_without_a_free_port_is_a_failure() {
 
     assert!(refused.is_err());
     let instance = local_instance(&local);
-    let found = instance.entry.failure.clone().unwrap();
-    assert_eq!(found.code, FailureCode::NoPort);
+    let reason = instance.entry.failure.clone().unwrap();
+    assert_eq!(reason.code, FailureCode::NoPort);
     assert_eq!(instance.work, None);
     assert_eq!(instance.retry_at, Some(Moment(1005)));
 }
@@ -253,6 +257,7 @@ fn a_removed_instance_gives_its_port_back() {
     local.apply(Event::Removed { instance: ONE, is_gone: false }, Moment(5));
     assert!(!local_instance(&local).is_removable(Moment(6)));
     assert!(local_instance(&local).is_removable(Moment(1005)));
+
     local.begin_remove(ONE);
     local.apply(Event::Removed { instance: ONE, is_gone: true }, Moment(1005));
 
@@ -265,6 +270,7 @@ fn cancelled_work_is_not_a_failure() {
     let (mut local, assigned) = node();
     local.begin_launch(&assigned, ALL_FREE, Moment(0)).unwrap();
     local.begin_cancel(ONE);
+
     local.apply(Event::Launched { instance: ONE, outcome: Err(failure(FailureCode::Aborted, "given up")) }, Moment(1));
 
     assert_eq!(local_instance(&local).entry.failure, None);
@@ -291,7 +297,7 @@ fn instance_that_has_started_meanwhile_keeps_its_tmp() {
     launch(&mut local, &assigned, Moment(0));
     let before = local.clone();
 
-    let event = Event::DiskShort { instance: ONE, pid: None, failure: failure(FailureCode::Disk, "full") };
+    let event = Event::DiskNearlyFull { instance: ONE, pid: None, failure: failure(FailureCode::Disk, "full") };
     local.apply(event, Moment(1));
 
     assert_eq!(local, before);

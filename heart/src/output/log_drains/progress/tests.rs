@@ -60,8 +60,7 @@ impl Drain {
     fn send(&mut self) -> Vec<String> {
         let batch = self.progress.next_batch(&self.directories).unwrap();
         self.progress.advance(&batch);
-        let lines = batch.into_iter().flat_map(|excerpt| excerpt.lines);
-        lines.map(|line| line.text).collect()
+        batch.into_iter().flat_map(|excerpt| excerpt.lines).map(|line| line.text).collect()
     }
 }
 

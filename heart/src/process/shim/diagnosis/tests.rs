@@ -59,11 +59,13 @@ fn missing_program_is_reported_with_the_path() {
     let path = fixture.path();
 
     assert_eq!(fixture.explain("python").unwrap(), format!("there is no `python` in the PATH of this node, {path}"));
+
     fixture.file("bin/python3", "");
     assert_eq!(
         fixture.explain("python").unwrap(),
         format!("there is no `python` in the PATH of this node, {path}; there is a `python3`")
     );
+
     fixture.file("code/run.sh", "");
     assert!(fixture.explain("run.sh").unwrap().ends_with("`./run.sh`"));
     assert_eq!(fixture.explain("bin/serve").unwrap(), "there is no file `bin/serve`");
@@ -74,6 +76,7 @@ fn missing_interpreter_is_reported() {
     let fixture = Fixture::new();
     let path = fixture.path();
     fixture.file("bin/python3", "");
+
     for (first_line, reason) in [
         (
             "#!/usr/bin/python2 -u",
@@ -81,21 +84,30 @@ fn missing_interpreter_is_reported() {
         ),
         (
             "#! /usr/bin/env python",
-            format!("`app.py` asks for `python` in its first line, but there is no `python` in the PATH of this node, {path}; there is a `python3`"),
+            format!(
+                "`app.py` asks for `python` in its first line, but there is no `python` in the PATH of this node, \
+                 {path}; there is a `python3`"
+            ),
         ),
         (
             "#!/usr/bin/env -S python -u",
-            format!("`app.py` asks for `python` in its first line, but there is no `python` in the PATH of this node, {path}; there is a `python3`"),
+            format!(
+                "`app.py` asks for `python` in its first line, but there is no `python` in the PATH of this node, \
+                 {path}; there is a `python3`"
+            ),
         ),
         (
             "#!/usr/bin/env python3 -u",
-            "`env` reads `python3 -u` in the first line of `app.py` as a single name: write `#!/usr/bin/env -S python3 -u`".to_owned(),
+            "`env` reads `python3 -u` in the first line of `app.py` as a single name: \
+             write `#!/usr/bin/env -S python3 -u`"
+                .to_owned(),
         ),
     ] {
         fixture.file("code/app.py", format!("{first_line}\nprint()\n"));
 
         assert_eq!(fixture.explain("./app.py"), Some(reason), "{first_line}");
     }
+
     fixture.file("code/app.py", "#!/usr/bin/env python3\n");
     assert_eq!(fixture.explain("./app.py"), None);
 }
@@ -111,6 +123,7 @@ fn windows_line_endings_are_distinguished_from_a_missing_interpreter() {
         let expected = "the first line of `start` has a Windows line ending";
         assert!(reason.starts_with(expected), "{reason}");
     }
+
     fixture.file("code/start", b"\xef\xbb\xbf#!/bin/sh\n");
     assert!(fixture.explain("./start").unwrap().contains("byte order mark"));
 }
@@ -131,7 +144,8 @@ fn file_that_is_not_a_program_is_reported_with_its_type() {
         ("./empty", "`empty` is empty"),
         (
             "./text",
-            "`text` does not name its interpreter: begin it with a line such as `#!/bin/sh`, or start the command with the interpreter",
+            "`text` does not name its interpreter: begin it with a line such as `#!/bin/sh`, or start the command \
+             with the interpreter",
         ),
     ] {
         assert_eq!(fixture.explain(program).as_deref(), Some(reason));

@@ -30,9 +30,9 @@ const LOOKUP_INTERVAL: Duration = Duration::from_secs(30);
 /// The longest delay of a start by a name server. A name matters only if it leads to a node.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Link-local addresses with the metadata of most clouds, that of Alibaba and Azure, and those for many machines.
+/// Link-local addresses with the metadata of most clouds, the metadata of Alibaba and Azure, and multicast addresses.
 const CLOSED_V4: &str = "169.254.0.0/16, 100.100.100.200, 168.63.129.16, 0.0.0.0/8, 224.0.0.0/3";
-/// The same for IPv6, with the metadata of AWS, Google, Oracle, Scaleway and Linode.
+/// The link-local and multicast addresses of IPv6, and the metadata of AWS, Google, Oracle, Scaleway and Linode.
 const CLOSED_V6: &str =
     "fe80::/10, ff00::/8, fd00:ec2::254, fd20:ce::254, fd00:c1::a9fe:a9fe, fd00:42::42, fd00:a9fe:a9fe::1";
 
@@ -57,6 +57,7 @@ impl BoundaryKeeper {
             file: CachedFile::new(confined.boundary_file.clone()),
             installed: Mutex::default(),
         });
+
         let mut servers = ServerAddresses::new();
         keeper.look_up(&mut servers).await;
         keeper.update(&servers).await?;
@@ -87,19 +88,20 @@ impl BoundaryKeeper {
 
     /// Looks up the offered servers. A name keeps its last addresses if that fails.
     async fn look_up(&self, servers: &mut ServerAddresses) {
-        let names = self.confined.offered_servers.iter().cloned();
-        let lookups = names.map(|name| async move {
-            let found = timeout(LOOKUP_TIMEOUT, lookup_host(name.clone())).await;
-            Some((name, found.ok()?.ok()?.collect()))
+        let lookups = self.confined.offered_servers.iter().cloned().map(|name| async move {
+            let addresses = timeout(LOOKUP_TIMEOUT, lookup_host(name.clone())).await;
+            Some((name, addresses.ok()?.ok()?.collect()))
         });
         servers.extend(join_all(lookups).await.into_iter().flatten());
     }
 
     async fn update(&self, servers: &ServerAddresses) -> io::Result<()> {
-        let of_node = self.file.get().ok_or_else(|| io::Error::other("the addresses of the cluster are unknown"))?;
-        let mut wanted = Boundary::clone(&of_node);
+        let node_boundary =
+            self.file.get().ok_or_else(|| io::Error::other("the addresses of the cluster are unknown"))?;
+        let mut wanted = Boundary::clone(&node_boundary);
         wanted.open.extend(servers.values().flatten());
         wanted.open.retain(|open| !open.ip().is_loopback() || !self.confined.own_ports.contains(&open.port()));
+
         if self.installed.lock().as_ref() != Some(&wanted) {
             let rules = rules(&wanted);
             self.netns.run(move || run_tool("nft", &["-f", "-"], &rules)).await?;
@@ -111,11 +113,15 @@ impl BoundaryKeeper {
 
 /// The commands of `nft` that replace the table. Connections to peers have been redirected before the filter.
 ///
-/// Established connections get no shortcut, because a new boundary must also cut those that it forbids.
+/// Established connections get no shortcut, because a new boundary must also cut the connections that it forbids.
 fn rules(boundary: &Boundary) -> String {
     let open = |is_wanted: fn(&IpAddr) -> bool| -> Vec<String> {
-        let wanted = boundary.open.iter().filter(|open| is_wanted(&open.ip()));
-        wanted.map(|open| format!("{} . {}", open.ip(), open.port())).collect()
+        boundary
+            .open
+            .iter()
+            .filter(|open| is_wanted(&open.ip()))
+            .map(|open| format!("{} . {}", open.ip(), open.port()))
+            .collect()
     };
     let closed = |is_wanted: fn(&IpAddr) -> bool| -> Vec<String> {
         boundary.closed.iter().copied().filter(is_wanted).map(|ip| ip.to_string()).collect()
@@ -125,12 +131,14 @@ fn rules(boundary: &Boundary) -> String {
         [] => String::new(),
         elements => format!("{key} {{ {} }} {action}", elements.join(", ")),
     };
+
     let to_node =
         rule("ip daddr . tcp dport", open(|ip| ip.is_ipv4() && ip.is_loopback()), &format!("dnat ip to {RELAY}"));
     let open_v4 = rule("meta l4proto { 6, 17 } ip daddr . th dport", open(IpAddr::is_ipv4), "accept");
     let open_v6 = rule("meta l4proto { 6, 17 } ip6 daddr . th dport", open(IpAddr::is_ipv6), "accept");
     let nodes_v4 = rule("ip daddr", closed(IpAddr::is_ipv4), "goto closed");
     let nodes_v6 = rule("ip6 daddr", closed(IpAddr::is_ipv6), "goto closed");
+
     format!(
         "table inet paasmaker-boundary
         delete table inet paasmaker-boundary

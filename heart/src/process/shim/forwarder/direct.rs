@@ -16,7 +16,7 @@ use tokio::time::{Instant, timeout};
 use super::NetnsThread;
 use crate::machine::listening::{PEERS, has_listener};
 use crate::machine::tools::run_tool;
-use crate::process::shim::interfaces;
+use crate::process::shim::interfaces::{self, DirectPath};
 
 /// The address of the path that tests the firewall. It leads to the forwarder, because servers log empty connections.
 const PROBE: SocketAddrV4 = SocketAddrV4::new(PEERS, 1);
@@ -25,13 +25,10 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 /// The kernel connects within microseconds, unless it drops the packet.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(50);
 
-/// An address inside, with its port on the machine.
-type Path = (SocketAddrV4, u16);
-
 /// The direct paths of one own network.
 pub(super) struct DirectPaths {
     netns: NetnsThread,
-    installed: Vec<Path>,
+    installed: Vec<DirectPath>,
     probe_listener: Option<TcpListener>,
     next_probe: Instant,
     is_passable: bool,
@@ -40,7 +37,7 @@ pub(super) struct DirectPaths {
     /// Whether connections can be cut, which not every kernel supports; none until a standby needs it.
     can_cut: Option<bool>,
     /// The paths to primaries, on which connections may be open.
-    to_primaries: BTreeSet<Path>,
+    to_primaries: BTreeSet<DirectPath>,
 }
 
 impl DirectPaths {
@@ -59,13 +56,9 @@ impl DirectPaths {
 
     /// Opens and closes paths. Returns false if another call must follow soon.
     pub(super) async fn update(&mut self, peers: &[(Ipv4Addr, Peer)]) -> bool {
-        let paths = |port_of: &dyn Fn(&Peer) -> Option<u16>| -> Vec<Path> {
-            let path =
-                |(address, peer): &(Ipv4Addr, Peer)| Some((SocketAddrV4::new(*address, peer.port), port_of(peer)?));
-            peers.iter().filter_map(path).collect()
-        };
-        let mut wanted = paths(&|peer| peer.local_port);
-        let primaries = paths(&|peer| local_primary(peer, self.node));
+        let mut wanted = paths_to(peers, |peer| peer.local_port);
+        let primaries = paths_to(peers, |peer| local_primary(peer, self.node));
+
         let is_needed = !wanted.is_empty() || !primaries.is_empty();
         let is_probe_due = self.next_probe <= Instant::now();
         if is_needed && is_probe_due {
@@ -75,21 +68,25 @@ impl DirectPaths {
             wanted.extend(&primaries);
             self.to_primaries.extend(&primaries);
         }
-        wanted.retain(|(_, port)| self.is_passable && has_listener(*port).unwrap_or(false));
-        self.install(wanted, &primaries).await.is_ok() && (is_probe_due || !is_needed)
+
+        wanted.retain(|path| self.is_passable && has_listener(path.machine_port).unwrap_or(false));
+        let is_installed = self.install(wanted, &primaries).await.is_ok();
+        let is_probe_pending = is_needed && !is_probe_due;
+        is_installed && !is_probe_pending
     }
 
     /// Replaces the paths, and cuts the connections to former primaries.
-    async fn install(&mut self, wanted: Vec<Path>, primaries: &[Path]) -> io::Result<()> {
+    async fn install(&mut self, wanted: Vec<DirectPath>, primaries: &[DirectPath]) -> io::Result<()> {
         if wanted != self.installed {
             let paths = wanted.clone();
             self.netns.run(move || interfaces::set_paths("servers", &paths)).await?;
             self.installed = wanted;
         }
+
         while let Some(&former) = self.to_primaries.iter().find(|path| !primaries.contains(path)) {
             // A server that has only lost its standby keeps its path.
             if !self.installed.contains(&former) {
-                self.cut(former.0).await?;
+                self.cut(former.inside).await?;
             }
             self.to_primaries.remove(&former);
         }
@@ -102,37 +99,52 @@ impl DirectPaths {
         self.netns.run(cut).await.map(drop)
     }
 
-    /// Tests the firewall, and once whether connections to primaries could be cut.
-    async fn probe(&mut self, primaries: &[Path]) {
+    /// Tests the firewall, and tests once whether connections to primaries could be cut.
+    async fn probe(&mut self, primaries: &[DirectPath]) {
         let connection = self.connect_to_probe().await;
         self.is_passable = connection.is_ok();
         self.next_probe = Instant::now() + PROBE_INTERVAL;
+
         if let Ok((client, _server)) = connection
             && self.can_cut.is_none()
             && !primaries.is_empty()
         {
-            self.can_cut = Some(self.cut(PROBE).await.is_ok() && client.peer_addr().is_err());
+            let has_tool_succeeded = self.cut(PROBE).await.is_ok();
+            let is_disconnected = has_tool_succeeded && client.peer_addr().is_err();
+            self.can_cut = Some(is_disconnected);
         }
     }
 
-    /// Both ends of a connection through the firewall.
+    /// Connects through the firewall. Returns the client's end and the server's end.
     async fn connect_to_probe(&mut self) -> io::Result<(TcpStream, TcpStream)> {
         let listener = match &mut self.probe_listener {
             Some(listener) => listener,
             empty @ None => {
                 let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
-                let path = (PROBE, listener.local_addr()?.port());
+                let path = DirectPath { inside: PROBE, machine_port: listener.local_addr()?.port() };
                 self.netns.run(move || interfaces::set_paths("probe", &[path])).await?;
                 empty.insert(listener)
             }
         };
+
         let socket = self.netns.socket(PROBE.into()).await?;
-        // A reset leaves no socket behind for a minute.
+        // Close with a reset, so that no socket stays behind for a minute.
         socket2::SockRef::from(&socket).set_linger(Some(Duration::ZERO))?;
         let connected = async { tokio::try_join!(socket.connect(PROBE.into()), listener.accept()) };
         let (client, (server, _)) = timeout(PROBE_TIMEOUT, connected).await??;
         Ok((client, server))
     }
+}
+
+/// The paths to the peers for which `port_of` returns a port of this machine.
+fn paths_to(peers: &[(Ipv4Addr, Peer)], port_of: impl Fn(&Peer) -> Option<u16>) -> Vec<DirectPath> {
+    let mut paths = Vec::new();
+    for (address, peer) in peers {
+        if let Some(machine_port) = port_of(peer) {
+            paths.push(DirectPath { inside: SocketAddrV4::new(*address, peer.port), machine_port });
+        }
+    }
+    paths
 }
 
 /// The port of a database with a standby, if its primary is on this node.

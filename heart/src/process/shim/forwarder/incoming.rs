@@ -38,7 +38,7 @@ struct ProgramPorts {
     netns: NetnsThread,
     /// The address of the type's port, while the program listens there.
     main: Mutex<Option<SocketAddr>>,
-    /// The ports of its TCP services.
+    /// The ports of the program's TCP services.
     declared: Vec<u16>,
     /// The file that tells the heart of a full queue.
     overload_marker: PathBuf,
@@ -47,7 +47,7 @@ struct ProgramPorts {
     activity: Activity,
 }
 
-/// Begins to accept connections. Returns the signal that they give.
+/// Begins to accept connections. Returns the signal that each connection raises.
 pub(super) fn start(network: &Network, netns: &NetnsThread) -> Activity {
     let listener = local::listen(&network.directory, local::FORWARDER_SOCKET);
     // The heart nudges only instances, and not builds or one-off commands.
@@ -61,6 +61,7 @@ pub(super) fn start(network: &Network, netns: &NetnsThread) -> Activity {
         may_be_full: AtomicBool::new(true),
         activity: activity.clone(),
     });
+
     if let Some((outside, port)) = network.incoming {
         tokio::spawn(Arc::clone(&ports).mirror(outside, port));
     }
@@ -70,20 +71,24 @@ pub(super) fn start(network: &Network, netns: &NetnsThread) -> Activity {
             relay::serve(|| listener.accept(), |client| Arc::clone(&ports).hand_over(client)).await;
         });
     }
+
     activity
 }
 
 impl ProgramPorts {
-    /// Listens on the allocated port while the program listens on its own, so that the heart's checks see the same as
+    /// Listens on the allocated port while the program listens on its port, so that the heart's checks see the same as
     /// for any other instance.
     async fn mirror(self: Arc<Self>, outside: SocketAddr, port: u16) {
-        let (begin, mut pace) = (Instant::now(), self.activity.pace());
+        let started = Instant::now();
+        let mut pace = self.activity.pace();
         let mut serving: Option<tokio::task::JoinHandle<()>> = None;
         loop {
             // If the check itself fails, nothing changes.
             if let Ok(bound) = self.netns.run(move || listening_addresses(port)).await {
                 *self.main.lock() = choose_target(&bound).map(|address| SocketAddr::new(address, port));
-                if let Some(task) = serving.take_if(|_| bound.is_empty()) {
+                if bound.is_empty()
+                    && let Some(task) = serving.take()
+                {
                     task.abort();
                 }
                 // If another process has the port, the heart reports that.
@@ -97,6 +102,7 @@ impl ProgramPorts {
                     }));
                 }
             }
+
             if serving.is_some() {
                 if self.may_be_full.swap(false, Ordering::Relaxed) && self.report_overload(port).await {
                     self.note_connection();
@@ -104,17 +110,18 @@ impl ProgramPorts {
                 pace.wait(LISTEN_CHECK_INTERVAL).await;
                 continue;
             }
-            let delay = if begin.elapsed() < FAST_POLL_PERIOD { FAST_POLL_INTERVAL } else { SLOW_POLL_INTERVAL };
+
+            let delay = if started.elapsed() < FAST_POLL_PERIOD { FAST_POLL_INTERVAL } else { SLOW_POLL_INTERVAL };
             host::delay(delay).await;
         }
     }
 
-    /// The allocated port accepts all connections, so the heart cannot see there that the program's queue is full.
-    /// Returns true if it is.
+    /// Tells the heart whether the program's queue is full, which the heart cannot see at the allocated port, because
+    /// that port accepts all connections. Returns true if the queue is full.
     async fn report_overload(&self, port: u16) -> bool {
-        let full = self.netns.run(ports_with_full_queues).await;
-        let is_full = full.is_ok_and(|ports| ports.contains(&port));
-        // On a full disk, routers still notice the slow responses.
+        let full_ports = self.netns.run(ports_with_full_queues).await;
+        let is_full = full_ports.is_ok_and(|ports| ports.contains(&port));
+        // Errors are ignored: on a full disk, routers still notice the slow responses.
         if is_full {
             std::fs::write(&self.overload_marker, "").ok();
         } else {
@@ -132,6 +139,7 @@ impl ProgramPorts {
         // A nudge of the heart names no port.
         let port = client.read_u16().await.inspect_err(|_| self.activity.note())?;
         self.note_connection();
+
         let target = self.find(port).await?;
         let socket = self.netns.socket(target).await?;
         // If the program's queue is full, the client waits and gives up as it would for a direct connection.
@@ -139,6 +147,7 @@ impl ProgramPorts {
             connected = socket.connect(target) => local::hand_over(&client, &[connected?])?,
             closed = client.read_u8() => return closed.map(drop),
         }
+
         self.supply_spares(client, target).await
     }
 
@@ -171,7 +180,7 @@ impl ProgramPorts {
         relay::join(Stream::Left(client), server.await.map(Stream::Left)).await
     }
 
-    /// The address of a port; 0 is that of the type. An undeclared port on the loopback interface stays private.
+    /// The address of a port; 0 means the type's port. An undeclared port on the loopback interface stays private.
     async fn find(&self, port: u16) -> io::Result<SocketAddr> {
         let main = *self.main.lock();
         let target = if port == 0 || main.is_some_and(|main| main.port() == port) {
@@ -196,7 +205,7 @@ async fn requested_port(client: &mut TcpStream) -> Option<u16> {
     client.read_u16().await.ok()
 }
 
-/// The address at which to reach a program that has bound these.
+/// The address at which to reach a program that has bound these addresses.
 fn choose_target(bound: &[IpAddr]) -> Option<IpAddr> {
     let targets = bound.iter().map(|address| match address {
         IpAddr::V4(Ipv4Addr::UNSPECIFIED) => VISITOR.into(),

@@ -14,7 +14,7 @@ use super::NetnsThread;
 use crate::machine::listening::DNS_PORT;
 use crate::process::shim::relay;
 
-/// The most DNS queries at once, and the size of one.
+/// The most DNS queries at once, and the size of each.
 const QUERIES_MAX: usize = 256;
 const QUERY_MAX_BYTES: usize = 4096;
 /// The time after which resolvers have repeated a query.
@@ -27,6 +27,7 @@ pub(super) async fn start(servers: &[IpAddr], netns: &NetnsThread) -> io::Result
             relay::join(Stream::Left(client), TcpStream::connect(server).await.map(Stream::Left)).await
         };
         tokio::spawn(async move { relay::serve(|| listener.accept(), forward).await });
+
         let queries = netns.run(move || std::net::UdpSocket::bind(server)).await?;
         queries.set_nonblocking(true)?;
         tokio::spawn(relay_queries(Arc::new(UdpSocket::from_std(queries)?), server));
@@ -34,7 +35,7 @@ pub(super) async fn start(servers: &[IpAddr], netns: &NetnsThread) -> io::Result
     Ok(())
 }
 
-/// Passes DNS queries on to the name server that has the same address on the machine. Clients repeat lost ones.
+/// Passes DNS queries on to the name server that has the same address on the machine. Clients repeat lost queries.
 async fn relay_queries(listener: Arc<UdpSocket>, server: SocketAddr) {
     let permits = Arc::new(Semaphore::new(QUERIES_MAX));
     while let Ok(permit) = Arc::clone(&permits).acquire_owned().await {

@@ -33,16 +33,17 @@ const PEER_TIMEOUT: Duration = Duration::from_secs(60);
 const TARGET_TIMEOUT: Duration = Duration::from_secs(5);
 /// The longest wait for a heart that should wake an instance. Its agent may be frozen while the instance runs.
 const WAKE_TIMEOUT: Duration = Duration::from_secs(1);
-/// The pause before another attempt to connect, and the shortest between two looks at databases that can fail over or restart.
+/// The delay before another attempt to connect, and the shortest delay between two looks at databases that can fail
+/// over or restart.
 const SHORT_DELAY: Duration = Duration::from_millis(100);
-/// The shortest pause between two looks at other peers.
+/// The shortest delay between two looks at other peers.
 const LONG_DELAY: Duration = Duration::from_secs(1);
 /// The line after which `/etc/hosts` has the peers that appeared after the start.
 const ADDED_HOSTS: &str = "\n# Other applications\n";
 
 /// The peers of an own network.
 struct Peers {
-    /// In the order of their addresses. One that is no longer allowed keeps only its names.
+    /// In the order of their addresses. A peer that is no longer allowed keeps only its names.
     all: watch::Sender<Vec<Peer>>,
     file: CachedFile<Vec<Peer>>,
     dialer: Dialer,
@@ -50,6 +51,13 @@ struct Peers {
     rotation: AtomicUsize,
     /// The boundary of a confined network.
     boundary: Option<Arc<BoundaryKeeper>>,
+}
+
+/// The sandbox's `/etc/hosts`.
+struct HostsFile {
+    path: PathBuf,
+    /// The number of peers that the file has named since the start.
+    initial_peers: usize,
 }
 
 pub(super) async fn start(network: &Network, netns: &NetnsThread, activity: Activity) -> io::Result<()> {
@@ -60,31 +68,37 @@ pub(super) async fn start(network: &Network, netns: &NetnsThread, activity: Acti
     };
     let peers = Arc::new(Peers {
         boundary,
-        all: watch::Sender::new(network.peers.iter().map(|one| one.peer.clone()).collect()),
+        all: watch::Sender::new(network.peers.iter().map(|entry| entry.peer.clone()).collect()),
         file: CachedFile::new(network.peers_file.clone()),
         dialer: Dialer::for_role(&network.heart),
         rotation: AtomicUsize::new(std::process::id() as usize),
     });
+
     let addresses: Vec<SocketAddr> = match netns.run(interfaces::install_rules).await {
         Ok(()) => vec![RELAY.into()],
-        Err(error) if network.has_veth || network.peers.iter().any(|one| one.is_redirected) => {
+        Err(error) if network.has_veth || network.peers.iter().any(|entry| entry.is_redirected) => {
             return Err(error);
         }
         // Without root, nftables is optional. Then each peer has only its usual port.
-        Err(_) => network.peers.iter().map(|one| (one.address, one.peer.port).into()).collect(),
+        Err(_) => network.peers.iter().map(|entry| (entry.address, entry.peer.port).into()).collect(),
     };
+
     for address in addresses {
-        let (listener, peers) = (netns.listen(address).await?, Arc::clone(&peers));
+        let listener = netns.listen(address).await?;
+        let peers = Arc::clone(&peers);
         tokio::spawn(async move {
             relay::serve(|| listener.accept(), |client| Arc::clone(&peers).forward(client)).await;
         });
     }
+
     let mut direct = network.has_veth.then(|| DirectPaths::new(netns.clone(), network.node));
     // The first connections of a program often last as long as it does.
     if let Some(direct) = &mut direct {
         direct.update(&peers.current()).await;
     }
-    tokio::spawn(peers.follow(direct, (network.directory.join("hosts"), network.peers.len()), pace));
+
+    let hosts = HostsFile { path: network.directory.join("hosts"), initial_peers: network.peers.len() };
+    tokio::spawn(peers.follow(direct, hosts, pace));
     Ok(())
 }
 
@@ -94,9 +108,9 @@ impl Peers {
         let Some(listed) = self.file.get() else {
             return;
         };
-        self.all.send_if_modified(|all| {
-            let merged = merge(all, &listed);
-            std::mem::replace(all, merged) != *all
+        self.all.send_if_modified(|peers| {
+            let merged = merge(peers, &listed);
+            std::mem::replace(peers, merged) != *peers
         });
     }
 
@@ -105,26 +119,22 @@ impl Peers {
         peer_addresses().zip(self.all.borrow().iter().cloned()).collect()
     }
 
-    /// Keeps the direct paths up to date, and the names of all peers after the first `named` ones.
-    async fn follow(
-        self: Arc<Self>,
-        mut direct: Option<DirectPaths>,
-        (hosts, named): (PathBuf, usize),
-        mut pace: Pace,
-    ) {
-        let mut written = named;
+    /// Keeps the direct paths up to date, and adds the names of new peers to `hosts`.
+    async fn follow(self: Arc<Self>, mut direct: Option<DirectPaths>, hosts: HostsFile, mut pace: Pace) {
+        let mut written = hosts.initial_peers;
         loop {
-            let all = self.current();
+            let peers = self.current();
             // After a failure, the next round tries again.
-            if all.len() > written && add_hosts(&hosts, &all[named..]).is_ok() {
-                written = all.len();
+            if peers.len() > written && add_hosts(&hosts.path, &peers[hosts.initial_peers..]).is_ok() {
+                written = peers.len();
             }
             if let Some(direct) = &mut direct
-                && !direct.update(&all).await
+                && !direct.update(&peers).await
             {
                 pace.repeat();
             }
-            let is_urgent = all.iter().any(|(_, peer)| peer.fails_over || peer.local_port.is_some());
+
+            let is_urgent = peers.iter().any(|(_, peer)| peer.fails_over || peer.local_port.is_some());
             pace.wait(if is_urgent { SHORT_DELAY } else { LONG_DELAY }).await;
         }
     }
@@ -135,14 +145,19 @@ impl Peers {
             let server = TcpStream::connect(wanted).await.map(Stream::Left);
             return relay::join(Stream::Left(client), server).await;
         }
+
         self.refresh();
         let mut changes = self.all.subscribe();
         let index = peer_addresses().take(changes.borrow().len()).position(|address| address == wanted.ip());
         let index = index.ok_or(io::ErrorKind::NotFound)?;
         let peer = changes.borrow().get(index).cloned().unwrap_or_default();
+
         // If the machine of an old primary is dead, its clients would wait for many minutes.
-        let is_outdated =
-            |all: &Vec<Peer>| all[index].port == 0 || peer.fails_over && all[index].targets != peer.targets;
+        let is_outdated = |peers: &Vec<Peer>| {
+            let has_no_port = peers[index].port == 0;
+            let has_failed_over = peer.fails_over && peers[index].targets != peer.targets;
+            has_no_port || has_failed_over
+        };
         let forwarding = async {
             let connected =
                 timeout(PEER_TIMEOUT, self.connect(index, wanted.port())).await.map_err(io::Error::from).flatten();
@@ -152,6 +167,7 @@ impl Peers {
                 Some(()) = self.keep_awake(&peer, target) => Ok(()),
             }
         };
+
         tokio::select! {
             ended = forwarding => ended,
             _ = changes.wait_for(is_outdated) => Ok(()),
@@ -166,6 +182,7 @@ impl Peers {
             if port != peer.port && !peer.has_all_ports {
                 return Err(io::ErrorKind::ConnectionRefused.into());
             }
+
             let mut targets = destinations(&peer, port).await;
             if !peer.instances.is_empty() {
                 targets.rotate_left(rotation % peer.instances.len());
@@ -176,19 +193,22 @@ impl Peers {
                     return Ok((stream, target));
                 }
             }
+
             host::delay(SHORT_DELAY).await;
             self.refresh();
         }
     }
 
     async fn wake(&self, peer: &Peer, target: Destination) {
-        if let Some(instance) = peer.sleep.and(target.instance) {
+        if peer.sleep.is_some()
+            && let Some(instance) = target.instance
+        {
             // An instance stays awake while its agent is dead, so a connection is tried in any case.
             drop(timeout(WAKE_TIMEOUT, self.dialer.wake(instance, target.address.ip())).await);
         }
     }
 
-    /// Keeps the target of an open connection awake. Returns only if it never sleeps.
+    /// Keeps the target of an open connection awake. Returns only if the target never sleeps.
     async fn keep_awake(&self, peer: &Peer, target: Option<Destination>) -> Option<()> {
         loop {
             host::delay(renewal(peer.sleep?).duration()).await;
@@ -213,21 +233,22 @@ fn merge(known: &[Peer], listed: &[Peer]) -> Vec<Peer> {
 }
 
 async fn destinations(peer: &Peer, port: u16) -> Vec<Destination> {
-    let mut all: Vec<Destination> = peer
+    let mut destinations: Vec<Destination> = peer
         .instances
         .iter()
-        .map(|one| Destination {
-            address: SocketAddr::new(one.node, one.port.unwrap_or(0)),
-            instance: Some(one.id),
-            inner_port: (port != peer.port || one.port.is_none()).then_some(port),
+        .map(|instance| Destination {
+            address: SocketAddr::new(instance.node, instance.port.unwrap_or(0)),
+            instance: Some(instance.id),
+            inner_port: (port != peer.port || instance.port.is_none()).then_some(port),
         })
         .collect();
-    if all.is_empty() {
+
+    if destinations.is_empty() {
         for target in &peer.targets {
-            all.extend(lookup_host(target).await.into_iter().flatten().map(Destination::from));
+            destinations.extend(lookup_host(target).await.into_iter().flatten().map(Destination::from));
         }
     }
-    all
+    destinations
 }
 
 /// Adds names to the sandbox's `/etc/hosts`. It is mounted and in use, so it is neither replaced nor emptied.
@@ -236,6 +257,7 @@ fn add_hosts(path: &std::path::Path, added: &[(Ipv4Addr, Peer)]) -> io::Result<(
     let lines: Vec<String> =
         added.iter().map(|(address, peer)| format!("{address} {}\n", peer.names.join(" "))).collect();
     let text = [old.split(ADDED_HOSTS).next().unwrap_or_default(), ADDED_HOSTS, &lines.concat()].concat();
+
     let mut file = File::options().write(true).open(path)?;
     file.write_all(text.as_bytes())?;
     file.set_len(text.len() as u64)

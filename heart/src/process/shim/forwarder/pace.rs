@@ -45,7 +45,7 @@ impl Activity {
 }
 
 impl Pace {
-    /// Asks for another round, because this one has left something undone.
+    /// Asks for another round, because this round has left something undone.
     pub(super) fn repeat(&mut self) {
         self.signal.mark_changed();
     }

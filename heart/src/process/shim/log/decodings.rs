@@ -26,13 +26,15 @@ type Decode = fn(&[u8], &mut Vec<u8>) -> Option<usize>;
 impl Decoding {
     /// All different readings of `output`.
     pub(super) fn all_of(output: &[u8]) -> Vec<Self> {
-        let mut all = vec![Self::without_control_codes(output)];
+        let mut decodings = vec![Self::without_control_codes(output)];
         let decoders =
             std::iter::repeat_n((&b"\\"[..], unescape as Decode), JSON_DEPTH).chain([(&b"%+"[..], unquote as Decode)]);
         for (marks, decode) in decoders {
-            all.extend(all.last().and_then(|last| last.decoded(marks, decode)));
+            if let Some(decoded) = decodings.last().and_then(|last| last.decoded(marks, decode)) {
+                decodings.push(decoded);
+            }
         }
-        all
+        decodings
     }
 
     /// The range in the output from which these bytes come.
@@ -42,8 +44,7 @@ impl Decoding {
 
     /// The offset in the output at which a byte begins: right after the previous one.
     pub(super) fn start(&self, at: usize) -> usize {
-        let before = at.checked_sub(1).and_then(|before| self.ends.get(before));
-        before.copied().unwrap_or_default()
+        at.checked_sub(1).and_then(|previous| self.ends.get(previous)).copied().unwrap_or_default()
     }
 
     fn without_control_codes(output: &[u8]) -> Self {
@@ -51,6 +52,7 @@ impl Decoding {
         if !output.iter().any(is_code) {
             return Self { bytes: output.to_vec(), ends: (1..=output.len()).collect(), read: output.len() };
         }
+
         let mut decoding = Self::default();
         let mut stripper = StripBytes::new();
         for printed in stripper.strip_next(output) {
@@ -59,20 +61,19 @@ impl Decoding {
             decoding.bytes.extend_from_slice(printed);
             decoding.ends.extend(start + 1..=start + printed.len());
         }
-        // If a control code is incomplete, the letter becomes part of it.
+
+        // If a control code is incomplete, the letter `x` becomes part of it.
         let is_complete = stripper.strip_next(b"x").next().is_some();
-        decoding.read = match is_complete {
-            true => output.len(),
-            false => decoding.start(decoding.bytes.len()),
-        };
+        decoding.read = if is_complete { output.len() } else { decoding.start(decoding.bytes.len()) };
         decoding
     }
 
-    /// This reading with its escapes resolved, which begin with `marks`; none if there are none.
+    /// This reading with its escapes resolved, which begin with `marks`; none if it has no escapes.
     fn decoded(&self, marks: &[u8], decode: Decode) -> Option<Self> {
         if !self.bytes.iter().any(|byte| marks.contains(byte)) {
             return None;
         }
+
         let mut next = Self { read: self.read, ..Self::default() };
         let mut at = 0;
         while at < self.bytes.len() {
@@ -86,6 +87,7 @@ impl Decoding {
             next.ends.resize(next.bytes.len(), end);
             at += length;
         }
+
         let has_changed = next.read != self.read || next.bytes != self.bytes;
         has_changed.then_some(next)
     }
@@ -98,7 +100,7 @@ fn hexadecimal(digits: &[u8], count: usize) -> Result<u32, MissingDigits> {
     match value {
         Some(value) if digits.len() == count => Ok(value),
         Some(_) => Err(MissingDigits::NotArrived),
-        None => Err(MissingDigits::NoNumber),
+        None => Err(MissingDigits::NotANumber),
     }
 }
 
@@ -106,7 +108,7 @@ enum MissingDigits {
     /// The text ends before the last digit.
     NotArrived,
     /// There is another character.
-    NoNumber,
+    NotANumber,
 }
 
 /// Resolves JSON: `\"`, `\/`, `\\`, and `\u00fc`, which occurs in pairs for characters such as emoji.
@@ -114,8 +116,9 @@ fn unescape(text: &[u8], output: &mut Vec<u8>) -> Option<usize> {
     let unit = |text: &[u8]| match text {
         [b'\\', b'u', digits @ ..] => hexadecimal(digits, 4),
         [] | [b'\\'] => Err(MissingDigits::NotArrived),
-        _ => Err(MissingDigits::NoNumber),
+        _ => Err(MissingDigits::NotANumber),
     };
+
     match (text, unit(text)) {
         (_, Ok(first)) => {
             let is_surrogate = (0xd800..0xdc00).contains(&first);
@@ -147,7 +150,7 @@ pub(super) fn unquote(text: &[u8], output: &mut Vec<u8>) -> Option<usize> {
         [b'%', digits @ ..] => match hexadecimal(digits, 2) {
             Ok(value) => (u8::try_from(value).unwrap_or_default(), 3),
             Err(MissingDigits::NotArrived) => return None,
-            Err(MissingDigits::NoNumber) => (b'%', 1),
+            Err(MissingDigits::NotANumber) => (b'%', 1),
         },
         [b'+', ..] => (b' ', 1),
         [byte, ..] => (*byte, 1),
@@ -162,9 +165,10 @@ mod tests {
     use super::*;
 
     fn decodings(output: &str) -> Vec<String> {
-        let all = Decoding::all_of(output.as_bytes());
-        let text = |decoding: &Decoding| String::from_utf8_lossy(&decoding.bytes).into_owned();
-        all.iter().map(text).collect()
+        Decoding::all_of(output.as_bytes())
+            .iter()
+            .map(|decoding| String::from_utf8_lossy(&decoding.bytes).into_owned())
+            .collect()
     }
 
     #[test]
@@ -179,9 +183,9 @@ mod tests {
     #[test]
     fn incomplete_escape_is_not_consumed() {
         for output in ["a\u{1b}[3", "a\\", "a\\u00f", "a\\ud83d\\u", "a%2", "a%"] {
-            let all = Decoding::all_of(output.as_bytes());
-            assert_eq!(all.last().unwrap().read, 1, "{output:?}");
-            assert_eq!(all.last().unwrap().bytes, b"a", "{output:?}");
+            let decodings = Decoding::all_of(output.as_bytes());
+            assert_eq!(decodings.last().unwrap().read, 1, "{output:?}");
+            assert_eq!(decodings.last().unwrap().bytes, b"a", "{output:?}");
         }
     }
 }

@@ -19,7 +19,7 @@ pub(crate) struct Masker {
     masks: Arc<Masks>,
     /// Output that may be the beginning of a secret.
     pending: Vec<u8>,
-    /// How much of it belongs to a secret that has already been masked.
+    /// How much of `pending` belongs to a secret that has already been masked.
     covered: usize,
     /// True if the output ends with a mask.
     is_masked: bool,
@@ -35,13 +35,13 @@ impl Masker {
     pub(crate) fn push(&mut self, bytes: &[u8], output: &mut Vec<u8>) {
         self.pending.extend_from_slice(bytes);
         let decodings = Decoding::all_of(&self.pending);
-        let starts = decodings.iter().map(|one| self.masks.partial_match_at(one));
-        let first = starts.min().unwrap_or_default();
-        let end = first.max(self.pending.len().saturating_sub(PENDING_MAX_BYTES));
+        let partial_start =
+            decodings.iter().map(|decoding| self.masks.partial_match_at(decoding)).min().unwrap_or_default();
+        let end = partial_start.max(self.pending.len().saturating_sub(PENDING_MAX_BYTES));
         self.emit(&decodings, end, output);
     }
 
-    /// Appends the rest.
+    /// Appends the rest of the output at the end of the stream.
     pub(crate) fn finish(&mut self, output: &mut Vec<u8>) {
         let decodings = Decoding::all_of(&self.pending);
         self.emit(&decodings, self.pending.len(), output);
@@ -49,26 +49,29 @@ impl Masker {
 
     /// Appends the held output up to `end`, with secrets masked.
     fn emit(&mut self, decodings: &[Decoding], end: usize, output: &mut Vec<u8>) {
-        let found = decodings.iter().flat_map(|one| self.masks.find(one));
-        let mut secrets: Vec<Range<usize>> = found.chain(once(0..self.covered)).collect();
+        let mut secrets: Vec<Range<usize>> =
+            decodings.iter().flat_map(|decoding| self.masks.find(decoding)).chain(once(0..self.covered)).collect();
         secrets.retain(|secret| secret.start < end);
         secrets.sort_unstable_by_key(|secret| secret.start);
+
         let mut emitted = 0;
-        for Range { start, end: last } in secrets {
-            if start > emitted {
-                output.extend_from_slice(&self.pending[emitted..start]);
+        for secret in secrets {
+            if secret.start > emitted {
+                output.extend_from_slice(&self.pending[emitted..secret.start]);
                 self.is_masked = false;
             }
-            if last > emitted && !self.is_masked {
+            if secret.end > emitted && !self.is_masked {
                 output.extend_from_slice(MASK.as_bytes());
                 self.is_masked = true;
             }
-            emitted = emitted.max(last);
+            emitted = emitted.max(secret.end);
         }
+
         if end > emitted {
             output.extend_from_slice(&self.pending[emitted..end]);
             self.is_masked = false;
         }
+
         self.covered = emitted.max(self.covered).saturating_sub(end);
         self.pending.drain(..end);
     }
@@ -99,7 +102,7 @@ mod tests {
         assert_eq!(masked(&["abc", "abcdef"], &[b"abc", b"def"]), "•••");
         assert_eq!(masked(&["abc", "abcdef"], &[b"abc", b"dex"]), "•••dex");
         assert_eq!(masked(&["aab"], &[b"aaa", b"ab"]), "aa•••");
-        // The last letter of this secret may also be the first of another one.
+        // The last letter of this secret may also be the first of another secret.
         assert_eq!(masked(&["aba"], &[b"aba", b"", b"c"]), "•••c");
         assert!(Masks::of(&[]).is_none());
     }
@@ -152,6 +155,7 @@ mod tests {
         masker.push(b"\x1b[32mready\x1b[0m\r\n", &mut output);
 
         assert_eq!(output, b"\x1b[32mready\x1b[0m\r\n");
+
         masker.push(&b"\x1b[0m".repeat(PENDING_MAX_BYTES), &mut output);
         masker.push(b"s", &mut output);
         masker.push(&b"\x1b[0m".repeat(PENDING_MAX_BYTES), &mut output);
@@ -161,12 +165,16 @@ mod tests {
     proptest! {
         #![proptest_config(ProptestConfig { cases: 200, ..ProptestConfig::default() })]
         #[test]
-        fn output_is_the_same_however_the_input_is_split(text in "[ab%6\\\\]{0,40}", cuts in prop::collection::vec(0_usize..40, 0..5)) {
+        fn output_is_the_same_however_the_input_is_split(
+            text in "[ab%6\\\\]{0,40}",
+            cuts in prop::collection::vec(0_usize..40, 0..5),
+        ) {
             let secrets = ["aba", "bbabb", "aaaa"];
             let mut cuts: Vec<usize> = cuts.into_iter().map(|cut| cut.min(text.len())).collect();
             cuts.extend([0, text.len()]);
             cuts.sort_unstable();
             let parts: Vec<&[u8]> = cuts.windows(2).map(|cut| &text.as_bytes()[cut[0]..cut[1]]).collect();
+
             let unsplit = masked(&secrets, &[text.as_bytes()]);
             prop_assert_eq!(&masked(&secrets, &parts), &unsplit);
             prop_assert!(!unsplit.contains("aaaa"));

@@ -14,8 +14,8 @@ use super::decodings::{Decoding, unquote};
 
 /// The longest piece. It limits how much output is held back until it is clear whether a secret has begun.
 const CHUNK_MAX_BYTES: usize = 64;
-/// The lengths of secrets that are also searched in Base64. Shorter ones would be found in any picture. Longer ones
-/// are not passwords, which `Authorization: Basic` contains in this form.
+/// The lengths of secrets that are also searched in Base64. Shorter secrets would be found in any picture. Longer
+/// secrets are not passwords, which `Authorization: Basic` contains in this form.
 const IN_BASE64_BYTES: std::ops::RangeInclusive<usize> = 6..=1024;
 
 /// The texts to search for.
@@ -30,7 +30,7 @@ pub(crate) struct Masks {
 common::debug_fields!(Masks);
 
 impl Masks {
-    /// The masks for these secrets; none if there are none. This takes a while for long ones.
+    /// The masks for these secrets; none without secrets. This takes a while for long secrets.
     pub(crate) fn of<'a>(secrets: impl IntoIterator<Item = &'a String>) -> Option<Self> {
         let mut chunks = BTreeSet::new();
         for secret in secrets {
@@ -40,17 +40,17 @@ impl Masks {
         }
         let chunks = Vec::from_iter(chunks);
         let longest = chunks.iter().map(Vec::len).max()?;
+
         // The default kind needs quadratic time and memory.
-        let mut builder = AhoCorasick::builder();
-        let builder = builder.kind(Some(AhoCorasickKind::ContiguousNFA));
-        Some(Self { finder: builder.build(&chunks).ok()?, chunks, longest })
+        let finder = AhoCorasick::builder().kind(Some(AhoCorasickKind::ContiguousNFA)).build(&chunks).ok()?;
+        Some(Self { finder, chunks, longest })
     }
 
     /// The ranges of the output that contain secrets.
     pub(super) fn find(&self, decoding: &Decoding) -> Vec<Range<usize>> {
         let mut parts: Vec<Range<usize>> = Vec::new();
-        for found in self.finder.find_overlapping_iter(&decoding.bytes) {
-            let part = decoding.origin(found.range());
+        for occurrence in self.finder.find_overlapping_iter(&decoding.bytes) {
+            let part = decoding.origin(occurrence.range());
             match parts.last_mut() {
                 Some(last) if last.end >= part.start => {
                     *last = last.start.min(part.start)..part.end;
@@ -68,34 +68,34 @@ impl Masks {
         let is_prefix = |offset: &usize| {
             let rest = &decoding.bytes[*offset..];
             let next = self.chunks.partition_point(|chunk| chunk.as_slice() <= rest);
-            let next = self.chunks.get(next);
-            next.is_some_and(|chunk| chunk.starts_with(rest))
+            self.chunks.get(next).is_some_and(|chunk| chunk.starts_with(rest))
         };
-        let offset = offsets.find(is_prefix);
-        offset.map_or(decoding.read, |offset| decoding.start(offset))
+        offsets.find(is_prefix).map_or(decoding.read, |offset| decoding.start(offset))
     }
 }
 
 /// The forms in which a secret may be printed.
 fn forms_of(secret: &[u8]) -> Vec<Vec<u8>> {
     let mut forms = vec![secret.to_vec()];
-    // A URL contains a password in encoded form, but programs may print the decoded one.
-    let mut plain = Vec::new();
+
+    // A URL contains a password in encoded form, but programs may print the decoded password.
+    let mut decoded = Vec::new();
     let mut rest = secret;
-    while let Some(length) = unquote(rest, &mut plain) {
+    while let Some(length) = unquote(rest, &mut decoded) {
         rest = &rest[length..];
     }
-    plain.extend_from_slice(rest);
-    forms.push(plain);
+    decoded.extend_from_slice(rest);
+    forms.push(decoded);
+
     if IN_BASE64_BYTES.contains(&secret.len()) {
         // The encoding depends on the text before the secret, because three bytes become four characters.
-        forms.extend((0..3).map(|before| {
-            let text = [&[0; 2][..before], secret].concat();
+        forms.extend((0..3).map(|bytes_before| {
+            let text = [&[0; 2][..bytes_before], secret].concat();
             let mut encoded = STANDARD_NO_PAD.encode(&text).into_bytes();
             if text.len() % 3 != 0 {
                 encoded.pop();
             }
-            encoded.split_off((before * 4).div_ceil(3))
+            encoded.split_off((bytes_before * 4).div_ceil(3))
         }));
     }
     forms
@@ -108,7 +108,7 @@ fn chunks_of(text: &[u8]) -> impl Iterator<Item = &[u8]> {
     (0..count).map(move |number| {
         let mut start = (number * length).min(text.len() - length);
         let end = start + length;
-        // Pieces start with a whole character, because output is never held back from the middle of one.
+        // Pieces start with a whole character, because output is never held back from the middle of a character.
         while start > 0 && text[start] & 0xc0 == 0x80 {
             start -= 1;
         }

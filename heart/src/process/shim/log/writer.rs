@@ -63,17 +63,19 @@ pub(crate) enum Step {
     Ended,
 }
 
-/// Adds a line to the log of an instance, starting a new one if necessary. The instance must not have a process,
+/// Adds a line to the log of an instance, starting a new line if necessary. The instance must not have a process,
 /// because there must be only one writer at a time.
 pub(crate) fn append_line(directory: &Path, limits: LogLimits, line: &str) -> io::Result<()> {
     // Old segments are left to the next run, which knows the application's limits.
     let limits = LogLimits { segments: u32::MAX, ..limits };
     let mut writer = Writer::open(directory, limits)?;
-    let last = read(directory, length(directory)?.saturating_sub(1), 1)?;
-    let text = match last.bytes.as_slice() {
+
+    let last_byte = read(directory, length(directory)?.saturating_sub(1), 1)?;
+    let text = match last_byte.bytes.as_slice() {
         [] | [b'\n'] => format!("{line}\n"),
         _ => format!("\n{line}\n"),
     };
+
     writer.prepare()?;
     writer.file.write_all_at(text.as_bytes(), writer.written)
 }
@@ -104,6 +106,7 @@ impl Writer {
         if self.masking.is_some() {
             return self.read_masked(pipe);
         }
+
         let space = (segment_bytes - self.written).min(STEP_BYTES);
         let mut position = self.written;
         let moved = splice(
@@ -114,6 +117,7 @@ impl Writer {
             usize::try_from(space).unwrap_or(usize::MAX),
             SpliceFlags::NONBLOCK,
         );
+
         match moved {
             Ok(0) => Ok(Step::Ended),
             Ok(moved) => {
@@ -126,13 +130,14 @@ impl Writer {
         }
     }
 
-    /// Does the same through this process, with secrets masked. If the disk fails, the output waits here, and nothing
-    /// more is read.
+    /// Like [`Self::read_from`], but copies the output through this process, with secrets masked. If the disk fails,
+    /// the output waits here, and nothing more is read.
     fn read_masked(&mut self, pipe: BorrowedFd<'_>) -> io::Result<Step> {
         self.write_pending()?;
         let Some(MaskingState { masker, pending }) = &mut self.masking else {
             return Ok(Step::Empty);
         };
+
         // This does not affect the application's end of the pipe.
         rustix::fs::fcntl_setfl(pipe, OFlags::NONBLOCK)?;
         let mut buffer = [0; MASKED_STEP_BYTES];
@@ -149,6 +154,7 @@ impl Writer {
             Err(Errno::INTR) => Step::Moved,
             Err(errno) => return Err(errno.into()),
         };
+
         self.write_pending()?;
         Ok(step)
     }
@@ -165,12 +171,13 @@ impl Writer {
         Ok(())
     }
 
-    /// Records the time of the output that follows, in a new segment if this one is full or old. The time comes first,
-    /// so that no reader sees new output with an old time.
+    /// Records the time of the output that follows, in a new segment if the current segment is full or old. The time
+    /// comes first, so that no reader sees new output with an old time.
     fn prepare(&mut self) -> io::Result<()> {
         let now = wall_clock();
         let is_full = self.written >= self.limits.segment_bytes.max(1);
-        if is_full || (self.written > 0 && self.times.is_due(now)) {
+        let is_old = || self.written > 0 && self.times.is_due(now);
+        if is_full || is_old() {
             self.rotate()?;
         }
         self.times.record(self.start + self.written, now)
@@ -184,16 +191,19 @@ impl Writer {
         self.remove_old()
     }
 
-    /// Counts bytes, because the segments of a quiet instance end early.
+    /// Removes old segments. This counts bytes, because the segments of a quiet instance end early.
     fn remove_old(&self) -> io::Result<()> {
-        let closed = u64::from(self.limits.segments.saturating_sub(1));
-        let mut kept_bytes = closed.saturating_mul(self.limits.segment_bytes);
-        let all = segments(&self.directory)?;
-        if let Some(second) = all.get(1).filter(|_| logs::is_disk_low(&self.directory)) {
+        let closed_segments = u64::from(self.limits.segments.saturating_sub(1));
+        let mut kept_bytes = closed_segments.saturating_mul(self.limits.segment_bytes);
+        let segments = segments(&self.directory)?;
+        if let Some(second) = segments.get(1)
+            && logs::is_disk_low(&self.directory)
+        {
             // The oldest segment makes room for the new one.
             kept_bytes = kept_bytes.min((self.start - second.start).max(RETAINED_MIN_BYTES));
         }
-        for (segment, next) in all.iter().zip(all.iter().skip(1)) {
+
+        for (segment, next) in segments.iter().zip(segments.iter().skip(1)) {
             if self.start - next.start >= kept_bytes {
                 segment.remove()?;
             }

@@ -20,7 +20,7 @@ const FIRST_TIMELINE: &str = "00000001";
 /// A record that concerns the database with an OID.
 #[derive(Clone, Copy, Debug)]
 enum Event {
-    /// The platform has noted that it is the live one.
+    /// The platform has noted that this is the live database.
     Live(u32),
     Dropped {
         oid: u32,
@@ -28,14 +28,15 @@ enum Event {
     },
 }
 
-/// The position of the last commit up to a time at which the live database existed. None if the log has no later commit,
-/// which the server will report.
+/// The position of the last commit up to a time at which the live database existed. None if the log has no later
+/// commit, which the server will report.
 pub(super) fn of_time(program: &Path, data: &Path, time: &str) -> io::Result<Option<u64>> {
     let time: DateTime = time.trim_end_matches('Z').parse().map_err(io::Error::other)?;
     let log = Log::open(program, data)?;
     let Some(mut stop) = log.last_commit_before(|_, at| at > time)? else {
         return Ok(None);
     };
+
     let mut events = BTreeMap::new();
     for filter in ["--rmgr=Database", "--rmgr=LogicalMessage"] {
         log.find(filter, |record| {
@@ -43,25 +44,32 @@ pub(super) fn of_time(program: &Path, data: &Path, time: &str) -> io::Result<Opt
             record.position > stop
         })?;
     }
+
     // A drop changes the catalog long before it deletes the files, but only after the last session has ended.
     if let Some(transaction) = drop_of_live(events.range(..stop).map(|(_, event)| *event))
         && let Some(beginning) = log.find(&format!("--xid={transaction}"), |_| true)?
     {
         stop = log.last_commit_before(|position, _| position > beginning)?.unwrap_or(stop);
     }
+
     // Before the end of the base backup, the files are not consistent.
     let label = fs::read_to_string(data.join("backup_label"))?;
-    let is_own = |start: &str| label.contains(&format!("START WAL LOCATION: {} ", start.trim()));
-    let consistent = log.find("--rmgr=XLOG", |record| record.text.strip_prefix("BACKUP_END ").is_some_and(is_own))?;
+    let is_this_backup = |start: &str| label.contains(&format!("START WAL LOCATION: {} ", start.trim()));
+    let consistent =
+        log.find("--rmgr=XLOG", |record| record.text.strip_prefix("BACKUP_END ").is_some_and(is_this_backup))?;
     Ok(consistent.map(|consistent| stop.max(consistent)))
 }
 
 /// The transaction that has dropped the live database, unless another database has replaced it since.
 fn drop_of_live(events: impl Iterator<Item = Event>) -> Option<u32> {
-    let (mut live, mut dropping) = (None, None);
+    let mut live = None;
+    let mut dropping = None;
     for event in events {
         match event {
-            Event::Live(oid) if live != Some(oid) => (live, dropping) = (Some(oid), None),
+            Event::Live(oid) if live != Some(oid) => {
+                live = Some(oid);
+                dropping = None;
+            }
             Event::Dropped { oid, transaction } if live == Some(oid) => {
                 dropping = Some(transaction);
             }
@@ -92,10 +100,12 @@ struct Log {
 }
 
 impl Log {
-    /// The program cannot follow a failover, so it gets links that put the newest version of each segment into one timeline.
+    /// `pg_waldump` cannot follow a failover, so it gets links that put the newest version of each segment into one
+    /// timeline.
     fn open(server: &Path, data: &Path) -> io::Result<Self> {
         let links = data.with_extension("log");
         fs::create_dir(&links)?;
+
         let mut segments: BTreeMap<PathBuf, PathBuf> = BTreeMap::new();
         for entry in fs::read_dir(data.join("pg_wal"))? {
             let entry = entry?;
@@ -108,6 +118,7 @@ impl Log {
                 }
             }
         }
+
         for (link, segment) in &segments {
             symlink(segment, link)?;
         }
@@ -115,21 +126,23 @@ impl Log {
         Ok(Self { program: server.with_file_name("pg_waldump"), range: ends.into_iter().flatten().cloned().collect() })
     }
 
-    /// The position of the commit that precedes the first late one, or 0. None if no commit is late.
+    /// The position of the commit that precedes the first late commit, or 0. None if no commit is late.
     fn last_commit_before(&self, is_late: impl Fn(u64, DateTime) -> bool) -> io::Result<Option<u64>> {
-        let (mut last, mut current) = (0, 0);
+        let mut previous = 0;
+        let mut current = 0;
         let late = self.find("--rmgr=Transaction", |record| {
             commit_time(record.text).is_some_and(|at| {
-                (last, current) = (current, record.position);
+                previous = current;
+                current = record.position;
                 is_late(record.position, at)
             })
         })?;
-        Ok(late.map(|_| last))
+        Ok(late.map(|_| previous))
     }
 
     /// The position of the first wanted record, among those that an option of the program selects.
     fn find(&self, filter: &str, mut is_wanted: impl FnMut(&Record<'_>) -> bool) -> io::Result<Option<u64>> {
-        let mut found = None;
+        let mut wanted_position = None;
         let mut reader = Command::new(&self.program)
             .arg(filter)
             .args(&self.range)
@@ -137,17 +150,20 @@ impl Log {
             .stdout(Stdio::piped())
             .stderr(Stdio::null())
             .spawn()?;
+
         for line in reader.stdout.take().into_iter().flat_map(|output| BufReader::new(output).split(b'\n')) {
             if let Some(record) = record(&String::from_utf8_lossy(&line?))
                 && is_wanted(&record)
             {
-                found = Some(record.position);
+                wanted_position = Some(record.position);
                 break;
             }
         }
-        // It reports the end of the log as an error, so its status says nothing.
+
+        // `pg_waldump` reports the end of the log as an error, so its status says nothing.
         reader.kill()?;
-        reader.wait().map(|_| found)
+        reader.wait()?;
+        Ok(wanted_position)
     }
 }
 

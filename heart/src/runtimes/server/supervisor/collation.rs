@@ -23,10 +23,12 @@ pub(super) async fn rebuild_outdated_indexes(member: &Member, client: &Client) {
     if major_of_data(&member.live_dir()).is_ok_and(|major| major < 15) {
         return;
     }
+
     let rows = client.query(OUTDATED, &[]).await.unwrap_or_else(|error| {
         log(&format!("could not check the collations: {}", host::error_chain(&error)));
         Vec::new()
     });
+
     for database in rows.iter().map(|row| row.get::<_, &str>(0)) {
         log(&format!("rebuilding the text indexes of `{database}`, because this machine sorts text differently"));
         if let Err(error) = rebuild(member, database).await {
@@ -42,7 +44,7 @@ async fn rebuild(member: &Member, database: &str) -> io::Result<()> {
         .env("PGPORT", member.local.port().to_string())
         .env("PGPASSWORD", member.settings.password.reveal())
         .env("PGDATABASE", database)
-        // The standby may be gone. Clients are not let in before it has this work.
+        // The standby may be gone. Clients are not let in before the standby has this work.
         .env("PGOPTIONS", format!("{SESSION} -c synchronous_commit=local"))
         .stdin(input(REINDEX)?);
     blocking(move || run(&mut psql)).await

@@ -13,7 +13,8 @@ use crate::machine::clock::BootTime;
 
 /// A query for the fields of a [`Lineage`]. The first timeline has no history file.
 const LINEAGE: &str = "SELECT system_identifier::text, \
-    coalesce(pg_read_file('pg_wal/' || left(pg_walfile_name(pg_current_wal_lsn()), 8) || '.history', 0, 900000, true), ''), \
+    coalesce(pg_read_file('pg_wal/' || left(pg_walfile_name(pg_current_wal_lsn()), 8) || '.history', \
+    0, 900000, true), ''), \
     (SELECT sum(pg_database_size(oid))::bigint FROM pg_database) FROM pg_control_system()";
 
 /// Answers one request.
@@ -21,8 +22,10 @@ pub(super) async fn handle(stream: TcpStream, member: &Member) -> io::Result<()>
     let mut connection = SignedConnection::accept(stream, &member.settings.password).await?;
     match connection.receive().await? {
         SupervisorRequest::Instruct { role, predecessor_has_stopped } => {
-            let status =
-                role.map_or_else(|| member.status(), |role| assign_role(member, &role, predecessor_has_stopped));
+            let status = match role {
+                Some(role) => assign_role(member, &role, predecessor_has_stopped),
+                None => member.status(),
+            };
             connection.send(&status).await
         }
         SupervisorRequest::Renew { primary, lease } => connection.send(&grant_lease(member, primary, lease)).await,
@@ -36,19 +39,22 @@ fn assign_role(member: &Member, role: &ServerRole, predecessor_has_stopped: bool
     if role.epoch < current.epoch {
         return member.status();
     }
+
     if *role != current
         && let Err(error) = member.take_role(role.clone())
     {
         let status = member.status();
-        let problem = status.trouble.or_else(|| Some(format!("could not store its role: {error}")));
-        return ServerStatus { trouble: problem, ..status };
+        let trouble = status.trouble.or_else(|| Some(format!("could not store its role: {error}")));
+        return ServerStatus { trouble, ..status };
     }
+
     if matches!(role.duty, ServerDuty::Alone(_)) && !member.is_forced() {
         member.set_lease(BootTime::now().after(role.lease));
     }
     if predecessor_has_stopped && role.duty.is_primary() {
         member.condition.send_modify(|condition| condition.granted_until = BootTime(0));
     }
+
     member.status()
 }
 

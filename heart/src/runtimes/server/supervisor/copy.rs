@@ -33,12 +33,14 @@ impl Drop for ProcessGroup {
 
 /// Copies the primary's data, and makes it the data of this standby. PostgreSQL must not be running.
 pub(super) async fn replace_data(member: &Member, primary: Partner, lineage: &Lineage) -> io::Result<()> {
-    let (data, live) = (&member.settings.data, member.live_dir());
+    let data = &member.settings.data;
+    let live = member.live_dir();
     remove_partial(member).await?;
     let needed = lineage.bytes.saturating_add(2 * FREE_MIN_BYTES);
     if free_bytes(data).is_some_and(|free| free < needed) {
         return Err(io::Error::other("its machine does not have enough free disk space for a copy"));
     }
+
     member.set_stage(ServerStage::Copying);
     log(&format!("copying {} from the primary on node {}", ByteSize(lineage.bytes), primary.node));
     let copy = partial_name(member);
@@ -50,6 +52,7 @@ pub(super) async fn replace_data(member: &Member, primary: Partner, lineage: &Li
         .stderr(Stdio::piped())
         .process_group(0)
         .spawn()?;
+
     let mut group = ProcessGroup(child.id().and_then(|id| Pid::from_raw(id.cast_signed())));
     let ended = child.wait_with_output().await?;
     if !ended.status.success() {
@@ -57,11 +60,13 @@ pub(super) async fn replace_data(member: &Member, primary: Partner, lineage: &Li
         return Err(io::Error::other(output.lines().next().unwrap_or("pg_basebackup was killed").to_owned()));
     }
     group.0 = None;
+
     File::create(standby_signal(&copy))?;
     sync_directory(&copy)?;
     let flags = if live.exists() { RenameFlags::EXCHANGE } else { RenameFlags::empty() };
     renameat_with(CWD, &copy, CWD, &live, flags)?;
     sync_directory(data)?;
+
     member.set_stage(ServerStage::Waiting);
     remove_partial(member).await
 }

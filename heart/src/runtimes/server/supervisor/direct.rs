@@ -1,8 +1,8 @@
 //! A PostgreSQL without a standby, which listens on the allocated port itself.
 //!
-//! When a standby is wanted, it restarts behind the gate, which ends all direct connections. Roles arrive through the
-//! gate, so it cannot get a standby before that. Heart and supervisor signal each other with files in the instance's
-//! temporary directory.
+//! When a standby is wanted, PostgreSQL restarts behind the gate, which ends all direct connections. Roles arrive
+//! through the gate, so the server cannot get a standby before that. Heart and supervisor signal each other with files
+//! in the instance's temporary directory.
 
 use std::fs::File;
 use std::io;
@@ -43,6 +43,7 @@ pub(crate) fn follow_assignment(assigned: &AssignedInstance, directory: &WorkDir
     let Some(file) = signal_file(assigned, directory, NEEDS_GATE) else {
         return Ok(());
     };
+
     let changed = if assigned.env.contains_key(DIRECT_VARIABLE) {
         std::fs::remove_file(file)
     } else {
@@ -61,6 +62,7 @@ pub(super) async fn serve(member: &Member, postgres: &mut Postgres) -> io::Resul
     if std::env::var_os(DIRECT_VARIABLE).is_none() || member.duty() != Some(ServerDuty::Single) {
         return Ok(false);
     }
+
     // Recovery and outdated indexes come first, at an address that clients do not know.
     postgres.start(member, Mode::Single).await?;
     while_running(postgres, take_over(member)).await?;
@@ -68,6 +70,7 @@ pub(super) async fn serve(member: &Member, postgres: &mut Postgres) -> io::Resul
     if needs_gate.exists() || File::create(&starting).is_err() {
         return Ok(false);
     }
+
     postgres.stop(None).await;
     postgres.start(member, Mode::Direct).await?;
     while_running(postgres, until(|| member.accepts_connections(), START_POLL_INTERVAL)).await?;
@@ -81,6 +84,7 @@ pub(super) async fn serve(member: &Member, postgres: &mut Postgres) -> io::Resul
     if let Err(error) = checkpoint.await {
         log(&format!("could not shorten the restart with a checkpoint: {}", query_failed(error)));
     }
+
     postgres.stop(None).await;
     Ok(true)
 }

@@ -22,6 +22,7 @@ pub(super) async fn watch(member: Arc<Member>) {
     let report = |trouble| {
         member.condition.send_modify(|condition| condition.disk_error = trouble);
     };
+
     let mut roles = member.role.subscribe();
     while roles.wait_for(|role| role.as_ref().is_none_or(|role| role.duty != ServerDuty::Single)).await.is_ok() {
         let data = member.settings.data.clone();
@@ -33,6 +34,7 @@ pub(super) async fn watch(member: Arc<Member>) {
                 checked.await
             }
         };
+
         report(outcome.err().map(|error| error.to_string()));
         host::delay(CHECK_DELAY).await;
     }
@@ -42,6 +44,7 @@ fn check(data: &Path) -> io::Result<()> {
     if free_bytes(data).is_some_and(|free| free < FREE_MIN_BYTES) {
         return Err(io::Error::other("its disk is full"));
     }
+
     let write = || {
         let mut file = host::write_in_place().open(data.join("disk-check"))?;
         file.write_all(b"\n")?;

@@ -29,33 +29,42 @@ pub struct LeasedPrimary {
 }
 
 impl LeasedPrimary {
-    /// Finds them in a heart's data directory.
+    /// Finds all leased primaries in a heart's data directory.
     ///
     /// # Errors
     /// If the directory cannot be read.
     pub fn all(heart: &Path) -> io::Result<Vec<Self>> {
+        // `run_directories` does not report a directory that cannot be read.
         fs::read_dir(heart)?;
-        let servers = run_directories(heart).into_iter().filter(|run| is_managed_server(run));
-        Ok(servers.filter_map(|run| Self::from_run(heart, &run)).collect())
+        Ok(run_directories(heart)
+            .into_iter()
+            .filter(|run| is_managed_server(run))
+            .filter_map(|run| Self::from_run(heart, &run))
+            .collect())
     }
 
     fn from_run(heart: &Path, run: &Path) -> Option<Self> {
         let environment = StoredSpecification::read(run).ok()?.specification.environment;
         let metadata: Value = serde_json::from_str(environment.get("PM_METADATA")?).ok()?;
         let application = &metadata["application"];
-        let all = Directories::new(heart.to_owned()).data(ApplicationId(application["application_id"].as_u64()?));
+        let data = Directories::new(heart.to_owned()).data(ApplicationId(application["application_id"].as_u64()?));
+
         // Directories from before a loss of the data may be there too.
         let roles =
-            fs::read_dir(all).ok()?.flatten().filter_map(|entry| Some((read_role(&entry.path())?, entry.path())));
+            fs::read_dir(data).ok()?.flatten().filter_map(|entry| Some((read_role(&entry.path())?, entry.path())));
         let (role, directory) = roles.max_by_key(|(role, _)| role.epoch)?;
-        matches!(role.duty, ServerDuty::Alone(_) | ServerDuty::Paired(_)).then_some(Self {
+        if !matches!(role.duty, ServerDuty::Alone(_) | ServerDuty::Paired(_)) {
+            return None;
+        }
+
+        Some(Self {
             name: application["name"].as_str()?.to_owned(),
             workspace: application["workspace_stub"].as_str()?.to_owned(),
             directory,
         })
     }
 
-    /// Makes it serve until the leader gives it another role.
+    /// Makes the primary serve until the leader gives it another role.
     ///
     /// # Errors
     /// If its directory cannot be written.

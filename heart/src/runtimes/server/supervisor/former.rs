@@ -20,7 +20,7 @@ const CHECKPOINT_MAX_BYTES: u64 = 200;
 const SEGMENT_DIGITS: usize = 24;
 const TIMELINE_DIGITS: usize = 8;
 
-/// The relation of a former primary's data to that of its successor.
+/// The relation of a former primary's data to its successor's data.
 #[derive(Debug, PartialEq, Eq)]
 enum Divergence {
     /// The successor has continued exactly where this server stopped.
@@ -31,10 +31,11 @@ enum Divergence {
     Unrelated,
 }
 
-/// Makes the data of a former primary that of a standby. Returns false if it must be replaced instead. Data of a forced
-/// server, or of another database than the primary's, is set aside for good.
+/// Turns the data of a former primary into a standby's data. Returns false if the data must be replaced instead. Data
+/// of a forced server, or of another database than the primary's, is set aside for good.
 pub(super) async fn rejoin(member: &Member, successor: &Lineage) -> io::Result<bool> {
-    let (data, live) = (&member.settings.data, member.live_dir());
+    let data = &member.settings.data;
+    let live = member.live_dir();
     let is_foreign = control_field(&live, SYSTEM).is_some_and(|system| system != successor.system);
     if live.exists() && (is_foreign || member.is_forced()) {
         let name = format!("{LIVE}.kept-{}", member.role().epoch);
@@ -43,13 +44,16 @@ pub(super) async fn rejoin(member: &Member, successor: &Lineage) -> io::Result<b
     }
     remove_if_present(&data.join(FORCED))?;
     sync_directory(data)?;
+
     if !live.exists() || standby_signal(&live).exists() {
         return Ok(false);
     }
-    let (path, successor) = (live.clone(), successor.clone());
+
+    let path = live.clone();
+    let successor = successor.clone();
     match blocking(move || compare(&path, &successor)).await {
         Ok(Divergence::None) => {
-            // Nothing advances these on a standby, so they would keep its log forever.
+            // Nothing advances replication slots on a standby, so they would keep its log forever.
             for slot in fs::read_dir(live.join("pg_replslot"))? {
                 remove_if_present(&slot?.path())?;
             }
@@ -78,8 +82,9 @@ fn tool(data: &Path, name: &str) -> io::Result<Command> {
 
 /// A value from the data's control file; none if that is missing or damaged.
 fn control_field(data: &Path, name: &str) -> Option<String> {
-    let output = tool(data, "pg_controldata").ok()?.arg(data).output().ok()?.stdout;
-    String::from_utf8_lossy(&output).lines().find_map(|line| Some(line.strip_prefix(name)?.trim().to_owned()))
+    let output = tool(data, "pg_controldata").ok()?.arg(data).output().ok()?;
+    let text = String::from_utf8_lossy(&output.stdout);
+    text.lines().find_map(|line| Some(line.strip_prefix(name)?.trim().to_owned()))
 }
 
 fn compare(data: &Path, successor: &Lineage) -> io::Result<Divergence> {
@@ -87,12 +92,15 @@ fn compare(data: &Path, successor: &Lineage) -> io::Result<Divergence> {
     let Some(fork) = end_of_timeline(&successor.history, timeline) else {
         return Ok(Divergence::Unrelated);
     };
+
+    // Without these fields, a clean handover cannot be proven, so the commits are counted instead.
     let checkpoint = control_field(data, "Latest checkpoint location:").as_deref().and_then(position);
     let distance = position(fork).zip(checkpoint).and_then(|(fork, checkpoint)| fork.checked_sub(checkpoint));
     let has_handed_over = distance.is_some_and(|bytes| (1..=CHECKPOINT_MAX_BYTES).contains(&bytes));
-    if has_handed_over && control_field(data, "Database cluster state:").as_deref() == Some("shut down") {
+    if has_handed_over && control_field(data, "Database cluster state:").is_some_and(|state| state == "shut down") {
         return Ok(Divergence::None);
     }
+
     let mut dump = tool(data, "pg_waldump")?
         .args(["--rmgr=Transaction", "--start", fork, "--timeline", &timeline.to_string(), "--path"])
         .arg(data.join("pg_wal"))
@@ -101,18 +109,23 @@ fn compare(data: &Path, successor: &Lineage) -> io::Result<Divergence> {
     let records =
         dump.stdout.take().into_iter().flat_map(|output| BufReader::new(output).lines().map_while(Result::ok));
     let count = records.filter(|record| record.contains("desc: COMMIT")).count();
-    // It reports the end of the log as an error.
+
+    // `pg_waldump` reports the end of the log as an error, so its status is ignored.
     dump.wait()?;
     Ok(Divergence::Commits(count))
 }
 
-/// The timeline that the data was last written in. Its last checkpoint may be from an earlier one.
+/// The timeline that the data was last written in. Its last checkpoint may be from an earlier timeline.
 fn newest_timeline(data: &Path) -> io::Result<u32> {
     let mut newest = 0;
     for entry in fs::read_dir(data.join("pg_wal"))? {
         let name = entry?.file_name().display().to_string();
-        let digits = name.get(..TIMELINE_DIGITS).filter(|_| name.len() == SEGMENT_DIGITS);
-        newest = newest.max(digits.and_then(|digits| u32::from_str_radix(digits, 16).ok()).unwrap_or(0));
+        if name.len() == SEGMENT_DIGITS
+            && let Some(digits) = name.get(..TIMELINE_DIGITS)
+            && let Ok(timeline) = u32::from_str_radix(digits, 16)
+        {
+            newest = newest.max(timeline);
+        }
     }
     Ok(newest)
 }
@@ -121,7 +134,7 @@ fn newest_timeline(data: &Path) -> io::Result<u32> {
 fn end_of_timeline(history: &str, timeline: u32) -> Option<&str> {
     history.lines().find_map(|line| {
         let mut fields = line.split_whitespace();
-        (fields.next()?.parse() == Ok(timeline)).then(|| fields.next())?
+        if fields.next()?.parse() == Ok(timeline) { fields.next() } else { None }
     })
 }
 

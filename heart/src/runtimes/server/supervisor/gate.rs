@@ -1,7 +1,7 @@
 //! Passes connections on to PostgreSQL, but only while this server is the primary and has a lease.
 //!
-//! Without a lease, clients wait: it is often renewed a moment later. Replication needs none, because a lease depends on
-//! it.
+//! Without a lease, clients wait, because the lease is often renewed a moment later. Replication needs no lease,
+//! because the lease depends on replication.
 
 use std::convert::Infallible;
 use std::io;
@@ -30,7 +30,7 @@ const CONNECTIONS_MAX: usize = 2_000;
 /// The longest first message that PostgreSQL accepts.
 const STARTUP_MAX_BYTES: usize = 10_000;
 const BUFFER_BYTES: usize = 32 << 10;
-/// The pause after a failure to accept, which usually means that no file descriptors are left.
+/// The delay after a failure to accept, which usually means that no file descriptors are left.
 const ACCEPT_DELAY: Duration = Duration::from_millis(100);
 /// The parameter in the first message of a standby. PostgreSQL then checks that the account may replicate.
 const REPLICATION: &[u8] = b"\0replication\0true\0";
@@ -39,7 +39,7 @@ const REPLICATION: &[u8] = b"\0replication\0true\0";
 pub(super) const NO_LEASE: &str = "this server has stopped serving, because neither its standby nor a pacemaker \
     confirms that it is still the primary; if the standby is dead, run `pm service force-primary` on this machine";
 
-/// Listens on the allocated port. Returns only if that is impossible.
+/// Listens on the allocated port once the server is ready. Returns only if listening is impossible.
 pub(super) async fn serve_when_ready(member: &Arc<Member>) -> io::Result<Infallible> {
     // The heart takes an open port as a successful start. Servers with a partner must be reachable earlier.
     let is_due = |access: &super::member::Access| access.is_ready || member.duty() != Some(ServerDuty::Single);
@@ -47,16 +47,17 @@ pub(super) async fn serve_when_ready(member: &Arc<Member>) -> io::Result<Infalli
     serve(member).await
 }
 
-/// Does so at once, for a server that already has clients. They wait until it is ready.
+/// Listens on the allocated port at once, for a server that already has clients. They wait until the server is ready.
 pub(super) async fn serve(member: &Arc<Member>) -> io::Result<Infallible> {
     let port = member.settings.port;
     let listeners = if member.settings.is_local {
-        let first = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, port))?;
+        let ipv4 = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, port))?;
         // Not every machine has IPv6.
-        [first].into_iter().chain(std::net::TcpListener::bind((Ipv6Addr::LOCALHOST, port)).ok()).collect()
+        [ipv4].into_iter().chain(std::net::TcpListener::bind((Ipv6Addr::LOCALHOST, port)).ok()).collect()
     } else {
         vec![host::port::listen(port)?]
     };
+
     for listener in listeners {
         listener.set_nonblocking(true)?;
         host::spawn(accept(TcpListener::from_std(listener)?, Arc::clone(member)));
@@ -81,21 +82,26 @@ async fn accept(listener: TcpListener, member: Arc<Member>) {
 }
 
 async fn handle(mut client: TcpStream, member: &Member) -> io::Result<()> {
-    let first = timeout(GREETING_TIMEOUT, read_first(&mut client)).await??;
-    if first == MAGIC {
+    let first_message = timeout(GREETING_TIMEOUT, read_first(&mut client)).await??;
+    if first_message == MAGIC {
         return timeout(GREETING_TIMEOUT, control::handle(client, member)).await?;
     }
-    let is_standby = first.windows(REPLICATION.len()).any(|part| part == REPLICATION);
-    let needs_lease = (!is_standby || !member.access.borrow().is_primary).then_some(member);
+
+    let is_standby = first_message.windows(REPLICATION.len()).any(|part| part == REPLICATION);
+    let is_replication = is_standby && member.access.borrow().is_primary;
+    let needs_lease = if is_replication { None } else { Some(member) };
     if let Err(refusal) = admit(needs_lease).await {
-        return timeout(GREETING_TIMEOUT, refuse(client, first, &refusal)).await?;
+        return timeout(GREETING_TIMEOUT, refuse(client, first_message, &refusal)).await?;
     }
+
     let mut server = TcpStream::connect(member.local).await?;
     client.set_nodelay(true)?;
     server.set_nodelay(true)?;
     SockRef::from(&client).set_keepalive(true)?;
-    server.write_all(&first).await?;
-    let ((from_client, to_client), (from_server, to_server)) = (client.split(), server.split());
+    server.write_all(&first_message).await?;
+
+    let (from_client, to_client) = client.split();
+    let (from_server, to_server) = server.split();
     let requests = async {
         // PostgreSQL ends the session when its input ends. Its last message must still arrive.
         copy(from_client, to_server, needs_lease).await.unwrap_or_default();
@@ -120,36 +126,44 @@ async fn read_first(client: &mut TcpStream) -> io::Result<Vec<u8>> {
     Ok(message)
 }
 
-/// Waits until the server has a lease, if one is needed.
+/// Waits until the server has a lease, if a lease is needed.
 async fn admit(needs_lease: Option<&Member>) -> io::Result<()> {
     let Some(member) = needs_lease.filter(|member| !member.access.borrow().is_open()) else {
         return Ok(());
     };
+
     let mut changes = member.access.subscribe();
     let decided = changes.wait_for(|access| access.is_open() || !access.is_primary);
     // The state says whether the wait was successful.
     drop(timeout(HOLD_TIMEOUT, decided).await);
+
     let access = *member.access.borrow();
-    Err(io::Error::other(match access {
-        _ if access.is_open() => return Ok(()),
-        _ if !access.is_primary => "this server is a standby: connect again to reach the primary",
-        _ if !access.is_ready => "this server is starting",
-        _ => NO_LEASE,
-    }))
+    if access.is_open() {
+        return Ok(());
+    }
+
+    let reason = if !access.is_primary {
+        "this server is a standby: connect again to reach the primary"
+    } else if !access.is_ready {
+        "this server is starting"
+    } else {
+        NO_LEASE
+    };
+    Err(io::Error::other(reason))
 }
 
 /// Copies one direction until it ends or fails, and then closes it.
 async fn copy(mut from: ReadHalf<'_>, mut to: WriteHalf<'_>, needs_lease: Option<&Member>) -> io::Result<()> {
     let mut buffer = Vec::with_capacity(BUFFER_BYTES);
-    let copied = async {
+    let copied: io::Result<()> = async {
         while from.read_buf(&mut buffer).await? > 0 {
             admit(needs_lease).await?;
             to.write_all(&buffer).await?;
             buffer.clear();
         }
         Ok(())
-    };
-    let copied: io::Result<()> = copied.await;
+    }
+    .await;
     copied.and(to.shutdown().await)
 }
 
@@ -160,6 +174,7 @@ async fn refuse(mut client: TcpStream, mut message: Vec<u8>, reason: &io::Error)
         client.write_all(b"N").await?;
         message = read_first(&mut client).await?;
     }
+
     let fields = format!("SFATAL\0VFATAL\0C57P03\0M{reason}\0\0");
     let length = u32::try_from(fields.len() + size_of::<u32>()).map_err(io::Error::other)?;
     client.write_all(&[b"E", &length.to_be_bytes()[..], fields.as_bytes()].concat()).await

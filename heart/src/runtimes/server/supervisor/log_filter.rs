@@ -7,7 +7,7 @@ use std::sync::mpsc::{Receiver, channel};
 use std::thread;
 use std::time::Duration;
 
-/// The text of a statement, or a row that is being loaded, follows each of these.
+/// The text of a statement, or a row that is being loaded, follows each of these labels.
 const LABELS: [&str; 5] = [" ms  ", "STATEMENT:  ", "SQL statement ", " prepare: ", ":  COPY "];
 /// The rest of a line is dropped, because a statement can have a gigabyte.
 const LINE_MAX_BYTES: u64 = 16 << 10;
@@ -21,7 +21,8 @@ pub(super) struct LogFilter(Receiver<io::Result<()>>);
 impl LogFilter {
     /// Returns the filter, and the server's standard error.
     pub(super) fn start() -> io::Result<(Self, PipeWriter)> {
-        let ((log, writer), (sender, ended)) = (io::pipe()?, channel());
+        let (log, writer) = io::pipe()?;
+        let (sender, ended) = channel();
         thread::Builder::new().spawn(move || sender.send(copy(BufReader::new(log), io::stderr())))?;
         Ok((Self(ended), writer))
     }
@@ -29,33 +30,39 @@ impl LogFilter {
 
 impl Drop for LogFilter {
     fn drop(&mut self) {
+        // This only waits for the last lines. A failure to copy them could not be logged.
         drop(self.0.recv_timeout(DRAIN_TIMEOUT));
     }
 }
 
 fn copy(mut log: impl BufRead, mut output: impl Write) -> io::Result<()> {
-    let (mut is_statement, mut is_cut) = (false, false);
+    let mut is_statement = false;
+    let mut is_cut = false;
     loop {
         let mut bytes = Vec::new();
-        let mut limited = (&mut log).take(LINE_MAX_BYTES);
-        limited.read_until(b'\n', &mut bytes)?;
+        (&mut log).take(LINE_MAX_BYTES).read_until(b'\n', &mut bytes)?;
         let is_long = match bytes.last() {
             None => return Ok(()),
             Some(last) => *last != b'\n' && log.skip_until(b'\n')? > 0,
         };
+
         let line = String::from_utf8_lossy(&bytes);
         // PostgreSQL indents the further lines of a message. If a statement fills the pipe, another process can
         // interrupt it, and its rest arrives as a line without a severity.
-        let continues = is_statement && (line.starts_with('\t') || !line.contains(":  "));
+        let is_further_line = line.starts_with('\t') || !line.contains(":  ");
+        let continues = is_statement && is_further_line;
         if continues && is_cut {
             continue;
         }
+
         let label = LABELS.iter().filter_map(|label| line.find(*label)).min();
         let start = if continues { Some(0) } else { label };
         let end = start.and_then(|start| Some(start + first_value(&line[start..])?));
-        (is_statement, is_cut) = (start.is_some(), end.is_some() || is_long);
-        let kept = line[..end.unwrap_or(line.len())].trim_end_matches('\n');
-        let text = format!("{kept}{}\n", if is_cut { "…" } else { "" });
+        is_statement = start.is_some();
+        is_cut = end.is_some() || is_long;
+
+        let kept_text = line[..end.unwrap_or(line.len())].trim_end_matches('\n');
+        let text = format!("{kept_text}{}\n", if is_cut { "…" } else { "" });
         // The next line may succeed, as after a full disk.
         output.write_all(text.as_bytes()).unwrap_or_default();
     }
@@ -63,13 +70,12 @@ fn copy(mut log: impl BufRead, mut output: impl Write) -> io::Result<()> {
 
 /// The position of the first string or number after the first character. `$1` and `table2` are neither.
 fn first_value(text: &str) -> Option<usize> {
-    let mut pairs = text.bytes().zip(text.bytes().skip(1));
-    let before = pairs.position(|pair| match pair {
+    let position = text.bytes().zip(text.bytes().skip(1)).position(|pair| match pair {
         (b'$', next) => !next.is_ascii_digit(),
         (previous, b'0'..=b'9') => !previous.is_ascii_alphanumeric() && previous != b'_',
         (_, next) => next == b'\'',
-    });
-    before.map(|position| position + 1)
+    })?;
+    Some(position + 1)
 }
 
 #[cfg(test)]

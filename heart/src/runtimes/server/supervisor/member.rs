@@ -23,7 +23,7 @@ pub(super) const ROLE: &str = "role.json";
 pub(super) const FORCED: &str = "forced";
 /// The end of a lease that does not expire.
 pub(super) const FOREVER: BootTime = BootTime(u64::MAX);
-/// The ports that PostgreSQL may use on its loopback address. They are below those of instances and of outgoing
+/// The ports that PostgreSQL may use on its loopback address. They are below the ports of instances and of outgoing
 /// connections.
 const LOCAL_PORTS: Range<u16> = 14_321..14_400;
 
@@ -73,15 +73,18 @@ impl Access {
 }
 
 impl Member {
-    /// Reads the stored role. A server that `joins` a primary ignores one from a time when it was the only server.
+    /// Reads the stored role. A server that `joins` a primary ignores a role from a time when it was the only server.
     pub(super) fn load(settings: ServerSettings, joins: bool) -> io::Result<Self> {
         let stored: ServerRole = match fs::read(settings.data.join(ROLE)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => ServerRole::default(),
             text => serde_json::from_slice(&text?)?,
         };
+
         // The last supervisor may have granted a lease a moment ago.
         let granted_until = grant_expiry(stored.lease);
-        let role = Some(stored).filter(|role| !joins || role.duty != ServerDuty::Single);
+        let is_outdated = joins && stored.duty == ServerDuty::Single;
+        let role = if is_outdated { None } else { Some(stored) };
+
         Ok(Self {
             local: local_address(settings.port)?,
             settings,
@@ -109,6 +112,7 @@ impl Member {
             remove_if_present(&data.join(FORCED))?;
         }
         sync_directory(data)?;
+
         let is_new = ends_force || self.duty() != Some(role.duty);
         if is_new {
             self.access.send_modify(|access| *access = access.in_role(Some(&role)));
@@ -133,7 +137,9 @@ impl Member {
     pub(super) fn set_stage(&self, stage: ServerStage) {
         self.condition.send_modify(|condition| {
             condition.stage = stage;
-            condition.failure.take_if(|_| stage != ServerStage::Copying);
+            if stage != ServerStage::Copying {
+                condition.failure = None;
+            }
         });
     }
 
@@ -164,8 +170,9 @@ impl Member {
 
     /// True once PostgreSQL has finished its start.
     pub(super) fn accepts_connections(&self) -> bool {
-        let lines = fs::read_to_string(self.live_dir().join("postmaster.pid")).unwrap_or_default();
-        lines.lines().any(|line| matches!(line.trim(), "ready" | "standby"))
+        // PostgreSQL may not have written the file yet.
+        let status = fs::read_to_string(self.live_dir().join("postmaster.pid")).unwrap_or_default();
+        status.lines().any(|line| matches!(line.trim(), "ready" | "standby"))
     }
 
     /// Opens a session of the administrator.
@@ -183,7 +190,7 @@ impl Member {
             .application_name("paasmaker")
             .connect(NoTls)
             .await?;
-        // The client's queries report its errors.
+        // The client's queries report the connection's errors.
         host::spawn(connection);
         Ok(client)
     }
@@ -203,8 +210,8 @@ pub(super) fn standby_signal(data: &Path) -> PathBuf {
 /// A free address for PostgreSQL. It is derived from the allocated port, so no other managed server has it.
 fn local_address(port: u16) -> io::Result<SocketAddr> {
     let [high, low] = port.to_be_bytes();
-    let all: Vec<SocketAddr> = LOCAL_PORTS.map(|port| (Ipv4Addr::new(127, 3, high, low), port).into()).collect();
-    TcpListener::bind(&all[..])?.local_addr()
+    let candidates: Vec<SocketAddr> = LOCAL_PORTS.map(|port| (Ipv4Addr::new(127, 3, high, low), port).into()).collect();
+    TcpListener::bind(&candidates[..])?.local_addr()
 }
 
 /// Writes a line to the server's log.

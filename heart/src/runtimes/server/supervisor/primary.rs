@@ -21,7 +21,7 @@ use crate::machine::clock::BootTime;
 
 /// The time between two probes, which is a small part of the shortest lease.
 const PROBE_DELAY: Duration = Duration::from_millis(200);
-/// The same while clients are waiting for the end of a start or for the first lease.
+/// The time between two probes while clients are waiting for the end of a start or for the first lease.
 const SHORT_DELAY: Duration = Duration::from_millis(20);
 /// The time after which PostgreSQL counts as not responding.
 const QUERY_LIMIT: Duration = Duration::from_secs(3);
@@ -48,6 +48,7 @@ pub(super) async fn serve(member: &Arc<Member>, postgres: &mut Postgres, duty: S
             }
         }
     };
+
     tokio::select! {
         error = postgres.ended() => Err(error),
         never = work => never,
@@ -71,6 +72,7 @@ pub(super) async fn take_over(member: &Member) {
         }
         log("taking over as the primary");
     }
+
     loop {
         // PostgreSQL logs each connection that comes too early.
         if member.accepts_connections() {
@@ -104,6 +106,7 @@ async fn watch(member: &Arc<Member>, process: Pid, duty: ServerDuty) -> io::Resu
         member.set_lease(FOREVER);
     }
     reconfigure(member, process, mode(duty, is_forced))?;
+
     let (standby, is_paired) = match duty {
         ServerDuty::Alone(standby) if !is_forced => (standby, false),
         ServerDuty::Paired(standby) if !is_forced => (Some(standby), true),
@@ -115,27 +118,35 @@ async fn watch(member: &Arc<Member>, process: Pid, duty: ServerDuty) -> io::Resu
             return std::future::pending().await;
         }
     };
+
     let client = with_timeout(member.connect()).await?;
-    let (lease, started) = (member.role().lease, BootTime::now());
+    let lease = member.role().lease;
+    let started = BootTime::now();
     let mut progress = Progress::new(probe(&client, standby).await?);
-    let (mut settling, mut settled_at, mut was_stopped) = (None, None, false);
+    let mut settling = None;
+    let mut settled_at = None;
+    let mut was_stopped = false;
     while !member.is_forced() {
         let probed_at = BootTime::now();
         let observed = probe(&client, standby).await?;
-        let (keeps_up, has_caught_up) = progress.record(observed);
+        let StandbyPace { keeps_up, has_caught_up } = progress.record(observed);
         let is_granted = keeps_up && renew(member, standby).await;
         if is_paired && is_granted {
             member.set_lease(probed_at.after(lease));
         }
+
         if is_paired && observed.is_synchronous && settled_at.is_none() {
             let task = settling.get_or_insert_with(|| host::spawn(sync_barrier(Arc::clone(member))));
             settled_at = task.now_or_never().transpose()?.transpose()?;
         }
+
         let is_open = member.access.borrow().is_open();
         let is_stopped = !is_open && BootTime::now() > started.after(lease);
-        if std::mem::replace(&mut was_stopped, is_stopped) != is_stopped {
+        if is_stopped != was_stopped {
             log(if is_stopped { NO_LEASE } else { "serving again" });
         }
+        was_stopped = is_stopped;
+
         member.set_stage(match settled_at {
             _ if is_paired && is_stopped => ServerStage::Fenced,
             Some(position) if is_granted && observed.standby >= Some(position) => ServerStage::InSync,
@@ -156,9 +167,11 @@ async fn sync_barrier(member: Arc<Member>) -> io::Result<i64> {
 }
 
 async fn renew(member: &Member, standby: Option<Partner>) -> bool {
-    let (Some(standby), role) = (standby, member.role()) else {
+    let Some(standby) = standby else {
         return false;
     };
+
+    let role = member.role();
     let request = SupervisorRequest::Renew { primary: role.node, lease: role.lease };
     call(standby.address, &member.settings.password, &request, RENEWAL_TIMEOUT).await.unwrap_or(false)
 }
@@ -177,7 +190,7 @@ pub(super) async fn with_timeout<T>(query: impl Future<Output = Result<T, tokio_
 #[derive(Clone, Copy, Debug)]
 struct Probe {
     primary: i64,
-    /// None unless it is streaming.
+    /// None unless the standby is streaming.
     standby: Option<i64>,
     is_synchronous: bool,
 }
@@ -190,17 +203,25 @@ struct Progress {
     last: Probe,
 }
 
+/// How well a standby follows its primary.
+struct StandbyPace {
+    /// True if the standby is writing what it is sent.
+    keeps_up: bool,
+    /// True if the standby has everything up to the previous probe.
+    has_caught_up: bool,
+}
+
 impl Progress {
     const fn new(first: Probe) -> Self {
         Self { start: first.primary, last: first }
     }
 
-    /// Returns whether the standby is writing what it is sent, and whether it has everything up to the last probe.
-    fn record(&mut self, probe: Probe) -> (bool, bool) {
+    /// Compares a probe with the previous probe.
+    fn record(&mut self, probe: Probe) -> StandbyPace {
         let last = std::mem::replace(&mut self.last, probe);
         let has_caught_up = probe.standby >= Some(last.primary);
         let advances = probe.standby > last.standby && probe.standby >= Some(self.start);
-        (has_caught_up || advances, has_caught_up)
+        StandbyPace { keeps_up: has_caught_up || advances, has_caught_up }
     }
 }
 
@@ -212,7 +233,10 @@ mod tests {
     fn standby_earns_a_lease_only_while_it_writes_what_it_is_sent() {
         let probe = |primary, standby| Probe { primary, standby, is_synchronous: true };
         let mut progress = Progress::new(probe(100, None));
-        let mut record = |primary, standby| progress.record(probe(primary, standby));
+        let mut record = |primary, standby| {
+            let pace = progress.record(probe(primary, standby));
+            (pace.keeps_up, pace.has_caught_up)
+        };
 
         assert_eq!(record(100, Some(90)), (false, false), "it lacks commits from before the start");
         assert_eq!(record(100, Some(100)), (true, true));

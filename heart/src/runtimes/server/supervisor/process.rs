@@ -42,16 +42,17 @@ pub(super) enum Mode {
 pub(super) struct Postgres {
     child: Option<Child>,
     log: Option<LogFilter>,
-    /// True once it has been told to stop. A new role may interrupt the wait for that.
+    /// True once PostgreSQL has been told to stop. A new role may interrupt the wait for its end.
     is_stopping: bool,
 }
 
 impl Postgres {
-    /// Starts it, unless it is running.
+    /// Starts PostgreSQL, unless it is running.
     pub(super) async fn start(&mut self, member: &Member, mode: Mode) -> io::Result<Pid> {
         if self.is_stopping {
             self.stop(None).await;
         }
+
         if self.child.is_none() {
             configure(member, mode)?;
             let (addresses, port) = match mode {
@@ -65,10 +66,12 @@ impl Postgres {
             if standby_signal(&member.live_dir()).exists() {
                 command.env("PGPASSWORD", member.settings.password.reveal());
             }
+
             let (filter, log) = LogFilter::start()?;
             drop(self.log.replace(filter));
             self.child = Some(command.stderr(log).spawn()?);
         }
+
         self.id().ok_or_else(|| io::Error::other("PostgreSQL has ended"))
     }
 
@@ -76,17 +79,20 @@ impl Postgres {
         Pid::from_raw(self.child.as_ref()?.id()?.cast_signed())
     }
 
-    /// Resolves when it has ended, with an error that says how.
+    /// Resolves when PostgreSQL has ended, with an error that says how.
     pub(super) async fn ended(&mut self) -> io::Error {
         let Some(child) = &mut self.child else {
             return io::Error::other("PostgreSQL is not running");
         };
         let ending = child.wait().await;
         self.child = None;
-        ending.map_or_else(|error| error, |status| io::Error::other(format!("PostgreSQL ended with {status}")))
+        match ending {
+            Ok(status) => io::Error::other(format!("PostgreSQL ended with {status}")),
+            Err(error) => error,
+        }
     }
 
-    /// Shuts it down cleanly. After `limit`, it ends at once, as in a crash.
+    /// Shuts PostgreSQL down cleanly. After `limit`, it ends at once, as in a crash.
     pub(super) async fn stop(&mut self, limit: Option<Duration>) {
         self.is_stopping = true;
         self.signal(Signal::INT);
@@ -99,7 +105,7 @@ impl Postgres {
 
     fn signal(&self, signal: Signal) {
         if let Some(process) = self.id() {
-            // This fails only if it has ended, which `ended` reports.
+            // This fails only if the process has ended, which `ended` reports.
             kill_process(process, signal).unwrap_or_default();
         }
     }
@@ -122,31 +128,36 @@ fn configure(member: &Member, mode: Mode) -> io::Result<bool> {
             format!("{REPLICATION}synchronous_standby_names = '{name}'\n")
         }
         Mode::Standby(primary) => {
-            let (connection, name) = (connection_to(primary), standby_name(member.role().node));
+            let connection = connection_to(primary);
+            let name = standby_name(member.role().node);
             format!("{REPLICATION}primary_conninfo = '{connection} application_name={name}'\n")
         }
     };
+
     // The path is relative to this file.
     let text = format!("include 'postgres/postgresql.conf'\n{mode_settings}");
     let file = settings_file(member);
     if fs::read_to_string(&file).is_ok_and(|current| current == text) {
         return Ok(false);
     }
-    write_private(&file, text.as_bytes()).map(|()| true)
+    write_private(&file, text.as_bytes())?;
+    Ok(true)
 }
 
 fn settings_file(member: &Member) -> PathBuf {
     member.settings.data.join("role.conf")
 }
 
-/// The name of a standby for its primary. Each node has its own, so a retired standby cannot acknowledge commits.
+/// The name of a standby for its primary. Each node has its own name, so a retired standby cannot acknowledge commits.
 pub(super) fn standby_name(node: NodeId) -> String {
     format!("standby_{node}")
 }
 
-/// The options for a replication connection. The tunnel encrypts it, because the primary's gate must recognize it.
+/// The options for a replication connection. It has no TLS, because the primary's gate must recognize it: the tunnel
+/// encrypts it instead.
 pub(super) fn connection_to(primary: Partner) -> String {
-    let (host, port) = (primary.address.ip(), primary.address.port());
+    let host = primary.address.ip();
+    let port = primary.address.port();
     format!(
         "host={host} port={port} user={ADMINISTRATOR} sslmode=disable gssencmode=disable connect_timeout=5 \
          keepalives_idle=5 keepalives_interval=2 keepalives_count=3"

@@ -17,12 +17,12 @@ use crate::runtimes::server::postgres::major_of_data;
 
 /// The time between two looks at PostgreSQL, and between two requests to a primary that is not ready.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// The pause after a failure, which is likely to happen again.
+/// The delay after a failure, which is likely to happen again.
 const RETRY_DELAY: Duration = Duration::from_secs(2);
 /// The time without progress after which a standby copies the data again, although its primary is running. Usually,
 /// the primary has deleted log that the standby needs.
 const STUCK_AFTER: Duration = Duration::from_secs(15);
-/// The same while PostgreSQL accepts no connections. It may be flushing all its files.
+/// Replaces [`STUCK_AFTER`] while PostgreSQL accepts no connections. It may be flushing all its files.
 const START_STUCK_AFTER: Duration = Duration::from_secs(300);
 /// The time limit for a primary's description, which includes measuring its files.
 const DESCRIPTION_LIMIT: Duration = Duration::from_secs(5);
@@ -37,6 +37,7 @@ const PROGRESS: &str =
 pub(super) async fn follow(member: &Member, postgres: &mut Postgres, primary: Partner) -> Infallible {
     step_down(member, postgres).await;
     let mut can_stream = true;
+
     loop {
         let attempt = async {
             let is_damaged = major_of_data(&member.live_dir()).is_err();
@@ -47,6 +48,7 @@ pub(super) async fn follow(member: &Member, postgres: &mut Postgres, primary: Pa
                 }
                 can_stream = true;
             }
+
             postgres.start(member, Mode::Standby(primary)).await?;
             let mut has_streamed = false;
             tokio::select! {
@@ -57,6 +59,7 @@ pub(super) async fn follow(member: &Member, postgres: &mut Postgres, primary: Pa
                 () = until_stuck(member, primary, &mut has_streamed) => can_stream = false,
                 never = keep_recent_log(member) => match never {},
             }
+
             log("could not catch up with the primary");
             step_down(member, postgres).await;
             Ok(())
@@ -72,6 +75,7 @@ pub(super) async fn follow(member: &Member, postgres: &mut Postgres, primary: Pa
 pub(super) async fn retire(member: &Member, postgres: &mut Postgres, primary: Partner) -> Infallible {
     step_down(member, postgres).await;
     let lineage = wait_for_primary(member, primary).await;
+
     let delete = async || {
         former::rejoin(member, &lineage).await?;
         copy::delete_data(member).await
@@ -80,6 +84,7 @@ pub(super) async fn retire(member: &Member, postgres: &mut Postgres, primary: Pa
         member.fail(format!("could not delete its copy of the data: {error}"));
         host::delay(RETRY_DELAY).await;
     }
+
     log("deleted this copy of the data, because it is no longer needed");
     member.set_stage(ServerStage::Deleted);
     std::future::pending().await
@@ -108,31 +113,40 @@ async fn wait_for_primary(member: &Member, primary: Partner) -> Lineage {
 
 /// Reports the progress of streaming. Returns if there is none although the primary is running.
 async fn until_stuck(member: &Member, primary: Partner, has_streamed: &mut bool) {
-    let (mut position, mut written, mut since) = (None, None, Instant::now());
+    let mut position = None;
+    let mut last_control_time = None;
+    let mut last_progress = Instant::now();
     loop {
         host::delay(POLL_INTERVAL).await;
         // PostgreSQL refuses connections until it has applied its own log.
         let Ok(client) = with_timeout(member.connect()).await else {
             member.set_stage(ServerStage::Copying);
-            let control =
+            let control_time =
                 fs::metadata(member.live_dir().join("global/pg_control")).and_then(|file| file.modified()).ok();
-            if std::mem::replace(&mut written, control) != control {
-                since = Instant::now();
-            } else if since.elapsed() > START_STUCK_AFTER && describe(member, primary).await.is_some() {
+            if control_time != last_control_time {
+                last_control_time = control_time;
+                last_progress = Instant::now();
+            } else if last_progress.elapsed() > START_STUCK_AFTER && describe(member, primary).await.is_some() {
                 return;
             }
             continue;
         };
+
         while let Ok(row) = with_timeout(client.query_one(PROGRESS, &[])).await {
-            let (applied, is_streaming): (Option<String>, bool) = (row.get(0), row.get(1));
-            let has_advanced = std::mem::replace(&mut position, applied) != position;
+            let applied: Option<String> = row.get(0);
+            let is_streaming: bool = row.get(1);
+            let has_advanced = applied != position;
+            position = applied;
+
             // A request for deleted log also counts as streaming, for the moment until it is refused.
             let was_streaming = member.condition.borrow().stage == ServerStage::Streaming;
             member.set_stage(if is_streaming { ServerStage::Streaming } else { ServerStage::Waiting });
             *has_streamed |= is_streaming;
-            if has_advanced || (is_streaming && was_streaming) || describe(member, primary).await.is_none() {
-                since = Instant::now();
-            } else if since.elapsed() > STUCK_AFTER {
+
+            let keeps_streaming = is_streaming && was_streaming;
+            if has_advanced || keeps_streaming || describe(member, primary).await.is_none() {
+                last_progress = Instant::now();
+            } else if last_progress.elapsed() > STUCK_AFTER {
                 return;
             }
             host::delay(POLL_INTERVAL).await;
@@ -146,16 +160,25 @@ async fn keep_recent_log(member: &Member) -> Infallible {
         WHERE NOT EXISTS (SELECT FROM pg_replication_slots WHERE slot_name = $1)";
     let advance = "SELECT pg_replication_slot_advance(slot_name, $2::text::pg_lsn) FROM pg_replication_slots \
         WHERE slot_name = $1 AND restart_lsn < $2::text::pg_lsn";
-    let mut earlier: Option<String> = None;
+
+    let mut earlier_position: Option<String> = None;
     loop {
         let round = with_timeout(async {
             let client = member.connect().await?;
             client.execute(create, &[&SLOT]).await?;
-            client.execute(advance, &[&SLOT, &earlier]).await?;
+            client.execute(advance, &[&SLOT, &earlier_position]).await?;
             client.query_one(PROGRESS, &[]).await
         });
-        // It fails while PostgreSQL is starting, which `until_stuck` reports.
-        let applied = round.await.map(|row| earlier = row.get(0));
-        host::delay(applied.map_or(RETRY_DELAY, |()| WAL_RETENTION)).await;
+        let progress = round.await;
+
+        let delay = match progress {
+            Ok(row) => {
+                earlier_position = row.get(0);
+                WAL_RETENTION
+            }
+            // A round fails while PostgreSQL is starting, which `until_stuck` reports.
+            Err(_) => RETRY_DELAY,
+        };
+        host::delay(delay).await;
     }
 }

@@ -44,27 +44,25 @@ enum Test {
 }
 
 /// Whether a request meets all conditions, or at least one of each group of alternatives.
-pub(super) fn are_met(all: &[Condition], groups: &[String], request: &Request<'_>) -> bool {
-    let mut rows = all.split_inclusive(|condition| !condition.is_alternative);
-    rows.all(|row| row.iter().any(|condition| condition.is_met(groups, request)))
+pub(super) fn are_met(conditions: &[Condition], groups: &[String], request: &Request<'_>) -> bool {
+    conditions
+        .split_inclusive(|condition| !condition.is_alternative)
+        .all(|alternatives| alternatives.iter().any(|condition| condition.is_met(groups, request)))
 }
 
 impl Condition {
     pub(super) fn of(text: &str, test: &str, flags: &[&str]) -> Self {
         let parts = parts(text);
-        let is_known = parts.as_ref().is_some_and(|parts| {
-            let mut names = parts.iter().filter_map(|part| match part {
-                Part::Variable(name) => Some(name),
-                Part::Text(_) | Part::Group(_) => None,
-            });
-            names.all(|name| is_variable(name))
+        let is_supported = parts.as_ref().is_some_and(|parts| {
+            parts.iter().all(|part| match part {
+                Part::Variable(name) => is_variable(name),
+                Part::Text(_) | Part::Group(_) => true,
+            })
         });
+
         Self {
             text: parts.unwrap_or_default(),
-            test: match is_known {
-                true => Test::of(test, flags),
-                false => Test::Unknown,
-            },
+            test: if is_supported { Test::of(test, flags) } else { Test::Unknown },
             is_alternative: flags.iter().any(|flag| matches!(*flag, "or" | "ornext")),
         }
     }
@@ -74,12 +72,16 @@ impl Condition {
     }
 
     fn is_met(&self, groups: &[String], request: &Request<'_>) -> bool {
-        let parts = self.text.iter().map(|part| match part {
-            Part::Text(text) => text.clone(),
-            Part::Group(number) => groups.get(*number).cloned().unwrap_or_default(),
-            Part::Variable(name) => variable(name, request),
-        });
-        let text: String = parts.collect();
+        let text: String = self
+            .text
+            .iter()
+            .map(|part| match part {
+                Part::Text(text) => text.clone(),
+                Part::Group(number) => groups.get(*number).cloned().unwrap_or_default(),
+                Part::Variable(name) => variable(name, request),
+            })
+            .collect();
+
         let is_file = || (request.is_file)(text.trim_start_matches('/'));
         match &self.test {
             Test::Matches(pattern) => pattern.find(&text).is_some(),
@@ -119,8 +121,9 @@ fn parts(text: &str) -> Option<Vec<Part>> {
         let next = rest.find(['%', '$']).unwrap_or(rest.len());
         let (before, after) = rest.split_at(next);
         parts.push(Part::Text(before.to_owned()));
-        let mut sign = after.chars();
-        rest = match (sign.next(), sign.next()) {
+
+        let mut characters = after.chars();
+        rest = match (characters.next(), characters.next()) {
             (Some('%'), Some('{')) => {
                 let (name, after) = after.split_at(2).1.split_once('}')?;
                 parts.push(Part::Variable(name.to_ascii_uppercase()));
@@ -158,8 +161,8 @@ fn is_variable(name: &str) -> bool {
         "REMOTE_USER",
         "THE_REQUEST",
     ];
-    let starts = ["HTTP_", "HTTP:", "ENV:"];
-    PLAIN.contains(&name) || starts.iter().any(|start| name.starts_with(start))
+    let prefixes = ["HTTP_", "HTTP:", "ENV:"];
+    PLAIN.contains(&name) || prefixes.iter().any(|prefix| name.starts_with(prefix))
 }
 
 /// The value of a variable for which [`is_variable`] is true.
@@ -188,6 +191,7 @@ fn variable(name: &str, request: &Request<'_>) -> String {
 }
 
 fn header(headers: &HeaderMap, name: &str) -> String {
-    let value = headers.get(name.to_ascii_lowercase());
-    value.map_or_else(String::new, |value| String::from_utf8_lossy(value.as_bytes()).into_owned())
+    headers
+        .get(name.to_ascii_lowercase())
+        .map_or_else(String::new, |value| String::from_utf8_lossy(value.as_bytes()).into_owned())
 }

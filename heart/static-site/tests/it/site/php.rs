@@ -11,7 +11,7 @@ use testing::need;
 
 use super::{Site, TIMEOUT};
 
-/// Tells what it was asked, as a program behind nginx would see it.
+/// A front controller that reports the request, as a program behind nginx would see it.
 const FRONT: &str = r#"<?php
 if ($_SERVER['REQUEST_URI'] === '/moved') { header('Location: /there', true, 303); exit; }
 if ($_SERVER['REQUEST_URI'] === '/slow') {
@@ -42,6 +42,7 @@ async fn site() -> Site {
     for extension in ["phtml", "phar", "phps"] {
         fs::write(public.join(format!("a.{extension}")), "<?php 'secret';").unwrap();
     }
+
     let site = static_site::Site {
         project: project.path().to_owned(),
         document_root: "public".into(),
@@ -54,17 +55,16 @@ async fn site() -> Site {
     Site::serve(project, site).await
 }
 
-/// Leaves no process behind.
+/// Stops the site and waits for it, so that no process is left behind.
 async fn end(site: Site) {
     site.shutdown.cancel();
-    let ended = tokio::task::spawn_blocking(move || site.thread.join());
-    ended.await.unwrap().unwrap();
+    tokio::task::spawn_blocking(move || site.thread.join()).await.unwrap().unwrap();
 }
 
 async fn json(site: &Site, request: reqwest::RequestBuilder) -> Value {
-    let answer = request.send().await.unwrap();
-    assert_eq!(answer.status(), StatusCode::OK, "{}", site.address);
-    serde_json::from_slice(&answer.bytes().await.unwrap()).unwrap()
+    let response = request.send().await.unwrap();
+    assert_eq!(response.status(), StatusCode::OK, "{}", site.address);
+    serde_json::from_slice(&response.bytes().await.unwrap()).unwrap()
 }
 
 #[tokio::test]
@@ -85,15 +85,19 @@ async fn php_scripts_get_the_usual_server_variables() {
     let site = site().await;
     let url = |path: &str| format!("http://{}{path}", site.address);
 
-    let request = site.client.post(url("/shop/7?a=b%20c"));
-    let request = request.header("X-Forwarded-Proto", "https").header("X-Forwarded-For", "192.0.2.7");
-    let request = request.header("Host", "shop.example.com").header("Cookie", "id=5");
-    let request = request.header("Content-Type", "application/x-www-form-urlencoded");
-    let seen = json(&site, request.body("x=1&y=%C3%A4")).await;
+    let request = site
+        .client
+        .post(url("/shop/7?a=b%20c"))
+        .header("X-Forwarded-Proto", "https")
+        .header("X-Forwarded-For", "192.0.2.7")
+        .header("Host", "shop.example.com")
+        .header("Cookie", "id=5")
+        .header("Content-Type", "application/x-www-form-urlencoded");
+    let report = json(&site, request.body("x=1&y=%C3%A4")).await;
 
-    assert_eq!(seen["get"]["a"], "b c");
-    assert_eq!(seen["post"]["y"], "ä");
-    let server = &seen["server"];
+    assert_eq!(report["get"]["a"], "b c");
+    assert_eq!(report["post"]["y"], "ä");
+    let server = &report["server"];
     for (name, value) in [
         ("REQUEST_URI", "/shop/7?a=b%20c"),
         ("SCRIPT_NAME", "/index.php"),
@@ -106,9 +110,11 @@ async fn php_scripts_get_the_usual_server_variables() {
     ] {
         assert_eq!(server[name], value, "{name}");
     }
+
     let page = site.get("/a.php/one/two").await.text().await.unwrap();
     assert!(page.starts_with("/one/two/") && page.ends_with("/public"), "{page}");
     assert_eq!(site.get("/style.css").await.text().await.unwrap(), "body {}");
+
     for path in ["/lib/tool.php", "/lib/tool.php/x"] {
         let refused = site.get(path).await;
         assert_eq!(refused.status(), StatusCode::FORBIDDEN, "{path}");
@@ -117,6 +123,7 @@ async fn php_scripts_get_the_usual_server_variables() {
         let source = site.get(path).await;
         assert_eq!(source.status(), StatusCode::NOT_FOUND, "{path}");
     }
+
     let moved = site.get("/moved").await;
     assert_eq!(moved.status(), StatusCode::SEE_OTHER);
     assert_eq!(moved.headers()[LOCATION], "/there");
@@ -148,11 +155,11 @@ async fn uploads_arrive_whole_with_a_length_or_in_chunks() {
 async fn responses_are_streamed() {
     let site = site().await;
 
-    let mut answer = site.get("/slow").await;
-    let first = tokio::time::timeout(TIMEOUT, answer.chunk()).await.unwrap();
+    let mut response = site.get("/slow").await;
+    let first = tokio::time::timeout(TIMEOUT, response.chunk()).await.unwrap();
     assert_eq!(first.unwrap().unwrap(), "first");
     fs::write(site.root().join("public/go"), "").unwrap();
-    let rest = tokio::time::timeout(TIMEOUT, answer.chunk()).await.unwrap();
+    let rest = tokio::time::timeout(TIMEOUT, response.chunk()).await.unwrap();
 
     assert_eq!(rest.unwrap().unwrap(), " last");
     end(site).await;
@@ -188,22 +195,23 @@ async fn php_fpm_startup_failure_is_reported_immediately() {
     };
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
 
-    let served = static_site::serve(&site, listener, tokio_util::sync::CancellationToken::new());
+    let serving = static_site::serve(&site, listener, tokio_util::sync::CancellationToken::new());
 
-    let refused = tokio::time::timeout(Duration::from_secs(10), served).await;
-    let refused = refused.unwrap().unwrap_err();
-    let reason = std::error::Error::source(&refused).unwrap().to_string();
+    let error = tokio::time::timeout(Duration::from_secs(10), serving).await.unwrap().unwrap_err();
+    let reason = std::error::Error::source(&error).unwrap().to_string();
     assert!(reason.contains("exit status: 1"), "{reason}");
 }
 
 #[tokio::test]
 async fn rewrite_rules_run_scripts_and_never_expose_their_source() {
     let php_fpm = need::PHP_FPM.path();
-    // What one that was killed has left behind.
+    // The directory that a killed server with the same PID has left behind.
     let leftover = std::env::temp_dir().join(format!("php-fpm-{}", std::process::id()));
     fs::create_dir(&leftover).unwrap();
     fs::write(leftover.join("php.sock"), "").unwrap();
-    let (project, data) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+
+    let project = tempfile::tempdir().unwrap();
+    let data = tempfile::tempdir().unwrap();
     let at = |name: &str| project.path().join(name);
     fs::write(at("api.php"), "<?php echo 'made ', 1 + 1;").unwrap();
     fs::write(at("old.html"), "old").unwrap();
@@ -216,6 +224,7 @@ async fn rewrite_rules_run_scripts_and_never_expose_their_source() {
     fs::create_dir(data.path().join("files")).unwrap();
     fs::write(data.path().join("files/cat.txt"), "miaow").unwrap();
     std::os::unix::fs::symlink(data.path().join("files"), at("uploads")).unwrap();
+
     let site = static_site::Site {
         project: project.path().to_owned(),
         document_root: PathBuf::new(),
@@ -231,13 +240,16 @@ async fn rewrite_rules_run_scripts_and_never_expose_their_source() {
         assert_eq!(site.get(path).await.text().await.unwrap(), "made 2", "{path}");
     }
     assert_eq!(site.get("/uploads/cat.txt").await.text().await.unwrap(), "miaow");
+
     for path in ["/in/a", "/admin.php", "/admin.php/x", "/about.html", "/about", "/%61bout"] {
         let status = site.get(path).await.status();
         assert_eq!(status, StatusCode::UNAUTHORIZED, "{path}");
     }
-    // An application could take it for a protected path.
+
+    // An application could take a path that cannot be decoded for a protected path.
     fs::write(site.root().join("index.php"), "<?php echo 'inside';").unwrap();
     assert_eq!(site.get("/in/%FF").await.status(), StatusCode::NOT_FOUND);
+
     let login = [(reqwest::header::AUTHORIZATION, "Basic bWU6c2VjcmV0")];
     for path in ["/admin.php/x", "/about"] {
         let page = site.get_with(path, &login).await.text().await.unwrap();

@@ -38,6 +38,7 @@ pub(super) async fn on(cluster: &NamespaceCluster, machine: u8, script: &str) ->
 pub(super) async fn build(cluster: &NamespaceCluster) -> Result<()> {
     let serve = |address: &str| format!("busybox httpd -h {} -p {address}\n", cluster.shared().display());
     let [gateway_v4, gateway_v6] = further_addresses(GATEWAY);
+
     for machine in 1..=GATEWAY {
         let [v4, v6] = further_addresses(machine);
         let mut script = format!("ip address add {v4}/24 dev eth0\nip address add {v6}/64 dev eth0 nodad\n");
@@ -50,6 +51,7 @@ pub(super) async fn build(cluster: &NamespaceCluster) -> Result<()> {
             script.extend([MAIL_RELAY, OFFERED_SERVER].map(|port| serve(&format!("127.0.0.1:{port}"))));
             add_hook(cluster, machine)?;
         }
+
         on(cluster, machine, &script).await?;
     }
     Ok(())

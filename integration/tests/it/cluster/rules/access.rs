@@ -18,9 +18,11 @@ async fn routers_admit_only_authorized_visitors_even_without_pacemakers() -> Res
     for router in ROUTERS {
         assert_eq!(status(shop.get(router, "/").header("x-forwarded-for", "127.0.0.1")).await?, 403);
     }
+
     shop.pm(&format!("access allow shop ::1,{}/24", shop.cluster.network.observer())).await?;
     shop.pm_with("access password shop customer", PASSWORD).await?;
     password_is_needed(&shop).await?;
+
     shop.pm("access login shop on").await?;
     shop.pm("access password shop customer --remove").await?;
     login_is_needed(&shop).await?;
@@ -29,12 +31,11 @@ async fn routers_admit_only_authorized_visitors_even_without_pacemakers() -> Res
     shop.cluster.kill_agents(&[1, 3])?;
     shop.cluster.start_agent(3)?;
     password_is_needed(&shop).await?;
+
     for router in ROUTERS {
         let guess = || async {
-            status(shop.get(router, "/").basic_auth("customer", Some("guess")))
-                .await
-                .ok()
-                .filter(|status| *status == 429)
+            let request = shop.get(router, "/").basic_auth("customer", Some("guess"));
+            status(request).await.ok().filter(|status| *status == 429)
         };
         eventually("guesses are limited", guess).await?;
     }
@@ -75,8 +76,8 @@ async fn neither_an_older_release_nor_a_published_copy_is_a_way_around_access_ru
 async fn password_is_needed(shop: &Shop) -> Result<()> {
     shop.wait_for_status("/", 401).await?;
     for router in ROUTERS {
-        let wrong = shop.get(router, "/").basic_auth("other", Some(PASSWORD)).send().await?;
-        assert!(header(&wrong, "www-authenticate")?.starts_with("Basic "));
+        let refusal = shop.get(router, "/").basic_auth("other", Some(PASSWORD)).send().await?;
+        assert!(header(&refusal, "www-authenticate")?.starts_with("Basic "));
         let versioned =
             shop.client.get(shop.url(router, "/")).header("host", format!("1.{}", shop.cluster.host("shop")));
         assert_eq!(status(versioned).await?, 401);
@@ -87,10 +88,12 @@ async fn password_is_needed(shop: &Shop) -> Result<()> {
             .send()
             .await?;
         assert_eq!(header(&cached, "cache-control")?, "private, max-age=9");
-        let right = shop.get(router, "/").basic_auth("customer", Some(PASSWORD));
-        let seen = echoed(right.header("x-forwarded-user", "admin").header("x_forwarded_user", "admin")).await?;
-        assert_eq!(seen["x-forwarded-user"], "customer");
-        assert!(seen["x_forwarded_user"].is_null() && seen["authorization"].is_null(), "{seen}");
+
+        let authorized = shop.get(router, "/").basic_auth("customer", Some(PASSWORD));
+        let received =
+            echoed(authorized.header("x-forwarded-user", "admin").header("x_forwarded_user", "admin")).await?;
+        assert_eq!(received["x-forwarded-user"], "customer");
+        assert!(received["x_forwarded_user"].is_null() && received["authorization"].is_null(), "{received}");
     }
     Ok(())
 }
@@ -109,17 +112,21 @@ async fn sign_in(shop: &Shop, client: &Client, port: u16) -> Result<String> {
 
 /// The login begins at one router, and ends at the other.
 async fn login_is_needed(shop: &Shop) -> Result<()> {
-    let ((_, clients), port) = (shop.with_https().await?, shop.cluster.https(ROUTERS[0]).port());
+    let (_, clients) = shop.with_https().await?;
+    let port = shop.cluster.https(ROUTERS[0]).port();
     let page = format!("https://{}:{port}/orders?page=2", shop.cluster.host("shop"));
     let console_cookie = sign_in(shop, &clients[0], port).await?;
     let console = |url: &str| clients[0].get(url).header("cookie", &console_cookie);
 
     let challenge = clients[0].get(&page).header("accept", "text/html").send().await?;
-    let (enter, state) = (header(&challenge, "location")?, cookie(&challenge)?);
-    for forged_url in [enter.replace("web.shop", "web.other"), enter.replace(&format!("%3A{port}"), "%3A5222")] {
+    let enter_url = header(&challenge, "location")?;
+    let state = cookie(&challenge)?;
+    for forged_url in [enter_url.replace("web.shop", "web.other"), enter_url.replace(&format!("%3A{port}"), "%3A5222")]
+    {
         assert_eq!(status(console(&forged_url)).await?, 404);
     }
-    let entered = console(enter).send().await?;
+
+    let entered = console(enter_url).send().await?;
     let ticket = header(&entered, "refresh")?.trim_start_matches("0; url=");
     assert_eq!(status(clients[1].get(ticket).header("cookie", format!("{state}0"))).await?, 403);
     let callback = clients[1].get(ticket).header("cookie", state).send().await?;
@@ -127,9 +134,10 @@ async fn login_is_needed(shop: &Shop) -> Result<()> {
 
     let session = cookie(&callback)?;
     for client in &clients {
-        let seen = echoed(client.get(&page).header("cookie", &session)).await?;
-        assert!(seen["x-forwarded-user"] == "tester" && seen["cookie"].is_null(), "{seen}");
+        let received = echoed(client.get(&page).header("cookie", &session)).await?;
+        assert!(received["x-forwarded-user"] == "tester" && received["cookie"].is_null(), "{received}");
     }
+
     shop.pm("user role tester none").await?;
     for client in &clients {
         let poll = || async {
@@ -137,6 +145,6 @@ async fn login_is_needed(shop: &Shop) -> Result<()> {
         };
         eventually("the session has ended", poll).await?;
     }
-    assert!(console(enter).send().await?.status().is_client_error());
+    assert!(console(enter_url).send().await?.status().is_client_error());
     Ok(())
 }

@@ -36,9 +36,11 @@ async fn rules_set_with_the_cli_apply_at_each_router_and_survive_a_rollback() ->
             );
         }
     }
+
     shop.pm(&format!("maintenance on shop --allow {}", shop.cluster.network.observer())).await?;
     shop.wait_for_status("/old", 200).await?;
     requests_are_held(&shop).await?;
+
     shop.pm("scale shop web=0").await?;
     for router in ROUTERS {
         eventually("the error has the custom page", || async {

@@ -27,7 +27,10 @@ fn shop_with_rules() -> Result<TestApp> {
         ],
     });
     let api = json!({"name": "api", "public": false, "limits": {"body": "1K", "concurrent": 1, "queue": 1}});
-    let git = json!({"name": "git", "port": 3000, "tcp": "2022:2200", "env": {"SECOND_PORT": 2200}, "limits": {"requests": "4/h"}});
+    let git = json!({
+        "name": "git", "port": 3000, "tcp": "2022:2200", "env": {"SECOND_PORT": 2200},
+        "limits": {"requests": "4/h"},
+    });
     let rpc = json!({"name": "rpc", "protocol": "grpc", "limits": {"concurrent": 1}});
     let echo = json!({"name": "echo", "tcp": 7007});
     let chat = json!({"name": "chat", "port": 4000, "tcp": [5222, "5223/tls", "5224:4000/proxy"]});
@@ -61,9 +64,10 @@ async fn paths_and_redirects(shop: &Shop, router: u8) -> Result<()> {
         ("/api/bare?a=1", "api", "/?a=1"),
         ("/api/bare/a%2Fb//c", "api", "/a%2Fb//c"),
     ] {
-        let seen = echoed(shop.get(router, path)).await?;
-        assert_eq!([&seen["type"], &seen["url"]], [instance_type, url]);
+        let received = echoed(shop.get(router, path)).await?;
+        assert_eq!([&received["type"], &received["url"]], [instance_type, url]);
     }
+
     assert_eq!(shop.cluster.get(router, "shop", "/api/%2E./admin").await?.status, 400);
     for (path, status, location) in [
         ("/old/a%20b/?c=1", 301, "/new/a%20b/?c=1"),
@@ -80,25 +84,28 @@ async fn visitor_stays_with_an_instance(shop: &Shop) -> Result<()> {
     let cookies = format!("a=1; {}", cookie(&shop.get(ROUTERS[0], "/").send().await?)?);
     let first = echoed(shop.get(ROUTERS[0], "/").header("cookie", &cookies)).await?;
     assert_eq!(first["cookie"], "a=1");
+
     for router in ROUTERS.repeat(10) {
         let again = echoed(shop.get(router, "/").header("cookie", &cookies)).await?;
         assert_eq!(again["instance"], first["instance"]);
     }
+
     let forged = shop.get(ROUTERS[1], "/").header("cookie", cookies + "x").send().await?;
     assert!(forged.status().is_success() && cookie(&forged).is_ok());
     Ok(())
 }
 
 async fn limits(shop: &Shop, router: u8) -> Result<()> {
-    // A TCP connection has used the first of four.
+    // A TCP connection has used the first of the four requests that the limit allows.
     for expected in [200, 200, 200, 429] {
         assert_eq!(shop.cluster.get(router, "shop", "/git").await?.status, expected);
     }
-    let wait: u32 = header(&shop.get(router, "/git").send().await?, "retry-after")?.parse()?;
-    assert!((800..=901).contains(&wait), "{wait}");
+    let retry_after: u32 = header(&shop.get(router, "/git").send().await?, "retry-after")?.parse()?;
+    assert!((800..=901).contains(&retry_after), "{retry_after}");
 
     for (size, expected) in [(1024, 200), (1025, 413)] {
-        let (host, body) = (shop.cluster.host("shop"), "x".repeat(size));
+        let host = shop.cluster.host("shop");
+        let body = "x".repeat(size);
         for rest in [
             format!("content-length: {size}\r\n\r\n{body}"),
             format!("transfer-encoding: chunked\r\n\r\n{size:x}\r\n{body}\r\n0\r\n\r\n"),
@@ -110,8 +117,8 @@ async fn limits(shop: &Shop, router: u8) -> Result<()> {
     }
 
     let running = shop.get(router, "/api/bare/text?endless=1").send().await?;
-    let [one, other] = [(); 2].map(|()| tokio::spawn(shop.get(router, "/api").send()));
-    let (refused, queued) = select(one, other).await.into_inner();
+    let [first, second] = [(); 2].map(|()| tokio::spawn(shop.get(router, "/api").send()));
+    let (refused, queued) = select(first, second).await.into_inner();
     assert_eq!(header(&refused??, "x-pm-router-error")?, "queue_full");
     assert!(!queued.is_finished());
     drop(running);
@@ -128,8 +135,8 @@ async fn compression(shop: &Shop, router: u8) -> Result<()> {
     decoder.write_all(&response.bytes().await?)?;
     assert_eq!(decoder.finish()?, text);
 
-    let (mut stream, mut decoder) =
-        (get("/text?endless=1").timeout(default_timeout()).send().await?, GzDecoder::new(Vec::new()));
+    let mut stream = get("/text?endless=1").timeout(default_timeout()).send().await?;
+    let mut decoder = GzDecoder::new(Vec::new());
     while *decoder.get_ref() != text {
         decoder.write_all(&stream.chunk().await?.context("the stream continues")?)?;
         decoder.flush()?;
@@ -171,13 +178,13 @@ async fn other_protocols(shop: &Shop, router: u8, root: &str) -> Result<()> {
     assert!(reset.await.is_err(), "half a response must not look complete");
 
     let https = shop.cluster.https(router);
-    let client = Command::new("node")
+    let output = Command::new("node")
         .arg(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/cluster/rules/client.mjs"))
         .args([&https.ip().to_string(), &https.port().to_string(), &shop.cluster.host("shop"), root])
         .kill_on_drop(true)
         .output()
         .await?;
-    ensure!(client.status.success(), "{}", String::from_utf8_lossy(&client.stderr));
+    ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     Ok(())
 }
 
@@ -202,6 +209,7 @@ mod gate {
 
         shop.pm("access allow shop ::1").await?;
         for router in ROUTERS {
+            // A connection that the router resets counts as an empty response.
             assert_eq!(exchange(&shop, router, 5222).await.unwrap_or_default(), "");
             assert_eq!(status(shop.get(router, "/blog")).await?, 403);
         }

@@ -37,6 +37,7 @@ async fn weighted_release_gets_its_share_of_traffic_unless_it_regresses() -> Res
         shop.pm(command).await?;
         wait_for_release(&shop, draw, release).await?;
     }
+
     for load in loads {
         load.stop().await.all_answered()?;
     }
@@ -44,12 +45,12 @@ async fn weighted_release_gets_its_share_of_traffic_unless_it_regresses() -> Res
     Ok(())
 }
 
-/// Waits until a visitor with this number gets a release at both routers.
+/// Waits until a visitor whose cookie has the number `draw` gets `release` at both routers.
 async fn wait_for_release(shop: &Shop, draw: u8, release: &str) -> Result<()> {
     for router in ROUTERS {
         eventually(&format!("visitor {draw} gets the {release} release"), || async {
             let request = shop.get(router, "/").header("cookie", format!("pm_router_release=r2.{draw}"));
-            echoed(request).await.ok().filter(|seen| seen["release"] == release)
+            echoed(request).await.ok().filter(|received| received["release"] == release)
         })
         .await?;
     }
@@ -60,14 +61,16 @@ async fn visitors_keep_their_release(shop: &Shop) -> Result<()> {
     shop.pm("release promote shop r2 --weight 20%").await?;
     wait_for_release(shop, 19, "new").await?;
     wait_for_release(shop, 20, "old").await?;
-    let mut new = 0;
+
+    let mut new_count = 0;
     for _ in 0..200 {
         let first = shop.get(ROUTERS[0], "/").send().await?;
         let again = echoed(shop.get(ROUTERS[1], "/").header("cookie", cookie(&first)?)).await?;
         assert_eq!(first.json::<Value>().await?["release"], again["release"]);
-        new += u32::from(again["release"] == "new");
+        new_count += u32::from(again["release"] == "new");
     }
-    // Five standard deviations.
-    assert!((12..=68).contains(&new), "{new}");
+
+    // 40 visitors are expected, and the range allows five standard deviations.
+    assert!((12..=68).contains(&new_count), "{new_count}");
     Ok(())
 }

@@ -11,7 +11,7 @@ struct Operation {
     is_write: bool,
     started: u64,
     ended: u64,
-    /// The counter after it.
+    /// The value of the counter after the statement.
     value: u64,
 }
 
@@ -63,6 +63,8 @@ impl History {
         values.sort_unstable();
         let duplicate = values.windows(2).find(|pair| pair[0] == pair[1]);
         ensure!(duplicate.is_none(), "two writes were acknowledged with the same value: {duplicate:?}");
+
+        // `highest[n]` is the highest value among the `n` operations that ended first.
         let mut highest = vec![0];
         for operation in &self.0 {
             let earlier = self.0.partition_point(|other| other.ended < operation.started);

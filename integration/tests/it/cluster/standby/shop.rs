@@ -20,7 +20,7 @@ use crate::databases::POSTGRES;
 
 /// Room for two copies of a PostgreSQL with its log.
 const MEBIBYTES: u64 = 1_536;
-/// The time between two looks at the history, which grows long.
+/// The delay between two reads of the history, which grows long.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const TABLES: &str = "CREATE TABLE IF NOT EXISTS counter AS SELECT 0::bigint AS value; \
     CREATE TABLE IF NOT EXISTS writes (value bigint, id text)";
@@ -36,7 +36,7 @@ pub(super) fn now() -> u64 {
 }
 
 impl Shop {
-    /// Deploys an instance on each machine. None if the test cannot run here.
+    /// Deploys an instance on each machine.
     pub(super) async fn start(has_standby: bool) -> Result<Self> {
         require(&[need::POSTGRES]);
         let cluster = NamespaceCluster::start_realistic(&THREE, 0, MEBIBYTES).await?;
@@ -52,6 +52,7 @@ impl Shop {
             .set("/application/release", json!({ "commands": [format!("psql \"$DATABASE_URL\" -c '{TABLES}'")] }))?
             .set("/services", json!([{ "name": "db", "plugin": POSTGRES, "standby": has_standby }]))?;
         cluster.deploy(&application).await?;
+
         let shop = Self { cluster, history, faults: Faults::default() };
         shop.counts().await?;
         Ok(shop)
@@ -88,13 +89,13 @@ impl Shop {
     }
 
     pub(super) async fn pair_where(&self, is_wanted: impl Fn((u8, u8)) -> bool) -> Result<(u8, u8)> {
-        let found = eventually("the standby is in sync", || async {
+        let wait_for_pair = eventually("the standby is in sync", || async {
             lasts(POLL_INTERVAL).await;
             let view = self.view().await.filter(|view| view.is_in_sync && view.trouble.is_none())?;
             let machine = |node| self.cluster.machine_of(node).ok();
             machine(view.primary).zip(machine(view.node?)).filter(|pair| is_wanted(*pair))
         });
-        self.add_diagnostics(found.await).await
+        self.add_diagnostics(wait_for_pair.await).await
     }
 
     async fn view(&self) -> Option<StandbyView> {
@@ -120,12 +121,14 @@ impl Shop {
     /// Checks the history, and that the database has each write exactly once.
     pub(super) async fn finish(self) -> Result<()> {
         let acknowledged = self.history()?.check()?;
-        let totals =
+
+        let query =
             "SELECT count(*), count(DISTINCT id), count(DISTINCT value), max(value), (TABLE counter) FROM writes";
-        let totals = self.sql(totals).await?;
+        let totals = self.sql(query).await?;
         let distinct: BTreeSet<u64> = totals.split('|').map(str::parse).collect::<Result<_, _>>()?;
         let stored = distinct.first().context("the database has a counter")?;
         ensure!(distinct.len() == 1 && *stored >= acknowledged, "{acknowledged} writes were acknowledged: {totals}");
+
         println!("all {acknowledged} writes are there");
         self.cluster.mark_passed();
         Ok(())

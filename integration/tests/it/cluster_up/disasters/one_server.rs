@@ -16,24 +16,27 @@ use crate::databases::bucket::{ACCESS_KEY, SECRET, serve_at};
 async fn one_server_with_only_the_advised_commands_is_restored() -> Result<()> {
     require(&[need::POSTGRES, need::REDIS, need::BUSYBOX]);
     let servers = &Servers::boot_with(2, System::WithPrograms).await?;
-    let (computer, buckets) = (servers.computer(), servers.directory().join("buckets"));
+    let computer = servers.computer();
+    let buckets = servers.directory().join("buckets");
     fs::create_dir_all(buckets.join("backups"))?;
     let bucket = serve_at(&buckets, servers.network.observer()).await?;
     let api = servers.port(1, 4250);
     let variables = format!("api={api} endpoint=http://{bucket} key={ACCESS_KEY} secret=\"{SECRET}\"");
     ensure_contains(&servers.run("pm up --minimal one").await?, &["`pm cluster bucket s3://"])?;
-    let mut all = Vec::new();
+
+    let mut counters = Vec::new();
     for row in [Row::Plain, Row::Files, Row::Redis] {
-        all.push(Counter::deploy((&computer, servers.port(1, 80)), row, "").await?);
+        counters.push(Counter::deploy((&computer, servers.port(1, 80)), row, "").await?);
     }
-    for_all(&all, Counter::write).await?;
+    for_all(&counters, Counter::write).await?;
 
     let steps = "risk_is_reported_until_accepted one_step_protects_everything only_new_packages_are_uploaded \
                  damage_is_found_and_repaired new_application_is_backed_up one_file_can_be_had \
                  another_bucket_needs_two_approvals";
     servers.run_steps("one_server.sh", &variables, steps).await?;
-    // The backup of the cluster does not know this one.
-    all[1].write().await?;
+
+    // The backup of the cluster does not know this backup of a service.
+    counters[1].write().await?;
     servers.run("pm service backup files kept").await?;
     servers.network.cut_power(&[1])?;
     servers
@@ -44,7 +47,7 @@ async fn one_server_with_only_the_advised_commands_is_restored() -> Result<()> {
         )
         .await?;
 
-    for_all(&all, async |counter| {
+    for_all(&counters, async |counter| {
         counter.router.set(servers.port(2, 80));
         counter.has_all_up_to(u32::MAX).await
     })

@@ -1,4 +1,4 @@
-//! The applications of the table. Each stores numbers, and the test remembers those that it has acknowledged.
+//! The applications of the table. Each stores numbers, and the test remembers the acknowledged numbers.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
@@ -33,34 +33,48 @@ pub(super) enum Row {
     Sqlite,
 }
 
+/// Where an application stores its numbers.
+struct Storage {
+    /// The name of the service.
+    service: &'static str,
+    /// The case in `numbers.sh`.
+    kind: &'static str,
+}
+
 impl Row {
-    /// The name of its service, and the case in `numbers.sh`.
-    const fn storage(self) -> (&'static str, &'static str) {
+    const fn storage(self) -> Storage {
         match self {
-            Self::Plain | Self::Network | Self::Standby => ("db", "postgres"),
-            Self::Files | Self::Sleeper => ("kept", "files"),
-            Self::Sqlite => ("kept", "sqlite"),
-            Self::Image => ("image-volumes", "volume"),
-            Self::Mariadb => ("db", "mysql"),
-            Self::Redis => ("db", "redis"),
+            Self::Plain | Self::Network | Self::Standby => Storage { service: "db", kind: "postgres" },
+            Self::Files | Self::Sleeper => Storage { service: "kept", kind: "files" },
+            Self::Sqlite => Storage { service: "kept", kind: "sqlite" },
+            Self::Image => Storage { service: "image-volumes", kind: "volume" },
+            Self::Mariadb => Storage { service: "db", kind: "mysql" },
+            Self::Redis => Storage { service: "db", kind: "redis" },
         }
     }
 
     fn manifest(self, name: &str) -> Value {
         let mut manifest = json!({ "manifest": { "format": 1 }, "application": { "name": name } });
         let mut web = json!({ "name": "web", "hostnames": [format!("{name}.test")], "stop": { "signal": "KILL" } });
-        let (mut plugin, mut parameters) = ("shell", json!({ "launch_command": "sh start" }));
-        match self.storage() {
-            (_, "files" | "sqlite") => manifest["application"]["keep"] = json!(["uploads"]),
-            (_, "volume") => {
-                (plugin, parameters) = ("image", json!({ "build": {}, "volumes": ["/srv"] }));
+        let mut plugin = "shell";
+        let mut parameters = json!({ "launch_command": "sh start" });
+
+        let Storage { service, kind } = self.storage();
+        match kind {
+            "files" | "sqlite" => manifest["application"]["keep"] = json!(["uploads"]),
+            "volume" => {
+                plugin = "image";
+                parameters = json!({ "build": {}, "volumes": ["/srv"] });
             }
-            (name, kind) => {
-                let env = json!({ "SERVER": "{hostname}", "SERVER_AT": "{port}", "ACCOUNT": "{username}", "SECRET": "{password}" });
+            _ => {
+                let env = json!({
+                    "SERVER": "{hostname}", "SERVER_AT": "{port}", "ACCOUNT": "{username}", "SECRET": "{password}"
+                });
                 manifest["services"] =
-                    json!([{ "name": name, "plugin": format!("paasmaker.service.{kind}"), "env": env }]);
+                    json!([{ "name": service, "plugin": format!("paasmaker.service.{kind}"), "env": env }]);
             }
         }
+
         match self {
             Self::Network => web["port"] = 8080.into(),
             Self::Standby => manifest["services"][0]["standby"] = true.into(),
@@ -68,6 +82,7 @@ impl Row {
             Self::Sqlite => manifest["application"]["standby"] = true.into(),
             Self::Plain | Self::Files | Self::Image | Self::Mariadb | Self::Redis => {}
         }
+
         web["runtime"] =
             json!({ "plugin": format!("paasmaker.runtime.{plugin}"), "version": 1, "parameters": parameters });
         manifest["instances"] = json!([web]);
@@ -93,18 +108,21 @@ pub(super) struct Counter {
 
 impl Counter {
     pub(super) async fn deploy((computer, router): (&Computer, SocketAddr), row: Row, suffix: &str) -> Result<Self> {
-        let (name, (service, store)) = (format!("{row:?}{suffix}").to_lowercase(), row.storage());
+        let name = format!("{row:?}{suffix}").to_lowercase();
+        let Storage { service, kind } = row.storage();
+
         let project = computer.0.join(&name);
         fs::create_dir_all(project.join("cgi-bin"))?;
         for (file, text) in [
             ("manifest.yml", row.manifest(&name).to_string().as_str()),
-            ("store", store),
+            ("store", kind),
             ("start", include_str!("start.sh")),
             ("cgi-bin/numbers", include_str!("numbers.sh")),
             ("prepare", if row == Row::Image { include_str!("image.sh") } else { "" }),
         ] {
             fs::write(project.join(file), text)?;
         }
+
         computer.run(&format!("cd {name}; chmod +x cgi-bin/*; bash prepare; pm deploy")).await?;
         Ok(Self {
             computer: computer.clone(),
@@ -119,18 +137,19 @@ impl Counter {
         })
     }
 
-    /// Runs a verb of `pm service` on its service.
+    /// Runs a verb of `pm service` on the application's service.
     pub(super) async fn service(&self, verb: &str) -> Result<String> {
         self.computer.run(&format!("pm service {verb} {}", self.target)).await
     }
 
-    /// Waits until its service is in a state.
+    /// Waits until the application's service reaches a state.
     pub(super) async fn until(&self, state: &str, is_reached: impl Fn(&ServiceView) -> bool) -> Result<()> {
-        let reached = eventually(state, async || {
+        eventually(state, async || {
             lasts(Duration::from_secs(2)).await;
             serde_json::from_str(&self.service("show --format json").await.ok()?).ok().filter(&is_reached)
-        });
-        reached.await.map(drop)
+        })
+        .await
+        .map(drop)
     }
 
     async fn request(&self, query: &str) -> Result<String> {
@@ -151,22 +170,23 @@ impl Counter {
 
     /// The last number that was acknowledged by a time.
     pub(super) fn last_before(&self, time: Timestamp) -> u32 {
-        let times = self.times.borrow();
-        let last = times.iter().rfind(|(at, _)| *at <= time);
-        last.map_or(0, |(_, number)| *number)
+        self.times.borrow().iter().rfind(|(at, _)| *at <= time).map_or(0, |(_, number)| *number)
     }
 
-    /// Waits until its asynchronous standby has all writes so far.
+    /// Waits until the application's asynchronous standby has all writes so far.
     pub(super) async fn await_copy(&self) -> Result<()> {
         let now = Some(wall_clock());
-        self.until("its standby has a new copy", |service| service.standby.as_ref().is_some_and(|one| one.at > now))
-            .await
+        self.until("its standby has a new copy", |service| {
+            service.standby.as_ref().is_some_and(|standby| standby.at > now)
+        })
+        .await
     }
 
     /// Stores another number, and returns it.
     pub(super) async fn write(&self) -> Result<u32> {
         match eventually("it stores a number", async || self.try_write().await.ok()).await {
             Ok(number) => Ok(number),
+            // The error of one more attempt explains more than the timeout.
             Err(_) => self.try_write().await.context("storing a number"),
         }
     }
@@ -176,6 +196,7 @@ impl Counter {
         let is_done = Cell::new(false);
         let writes = async {
             while !is_done.get() && self.row != Row::Sleeper {
+                // A write that fails is not recorded as acknowledged, so it may be missing later.
                 drop(self.try_write().await);
                 lasts(WRITE_INTERVAL).await;
             }
@@ -185,32 +206,38 @@ impl Counter {
             is_done.set(true);
             outcome
         };
+
         tokio::join!(event, writes).0
     }
 
-    /// Checks that it takes writes, and has all numbers that it has acknowledged up to `last`. Returns what it has.
+    /// Checks that the application accepts writes, and has all acknowledged numbers up to `last`. Returns the stored
+    /// numbers.
     pub(super) async fn has_all_up_to(&self, last: u32) -> Result<BTreeSet<u32>> {
         self.write().await?;
         let listed = eventually("it lists its numbers", async || self.request("").await.ok()).await?;
         let stored = listed.lines().map(str::parse).collect::<Result<BTreeSet<u32>, _>>()?;
+
         let missing: Vec<u32> =
-            self.acknowledged.borrow().range(..=last).filter(|one| !stored.contains(one)).copied().collect();
+            self.acknowledged.borrow().range(..=last).filter(|number| !stored.contains(number)).copied().collect();
         ensure!(missing.is_empty(), "it has lost {missing:?}");
         Ok(stored)
     }
 }
 
-/// Runs the command in a message that begins with these words. If that wants a confirmation, runs the one it prints.
+/// Runs the command in a message that begins with these words. If the command asks for a confirmation, runs the command
+/// that it prints.
 pub(super) async fn run_suggested(computer: &Computer, message: &str, words: &str) -> Result<String> {
-    let command = |text: &str| {
-        let rest = text.find(words).and_then(|start| text.get(start..));
-        rest.and_then(|rest| rest.split(['`', '\n']).next())
+    let find_command = |text: &str| {
+        text.find(words)
+            .and_then(|start| text.get(start..))
+            .and_then(|rest| rest.split(['`', '\n']).next())
             .map(str::to_owned)
             .with_context(|| format!("`{words}` is missing in:\n{text}"))
     };
-    let first = computer.try_run(&command(message)?).await?;
-    if first.code == Some(0) {
-        return Ok(first.stderr + &first.stdout);
+
+    let first_attempt = computer.try_run(&find_command(message)?).await?;
+    if first_attempt.code == Some(0) {
+        return Ok(first_attempt.stderr + &first_attempt.stdout);
     }
-    computer.run(&command(&first.stderr)?).await
+    computer.run(&find_command(&first_attempt.stderr)?).await
 }

@@ -40,37 +40,42 @@ async fn sqlite_survives_the_loss_of_its_machine() -> Result<()> {
 #[tokio::test]
 async fn first_machines_data_is_restored_after_two_takeovers() -> Result<()> {
     require(&[need::MARIADB]);
-    let (mut cluster, all) = start(&[Row::Sqlite, Row::Mariadb]).await?;
+    let (mut cluster, counters) = start(&[Row::Sqlite, Row::Mariadb]).await?;
+
     let mut first_losses = None;
     for machine in [2, 3] {
         let mut faults = Faults::default();
-        for_all(&all, async |counter| counter.write().await.and(counter.await_copy().await)).await?;
-        for_all(&all, Counter::write).await?;
-        let written = Vec::from_iter(all.iter().map(|counter| counter.acknowledged.borrow().clone()));
+        for_all(&counters, async |counter| counter.write().await.and(counter.await_copy().await)).await?;
+        for_all(&counters, Counter::write).await?;
+        let written = Vec::from_iter(counters.iter().map(|counter| counter.acknowledged.borrow().clone()));
+
         let before = wall_clock();
         faults.inject(&mut cluster, machine, Fault::PowerCut).await?;
-        // On a busy machine, the cut itself takes seconds.
+        // On a busy machine, the power cut itself takes seconds.
         first_losses.get_or_insert_with(|| (before.0 - 5_000..wall_clock().0 + 5_000, written));
-        for_all(&all, take_over).await?;
+
+        for_all(&counters, take_over).await?;
         if machine == 3 {
-            for_all(&all, async |counter| ensure_contains(&counter.service("show").await?, &["which is away"])).await?;
+            for_all(&counters, async |counter| ensure_contains(&counter.service("show").await?, &["which is away"]))
+                .await?;
         }
+
         faults.repair(&mut cluster)?;
-        for_all(&all, await_return).await?;
+        for_all(&counters, await_return).await?;
     }
 
-    let (cut, written) = first_losses.context("a power cut")?;
-    for (counter, numbers) in all.iter().zip(written) {
+    let (cut_window, written) = first_losses.context("a power cut")?;
+    for (counter, numbers) in counters.iter().zip(written) {
         let service: ServiceView = serde_json::from_str(&counter.service("show --format json").await?)?;
         let copies = service.backups.iter().filter_map(|backup| {
             Some((backup, format!("pm service restore {} --swap {}", counter.target, backup.copy.as_ref()?.name)))
         });
         let files = service.earlier_files.iter().filter_map(|files| Some((&files.backup, files.command.clone()?)));
-        let found: Vec<_> = copies.chain(files).collect();
-        let [_, (first, command)] = &found[..] else {
+        let rescued: Vec<_> = copies.chain(files).collect();
+        let [_, (first, command)] = &rescued[..] else {
             anyhow::bail!("both machines' data is listed: {service:#?}");
         };
-        ensure!(cut.contains(&first.data_time().0), "{first:?} is not from {cut:?}");
+        ensure!(cut_window.contains(&first.data_time().0), "{first:?} is not from {cut_window:?}");
 
         run_suggested(&counter.computer, command, "pm service restore").await?;
 
@@ -87,30 +92,34 @@ async fn start(rows: &[Row]) -> Result<(NamespaceCluster, Vec<Counter>)> {
     let cluster = NamespaceCluster::start_realistic(&THREE, 0, MEBIBYTES).await?;
     let computer = computer_of(&cluster)?;
     computer.run("pm node drain 1").await?;
-    let mut all = Vec::new();
+
+    let mut counters = Vec::new();
     for row in rows {
-        all.push(Counter::deploy((&computer, cluster.router(1)), *row, "").await?);
+        counters.push(Counter::deploy((&computer, cluster.router(1)), *row, "").await?);
     }
-    let first = u8::try_from(cluster.node(2)?.0)?;
+
+    let first_node = u8::try_from(cluster.node(2)?.0)?;
     computer.run(BALLAST).await?;
-    for_all(&all, async |one| {
-        one.write().await?;
-        move_through(one, &[first]).await?;
-        ensure_contains(&one.service("standby").await?, &["has all writes before"])
+    for_all(&counters, async |counter| {
+        counter.write().await?;
+        move_through(counter, &[first_node]).await?;
+        ensure_contains(&counter.service("standby").await?, &["has all writes before"])
     })
     .await?;
-    Ok((cluster, all))
+    Ok((cluster, counters))
 }
 
 async fn run(rows: &[Row], events: &[(Victim, Fault)]) -> Result<()> {
-    let ((mut cluster, all), mut machines) = (start(rows).await?, [2, 3]);
+    let (mut cluster, counters) = start(rows).await?;
+    let mut machines = [2, 3];
+
     for event in events {
         let started = Instant::now();
-        let outcome = lose_primary(&mut cluster, &all, machines, *event).await;
-        outcome.with_context(|| format!("{event:?}"))?;
+        lose_primary(&mut cluster, &counters, machines, *event).await.with_context(|| format!("{event:?}"))?;
         println!("{event:?}: all copies were intact after {:.0?}", started.elapsed());
         machines.reverse();
     }
+
     cluster.mark_passed();
     Ok(())
 }
@@ -127,40 +136,43 @@ fn computer_of(cluster: &NamespaceCluster) -> Result<Computer> {
 /// Interrupts a round with a fault. The primary is then lost in any case, so that the copy is put to the test.
 async fn lose_primary(
     cluster: &mut NamespaceCluster,
-    all: &[Counter],
+    counters: &[Counter],
     [primary, standby]: [u8; 2],
     (victim, fault): (Victim, Fault),
 ) -> Result<()> {
-    let (mut of_primary, mut of_standby) = (Faults::default(), Faults::default());
-    for_all(all, async |one| one.while_writing(one.await_copy()).await).await?;
+    let mut primary_faults = Faults::default();
+    let mut standby_faults = Faults::default();
+
+    for_all(counters, async |counter| counter.while_writing(counter.await_copy()).await).await?;
     let interruption = async {
-        all[0].computer.run(BALLAST).await?;
+        counters[0].computer.run(BALLAST).await?;
         await_round(cluster, standby).await?;
         match victim {
-            Victim::Primary => of_primary.inject(cluster, primary, fault).await?,
-            Victim::Standby => of_standby.inject(cluster, standby, fault).await?,
+            Victim::Primary => primary_faults.inject(cluster, primary, fault).await?,
+            Victim::Standby => standby_faults.inject(cluster, standby, fault).await?,
         }
+
         // The reserve of a full disk may be enough for a sender.
         let now = Some(wall_clock());
         let has_ended = |service: &ServiceView| {
-            let standby = service.standby.as_ref();
-            standby.is_some_and(|one| one.trouble.is_some() || one.at > now)
+            service.standby.as_ref().is_some_and(|view| view.trouble.is_some() || view.at > now)
         };
-        all[0].until("the round has ended", has_ended).await
+        counters[0].until("the round has ended", has_ended).await
     };
-    while_all_write(all, interruption).await?;
+    while_all_write(counters, interruption).await?;
+
     if victim == Victim::Standby || fault == Fault::FullDisk {
-        of_primary.inject(cluster, primary, Fault::PowerCut).await?;
-        of_standby.repair(cluster)?;
+        primary_faults.inject(cluster, primary, Fault::PowerCut).await?;
+        standby_faults.repair(cluster)?;
     }
 
-    for_all(all, take_over).await?;
+    for_all(counters, take_over).await?;
 
-    of_primary.repair(cluster)?;
-    for_all(all, async |one| {
-        await_return(one).await?;
-        one.has_all_up_to(u32::MAX).await?;
-        check_rescue(one).await
+    primary_faults.repair(cluster)?;
+    for_all(counters, async |counter| {
+        await_return(counter).await?;
+        counter.has_all_up_to(u32::MAX).await?;
+        check_rescue(counter).await
     })
     .await
 }
@@ -170,8 +182,8 @@ async fn await_return(counter: &Counter) -> Result<()> {
     counter.until("the old machine is the standby", has_copy).await
 }
 
-async fn while_all_write<T>(all: &[Counter], event: impl Future<Output = T>) -> T {
-    let writers = all.iter().map(|one| one.while_writing(std::future::pending::<()>()));
+async fn while_all_write<T>(counters: &[Counter], event: impl Future<Output = T>) -> T {
+    let writers = counters.iter().map(|counter| counter.while_writing(std::future::pending::<()>()));
     tokio::select! {
         outcome = event => outcome,
         _ = join_all(writers) => unreachable!("they write until the event ends"),
@@ -183,56 +195,57 @@ async fn await_round(cluster: &NamespaceCluster, machine: u8) -> Result<()> {
     let data = cluster.agent_data_dir(machine).join("heart/data");
     eventually("a round is in progress", async || {
         let applications = fs::read_dir(&data).ok()?.flatten();
-        let copies = applications.flat_map(|one| fs::read_dir(one.path().join("@replaced")));
-        let changes = copies.flatten().flatten();
-        let mut changes = changes.flat_map(|copy| copy.path().join("changes.partial").metadata());
-        changes.any(|one| one.len() > 20 << 20).then_some(())
+        let copies =
+            applications.flat_map(|application| fs::read_dir(application.path().join("@replaced"))).flatten().flatten();
+        let mut partial_files = copies.flat_map(|copy| copy.path().join("changes.partial").metadata());
+        partial_files.any(|metadata| metadata.len() > 20 << 20).then_some(())
     })
     .await
 }
 
 /// Runs the command that the cluster suggests, and checks the copy against the time that it claims.
-async fn take_over(one: &Counter) -> Result<()> {
-    let words = format!("pm service takeover {}", one.target);
+async fn take_over(counter: &Counter) -> Result<()> {
+    let words = format!("pm service takeover {}", counter.target);
     let advice = eventually("the cluster suggests a takeover", async || {
         lasts(Duration::from_secs(1)).await;
-        let status = one.computer.try_run("pm cluster status").await.ok()?;
+        let status = counter.computer.try_run("pm cluster status").await.ok()?;
         Some(status.stdout).filter(|status| status.contains(&words))
     })
     .await?;
-    let service: ServiceView = serde_json::from_str(&one.service("show --format json").await?)?;
-    let claimed = service.standby.and_then(|one| one.at).context("a copy")?;
 
-    let output = run_suggested(&one.computer, &advice, &words).await?;
+    let service: ServiceView = serde_json::from_str(&counter.service("show --format json").await?)?;
+    let claimed = service.standby.and_then(|standby| standby.at).context("a copy")?;
+
+    let output = run_suggested(&counter.computer, &advice, &words).await?;
 
     ensure_contains(&output, &["until that machine is off", "is on node"])?;
-    let last = one.last_before(claimed);
+    let last = counter.last_before(claimed);
     ensure!(last > 0, "nothing was written before {claimed}");
-    let stored = one.has_all_up_to(last).await?;
-    let lost = one.acknowledged.replace(stored.clone());
-    one.lost.replace(&lost - &stored);
+    let stored = counter.has_all_up_to(last).await?;
+    let acknowledged = counter.acknowledged.replace(stored.clone());
+    counter.lost.replace(&acknowledged - &stored);
     Ok(())
 }
 
 /// Checks that the numbers which only the old machine had are in a backup, by swapping it in and out.
-async fn check_rescue(one: &Counter) -> Result<()> {
-    let output = one.service("show").await?;
-    let live = one.acknowledged.replace(one.lost.take());
-    let service: ServiceView = serde_json::from_str(&one.service("show --format json").await?)?;
-    let mut copies = service.backups.iter().filter_map(|one| one.copy.as_ref());
+async fn check_rescue(counter: &Counter) -> Result<()> {
+    let output = counter.service("show").await?;
+    let live = counter.acknowledged.replace(counter.lost.take());
+    let service: ServiceView = serde_json::from_str(&counter.service("show --format json").await?)?;
+    let mut copies = service.backups.iter().filter_map(|backup| backup.copy.as_ref());
     let swap = match copies.next() {
-        Some(copy) => format!("`pm service restore {} --swap {}`", one.target, copy.name),
+        Some(copy) => format!("`pm service restore {} --swap {}`", counter.target, copy.name),
         None => output,
     };
 
-    let swapped = run_suggested(&one.computer, &swap, "pm service restore").await?;
+    let swapped = run_suggested(&counter.computer, &swap, "pm service restore").await?;
 
     // A power cut takes files that were not flushed, and Redis flushes once a second.
-    let last = if [Row::Files, Row::Redis].contains(&one.row) { 0 } else { u32::MAX };
-    one.has_all_up_to(last).await.context("the rescued data")?;
-    one.acknowledged.replace(live);
-    run_suggested(&one.computer, &swapped, "pm service restore").await?;
-    one.has_all_up_to(u32::MAX).await.map(drop)
+    let last = if [Row::Files, Row::Redis].contains(&counter.row) { 0 } else { u32::MAX };
+    counter.has_all_up_to(last).await.context("the rescued data")?;
+    counter.acknowledged.replace(live);
+    run_suggested(&counter.computer, &swapped, "pm service restore").await?;
+    counter.has_all_up_to(u32::MAX).await.map(drop)
 }
 
 mod soak {
@@ -242,8 +255,9 @@ mod soak {
     async fn every_copy_is_intact_after_each_fault_of_either_machine() -> Result<()> {
         require(&[need::POSTGRES, need::MARIADB, need::REDIS, need::BUILDAH]);
         let rows = [Row::Sqlite, Row::Files, Row::Image, Row::Mariadb, Row::Redis];
-        let faults = [Fault::CutOff, Fault::PowerCut, Fault::FullDisk].into_iter();
-        let events = faults.flat_map(|fault| [(Victim::Primary, fault), (Victim::Standby, fault)]);
+        let events = [Fault::CutOff, Fault::PowerCut, Fault::FullDisk]
+            .into_iter()
+            .flat_map(|fault| [(Victim::Primary, fault), (Victim::Standby, fault)]);
         run(&rows, &events.collect::<Vec<_>>()).await
     }
 }

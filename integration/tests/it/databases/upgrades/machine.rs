@@ -53,34 +53,40 @@ pub(super) struct Machine {
 }
 
 impl Machine {
-    /// With a size, the server has a disk of its own.
+    /// If `disk` is a size, the server gets a disk of its own with that size.
     pub(super) async fn start(disk: Option<usize>) -> Result<Self> {
         require(&[need::ROOT, need::POSTGRES_17]);
-        let old = need::POSTGRES.path();
-        let old = old.parent().and_then(Path::file_name).and_then(|old| old.to_str());
-        let old = old.filter(|old| *old < NEW).unwrap_or_else(|| need::POSTGRES_17.skip());
+        let old_programs = need::POSTGRES.path();
+        let old = old_programs
+            .parent()
+            .and_then(Path::file_name)
+            .and_then(|name| name.to_str())
+            .filter(|major| *major < NEW)
+            .unwrap_or_else(|| need::POSTGRES_17.skip());
+
         let dir = tempfile::tempdir()?;
         let programs = dir.path().join("programs");
-        let mut copy = Command::new("cp");
-        let copied = copy.args(["-a", "/usr/lib/postgresql"]).arg(&programs);
-        ensure!(copied.status()?.success(), "could not copy the programs");
+        let copy_status = Command::new("cp").args(["-a", "/usr/lib/postgresql"]).arg(&programs).status()?;
+        ensure!(copy_status.success(), "could not copy the programs");
+
         let mut dev =
             DevProcess::start_with(DevOptions { isolated: true, postgres: Some(programs), ..DevOptions::default() })
                 .await?;
         let all_data = dev.data().join("heart/data");
-        let mut small = None;
+        let mut small_disk = None;
         if let Some(size) = disk {
             dev.end_by(Signal::SIGTERM).await?;
             fs::create_dir_all(&all_data)?;
-            small = Some(DataDisk::replace(&all_data, size)?);
+            small_disk = Some(DataDisk::replace(&all_data, size)?);
             dev.spawn()?;
             dev.ready().await?;
         }
+
         deploy(&dev, &application("shop", POSTGRES, "true")?).await?;
         let url = database_url(&dev).await?;
         query(&url, CONTENT).await.context("it takes the content")?;
         let server = dev.application("db.shop").await?.id;
-        Ok(Self { data: all_data.join(format!("{server}/data")), disk: small, old: old.to_owned(), dev, url, dir })
+        Ok(Self { data: all_data.join(format!("{server}/data")), disk: small_disk, old: old.to_owned(), dev, url, dir })
     }
 
     pub(super) fn install_new(&self) -> Result<()> {
@@ -103,15 +109,15 @@ impl Machine {
     /// Begins an upgrade, or its undoing, and returns its number.
     pub(super) async fn start_upgrade(&self, undo: bool) -> Result<u64> {
         let shop = self.dev.application("shop").await?.id;
-        let (client, names) = (self.dev.client()?, (shop, ServiceName::parse("db")?));
+        let client = self.dev.client()?;
+        let names = (shop, ServiceName::parse("db")?);
         let request = UpgradeRequest { undo, to: None };
         Ok(client.change(&UPGRADE, names, &request, None).await?.order)
     }
 
     async fn outcome(&self, number: u64) -> Option<EndedOrder> {
         let mut server = self.dev.application("db.shop").await.ok()?;
-        let ended = server.services.pop()?.ended;
-        ended.filter(|ended| ended.order == number)
+        server.services.pop()?.ended.filter(|ended| ended.order == number)
     }
 
     pub(super) async fn ended(&self, number: u64) -> Result<EndedOrder> {
@@ -139,10 +145,11 @@ impl Machine {
                 self.dev.kill().await?;
             }
             for process in processes {
-                // It may have ended with its parent.
+                // The process may already have ended with its parent.
                 kill(process, Signal::SIGKILL).ok();
             }
         }
+
         if let Victim::Agent | Victim::Both = victim {
             self.dev.spawn()?;
             self.dev.ready().await?;
@@ -172,9 +179,10 @@ impl Machine {
 
     pub(super) async fn only_live_data_is_left(&self) -> Result<()> {
         eventually("copies and old data are deleted", || async {
-            let mut names = fs::read_dir(&self.data).ok()?.flatten();
-            let is_other = |name: String| name.starts_with("postgres.");
-            let has_other = names.any(|one| is_other(one.file_name().display().to_string()));
+            let has_other = fs::read_dir(&self.data)
+                .ok()?
+                .flatten()
+                .any(|entry| entry.file_name().display().to_string().starts_with("postgres."));
             (!has_other).then_some(())
         })
         .await

@@ -23,22 +23,26 @@ pub(super) fn routes() -> Router<Arc<Console>> {
 async fn show(visitor: Visitor, (): (), _: NoQuery) -> PageResult<Page> {
     let (rights, bucket) = tokio::join!(visitor.rights(), visitor.get(&BUCKET, (), &NoQuery {}));
     let bucket = bucket?;
-    Ok(frame(&rights?, PATH)
-        .live("bucket", html! {
-            @if let Some(url) = &bucket.url {
-                p { (state(Tone::Good, "In a bucket")) br; "New backups go to " code { (url) } "." }
-            } @else {
-                p { (state(Tone::Odd, "Only on this cluster")) br; "If these machines are lost, so are the backups." }
-            }
-            @if bucket.keeps_versions { p .note { "The bucket keeps deleted objects as old versions. Give it a lifecycle rule that removes them." } }
-        })
-        .fixed(fields_form(PATH, "Test and use this bucket", &[
-            field("Bucket", "url").placeholder("s3://backups/cluster").required(),
-            field("Endpoint", "endpoint").placeholder("https://s3.example.com").hint("Leave it empty for Amazon."),
-            field("Region", "region").placeholder("eu-central-1"),
-            field("Access key", "access_key").required(),
-            field("Secret key", "secret").input("password").required(),
-        ])))
+
+    let status = html! {
+        @if let Some(url) = &bucket.url {
+            p { (state(Tone::Good, "In a bucket")) br; "New backups go to " code { (url) } "." }
+        } @else {
+            p { (state(Tone::Odd, "Only on this cluster")) br; "If these machines are lost, so are the backups." }
+        }
+        @if bucket.keeps_versions {
+            p .note { "The bucket keeps deleted objects as old versions. Give it a lifecycle rule that removes them." }
+        }
+    };
+    let fields = [
+        field("Bucket", "url").placeholder("s3://backups/cluster").required(),
+        field("Endpoint", "endpoint").placeholder("https://s3.example.com").hint("Leave it empty for Amazon."),
+        field("Region", "region").placeholder("eu-central-1"),
+        field("Access key", "access_key").required(),
+        field("Secret key", "secret").input("password").required(),
+    ];
+
+    Ok(frame(&rights?, PATH).live("bucket", status).fixed(fields_form(PATH, "Test and use this bucket", &fields)))
 }
 
 async fn set(visitor: Visitor, (): (), mut bucket: Bucket) -> PageResult<FormResponse> {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use axum::Router;
-use maud::html;
+use maud::{Markup, html};
 use serde::Deserialize;
 
 use super::{dns, frame};
@@ -30,54 +30,90 @@ pub(super) fn routes() -> Router<Arc<Console>> {
 }
 
 async fn show(visitor: Visitor, (): (), _: NoQuery) -> PageResult<Page> {
-    let (rights, all, cluster, zones) = tokio::join!(
+    let (rights, list, cluster, zones) = tokio::join!(
         visitor.rights(),
         visitor.get(&LIST, (), &NoQuery {}),
         visitor.get(&cluster::VIEW, (), &NoQuery {}),
         visitor.get(&common::api::dns::LIST, (), &NoQuery {}),
     );
-    let rights = Some(rights?).filter(|rights| rights.everywhere(UserRole::Admin));
-    let (rights, all, cluster) = (rights.ok_or_else(Refusal::no_such_page)?, all?, cluster?);
-    let missing = all.missing.iter().map(|one| {
+    let rights = rights?;
+    if !rights.everywhere(UserRole::Admin) {
+        return Err(Refusal::no_such_page());
+    }
+    let list = list?;
+    let cluster = cluster?;
+
+    let missing = list.missing.iter().map(|certificate| {
         html! {
-            th scope="row" .value { (wrapping(&one.name)) }
-            td { (state(Tone::Odd, "Missing")) small { (sentence(&one.why)) } }
+            th scope="row" .value { (wrapping(&certificate.name)) }
+            td { (state(Tone::Odd, "Missing")) small { (sentence(&certificate.why)) } }
             td .actions {}
         }
     });
-    let present = all.certificates.iter().map(|one| html! {
-        @let names = Vec::from_iter(&one.names);
-        th scope="row" .value { (wrapping(&joined(&names, ", "))) }
-        td { (state(Tone::Good, if one.is_renewed { "Renewed automatically" } else { "Added" })) small { "expires " (time(one.until)) } }
-        td .actions { @if let Some(name) = names.first() {
-            (action("/admin/certificates/remove", "Remove", &format!("Remove the certificate of {name}?"), &[("hostname", name)]))
-        } }
+    let present = list.certificates.iter().map(|certificate| {
+        html! {
+            @let names = Vec::from_iter(&certificate.names);
+            th scope="row" .value { (wrapping(&joined(&names, ", "))) }
+            td {
+                (state(Tone::Good, if certificate.is_renewed { "Renewed automatically" } else { "Added" }))
+                small { "expires " (time(certificate.until)) }
+            }
+            td .actions {
+                @if let Some(name) = names.first() {
+                    @let question = format!("Remove the certificate of {name}?");
+                    (action("/admin/certificates/remove", "Remove", &question, &[("hostname", name)]))
+                }
+            }
+        }
     });
-    let directory = all.authority.as_ref().and_then(|authority| authority.directory.as_deref());
+
+    let directory = list.authority.as_ref().and_then(|authority| authority.directory.as_deref());
+    let certificates = html! {
+        h2 { "Certificates" }
+        (table(&["Hostnames", "State", ""], &missing.chain(present).collect::<Vec<_>>(), "No certificates yet."))
+        h2 { "Automatic certificates" }
+        p .hint {
+            @if list.authority.is_some() {
+                "They are signed by " (directory.unwrap_or("the cluster itself")) "."
+            } @else {
+                "They are off."
+            }
+        }
+    };
+
     Ok(frame(&rights, PATH)
         .live("hostname", html! { p { "Applications get hostnames below " code { (cluster.hostname) } "." } })
-        .fixed(fields_form("/admin/hostname", "Use this domain", &[
-            field("Domain", "hostname").placeholder("apps.example.com").required().hint("First point a wildcard record for it to the routers. The old hostnames keep working."),
-        ]))
-        .live("certificates", html! {
-            h2 { "Certificates" }
-            (table(&["Hostnames", "State", ""], &missing.chain(present).collect::<Vec<_>>(), "No certificates yet."))
-            h2 { "Automatic certificates" }
-            p .hint { @if all.authority.is_some() { "They are signed by " (directory.unwrap_or("the cluster itself")) "." } @else { "They are off." } }
-        })
-        .fixed(html! {
-            (fields_form("/admin/certificates/authority", "Use this authority", &[
-                field("ACME directory", "directory").value(directory.unwrap_or(LETS_ENCRYPT)).required().hint("By using it, you accept its terms."),
-                field("Email address", "email").hint("Optional: for the authority's messages."),
-            ]))
-            h2 { "Add your own" }
-            (fields_form(PATH, "Add certificate", &[
-                field("Certificate chain (PEM)", "chain").lines(4).required(),
-                field("Private key (PEM)", "key").lines(4).required(),
-            ]))
-        })
+        .fixed(hostname_form())
+        .live("certificates", certificates)
+        .fixed(certificate_forms(directory))
         .live("zones", dns::zones(&zones?))
         .fixed(dns::provider_form()))
+}
+
+fn hostname_form() -> Markup {
+    let domain = field("Domain", "hostname")
+        .placeholder("apps.example.com")
+        .required()
+        .hint("First point a wildcard record for it to the routers. The old hostnames keep working.");
+    fields_form("/admin/hostname", "Use this domain", &[domain])
+}
+
+/// The forms that set the authority and add a certificate. `directory` is that of the current authority.
+fn certificate_forms(directory: Option<&str>) -> Markup {
+    html! {
+        (fields_form("/admin/certificates/authority", "Use this authority", &[
+            field("ACME directory", "directory")
+                .value(directory.unwrap_or(LETS_ENCRYPT))
+                .required()
+                .hint("By using it, you accept its terms."),
+            field("Email address", "email").hint("Optional: for the authority's messages."),
+        ]))
+        h2 { "Add your own" }
+        (fields_form(PATH, "Add certificate", &[
+            field("Certificate chain (PEM)", "chain").lines(4).required(),
+            field("Private key (PEM)", "key").lines(4).required(),
+        ]))
+    }
 }
 
 #[derive(Deserialize)]

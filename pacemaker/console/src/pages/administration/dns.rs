@@ -10,12 +10,16 @@ use crate::api_calls::{PageResult, Visitor};
 use crate::fields::{action, field, fields_form, parse, table};
 use crate::page::{FormResponse, redirect};
 
-pub(super) fn zones(all: &[DnsZoneView]) -> Markup {
-    let rows = all.iter().map(|one| html! {
-        th scope="row" .value { (one.zone) }
-        td { (one.provider) }
-        td .actions { (action("/admin/dns/remove", "Remove", &format!("Forget the provider of {}?", one.zone), &[("zone", &one.zone)])) }
+pub(super) fn zones(views: &[DnsZoneView]) -> Markup {
+    let rows = views.iter().map(|view| {
+        let question = format!("Forget the provider of {}?", view.zone);
+        html! {
+            th scope="row" .value { (view.zone) }
+            td { (view.provider) }
+            td .actions { (action("/admin/dns/remove", "Remove", &question, &[("zone", &view.zone)])) }
+        }
     });
+
     html! {
         h2 { "DNS providers" }
         (table(&["Zone", "Provider", ""], &rows.collect::<Vec<_>>(), "Only wildcard certificates need one."))
@@ -29,6 +33,7 @@ pub(super) fn provider_form() -> Markup {
         ("route53", "Route 53"),
         ("rfc2136", "Name server (RFC 2136)"),
     ];
+
     fields_form(
         "/admin/dns",
         "Test and use this provider",
@@ -62,6 +67,7 @@ pub(super) async fn set(visitor: Visitor, (): (), form: ZoneForm) -> PageResult<
             DnsProvider::Rfc2136 { server: form.server.trim().to_owned(), key_id, algorithm: "hmac-sha256".to_owned() }
         }
     };
+
     let request = DnsZoneRequest { provider, secret: Secret::new(form.secret.trim().to_owned()), endpoint: None };
     visitor.change(&SET, parse(&form.zone)?, &request).await?;
     redirect(PATH)

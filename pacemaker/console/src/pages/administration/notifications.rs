@@ -39,21 +39,31 @@ async fn show(visitor: Visitor, (): (), _: NoQuery) -> PageResult<Page> {
         visitor.get(&LIST, (), &NoQuery {}),
         visitor.get(&workspaces::LIST, (), &NoQuery {}),
     );
-    let (rights, channels, workspaces) = (rights?, channels?, workspaces?);
-    let (is_admin, may_change) = (rights.everywhere(UserRole::Admin), rights.in_any_workspace(UserRole::Developer));
-    let rows = channels.iter().map(|one| html! {
-        th scope="row" .value { (one.receiver) small { (capitalized(&variant_label(&one.kind))) } }
-        td { @match (&one.user, &one.application, &one.workspace) {
-            (Some(user), ..) => { "What " (user) " may see" },
-            (_, Some(application), _) => (application),
-            (_, _, Some(workspace)) => { "Workspace " (workspace) },
-            _ => "The whole cluster",
-        } }
-        td { @match &one.failure { Some(reason) => { (state(Tone::Bad, "Failing")) small { (sentence(reason)) } }, None => (state(Tone::Good, "No failures")) } }
-        td .actions { @if may_change {
-            (action(&format!("{PATH}/{}/test", one.id), "Send a test", "", &[]))
-            (action(&format!("{PATH}/{}/remove", one.id), "Remove", &format!("Stop notifying {}?", one.receiver), &[]))
-        } }
+    let rights = rights?;
+    let channels = channels?;
+    let workspaces = workspaces?;
+    let is_admin = rights.everywhere(UserRole::Admin);
+    let may_change = rights.in_any_workspace(UserRole::Developer);
+
+    let rows = channels.iter().map(|channel| {
+        html! {
+            th scope="row" .value { (channel.receiver) small { (capitalized(&variant_label(&channel.kind))) } }
+            td { @match (&channel.user, &channel.application, &channel.workspace) {
+                (Some(user), ..) => { "What " (user) " may see" },
+                (_, Some(application), _) => (application),
+                (_, _, Some(workspace)) => { "Workspace " (workspace) },
+                _ => "The whole cluster",
+            } }
+            td { @match &channel.failure {
+                Some(reason) => { (state(Tone::Bad, "Failing")) small { (sentence(reason)) } },
+                None => (state(Tone::Good, "No failures"))
+            } }
+            td .actions { @if may_change {
+                @let question = format!("Stop notifying {}?", channel.receiver);
+                (action(&format!("{PATH}/{}/test", channel.id), "Send a test", "", &[]))
+                (action(&format!("{PATH}/{}/remove", channel.id), "Remove", &question, &[]))
+            } }
+        }
     });
     let page = frame(&rights, PATH).live(
         "channels",
@@ -62,10 +72,16 @@ async fn show(visitor: Visitor, (): (), _: NoQuery) -> PageResult<Page> {
     if !may_change {
         return Ok(page);
     }
-    let cluster = is_admin.then(|| ("cluster".to_owned(), "The whole cluster".to_owned()));
-    let own = rights.workspaces_with(UserRole::Developer, &workspaces).into_iter();
-    let own = own.map(|one| (format!("workspace:{}", one.stub), format!("Workspace {}", one.name)));
-    let scopes = cluster.into_iter().chain(own).chain([("user".to_owned(), "Everything that I may see".to_owned())]);
+
+    let cluster_scope = is_admin.then(|| ("cluster".to_owned(), "The whole cluster".to_owned()));
+    let workspace_scopes = rights
+        .workspaces_with(UserRole::Developer, &workspaces)
+        .into_iter()
+        .map(|workspace| (format!("workspace:{}", workspace.stub), format!("Workspace {}", workspace.name)));
+    let scopes = cluster_scope
+        .into_iter()
+        .chain(workspace_scopes)
+        .chain([("user".to_owned(), "Everything that I may see".to_owned())]);
     let page = page.fixed(html! {
         h2 { "Add a channel" }
         (fields_form(PATH, "Add channel", &[
@@ -77,6 +93,7 @@ async fn show(visitor: Visitor, (): (), _: NoQuery) -> PageResult<Page> {
     if !is_admin {
         return Ok(page);
     }
+
     let monitor = visitor.get(&HEARTBEAT, (), &NoQuery {}).await?.receiver;
     Ok(with_cluster_settings(page, monitor.as_deref()))
 }
@@ -119,7 +136,8 @@ async fn add(visitor: Visitor, (): (), form: ChannelForm) -> PageResult<FormResp
         None if form.scope == "cluster" => ChannelScope::Cluster,
         None => ChannelScope::User,
     };
-    let (kind, address) = (form.kind, Secret::new(form.address.trim().to_owned()));
+    let kind = form.kind;
+    let address = Secret::new(form.address.trim().to_owned());
     visitor.change(&ADD, (), &NewChannel { kind, address, scope }).await?;
     redirect(PATH)
 }

@@ -37,18 +37,25 @@ pub(super) fn routes() -> Router<Arc<Console>> {
 }
 
 async fn list(visitor: Visitor, (): (), _: NoQuery) -> PageResult<Page> {
-    let (rights, all) = tokio::join!(visitor.rights(), visitor.get(&LIST, (), &NoQuery {}));
-    let (rights, all) = (rights?, all?);
-    let rows = all.iter().map(|one| html! {
-        @let (path, may_change) = (format!("{PATH}/{}", one.stub), rights.in_workspace(UserRole::Operator, &one.stub));
-        th scope="row" { @if may_change { a href=(path) { (one.name) } } @else { (one.name) } }
-        td { code { (one.stub) } }
-        td .actions { @if may_change { (action(&format!("{path}/delete"), "Delete", &format!("Delete the workspace {}?", one.name), &[])) } }
+    let (rights, workspaces) = tokio::join!(visitor.rights(), visitor.get(&LIST, (), &NoQuery {}));
+    let rights = rights?;
+    let workspaces = workspaces?;
+
+    let rows = workspaces.iter().map(|workspace| {
+        let path = format!("{PATH}/{}", workspace.stub);
+        let may_change = rights.in_workspace(UserRole::Operator, &workspace.stub);
+        let question = format!("Delete the workspace {}?", workspace.name);
+        html! {
+            th scope="row" { @if may_change { a href=(path) { (workspace.name) } } @else { (workspace.name) } }
+            td { code { (workspace.stub) } }
+            td .actions { @if may_change { (action(&format!("{path}/delete"), "Delete", &question, &[])) } }
+        }
     });
     let page = frame(&rights, PATH).live(
         "workspaces",
         table(&["Workspace", "Short name", ""], &rows.collect::<Vec<_>>(), "You have no workspace."),
     );
+
     Ok(page.fixed(html! { @if rights.everywhere(UserRole::Operator) {
         h2 { "New workspace" }
         (fields_form(PATH, "Create", &[
@@ -59,63 +66,97 @@ async fn list(visitor: Visitor, (): (), _: NoQuery) -> PageResult<Page> {
 }
 
 async fn show(visitor: Visitor, stub: WorkspaceStub, _: NoQuery) -> PageResult<Page> {
-    let (rights, all, registries) = tokio::join!(
+    let (rights, workspaces, registries) = tokio::join!(
         visitor.rights(),
         visitor.get(&LIST, (), &NoQuery {}),
         visitor.get(&registries::LIST, stub.clone(), &NoQuery {}),
     );
-    let (rights, registries) = (rights?, registries?);
-    let workspace = all?.into_iter().find(|one| one.stub == stub && rights.in_workspace(UserRole::Operator, &stub));
-    let workspace = workspace.ok_or_else(crate::api_calls::Refusal::no_such_page)?;
+    let rights = rights?;
+    let registries = registries?;
+    let workspace = workspaces?
+        .into_iter()
+        .find(|workspace| workspace.stub == stub && rights.in_workspace(UserRole::Operator, &stub))
+        .ok_or_else(crate::api_calls::Refusal::no_such_page)?;
+
     let path = |rest: &str| format!("{PATH}/{stub}/{rest}");
-    let registries = registries.iter().map(|one| html! {
-        th scope="row" { (one.registry) @if let Some(mirror) = &one.mirror { small { "through " (mirror) } } }
-        td { (one.username.as_deref().unwrap_or("–")) }
-        td .actions { (action(&path(&format!("registries/{}/remove", one.registry)), "Remove", &format!("Remove {}?", one.registry), &[])) }
+    let variables_heading = html! {
+        h2 { "Variables of " (workspace.name) }
+        p .hint { "Each of its applications gets them with its next release." }
+    };
+    let variable_form = html! {
+        (fields_form(&path("variables"), "Set variable", &[
+            field("Name", "name").required(),
+            field("Value", "value"),
+            field("Secret", "secret").checkbox(),
+        ]))
+        h2 { "Registries" }
+    };
+
+    let rows = registries.iter().map(|view| {
+        let remove_path = path(&format!("registries/{}/remove", view.registry));
+        html! {
+            th scope="row" { (view.registry) @if let Some(mirror) = &view.mirror { small { "through " (mirror) } } }
+            td { (view.username.as_deref().unwrap_or("–")) }
+            td .actions { (action(&remove_path, "Remove", &format!("Remove {}?", view.registry), &[])) }
+        }
     });
-    let WorkspaceLimits { instances, memory, services } = workspace.limits;
-    let [instances, services] =
-        [instances, services].map(|limit| limit.map(|count| count.to_string()).unwrap_or_default());
-    let memory = memory.map(|bytes| (bytes >> 20).to_string()).unwrap_or_default();
+    let registry_table =
+        table(&["Registry", "Username", ""], &rows.collect::<Vec<_>>(), "Images are pulled without a login.");
+
+    let other_forms = html! {
+        (fields_form(&path("registries"), "Add registry", &[
+            field("Registry", "registry").placeholder("ghcr.io").required(),
+            field("Mirror", "mirror").hint("Optional: the host to ask instead."),
+            field("Username", "username"),
+            field("Token", "password").input("password").hint("Every developer of the workspace can read it."),
+        ]))
+        h2 { "Undo a deletion" }
+        (fields_form(&path("undelete"), "Bring back", &[
+            field("Deleted application", "application").required().hint("Within a week, with its data."),
+        ]))
+        @if rights.everywhere(UserRole::Admin) { (limits_form(&workspace, &path("limits"))) }
+    };
+
     Ok(frame(&rights, PATH)
-        .fixed(html! { h2 { "Variables of " (workspace.name) } p .hint { "Each of its applications gets them with its next release." } })
+        .fixed(variables_heading)
         .live("variables", variables(&workspace, &path("variables")))
-        .fixed(html! {
-            (fields_form(&path("variables"), "Set variable", &[field("Name", "name").required(), field("Value", "value"), field("Secret", "secret").checkbox()]))
-            h2 { "Registries" }
-        })
-        .live("registries", table(&["Registry", "Username", ""], &registries.collect::<Vec<_>>(), "Images are pulled without a login."))
-        .fixed(html! {
-            (fields_form(&path("registries"), "Add registry", &[
-                field("Registry", "registry").placeholder("ghcr.io").required(),
-                field("Mirror", "mirror").hint("Optional: the host to ask instead."),
-                field("Username", "username"),
-                field("Token", "password").input("password").hint("Every developer of the workspace can read it."),
-            ]))
-            h2 { "Undo a deletion" }
-            (fields_form(&path("undelete"), "Bring back", &[field("Deleted application", "application").required().hint("Within a week, with its data.")]))
-            @if rights.everywhere(UserRole::Admin) {
-                h2 { "Limits" }
-                (fields_form(&path("limits"), "Set limits", &[
-                    field("Instances", "instances").value(&instances).placeholder("No limit"),
-                    field("Memory in MiB", "memory").value(&memory).placeholder("No limit"),
-                    field("Services", "services").value(&services).placeholder("No limit"),
-                ]))
-            }
-        }))
+        .fixed(variable_form)
+        .live("registries", registry_table)
+        .fixed(other_forms))
+}
+
+fn limits_form(workspace: &Workspace, path: &str) -> Markup {
+    let WorkspaceLimits { instances, memory, services } = workspace.limits;
+    let instances = instances.map(|count| count.to_string()).unwrap_or_default();
+    let memory = memory.map(|bytes| (bytes >> 20).to_string()).unwrap_or_default();
+    let services = services.map(|count| count.to_string()).unwrap_or_default();
+
+    html! {
+        h2 { "Limits" }
+        (fields_form(path, "Set limits", &[
+            field("Instances", "instances").value(&instances).placeholder("No limit"),
+            field("Memory in MiB", "memory").value(&memory).placeholder("No limit"),
+            field("Services", "services").value(&services).placeholder("No limit"),
+        ]))
+    }
 }
 
 fn variables(workspace: &Workspace, path: &str) -> Markup {
     let plain = workspace.variables.iter().map(|(name, value)| (name, Some(value)));
-    let rows = plain.chain(workspace.secrets.iter().map(|name| (name, None))).map(|(name, value)| html! {
-        th scope="row" { code { (name) } }
-        td .value { @match value { Some(value) => code { (value) }, None => em { "secret" } } }
-        td .actions { (action(path, "Remove", &format!("Remove {name}?"), &[("name", name.as_str()), ("secret", if value.is_none() { "yes" } else { "" })])) }
+    let secrets = workspace.secrets.iter().map(|name| (name, None));
+    let rows = plain.chain(secrets).map(|(name, value)| {
+        let fields = [("name", name.as_str()), ("secret", if value.is_none() { "yes" } else { "" })];
+        html! {
+            th scope="row" { code { (name) } }
+            td .value { @match value { Some(value) => code { (value) }, None => em { "secret" } } }
+            td .actions { (action(path, "Remove", &format!("Remove {name}?"), &fields)) }
+        }
     });
+
     table(&["Variable", "Value", ""], &rows.collect::<Vec<_>>(), "No variables yet.")
 }
 
-fn back(stub: &WorkspaceStub) -> PageResult<FormResponse> {
+fn redirect_to_workspace(stub: &WorkspaceStub) -> PageResult<FormResponse> {
     redirect(format!("{PATH}/{stub}"))
 }
 
@@ -138,27 +179,30 @@ async fn delete(visitor: Visitor, stub: WorkspaceStub, _: NoQuery) -> PageResult
 }
 
 async fn undelete(visitor: Visitor, stub: WorkspaceStub, request: UndeleteRequest) -> PageResult<FormResponse> {
-    redirect(format!("/jobs/{}", visitor.change(&UNDELETE, stub, &request).await?.job))
+    let started = visitor.change(&UNDELETE, stub, &request).await?;
+    redirect(format!("/jobs/{}", started.job))
 }
 
 #[derive(Deserialize)]
 struct VariableForm {
     name: String,
-    /// None removes the variable.
+    /// Without a value, the variable is removed.
     value: Option<String>,
     #[serde(default)]
     secret: String,
 }
 
 async fn set_variable(visitor: Visitor, stub: WorkspaceStub, form: VariableForm) -> PageResult<FormResponse> {
-    let (name, mut change) = (parse(&form.name)?, WorkspaceChange::default());
+    let name = parse(&form.name)?;
+    let mut change = WorkspaceChange::default();
     if form.secret.is_empty() {
         change.variables.insert(name, form.value);
     } else {
         change.secrets.insert(name, form.value.map(Secret::new));
     }
+
     visitor.change(&CHANGE, stub.clone(), &change).await?;
-    back(&stub)
+    redirect_to_workspace(&stub)
 }
 
 async fn set_limits(visitor: Visitor, stub: WorkspaceStub, form: BTreeMap<String, String>) -> PageResult<FormResponse> {
@@ -168,8 +212,9 @@ async fn set_limits(visitor: Visitor, stub: WorkspaceStub, form: BTreeMap<String
         memory: limit("memory")?.map(|mebibytes| mebibytes.saturating_mul(1 << 20)),
         services: limit("services")?,
     };
+
     visitor.change(&LIMIT, stub.clone(), &limits).await?;
-    back(&stub)
+    redirect_to_workspace(&stub)
 }
 
 async fn add_registry(visitor: Visitor, stub: WorkspaceStub, mut registry: NewRegistry) -> PageResult<FormResponse> {
@@ -177,11 +222,11 @@ async fn add_registry(visitor: Visitor, stub: WorkspaceStub, mut registry: NewRe
     registry.username = registry.username.as_deref().and_then(optional);
     registry.password.take_if(|password| password.reveal().is_empty());
     visitor.change(&registries::ADD, stub.clone(), &registry).await?;
-    back(&stub)
+    redirect_to_workspace(&stub)
 }
 
 async fn remove_registry(visitor: Visitor, names: (WorkspaceStub, String), _: NoQuery) -> PageResult<FormResponse> {
-    let stub = names.0.clone();
-    visitor.change(&registries::REMOVE, names, &()).await?;
-    back(&stub)
+    let (stub, registry) = names;
+    visitor.change(&registries::REMOVE, (stub.clone(), registry), &()).await?;
+    redirect_to_workspace(&stub)
 }

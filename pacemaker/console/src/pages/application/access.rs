@@ -26,50 +26,70 @@ pub(super) fn routes() -> Router<Arc<Console>> {
 }
 
 async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Page> {
-    let (app, rules) = tokio::join!(ApplicationPage::of(&visitor, id), visitor.get(&rules::VIEW, id, &NoQuery {}),);
-    let (app, rules) = (app?, rules?);
+    let (app, rules) = tokio::join!(ApplicationPage::of(&visitor, id), visitor.get(&rules::VIEW, id, &NoQuery {}));
+    let app = app?;
+    let rules = rules?;
     if !app.may_change() {
         return Ok(app.page("/access").fixed(html! { p .empty { "Only developers can change the access." } }));
     }
-    let [password, maintenance, error_page] =
+
+    let [password_path, maintenance_path, error_page_path] =
         ["password", "maintenance", "error-page"].map(|path| app.path(&format!("/access/{path}")));
-    let error_pages = rules.error_pages.iter().map(|status| html! {
-        th scope="row" { (status) }
-        td .actions { (action(&error_page, "Remove", &format!("Remove the page for {status}?"), &[("statuses", &status.to_string())])) }
+
+    let error_pages = rules.error_pages.iter().map(|status| {
+        let question = format!("Remove the page for {status}?");
+        html! {
+            th scope="row" { (status) }
+            td .actions { (action(&error_page_path, "Remove", &question, &[("statuses", &status.to_string())])) }
+        }
     });
-    let users = rules.users.iter().map(|user| html! {
-        th scope="row" { (user) }
-        td .actions { (action(&password, "Remove", &format!("Remove the password of {user}? Without any, everyone gets in."), &[("user", user)])) }
+    let users = rules.users.iter().map(|user| {
+        let question = format!("Remove the password of {user}? Without any, everyone gets in.");
+        html! {
+            th scope="row" { (user) }
+            td .actions { (action(&password_path, "Remove", &question, &[("user", user)])) }
+        }
     });
+
+    let maintenance = html! {
+        h2 { "Maintenance" }
+        @if rules.maintenance.is_some() {
+            div .actions {
+                (state(Tone::Odd, "Visitors get the maintenance page"))
+                (action(&maintenance_path, "End maintenance", "", &[("end", "yes")]))
+            }
+        } @else {
+            (fields_form(&maintenance_path, "Begin maintenance", &[
+                field("Addresses that still get in", "allow").placeholder("203.0.113.7"),
+                field("Page", "page").lines(2).hint("HTML. Without it, visitors get a plain page."),
+            ]))
+        }
+        h2 { "Error pages" }
+        (table(
+            &["Status", ""],
+            &error_pages.collect::<Vec<_>>(),
+            "Visitors get plain pages when the application cannot respond.",
+        ))
+    };
+
+    let password_fields =
+        [field("Visitor's name", "user").required(), field("Password", "password").input("password").required()];
+    let error_page_fields = [
+        field("Statuses", "statuses").value("502, 503, 504").required(),
+        field("Error page", "page").lines(2).hint("HTML.").required(),
+    ];
+
     Ok(app
         .page("/access")
         .fixed(configuration::access_form(&visitor, &app).await?)
         .fixed(html! { h2 { "Passwords for visitors" } })
         .live("passwords", table(&["Visitor", ""], &users.collect::<Vec<_>>(), "Visitors need no password."))
-        .fixed(fields_form(&password, "Set password", &[
-            field("Visitor's name", "user").required(),
-            field("Password", "password").input("password").required(),
-        ]))
-        .live("maintenance", html! {
-            h2 { "Maintenance" }
-            @if rules.maintenance.is_some() {
-                div .actions { (state(Tone::Odd, "Visitors get the maintenance page")) (action(&maintenance, "End maintenance", "", &[("end", "yes")])) }
-            } @else {
-                (fields_form(&maintenance, "Begin maintenance", &[
-                    field("Addresses that still get in", "allow").placeholder("203.0.113.7"),
-                    field("Page", "page").lines(2).hint("HTML. Without it, visitors get a plain page."),
-                ]))
-            }
-            h2 { "Error pages" }
-            (table(&["Status", ""], &error_pages.collect::<Vec<_>>(), "Visitors get plain pages when the application cannot respond."))
-        })
-        .fixed(fields_form(&error_page, "Set error page", &[
-            field("Statuses", "statuses").value("502, 503, 504").required(),
-            field("Error page", "page").lines(2).hint("HTML.").required(),
-        ])))
+        .fixed(fields_form(&password_path, "Set password", &password_fields))
+        .live("maintenance", maintenance)
+        .fixed(fields_form(&error_page_path, "Set error page", &error_page_fields)))
 }
 
-fn back(id: ApplicationId) -> PageResult<FormResponse> {
+fn redirect_to_access(id: ApplicationId) -> PageResult<FormResponse> {
     redirect(format!("/apps/{id}/access"))
 }
 
@@ -85,7 +105,7 @@ async fn set_password(
     PasswordForm { user, password }: PasswordForm,
 ) -> PageResult<FormResponse> {
     visitor.change(&rules::CHANGE, id, &RuleChange::Password { user, password }).await?;
-    back(id)
+    redirect_to_access(id)
 }
 
 #[derive(Default, Deserialize)]
@@ -106,8 +126,9 @@ async fn set_maintenance(visitor: Visitor, id: ApplicationId, form: MaintenanceF
             page: optional(&form.page),
         },
     };
+
     visitor.change(&rules::CHANGE, id, &change).await?;
-    back(id)
+    redirect_to_access(id)
 }
 
 #[derive(Deserialize)]
@@ -119,5 +140,5 @@ struct ErrorPageForm {
 async fn set_error_page(visitor: Visitor, id: ApplicationId, form: ErrorPageForm) -> PageResult<FormResponse> {
     let change = RuleChange::ErrorPage { statuses: parse_all(&form.statuses)?, page: form.page };
     visitor.change(&rules::CHANGE, id, &change).await?;
-    back(id)
+    redirect_to_access(id)
 }

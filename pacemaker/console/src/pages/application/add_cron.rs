@@ -31,30 +31,46 @@ pub(super) fn routes() -> Router<Arc<Console>> {
 
 /// The form; empty if the visitor cannot add a cron.
 pub(super) fn section(app: &ApplicationPage) -> Markup {
-    let Some(version) = current(&app.view).filter(|_| app.may_change()) else {
+    if !app.may_change() {
+        return EMPTY;
+    }
+    let Some(version) = current(&app.view) else {
         return EMPTY;
     };
+
     html! {
         h2 { "Add a cron" }
         form .fields .across method="post" action=(app.path("/crons/add")) {
             label { "Name" input name="name" placeholder="clean" autocomplete="off" autocapitalize="none" required; }
-            label { "Command, or path to request" input name="task" placeholder="./manage.py clearsessions" autocomplete="off" autocapitalize="none" spellcheck="false" required; }
+            label {
+                "Command, or path to request"
+                input name="task" placeholder="./manage.py clearsessions" autocomplete="off" autocapitalize="none"
+                    spellcheck="false" required;
+            }
             label { "Kind" select name="kind" {
                 option value="command" { "Run the command in a new instance" }
                 option value="uri" { "Request the path from a running instance" }
             } }
-            label { "Schedule"
-                input name="runspec" list="schedules" placeholder="30 3 * * *" autocomplete="off" spellcheck="false" required;
+            label {
+                "Schedule"
+                input name="runspec" list="schedules" placeholder="30 3 * * *" autocomplete="off" spellcheck="false"
+                    required;
                 output .hint data-preview="/schedule" { "Minute, hour, day of month, month, day of week." }
             }
             label { "Time zone" input name="timezone" placeholder="UTC" autocapitalize="none" spellcheck="false"; }
             label { "Timeout" input name="timeout" placeholder="5m" autocomplete="off" autocapitalize="none"; }
             @if version.instance_types.len() > 1 {
                 label { "Instance type" select name="instance_type" {
-                    @for one in &version.instance_types { option selected[one.name.as_str() == "web"] { (one.name) } }
+                    @for instance_type in &version.instance_types {
+                        option selected[instance_type.name.as_str() == "web"] { (instance_type.name) }
+                    }
                 } }
             }
-            datalist #schedules { @for example in EXAMPLES { option value=(example) { (schedule::describe(example).unwrap_or_default()) } } }
+            datalist #schedules {
+                @for example in EXAMPLES {
+                    option value=(example) { (schedule::describe(example).unwrap_or_default()) }
+                }
+            }
             div .actions { button .main { "Add" } span .hint { "Deployments and rollbacks keep it." } }
         }
     }
@@ -75,13 +91,13 @@ struct CronForm {
 /// Describes the schedule that is being typed, as plain text.
 async fn preview(visitor: Visitor, Query(form): Query<CronForm>) -> PageResult<String> {
     visitor.rights().await?;
+
     let zone = Zone::parse(non_empty(&form.timezone).unwrap_or("UTC"));
     Ok(match (Schedule::parse(&form.runspec), zone) {
         (Err(error), _) => capitalized(&format!("{error}.").replace('`', "")),
         (_, Err(_)) => "The time zone is not known. Use a name such as Europe/Berlin.".to_owned(),
         (Ok(parsed), Ok(zone)) => {
-            let next = parsed.next_after(wall_clock(), &zone);
-            let next = next.map(|next| format!("Next run: {}", zone.describe(next)));
+            let next = parsed.next_after(wall_clock(), &zone).map(|next| format!("Next run: {}", zone.describe(next)));
             let parts: Vec<String> = schedule::describe(&form.runspec).into_iter().chain(next).collect();
             parts.join(". ")
         }
@@ -89,17 +105,18 @@ async fn preview(visitor: Visitor, Query(form): Query<CronForm>) -> PageResult<S
 }
 
 async fn add(visitor: Visitor, id: ApplicationId, form: CronForm) -> PageResult<FormResponse> {
-    let text = |text: &str| non_empty(text).map(str::to_owned);
+    let optional_text = |value: &str| non_empty(value).map(str::to_owned);
     let is_request = form.kind == "uri";
     let cron = NewCron {
         name: form.name.trim().to_owned(),
         runspec: form.runspec,
-        uri: text(&form.task).filter(|_| is_request),
-        command: text(&form.task).filter(|_| !is_request),
+        uri: if is_request { optional_text(&form.task) } else { None },
+        command: if is_request { None } else { optional_text(&form.task) },
         instance_type: form.instance_type,
-        timezone: text(&form.timezone),
-        timeout: text(&form.timeout),
+        timezone: optional_text(&form.timezone),
+        timeout: optional_text(&form.timeout),
     };
+
     visitor.change(&ADD, id, &cron).await?;
     redirect(format!("/apps/{id}/crons"))
 }

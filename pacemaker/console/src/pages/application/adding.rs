@@ -15,43 +15,51 @@ use crate::page::FormResponse;
 
 /// The services that need no offer, or are offered under their own name, with their titles.
 fn standard_kinds() -> impl Iterator<Item = (&'static str, &'static str)> {
-    let databases = KINDS.iter();
-    let databases = databases.filter_map(|kind| Some((kind.plugin, kind.database.as_ref()?.title)));
+    let databases = KINDS.iter().filter_map(|kind| Some((kind.plugin, kind.database.as_ref()?.title)));
     databases.chain([(FILESYSTEM, "File storage")])
 }
 
 /// The forms that add a service.
 pub(super) async fn forms(visitor: &Visitor, app: &ApplicationPage) -> PageResult<Markup> {
-    let all = ApplicationFilter::default();
+    let filter = ApplicationFilter::default();
     let (offers, applications) =
-        tokio::join!(visitor.get(&offers::LIST, (), &NoQuery {}), visitor.get(&LIST, (), &all),);
-    let (offers, applications) = (offers.unwrap_or_default(), applications?);
-    let mut others = Vec::new();
+        tokio::join!(visitor.get(&offers::LIST, (), &NoQuery {}), visitor.get(&LIST, (), &filter));
+    let offers = offers.unwrap_or_default();
+    let applications = applications?;
+
+    let mut shareable = Vec::new();
     // Database servers that the cluster runs have no services to share.
     let owners = applications.iter().filter(|view| view.id != app.view.id && !view.name.contains('.'));
     for view in owners {
         if app.rights.in_application(UserRole::Developer, view) {
             let owned = view.services.iter().filter(|service| service.of.is_none());
-            others.extend(owned.map(|service| (view, &service.name)));
+            shareable.extend(owned.map(|service| (view, &service.name)));
         }
     }
+
+    let other_offers =
+        offers.iter().filter(|offer| standard_kinds().all(|(standard, _)| standard != offer.name.as_str()));
+
     Ok(html! {
         h2 { "Add a database or file storage" }
         form .fields .across method="post" action=(app.path("/services")) {
             label { "Name" input name="name" placeholder="cache" autocapitalize="none" required; }
             label { "Type" select name="plugin" {
                 @for (plugin, name) in standard_kinds() { option value=(plugin) { (name) } }
-                @for offer in offers.iter().filter(|offer| standard_kinds().all(|(standard, _)| standard != offer.name.as_str())) {
+                @for offer in other_offers {
                     option value=(offer.name) { (offer.name) }
                 }
             } }
-            div .actions { button .main { "Add" } span .hint { "The application restarts, and finds it through its variables." } }
+            div .actions {
+                button .main { "Add" }
+                span .hint { "The application restarts, and finds it through its variables." }
+            }
         }
-        @if !others.is_empty() {
+        @if !shareable.is_empty() {
             h2 { "Use a service of another application" }
             form .inline method="post" action=(app.path("/services-of")) {
                 select name="of" aria-label="Service" {
-                    @for (view, service) in &others {
+                    @for (view, service) in &shareable {
                         option value={ (view.id) "/" (service) } { (view.workspace) " / " (view.name) " / " (service) }
                     }
                 }
@@ -79,26 +87,27 @@ fn bad_request(reason: impl Into<String>) -> Refusal {
     Refusal::invalid("Could not add the service.", reason)
 }
 
-fn service(name: &str) -> PageResult<ServiceName> {
+fn service_name(name: &str) -> PageResult<ServiceName> {
     ServiceName::parse(name.trim()).map_err(|error| bad_request(error.to_string()))
 }
 
 /// Creates a service for the application.
-pub(super) async fn create(visitor: Visitor, id: ApplicationId, new: NewService) -> PageResult<FormResponse> {
-    let plugin = PluginName::parse(new.plugin.trim());
-    let request = AttachRequest { plugin: Some(plugin.map_err(|error| bad_request(error.to_string()))?), of: None };
-    let names = (id, service(&new.name)?);
+pub(super) async fn create(visitor: Visitor, id: ApplicationId, form: NewService) -> PageResult<FormResponse> {
+    let plugin = PluginName::parse(form.plugin.trim()).map_err(|error| bad_request(error.to_string()))?;
+    let request = AttachRequest { plugin: Some(plugin), of: None };
+    let names = (id, service_name(&form.name)?);
     redirect_to_job(&visitor.change(&ATTACH, names, &request).await?)
 }
 
 /// Adds a service of another application.
-pub(super) async fn share(visitor: Visitor, id: ApplicationId, shared: SharedService) -> PageResult<FormResponse> {
+pub(super) async fn share(visitor: Visitor, id: ApplicationId, form: SharedService) -> PageResult<FormResponse> {
     let invalid = || bad_request("Choose a service from the list.");
-    let (application, name) = shared.of.split_once('/').ok_or_else(invalid)?;
+    let (application, name) = form.of.split_once('/').ok_or_else(invalid)?;
     let request = AttachRequest {
         plugin: None,
-        of: Some(Origin { application: application.parse().map_err(|_| invalid())?, service: service(name)? }),
+        of: Some(Origin { application: application.parse().map_err(|_| invalid())?, service: service_name(name)? }),
     };
-    let names = (id, service(&shared.name)?);
+
+    let names = (id, service_name(&form.name)?);
     redirect_to_job(&visitor.change(&ATTACH, names, &request).await?)
 }

@@ -13,25 +13,26 @@ use node::tls::wall_clock;
 
 use super::ApplicationPage;
 use crate::api_calls::Visitor;
-use crate::labels::{Tone, app_status, current, has_crashed, pluralize, time};
+use crate::labels::{Status, Tone, app_status, current, has_crashed, pluralize, time};
 use crate::output::{cause, tail};
 use crate::page::{EMPTY, advice, sentence};
 use crate::pages::approvals;
 use crate::pages::jobs::failed_deployment;
-use crate::pages::new_application::repository::reason;
+use crate::pages::new_application::repository::fetch_failure;
 
 /// All boxes; empty if nothing is wrong. `jobs` are those of the application, newest first.
 pub(super) async fn alerts(visitor: &Visitor, app: &ApplicationPage, jobs: &[Job]) -> Markup {
-    let (protection, problems, unfetched, undeployed) = tokio::join!(
+    let (protection, problems, fetch_failure, deploy_failure) = tokio::join!(
         visitor.best_effort(visitor.get(&protection::VIEW, app.view.id, &NoQuery {})),
         problems(visitor, app),
         fetch_alert(visitor, app),
         deploy_alert(visitor, app, jobs)
     );
     let recipe = current(&app.view).and_then(|release| release.recipe.as_ref());
+
     html! {
-        (problems) (unfetched) (undeployed)
-        @if unfetched.0.is_empty() { (held_commit(app)) }
+        (problems) (fetch_failure) (deploy_failure)
+        @if fetch_failure.0.is_empty() { (held_commit(app)) }
         @if let Some(protection) = protection.filter(|view| view.since.is_some()) {
             (approvals::waiting(&protection.requests))
             p .hint { "This application is protected. " a href=(app.path("/protection")) { "View its points" } }
@@ -41,12 +42,14 @@ pub(super) async fn alerts(visitor: &Visitor, app: &ApplicationPage, jobs: &[Job
     }
 }
 
-/// Why the newest commit of the branch is not live, with the button that deploys it if that can help.
+/// Why the newest commit of the branch is not live, with the button that deploys the commit if that can help.
 pub(super) fn held_commit(app: &ApplicationPage) -> Markup {
     html! { @if let Some(held) = &app.view.held_commit { section .note {
         p { (sentence(&held.reason)) }
         @if app.may_change() { div .actions {
-            @if !matches!(held.cause, HoldCause::RefusedToken | HoldCause::Renamed) { form method="post" action=(app.path("/repository/fetch")) { button { "Deploy latest commit" } } }
+            @if !matches!(held.cause, HoldCause::RefusedToken | HoldCause::Renamed) {
+                form method="post" action=(app.path("/repository/fetch")) { button { "Deploy latest commit" } }
+            }
             a .button href=(app.path("/repository")) { "View repository" }
         } }
     } } }
@@ -57,12 +60,14 @@ async fn fetch_alert(visitor: &Visitor, app: &ApplicationPage) -> Markup {
     if !app.view.versions.is_empty() || !app.may_change() {
         return EMPTY;
     }
+
     let repository = visitor.get(&REPOSITORY, app.view.id, &NoQuery {}).await;
     let fetches = repository.map_or_else(|_| Vec::new(), |repository| repository.fetches);
     let failure = fetches.last().and_then(FetchView::error);
+
     html! {
         @if let Some(failure) = failure {
-            (reason(&failure))
+            (fetch_failure(&failure))
             p { a .button href=(app.path("/repository")) { "View repository" } }
         }
     }
@@ -73,13 +78,17 @@ async fn deploy_alert(visitor: &Visitor, app: &ApplicationPage, jobs: &[Job]) ->
     let Some((job, failure)) = failed_deployment(&app.view, jobs) else {
         return EMPTY;
     };
+
     let view = visitor.watch(&common::api::jobs::VIEW, job.id, WatchQuery::at_once()).await;
     let findings = view.ok().flatten().map(|view| view.story.findings).unwrap_or_default();
-    let more = html! {
+    let more_buttons = html! {
         a .button href={ "/jobs/" (job.id) } { "View deployment" }
-        @if let Some(current) = app.view.current { button type="button" data-dismiss=(job.id) hidden { "Keep release " (current) " running" } }
+        @if let Some(current) = app.view.current {
+            button type="button" data-dismiss=(job.id) hidden { "Keep release " (current) " running" }
+        }
     };
-    failure_box(app, (job, failure), &findings, &more)
+
+    failure_box(app, (job, failure), &findings, &more_buttons)
 }
 
 /// The problem of an instance.
@@ -98,30 +107,36 @@ fn fault(instance: &InstanceView) -> Option<String> {
 }
 
 /// The number of instances of a type that have no node yet.
-fn unplaced(one: &InstanceTypeView) -> usize {
-    let wanted = usize::try_from(one.quantity).unwrap_or(usize::MAX);
-    wanted.saturating_sub(one.instances.len())
+fn count_unplaced(instance_type: &InstanceTypeView) -> usize {
+    let wanted = usize::try_from(instance_type.quantity).unwrap_or(usize::MAX);
+    wanted.saturating_sub(instance_type.instances.len())
 }
 
 /// The current problems, most direct cause first.
 fn causes(view: &ApplicationView) -> Vec<Markup> {
     let types = current(view).map_or(&[][..], |version| &version.instance_types);
-    let instances = types.iter().flat_map(|one| one.instances.iter().map(move |it| (one, it)));
-    let failed = instances.filter_map(|(one, it)| {
-        let reason = fault(it)?;
-        let restarts = usize::try_from(it.restarts).unwrap_or(usize::MAX);
+    let instances = types
+        .iter()
+        .flat_map(|instance_type| instance_type.instances.iter().map(move |instance| (instance_type, instance)));
+    let failed = instances.filter_map(|(instance_type, instance)| {
+        let reason = fault(instance)?;
+        let restarts = usize::try_from(instance.restarts).unwrap_or(usize::MAX);
         Some(html! {
-            (one.name) "." (it.id) ": " (sentence(&reason))
+            (instance_type.name) "." (instance.id) ": " (sentence(&reason))
             @if restarts > 0 { " Restarted " (pluralize(restarts, "time")) "." }
         })
     });
-    let unplaced = types.iter().filter_map(|one| {
-        let lacking = unplaced(one);
-        (lacking > 0).then(|| html! { (one.name) ": no node yet for " (pluralize(lacking, "instance")) "." })
+    let unplaced = types.iter().filter_map(|instance_type| {
+        let count = count_unplaced(instance_type);
+        (count > 0).then(|| html! { (instance_type.name) ": no node yet for " (pluralize(count, "instance")) "." })
     });
+
     let crons = view.failing_crons.iter().map(|cron| {
         let failures = usize::try_from(cron.failures).unwrap_or(usize::MAX);
-        html! { "The cron " code { (cron.cron) } " has failed " (pluralize(failures, "time")) " in a row: " (sentence(&cron.outcome)) }
+        html! {
+            "The cron " code { (cron.cron) } " has failed " (pluralize(failures, "time")) " in a row: "
+            (sentence(&cron.outcome))
+        }
     });
     let backups = view.failing_backups.iter().map(|backup| {
         html! {
@@ -132,38 +147,47 @@ fn causes(view: &ApplicationView) -> Vec<Markup> {
             }
         }
     });
-    let missing = view.services.iter().filter_map(|service| {
+    let missing_data = view.services.iter().filter_map(|service| {
         let reason = service.missing.as_ref()?;
         Some(html! { "The data of " code { (service.name) } " is missing: " (sentence(reason)) })
     });
-    let instances = failed.chain(unplaced);
-    missing.chain(instances).chain(crons).chain(backups).collect()
+
+    missing_data.chain(failed).chain(unplaced).chain(crons).chain(backups).collect()
 }
 
 /// The problems of the current version. A rollback is offered only if its processes fail, because it cures nothing
 /// else.
 async fn problems(visitor: &Visitor, app: &ApplicationPage) -> Markup {
     let view = &app.view;
-    let (tone, label) = app_status(view);
+    let Status { tone, label } = app_status(view);
     if view.current.is_none() || !matches!(tone, Tone::Bad | Tone::Odd) {
         return EMPTY;
     }
+
     let query = ReasonQuery { application: Some(view.id), ..ReasonQuery::default() };
     let causes = causes(view);
     // The explanation is long. It only adds something if the cause is unknown, or no node takes an instance.
-    let mut types = current(view).into_iter().flat_map(|one| &one.instance_types);
-    let explanation = if causes.is_empty() || types.any(|one| unplaced(one) > 0) {
-        visitor.get(&EXPLAIN, (), &query).await.ok()
-    } else {
-        None
-    };
-    let types = current(view).into_iter().flat_map(|one| &one.instance_types);
-    let instances = types.flat_map(|one| &one.instances);
-    let crashed: Vec<_> = instances.filter(|one| has_crashed(one)).collect();
-    let failure = crashed.iter().find_map(|one| one.failure.as_ref());
-    let mut versions = view.versions.iter();
-    let previous = versions.find(|one| Some(one.number) == view.previous && one.retreat.is_none());
-    let rollback = previous.filter(|_| app.may_change() && !crashed.is_empty() && view.weight.is_none());
+    let has_unplaced = current(view)
+        .into_iter()
+        .flat_map(|version| &version.instance_types)
+        .any(|instance_type| count_unplaced(instance_type) > 0);
+    let explanation =
+        if causes.is_empty() || has_unplaced { visitor.get(&EXPLAIN, (), &query).await.ok() } else { None };
+
+    let crashed: Vec<_> = current(view)
+        .into_iter()
+        .flat_map(|version| &version.instance_types)
+        .flat_map(|instance_type| &instance_type.instances)
+        .filter(|instance| has_crashed(instance))
+        .collect();
+    let failure = crashed.iter().find_map(|instance| instance.failure.as_ref());
+    let previous = view
+        .versions
+        .iter()
+        .find(|version| Some(version.number) == view.previous && version.auto_rollback_reason.is_none());
+    let offers_rollback = app.may_change() && !crashed.is_empty() && view.weight.is_none();
+    let rollback = if offers_rollback { previous } else { None };
+
     html! {
         section .trouble {
             h2 { (view.name) ": " (label) }

@@ -22,7 +22,7 @@ use crate::fields::{field, invalid, joined, optional, parse, parse_all};
 use crate::labels::current;
 use crate::page::review::always_reviewed;
 use crate::page::{FormResponse, Page, form, page, redirect};
-use crate::start_command::{stored_command, typed_command};
+use crate::start_command::{displayed_command, stored_command};
 
 /// The keys of a type that override its manifest, each with its label and hint.
 const TYPE_KEYS: [(&str, &str, &str); 11] = [
@@ -57,15 +57,16 @@ const SHARED: [SharedSetting; 5] = [
         read: |document| joined(&document.keep, "\n"),
         write: |document, text| {
             let paths = text.lines().filter_map(optional).map(|path| {
-                if let Some(known) = document.keep.iter().find(|known| known.to_string() == path) {
-                    Ok(known.clone())
+                if let Some(kept_path) = document.keep.iter().find(|kept_path| kept_path.to_string() == path) {
+                    Ok(kept_path.clone())
                 } else if path.starts_with('/') {
                     KeptPath::in_image(&path)
                 } else {
                     KeptPath::parse(&path, HOME)
                 }
             });
-            paths.collect::<Result<_, _>>().map(|paths| document.keep = paths).map_err(invalid)
+            document.keep = paths.collect::<Result<_, _>>().map_err(invalid)?;
+            Ok(())
         },
     },
     SharedSetting {
@@ -73,27 +74,36 @@ const SHARED: [SharedSetting; 5] = [
         label: "Allowed addresses",
         hint: "Such as 203.0.113.0/24. If there are none, all are allowed.",
         read: |document| joined(&document.allow, "\n"),
-        write: |document, text| parse_all(text).map(|all| document.allow = all),
+        write: |document, text| {
+            document.allow = parse_all(text)?;
+            Ok(())
+        },
     },
     SharedSetting {
         name: "blocked",
         label: "Blocked addresses",
         hint: "One per line.",
         read: |document| joined(&document.blocked, "\n"),
-        write: |document, text| parse_all(text).map(|all| document.blocked = all),
+        write: |document, text| {
+            document.blocked = parse_all(text)?;
+            Ok(())
+        },
     },
     SharedSetting {
         name: "open_paths",
         label: "Paths without a password or login",
         hint: "Such as /hooks.",
         read: |document| document.open_paths.join("\n"),
-        write: |document, text| parse_all(text).map(|all| document.open_paths = all),
+        write: |document, text| {
+            document.open_paths = parse_all(text)?;
+            Ok(())
+        },
     },
     SharedSetting {
         name: "login",
         label: "Visitors must sign in with an account of this cluster",
         hint: "",
-        read: |document| document.login.filter(|is_on| *is_on).map_or_else(String::new, |_| "yes".to_owned()),
+        read: |document| if document.login == Some(true) { "yes".to_owned() } else { String::new() },
         write: |document, text| {
             document.login = (!text.is_empty()).then_some(true);
             Ok(())
@@ -101,8 +111,8 @@ const SHARED: [SharedSetting; 5] = [
     },
 ];
 
-/// The field with the values that the form began with. Only the others are saved, so that a form that was open for a
-/// while does not undo what colleagues have changed.
+/// The field with the values that the form began with. Only values that differ from them are saved, so that a form that
+/// was open for a while does not undo what colleagues have changed.
 const INITIAL: &str = "initial";
 
 type Fields = BTreeMap<String, String>;
@@ -120,14 +130,14 @@ pub(super) async fn export(visitor: &Visitor, app: &ApplicationPage) -> PageResu
 /// The types of the current release, or else of the newest.
 fn types(app: &ApplicationPage) -> impl Iterator<Item = &InstanceTypeName> {
     let version = current(&app.view).or_else(|| app.view.versions.first());
-    version.into_iter().flat_map(|version| &version.instance_types).map(|one| &one.name)
+    version.into_iter().flat_map(|version| &version.instance_types).map(|instance_type| &instance_type.name)
 }
 
 /// The overrides and the shared settings, by the names of their fields.
 async fn read(visitor: &Visitor, app: &ApplicationPage) -> PageResult<Fields> {
     let document = export(visitor, app).await?;
     let overrides = document.set.iter().flat_map(|(name, values)| {
-        values.iter().map(move |(key, value)| (format!("{name}/{key}"), typed_command(value)))
+        values.iter().map(move |(key, value)| (format!("{name}/{key}"), displayed_command(value)))
     });
     let shared = SHARED.iter().map(|setting| (setting.name.to_owned(), (setting.read)(&document)));
     Ok(overrides.chain(shared).collect())
@@ -155,8 +165,9 @@ fn shared_card(title: &str, settings: &[SharedSetting], fields: &Fields) -> Mark
             h2 { (title) }
             div .fields .across {
                 @for setting in settings {
-                    @let own = field(setting.label, setting.name).value(text(fields, setting.name)).hint(setting.hint);
-                    @if setting.hint.is_empty() { div .whole { (own.checkbox()) } } @else { (own.lines(2)) }
+                    @let value = text(fields, setting.name);
+                    @let control = field(setting.label, setting.name).value(value).hint(setting.hint);
+                    @if setting.hint.is_empty() { div .whole { (control.checkbox()) } } @else { (control.lines(2)) }
                 }
             }
         }
@@ -172,27 +183,40 @@ pub(super) async fn access_form(visitor: &Visitor, app: &ApplicationPage) -> Pag
 
 async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Page> {
     let app = ApplicationPage::of(&visitor, id).await?;
-    let (mut fields, values) = (read(&visitor, &app).await?, visitor.get(&VALUES, id, &NoQuery {}).await?);
+    let mut fields = read(&visitor, &app).await?;
+    let values = visitor.get(&VALUES, id, &NoQuery {}).await?;
     fields.retain(|name, _| SHARED[1..].iter().all(|setting| setting.name != name));
-    let type_field = |of: &InstanceTypeName, (key, label, hint): (&str, &str, &str)| {
-        let name = format!("{of}/{key}");
-        let usual = if fields.contains_key(&name) { None } else { values.get(of).and_then(|all| all.get(key)) };
-        let usual = usual.map(|value| typed_command(value));
-        let own = field(label, &name).value(text(&fields, &name)).hint(hint);
+
+    let type_field = |type_name: &InstanceTypeName, (key, label, hint): (&str, &str, &str)| {
+        let name = format!("{type_name}/{key}");
+        let is_overridden = fields.contains_key(&name);
+        let default = if is_overridden { None } else { values.get(type_name).and_then(|by_key| by_key.get(key)) };
+        let default = default.map(|value| displayed_command(value));
+        let control = field(label, &name).value(text(&fields, &name)).hint(hint);
         html! {
             @match key {
-                "exclusive" => (own.choice([("", "As the project needs"), ("false", "Allowed"), ("true", "Never")])),
-                "scale.min" | "scale.max" | "port" => (own.input("number").placeholder(usual.as_deref().unwrap_or("Not set"))),
-                "command" => div .whole { (own.placeholder(usual.as_deref().unwrap_or("As the project says"))) },
-                _ => (own.placeholder(usual.as_deref().unwrap_or("Not set"))),
+                "exclusive" => {
+                    (control.choice([("", "As the project needs"), ("false", "Allowed"), ("true", "Never")]))
+                },
+                "scale.min" | "scale.max" | "port" => {
+                    (control.input("number").placeholder(default.as_deref().unwrap_or("Not set")))
+                },
+                "command" => div .whole { (control.placeholder(default.as_deref().unwrap_or("As the project says"))) },
+                _ => (control.placeholder(default.as_deref().unwrap_or("Not set"))),
             }
         }
     };
     let content = html! {
         p .hint { "Gray values come from the project, or are defaults. To go back to one, empty its field." }
-        @for name in types(&app) { section .card { h2 { (name) } div .fields .across { @for key in TYPE_KEYS { (type_field(name, key)) } } } }
+        @for name in types(&app) {
+            section .card {
+                h2 { (name) }
+                div .fields .across { @for key in TYPE_KEYS { (type_field(name, key)) } }
+            }
+        }
         (shared_card("Files", &SHARED[..1], &fields))
     };
+
     Ok(app.page("/configuration").fixed(reviewed_form(&app, &fields, &content)))
 }
 
@@ -201,21 +225,26 @@ async fn change(visitor: Visitor, id: ApplicationId, fields: Fields) -> PageResu
     let mut document = export(&visitor, &app).await?;
     let initial: Fields = serde_json::from_str(text(&fields, INITIAL)).map_err(invalid)?;
     // Browsers send other line endings than they got.
-    let edited = |name: &str| Some(text(&fields, name)).filter(|typed| !typed.lines().eq(text(&initial, name).lines()));
+    let edited =
+        |name: &str| Some(text(&fields, name)).filter(|new_text| !new_text.lines().eq(text(&initial, name).lines()));
+
     for (name, (key, ..)) in types(&app).flat_map(|name| TYPE_KEYS.map(|key| (name, key))) {
         let values = document.set.entry(name.clone()).or_default();
-        match edited(&format!("{name}/{key}")).map(optional) {
-            Some(Some(value)) => drop(values.insert(key.to_owned(), stored_command(&value))),
-            Some(None) => drop(values.remove(key)),
-            None => {}
+        let Some(new_text) = edited(&format!("{name}/{key}")) else { continue };
+        if let Some(value) = optional(new_text) {
+            values.insert(key.to_owned(), stored_command(&value));
+        } else {
+            values.remove(key);
         }
     }
     document.set.retain(|_, values| !values.is_empty());
+
     for setting in &SHARED {
-        if let Some(typed) = edited(setting.name) {
-            (setting.write)(&mut document, typed)?;
+        if let Some(new_text) = edited(setting.name) {
+            (setting.write)(&mut document, new_text)?;
         }
     }
+
     let request = ApplyRequest {
         workspace: app.view.workspace.clone(),
         document: Document { applications: BTreeMap::from([(parse(&app.view.name)?, document)]) },

@@ -35,53 +35,66 @@ async fn show(visitor: Visitor, id: ApplicationId, query: RunFilter) -> PageResu
         visitor.get(&LIST, id, &NoQuery {}),
         visitor.get(&RUNS, id, &filter),
     );
-    let (app, crons, runs) = (app?, crons?, runs?);
-    let page = app.page("/crons").live(
-        "crons",
-        html! {
-            @if crons.is_empty() { (empty_state("cron", "No crons yet", &html! { "A cron runs a command, or requests a path, on a schedule." })) }
-            @else {
-                table .rows {
-                    thead { tr { th { "Cron" } th { "Last run" } th .wide { "Next run" } th { span .unseen { "Actions" } } } }
-                    tbody { @for cron in &crons { (row(&app, cron)) } }
+    let app = app?;
+    let crons = crons?;
+    let runs = runs?;
+
+    let cron_table = html! {
+        @if crons.is_empty() {
+            @let explanation = html! { "A cron runs a command, or requests a path, on a schedule." };
+            (empty_state("cron", "No crons yet", &explanation))
+        } @else {
+            table .rows {
+                thead { tr {
+                    th { "Cron" }
+                    th { "Last run" }
+                    th .wide { "Next run" }
+                    th { span .unseen { "Actions" } }
+                } }
+                tbody { @for cron in &crons { (row(&app, cron)) } }
+            }
+        }
+    };
+
+    let run_table = html! {
+        @if let Some(cron) = &filter.cron {
+            h2 { "Runs of " (cron) " " a .button .quiet href=(app.path("/crons")) { "Show all" } }
+        } @else if !runs.is_empty() {
+            h2 { "Runs" }
+        }
+        @if !runs.is_empty() {
+            table .rows { tbody { @for run in &runs {
+                tr {
+                    th scope="row" { a href=(app.path(&format!("/runs/{}", run.id))) { (run.cron) } }
+                    td { (run_state(run)) }
+                    td { (time(run.scheduled)) }
+                    td .wide { @if let Some(length) = run.duration { (length.rounded()) } }
                 }
-            }
-        },
-    );
-    Ok(page.fixed(add_cron::section(&app)).live(
-        "runs",
-        html! {
-            @if let Some(cron) = &filter.cron {
-                h2 { "Runs of " (cron) " " a .button .quiet href=(app.path("/crons")) { "Show all" } }
-            } @else if !runs.is_empty() { h2 { "Runs" } }
-            @if !runs.is_empty() {
-                table .rows { tbody { @for run in &runs {
-                    tr {
-                        th scope="row" { a href=(app.path(&format!("/runs/{}", run.id))) { (run.cron) } }
-                        td { (run_state(run)) }
-                        td { (time(run.scheduled)) }
-                        td .wide { @if let Some(length) = run.duration { (length.rounded()) } }
-                    }
-                } } }
-            }
-        },
-    ))
+            } } }
+        }
+    };
+
+    Ok(app.page("/crons").live("crons", cron_table).fixed(add_cron::section(&app)).live("runs", run_table))
 }
 
 fn row(app: &ApplicationPage, cron: &CronView) -> Markup {
     let button = |action: &str, label: &str| {
         html! {
             form method="post" action=(app.path(&format!("/crons/{action}"))) {
-                @if action == "remove" { (confirmation(&format!("Remove the cron {}? Its past runs may be deleted too.", cron.name))) }
+                @if action == "remove" {
+                    (confirmation(&format!("Remove the cron {}? Its past runs may be deleted too.", cron.name)))
+                }
                 input type="hidden" name="cron" value=(cron.key());
                 button .quiet { (label) }
             }
         }
     };
+    let runs_query = serde_urlencoded::to_string([("cron", cron.key())]).unwrap_or_default();
+
     html! {
         tr {
             th scope="row" {
-                a href={ "?" (serde_urlencoded::to_string([("cron", cron.key())]).unwrap_or_default()) "#runs" } { (cron.key()) }
+                a href={ "?" (runs_query) "#runs" } { (cron.key()) }
                 small {
                     @match schedule::describe(&cron.runspec) {
                         Some(words) => span title=(cron.runspec) { (words) },
@@ -89,10 +102,17 @@ fn row(app: &ApplicationPage, cron: &CronView) -> Markup {
                     }
                     " (" (cron.timezone) ")" @if !cron.is_added { ", from the manifest" }
                 }
-                small { @match &cron.command { Some(command) => code { (command) }, None => { (cron.method) " " (cron.uri) } } }
+                small { @match &cron.command {
+                    Some(command) => code { (command) },
+                    None => { (cron.method) " " (cron.uri) }
+                } }
             }
             td { @if let Some(run) = &cron.last { (run_state(run)) small { (time(run.scheduled)) } } @else { "–" } }
-            td .wide { @match cron.next { Some(next) => (time(next)), None if cron.suspended => "Suspended", None => "–" } }
+            td .wide { @match cron.next {
+                Some(next) => (time(next)),
+                None if cron.suspended => "Suspended",
+                None => "–"
+            } }
             td .actions { @if app.may_change() {
                 (button("run", "Run now"))
                 @if cron.suspended { (button("resume", "Resume")) } @else { (button("suspend", "Suspend")) }
@@ -109,6 +129,7 @@ fn run_state(run: &CronRunView) -> Markup {
         CronRunState::Failed | CronRunState::TimedOut | CronRunState::Lost => Tone::Bad,
         CronRunState::Replaced | CronRunState::Skipped | CronRunState::Missed => Tone::Odd,
     };
+
     html! {
         (state(tone, &variant_label(&run.state)))
         @if !run.outcome.is_empty() && run.state != CronRunState::Succeeded { small { (run.outcome) } }
@@ -122,7 +143,9 @@ async fn show_run(visitor: Visitor, (id, number): (ApplicationId, RunId), _: NoQ
         visitor.get(&RUN, number, &NoQuery {}),
         visitor.log(&RUN_LOG, number, &log_query),
     );
-    let (app, run) = (app?, run?);
+    let app = app?;
+    let run = run?;
+
     let mut lines = Lines::default();
     let mut rendered = Vec::new();
     let read_error = match log {
@@ -134,6 +157,7 @@ async fn show_run(visitor: Visitor, (id, number): (ApplicationId, RunId), _: NoQ
         Err(refusal) if refusal.is_missing() => None,
         Err(refusal) => Some(sentence(refusal.0.message())),
     };
+
     Ok(app.page("/crons").live(
         "run",
         html! {

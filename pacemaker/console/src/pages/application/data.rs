@@ -1,4 +1,4 @@
-//! Replacing the data of a service: with a file, with a dump, or with that of an earlier time.
+//! Replacing the data of a service: with a file, with a dump, or with its data from an earlier time.
 
 use std::sync::Arc;
 
@@ -26,13 +26,17 @@ pub(super) fn routes() -> Router<Arc<Console>> {
 }
 
 async fn show(visitor: Visitor, names: (ApplicationId, ServiceName), _: NoQuery) -> PageResult<Page> {
-    let (app, service) = (ApplicationPage::of(&visitor, names.0).await?, names.1.clone());
+    let (id, service) = names;
+    let app = ApplicationPage::of(&visitor, id).await?;
     let page = app.page("/data").with_manual("data/backups.md#restores");
     if !app.may_change() {
         return Ok(page.fixed(html! { p .empty { "Only developers can replace data." } }));
     }
+
     // Only a managed PostgreSQL has an archive.
-    let archive = visitor.get(&ARCHIVE, names, &NoQuery {}).await.ok();
+    let archive = visitor.get(&ARCHIVE, (id, service.clone()), &NoQuery {}).await;
+    let archive = archive.ok();
+
     let form = |task: &str, button: &str, input: crate::fields::Field<'_>| {
         let question = format!("Change the data of {service}? What is replaced is kept as a backup for a week.");
         command_form(
@@ -45,10 +49,17 @@ async fn show(visitor: Visitor, names: (ApplicationId, ServiceName), _: NoQuery)
             },
         )
     };
+
     let page = page.fixed(html! {
         h2 { "Import into " (service) }
         p .hint { "Tables and files with the same names are replaced, and everything else stays." }
-        (form("import", "Import", field("Dump or archive", "file").input("file").hint("SQL, the output of pg_dump, or a tar.gz for a directory.")))
+        (form(
+            "import",
+            "Import",
+            field("Dump or archive", "file")
+                .input("file")
+                .hint("SQL, the output of pg_dump, or a tar.gz for a directory."),
+        ))
         h2 { "Restore a file" }
         p .hint { "All data is replaced." }
         (form("restore", "Upload and restore", field("Downloaded backup", "file").input("file")))
@@ -56,15 +67,20 @@ async fn show(visitor: Visitor, names: (ApplicationId, ServiceName), _: NoQuery)
     let Some(archive) = archive else {
         return Ok(page);
     };
+
     let windows = html! {
         h2 { "Restore an earlier moment" }
         @for window in &archive.windows {
-            p .hint { "Any time from " (time(window.from)) " until " @if window.is_open { "now" } @else { (time(window.until)) } "." }
+            p .hint {
+                "Any time from " (time(window.from)) " until "
+                @if window.is_open { "now" } @else { (time(window.until)) }
+                "."
+            }
         }
         @if let Some(reason) = &archive.unavailable { p .note { (sentence(reason)) } }
     };
-    let time = field("Time", "to").input("datetime-local").hint("In the time zone of this device.");
-    Ok(page.live("windows", windows).fixed(form("recover", "Restore this moment", time)))
+    let time_field = field("Time", "to").input("datetime-local").hint("In the time zone of this device.");
+    Ok(page.live("windows", windows).fixed(form("recover", "Restore this moment", time_field)))
 }
 
 #[derive(Deserialize)]
@@ -82,12 +98,14 @@ async fn run(
 ) -> PageResult<Response> {
     let (form, file) = read_upload(body).await?;
     let app = ApplicationPage::of(&visitor, id).await?;
+
     let step = match form {
         DataForm::Import => Step::new(&["service", "import"]),
         DataForm::Restore => Step::new(&["service", "restore", "--yes", "--file=-"]),
         DataForm::Recover { to } => Step::new(&["service", "restore", "--yes", &format!("--to={to}")]),
     };
     let step = step.option("workspace", app.view.workspace.as_str()).operands(&[&app.view.name, service.as_str()]);
+
     let runner = visitor.clone();
     Ok(respond(&visitor, async move {
         runner.ask_pm::<serde_json::Value>(step.reading(file)).await?;

@@ -39,21 +39,31 @@ pub(super) fn routes() -> Router<Arc<Console>> {
 async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Page> {
     let filter = JobFilter::newest(id, JOBS_SHOWN);
     let (app, jobs) = tokio::join!(ApplicationPage::of(&visitor, id), visitor.get(&jobs::LIST, (), &filter));
-    let (app, jobs) = (app?, jobs?);
+    let app = app?;
+    let jobs = jobs?;
+
     let releases = &app.view.versions;
-    let others = jobs.iter().filter(|job| !releases.iter().any(|release| has_made(job, release)));
-    let others = others.map(|job| {
+    let other_jobs = jobs.iter().filter(|job| !releases.iter().any(|release| has_made(job, release)));
+    let job_rows = other_jobs.map(|job| {
         let text = html! { a .row href={ "/jobs/" (job.id) } { (title(job, Some(&app.view))) } };
-        (job.created, entry(&job_state(job), &text, (job.created, job.by.as_deref()), &EMPTY))
+        let creation = Creation { at: job.created, by: job.by.as_deref() };
+        (job.created, entry(&job_state(job), &text, creation, &EMPTY))
     });
-    let rows = releases.iter().map(|release| (release.created, release_entry(&app, release, &jobs)));
-    let mut rows: Vec<_> = rows.chain(others).collect();
+    let release_rows = releases.iter().map(|release| (release.created, release_entry(&app, release, &jobs)));
+    let mut rows: Vec<_> = release_rows.chain(job_rows).collect();
     rows.sort_by_key(|(at, _)| Reverse(*at));
-    Ok(app.page("/deployments").live("deployments", html! {
+
+    let list = html! {
         (alerts::held_commit(&app))
-        @if rows.is_empty() { (empty_state("image", "No deployments yet", &html! { "Each new release of the code or the settings appears here." })) }
-        @else { ol .entries { @for (_, row) in rows { (row) } } }
-    }))
+        @if rows.is_empty() {
+            @let explanation = html! { "Each new release of the code or the settings appears here." };
+            (empty_state("image", "No deployments yet", &explanation))
+        } @else {
+            ol .entries { @for (_, row) in rows { (row) } }
+        }
+    };
+
+    Ok(app.page("/deployments").live("deployments", list))
 }
 
 /// True for the job that has deployed a release.
@@ -61,7 +71,15 @@ fn has_made(job: &Job, release: &VersionView) -> bool {
     job.version == release.id && job.created == release.created
 }
 
-fn entry(status: &Markup, text: &Markup, (at, by): (Timestamp, Option<&str>), actions: &Markup) -> Markup {
+/// When a job or a release was created, and by whom.
+#[derive(Clone, Copy)]
+struct Creation<'a> {
+    at: Timestamp,
+    by: Option<&'a str>,
+}
+
+fn entry(status: &Markup, text: &Markup, creation: Creation<'_>, actions: &Markup) -> Markup {
+    let Creation { at, by } = creation;
     html! {
         li {
             div .status { (status) }
@@ -76,59 +94,86 @@ fn entry(status: &Markup, text: &Markup, (at, by): (Timestamp, Option<&str>), ac
 pub(super) fn release_entry(app: &ApplicationPage, release: &VersionView, jobs: &[Job]) -> Markup {
     let job = jobs.iter().find(|job| has_made(job, release));
     let share = app.view.weight.filter(|weight| weight.version == release.number);
-    let untried = if release.is_untried { job.map(|job| job.state) } else { None };
-    let (tone, label) = match (share, untried) {
+    let untried_job_state = if release.is_untried { job.map(|job| job.state) } else { None };
+    let (tone, label) = match (share, untried_job_state) {
         _ if release.is_current => (Tone::Good, "Current".to_owned()),
         (Some(share), _) => (Tone::Good, format!("{} % of visitors", share.percent)),
-        _ if release.retreat.is_some() => (Tone::Bad, "Rolled back".to_owned()),
+        _ if release.auto_rollback_reason.is_some() => (Tone::Bad, "Rolled back".to_owned()),
         (_, Some(JobState::Waiting | JobState::Running)) => (Tone::Busy, "Deploying".to_owned()),
         (_, Some(JobState::Failed)) => (Tone::Bad, "Failed".to_owned()),
         (_, Some(JobState::Aborted)) => (Tone::Off, "Canceled".to_owned()),
         _ if release.is_untried => (Tone::Off, "Not live".to_owned()),
         _ => (Tone::Off, "Earlier".to_owned()),
     };
+
     let name = format!("Release {}", release.number);
     let text = html! {
         @if let Some(job) = job { a .row href={ "/jobs/" (job.id) } { (name) } } @else { b { (name) } }
         div .hint .current[release.is_current] {
-            @if let (Some(first), true) = (release.repeats, is_retry(&app.view, release)) { "Another attempt at release " (first) }
-            @else if let Some(change) = &release.change { (folded(change)) }
-            @else if let Some(repeated) = release.repeats { "Restarted with the code of release " (repeated) }
-            @else if let Some(revision) = &release.revision { (revision) " (" (revision.author) ")" }
-            @else if let Some(recipe) = &release.recipe { (recipe.name) " " (recipe.version) }
-            @else { "New code" }
+            @let retried = if is_retry(&app.view, release) { release.repeats } else { None };
+            @if let Some(first) = retried {
+                "Another attempt at release " (first)
+            } @else if let Some(change) = &release.change {
+                (folded(change))
+            } @else if let Some(repeated) = release.repeats {
+                "Restarted with the code of release " (repeated)
+            } @else if let Some(revision) = &release.revision {
+                (revision) " (" (revision.author) ")"
+            } @else if let Some(recipe) = &release.recipe {
+                (recipe.name) " " (recipe.version)
+            } @else {
+                "New code"
+            }
         }
-        @if let Some((job, failure)) = job.and_then(|job| Some((job, job.failure.as_ref()?))) { small { (headline(job, failure)) (cause(&failure.output_tail)) } }
-        @if let Some(reason) = &release.retreat { small { "It was rolled back automatically: " (reason) } }
+        @if let Some(job) = job {
+            @if let Some(failure) = &job.failure { small { (headline(job, failure)) (cause(&failure.output_tail)) } }
+        }
+        @if let Some(reason) = &release.auto_rollback_reason { small { "It was rolled back automatically: " (reason) } }
         @if release.is_current {
             @for tool in &release.tools {
                 small { (tool) @if let Some(concern) = tool.concern() { ": " strong { (concern) } } }
             }
         }
     };
-    let can_run = untried.is_none_or(|state| state == JobState::Succeeded) && release.state != VersionState::New;
+
+    let can_run =
+        untried_job_state.is_none_or(|state| state == JobState::Succeeded) && release.state != VersionState::New;
     let actions = if app.may_change() && can_run && !release.is_current { actions(app, release) } else { EMPTY };
-    entry(&state(tone, &label), &text, (release.created, release.by.as_deref()), &menu(&name.to_lowercase(), &actions))
+    let creation = Creation { at: release.created, by: release.by.as_deref() };
+    entry(&state(tone, &label), &text, creation, &menu(&name.to_lowercase(), &actions))
 }
 
 /// The actions on a release that is not current.
 fn actions(app: &ApplicationPage, release: &VersionView) -> Markup {
-    let (view, number) = (&app.view, release.number.to_string());
+    let view = &app.view;
+    let number = release.number.to_string();
     let path = |action: VersionAction| app.path(&format!("/versions/{number}/{action}"));
     // A rollback runs no release commands, but can only return to the previous release.
     let is_previous = view.previous == Some(release.number) && view.weight.is_none();
-    let switch = if is_previous { app.path("/rollback") } else { path(VersionAction::Promote) };
+    let switch_path = if is_previous { app.path("/rollback") } else { path(VersionAction::Promote) };
+
     html! {
         @let verb = if release.is_untried { "Switch" } else { "Roll back" };
-        (reviewed_action(&switch, &format!("{verb} to this"), &format!("{verb} to release {number} and its settings?"), &[]))
-        @if !release.is_untried { (reviewed_action(&app.path("/code-rollback"), "Roll back only the code", &format!("Run the code of release {number} with the current settings?"), &[("release", &number)])) }
-        @if release.state != VersionState::Running { (action(&path(VersionAction::Start), "Start without traffic", "", &[])) } @else {
+        @let question = format!("{verb} to release {number} and its settings?");
+        (reviewed_action(&switch_path, &format!("{verb} to this"), &question, &[]))
+        @if !release.is_untried {
+            (reviewed_action(
+                &app.path("/code-rollback"),
+                "Roll back only the code",
+                &format!("Run the code of release {number} with the current settings?"),
+                &[("release", &number)],
+            ))
+        }
+        @if release.state != VersionState::Running {
+            (action(&path(VersionAction::Start), "Start without traffic", "", &[]))
+        } @else {
             (action(&path(VersionAction::Stop), "Stop its instances", "", &[]))
             @if view.current.is_some() {
                 @let share = view.weight.filter(|weight| weight.version == release.number);
                 form .quantity method="post" action=(app.path("/weight")) {
                     input type="hidden" name="version" value=(number);
-                    input type="number" name="percent" min="1" max="99" value=(share.map_or(10, |weight| weight.percent)) aria-label="Percent of visitors" required;
+                    input type="number" name="percent" min="1" max="99"
+                        value=(share.map_or(10, |weight| weight.percent)) aria-label="Percent of visitors" required;
                     button .quiet { "Send % of visitors" }
                 }
             }
@@ -145,13 +190,17 @@ async fn show_forms(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResu
     if !app.may_change() {
         return Ok(page.fixed(html! { p .empty { "Only developers can deploy." } }));
     }
-    let (release, path) = (current(&app.view), app.path("/rebuild"));
+
+    let release = current(&app.view);
+    let path = app.path("/rebuild");
     Ok(page.fixed(html! {
         @if let Ok(repository) = &repository {
             section .card {
                 h2 { "From the repository" }
                 p .hint .value { (repository.url) }
-                form method="post" action=(app.path("/repository/fetch")) { button .main { "Deploy the latest commit" } }
+                form method="post" action=(app.path("/repository/fetch")) {
+                    button .main { "Deploy the latest commit" }
+                }
             }
         }
         (update_form(&app.view, release.or_else(|| app.view.versions.first())))
@@ -161,8 +210,12 @@ async fn show_forms(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResu
                 p .hint { "A new build gets the current variables." }
                 div .actions {
                     (action(&path, "Build again", "", &[("promote", "true")]))
-                    @if !release.tools.is_empty() { (action(&path, "Update tools", "", &[("promote", "true"), ("update_tools", "true")])) }
-                    @if release.instance_types.iter().any(|spec| spec.image.is_some()) { (action(&path, "Pull newer images", "", &[("promote", "true"), ("pull", "true")])) }
+                    @if !release.tools.is_empty() {
+                        (action(&path, "Update tools", "", &[("promote", "true"), ("update_tools", "true")]))
+                    }
+                    @if release.instance_types.iter().any(|spec| spec.image.is_some()) {
+                        (action(&path, "Pull newer images", "", &[("promote", "true"), ("pull", "true")]))
+                    }
                 }
             }
         }

@@ -23,40 +23,55 @@ use crate::page::{FormResponse, Page, confirmation, form, page, redirect, senten
 pub(super) fn routes() -> Router<Arc<Console>> {
     Router::new()
         .route("/apps/{application}/domains", page(show).merge(form(add)))
-        .route("/apps/{application}/domains/check", form(check).get(to_all))
+        .route("/apps/{application}/domains/check", form(check).get(redirect_to_list))
         .route("/apps/{application}/domains/remove", form(remove))
 }
 
 async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Page> {
     let (app, domains) = tokio::join!(ApplicationPage::of(&visitor, id), visitor.get(&LIST, id, &NoQuery {}));
-    let (app, domains) = (app?, domains?);
-    let page = app.page("/domains").live(
-        "domains",
-        html! {
-            @if domains.is_empty() { p .empty { "No domains yet. The application receives no requests from outside." } }
-            @else {
-                table .rows {
-                    thead { tr { th { "Hostname" } th .wide { "HTTPS" } th .wide { "Process" } th { span .unseen { "Actions" } } } }
-                    tbody { @for domain in &domains { (row(&app, domain)) } }
-                }
+    let app = app?;
+    let domains = domains?;
+
+    let list = html! {
+        @if domains.is_empty() {
+            p .empty { "No domains yet. The application receives no requests from outside." }
+        } @else {
+            table .rows {
+                thead { tr {
+                    th { "Hostname" }
+                    th .wide { "HTTPS" }
+                    th .wide { "Process" }
+                    th { span .unseen { "Actions" } }
+                } }
+                tbody { @for domain in &domains { (row(&app, domain)) } }
             }
-        },
-    );
+        }
+    };
+    let page = app.page("/domains").live("domains", list);
     if !app.may_change() {
         return Ok(page);
     }
+
     Ok(page.fixed(html! {
         h2 { "Add a domain" }
         form .fields .across method="post" action=(app.path("/domains")) {
-            label { "Hostname" input name="domain" placeholder="www.example.com" autocapitalize="none" spellcheck="false" required; }
-            (field("Redirect to", "redirect_to").placeholder("example.com").hint("Optional: sends its visitors to another hostname."))
-            div .actions { button .main { "Add" } span .hint { "Its DNS records must point to the routers. The next page checks them." } }
+            label {
+                "Hostname"
+                input name="domain" placeholder="www.example.com" autocapitalize="none" spellcheck="false" required;
+            }
+            (field("Redirect to", "redirect_to")
+                .placeholder("example.com")
+                .hint("Optional: sends its visitors to another hostname."))
+            div .actions {
+                button .main { "Add" }
+                span .hint { "Its DNS records must point to the routers. The next page checks them." }
+            }
         }
     }))
 }
 
 fn row(app: &ApplicationPage, domain: &DomainView) -> Markup {
-    let one = |action: &str, button: Markup| {
+    let action_form = |action: &str, button: Markup| {
         let question = format!("Remove {}? Requests to it will fail.", domain.name);
         html! {
             form method="post" action=(app.path(&format!("/domains/{action}"))) {
@@ -66,13 +81,22 @@ fn row(app: &ApplicationPage, domain: &DomainView) -> Markup {
             }
         }
     };
+
     html! {
         tr {
-            th scope="row" { (wrapping(&domain.name)) @if let Some(to) = &domain.redirect_to { small { "redirects to " (wrapping(&to.to_string())) } }
-                small .narrow { @if domain.certified_until.is_some_and(|until| until >= wall_clock()) { "HTTPS" } @else { "No certificate" } } }
+            th scope="row" {
+                (wrapping(&domain.name))
+                @if let Some(to) = &domain.redirect_to { small { "redirects to " (wrapping(&to.to_string())) } }
+                small .narrow {
+                    @let is_certified = domain.certified_until.is_some_and(|until| until >= wall_clock());
+                    @if is_certified { "HTTPS" } @else { "No certificate" }
+                }
+            }
             td .wide {
                 @match domain.certified_until {
-                    Some(until) if until < wall_clock() => { (state(Tone::Bad, "Certificate expired")) small { (time(until)) } }
+                    Some(until) if until < wall_clock() => {
+                        (state(Tone::Bad, "Certificate expired")) small { (time(until)) }
+                    }
                     Some(until) => { (state(Tone::Good, "Certificate")) small { "expires " (time(until)) } }
                     None => (state(Tone::Off, "No certificate")),
                 }
@@ -83,9 +107,9 @@ fn row(app: &ApplicationPage, domain: &DomainView) -> Markup {
                 @if domain.is_unanswered { small { "The current release has no such instance type: requests fail." } }
             }
             td .actions { @if app.may_change() && domain.source != DomainSource::Cluster {
-                (one("check", html! { button .quiet { "Check" } }))
+                (action_form("check", html! { button .quiet { "Check" } }))
                 @if domain.source == DomainSource::Added {
-                    (one("remove", html! { button .quiet .danger { "Remove" } }))
+                    (action_form("remove", html! { button .quiet .danger { "Remove" } }))
                 }
             } }
         }
@@ -111,7 +135,7 @@ impl DomainForm {
 }
 
 /// The result of a check is shown only once, so reloading its page leads to the list.
-async fn to_all(Path(id): Path<ApplicationId>) -> Redirect {
+async fn redirect_to_list(Path(id): Path<ApplicationId>) -> Redirect {
     Redirect::to(&format!("/apps/{id}/domains"))
 }
 
@@ -123,21 +147,22 @@ async fn add(visitor: Visitor, id: ApplicationId, form: DomainForm) -> PageResul
     check(visitor, id, form).await
 }
 
-async fn check(visitor: Visitor, id: ApplicationId, named: DomainForm) -> PageResult<FormResponse> {
-    let domain = named.pattern()?;
+async fn check(visitor: Visitor, id: ApplicationId, form: DomainForm) -> PageResult<FormResponse> {
+    let domain = form.pattern()?;
     let app = ApplicationPage::of(&visitor, id).await?;
-    let checked = visitor.change(&CHECK, (id, domain.clone()), &()).await?;
+    let result = visitor.change(&CHECK, (id, domain.clone()), &()).await?;
+
     let page = app.page("/domains").fixed(html! {
         h2 { (wrapping(&domain.to_string())) }
-        @match &checked.missing {
+        @match &result.missing {
             None => p { (state(Tone::Good, "The domain points to the routers.")) },
             Some(missing) => p .trouble { (sentence(missing)) },
         }
-        @if !checked.routers.is_empty() {
+        @if !result.routers.is_empty() {
             p { "The DNS records that lead to the routers:" }
             table .rows {
                 thead { tr { th { "Name" } th { "Type" } th { "Value" } } }
-                tbody { @for address in &checked.routers { tr {
+                tbody { @for address in &result.routers { tr {
                     th scope="row" { code data-copy { (wrapping(&domain.to_string())) } }
                     td { @if address.is_ipv4() { "A" } @else { "AAAA" } }
                     td { code data-copy { (address) } }
@@ -145,14 +170,15 @@ async fn check(visitor: Visitor, id: ApplicationId, named: DomainForm) -> PageRe
             }
             p .hint { "If the routers are behind a load balancer or NAT, use its public address instead." }
         }
-        @if !checked.addresses.is_empty() {
-            p .hint { "Addresses in DNS: " @for address in &checked.addresses { code { (address) } " " } }
+        @if !result.addresses.is_empty() {
+            p .hint { "Addresses in DNS: " @for address in &result.addresses { code { (address) } " " } }
         }
         form method="post" action=(app.path("/domains/check")) {
             input type="hidden" name="domain" value=(domain);
             button { "Check again" } " " a .button href=(app.path("/domains")) { "All domains" }
         }
     });
+
     Ok(FormResponse::Show(Box::new(page)))
 }
 

@@ -33,13 +33,16 @@ pub(super) async fn download_backup(
 ) -> PageResult<Response> {
     let body = visitor.stream(&DOWNLOAD, &names, Body::empty()).await?;
     let chunks = body.into_data_stream().map_err(io::Error::other).boxed();
-    let view = ApplicationPage::of(&visitor, names.0).await?.view;
-    let service = view.services.iter().find(|service| service.name == names.1);
-    let backup = service.and_then(|service| service.backups.iter().find(|backup| backup.number == names.2));
+
+    let (id, service_name, number) = names;
+    let view = ApplicationPage::of(&visitor, id).await?.view;
+    let service = view.services.iter().find(|service| service.name == service_name);
+    let backup = service.and_then(|service| service.backups.iter().find(|backup| backup.number == number));
     let day = backup.map(|backup| common::recipe::day(backup.data_time())).unwrap_or_default();
-    let kind = service.and_then(|service| database(service.kind.as_ref()?.as_str()));
-    let end = kind.map_or("tar", |database| database.extension.trim_end_matches(".gz"));
-    attachment(&format!("{}-{}-{day}.{end}.gz", view.name, names.1), chunks).await
+
+    let engine = service.and_then(|service| database(service.kind.as_ref()?.as_str()));
+    let extension = engine.map_or("tar", |database| database.extension.trim_end_matches(".gz"));
+    attachment(&format!("{}-{service_name}-{day}.{extension}.gz", view.name), chunks).await
 }
 
 /// A response that browsers save, and never render.
@@ -51,6 +54,7 @@ pub(super) async fn attachment(name: &str, chunks: ByteStream) -> PageResult<Res
             _ => format!("%{byte:02X}"),
         })
         .collect();
+
     let headers = [
         (CONTENT_TYPE, "application/octet-stream".to_owned()),
         (CONTENT_DISPOSITION, format!("attachment; filename*=UTF-8''{encoded}")),
@@ -61,21 +65,22 @@ pub(super) async fn attachment(name: &str, chunks: ByteStream) -> PageResult<Res
 /// The name and contents of the file. A pacemaker exports what the service's client cannot read.
 async fn export(visitor: &Visitor, id: ApplicationId, service: &ServiceName) -> PageResult<(String, ByteStream)> {
     let view = ApplicationPage::of(visitor, id).await?.view;
-    let found = view.services.iter().find(|one| one.name == *service);
-    let kind = found.and_then(|service| service.kind.as_ref());
-    let kind = kind.map_or("", |kind| kind.as_str());
+    let service_view = view.services.iter().find(|candidate| candidate.name == *service);
+    let kind = service_view.and_then(|service| service.kind.as_ref()).map_or("", |kind| kind.as_str());
+
     let mut chunks: ByteStream = stream::empty().boxed();
     if exported_data(kind) != ExportedData::Nothing {
         let names = (id, service.clone());
-        let first = visitor.stream(&EXPORT, &names, Body::empty()).await?;
-        chunks = first.into_data_stream().map_err(io::Error::other).boxed();
+        let body = visitor.stream(&EXPORT, &names, Body::empty()).await?;
+        chunks = body.into_data_stream().map_err(io::Error::other).boxed();
     }
     if exported_data(kind) != ExportedData::All {
         let client = run_client(visitor, &(id, service.clone()), "export", "").await?;
         chunks = chunks.chain(output_of(client)).boxed();
     }
-    let end = database(kind).map_or("tar.gz", |database| database.extension);
-    Ok((format!("{}-{service}.{end}", view.name), chunks))
+
+    let extension = database(kind).map_or("tar.gz", |database| database.extension);
+    Ok((format!("{}-{service}.{extension}", view.name), chunks))
 }
 
 /// Waits for the first bytes, so that an early failure gets an error page instead of a broken file.

@@ -33,11 +33,13 @@ struct Location {
 }
 
 async fn list(visitor: Visitor, names: (ApplicationId, ServiceName), Location { path }: Location) -> PageResult<Page> {
-    let app = ApplicationPage::of(&visitor, names.0).await?;
-    let listed = collect(run_client(&visitor, &names, "list", &path).await?).await?;
+    let (id, service) = &names;
+    let app = ApplicationPage::of(&visitor, *id).await?;
+    let output = collect(run_client(&visitor, &names, "list", &path).await?).await?;
     let entries: Vec<FolderEntry> =
-        serde_json::from_slice(&listed).map_err(|error| Refusal::command_failed(&error.into()))?;
-    let base = app.path(&format!("/services/{}/files", names.1));
+        serde_json::from_slice(&output).map_err(|error| Refusal::command_failed(&error.into()))?;
+
+    let base = app.path(&format!("/services/{service}/files"));
     let link = |path: &str| format!("{base}?{}", serde_urlencoded::to_string([("path", path)]).unwrap_or_default());
     let rows = entries.iter().map(|entry| {
         html! {
@@ -57,15 +59,18 @@ async fn list(visitor: Visitor, names: (ApplicationId, ServiceName), Location { 
             } }
         }
     });
+
     let parents = path.match_indices('/').map(|(end, _)| &path[..=end]);
-    Ok(app.page("/data").shown_once().with_manual("data/kept-files.md").fixed(html! {
+    Ok(app.page("/data").without_updates().with_manual("data/kept-files.md").fixed(html! {
         h2 .value {
-            a href=(base) { (names.1) } "/"
+            a href=(base) { (service) } "/"
             @for parent in parents { a href=(link(parent)) { (parent.rsplit('/').nth(1).unwrap_or_default()) } "/" }
         }
         (table(&["Name", "Size", "Changed", ""], &rows.collect::<Vec<_>>(), "This folder is empty."))
         @if entries.len() == FOLDER_ENTRIES_MAX {
-            p .hint { "These are the first " (FOLDER_ENTRIES_MAX) " entries. The download of the service has all of them." }
+            p .hint {
+                "These are the first " (FOLDER_ENTRIES_MAX) " entries. The download of the service has all of them."
+            }
         }
     }))
 }

@@ -20,7 +20,7 @@ use crate::fields::action;
 use crate::labels::{author, current, time, wrapping};
 use crate::output::{cause, tail, viewer};
 use crate::page::review::effects;
-use crate::page::{EMPTY, Page, Section, advice, control_in, page};
+use crate::page::{Control, EMPTY, Page, Section, advice, control_in, page};
 use crate::pages::jobs::{first_output, job_state, phases, title};
 use crate::pages::new_application::plan;
 
@@ -32,79 +32,95 @@ pub(super) fn routes() -> Router<Arc<Console>> {
 }
 
 async fn show(visitor: Visitor, id: JobId, _: NoQuery) -> PageResult<Page> {
-    let view = visitor.watch(&jobs::VIEW, id, WatchQuery::at_once()).await?;
-    let view = view
+    let view = visitor
+        .watch(&jobs::VIEW, id, WatchQuery::at_once())
+        .await?
         .ok_or_else(|| Refusal::new(StatusCode::NOT_FOUND, "Job not found.", "Only the most recent jobs are kept."))?;
-    let (job, story) = (&view.job, &view.story);
-    // A deletion outlives its application.
+    let job = &view.job;
+    let story = &view.story;
+
+    // The job of a deletion outlives its application, so the application may be gone.
     let app = ApplicationPage::of(&visitor, job.application).await.ok();
+    let heading_without_app = if job.application == CLUSTER { "Cluster" } else { "Deleted application" };
     let title = title(job, app.as_ref().map(|app| &app.view));
     let (page, result) = match &app {
         Some(app) => {
-            let tab = if job.kind.is_about_data() {
-                "/data"
-            } else {
-                "/deployments"
-            };
-            (
-                app.titled_page(tab, &title),
-                result(&visitor, app, &view).await,
-            )
+            let tab = if job.kind.is_about_data() { "/data" } else { "/deployments" };
+            (app.titled_page(tab, &title), result(&visitor, app, &view).await)
         }
-        None => (
-            Page::new(Section::Applications, &title)
-                .live("head", html! { div .head { h1 { @if job.application == CLUSTER { "Cluster" } @else { "Deleted application" } } } }),
-            EMPTY,
-        ),
+        None => {
+            let head = html! { div .head { h1 { (heading_without_app) } } };
+            (Page::new(Section::Applications, &title).live("head", head), EMPTY)
+        }
     };
+
     let (lines, offset) = first_output(&visitor, id).await;
     let url = format!("/jobs/{id}/output?from={offset}");
+
+    let heading = html! {
+        div .head {
+            h2 { (title) }
+            (job_state(job))
+            span .hint { "Started " (time(job.created)) @if let Some(by) = &job.by { " by " (author(by)) } }
+            span .space {}
+            @if !job.state.is_final() && app.as_ref().is_some_and(ApplicationPage::may_change) {
+                @let question = "Cancel this job? What it started is undone, except for changes made by commands.";
+                (action(&format!("/jobs/{id}/abort"), "Cancel it", question, &[]))
+            }
+        }
+    };
+    let steps = html! {
+        (phases(job))
+        @if !job.parts.is_empty() {
+            p .hint {
+                "Its parts have logs of their own:"
+                @for part in &job.parts { " " a href={ "/jobs/" (part) } { "job " (part) } }
+            }
+        }
+    };
+    let details = html! {
+        @if !story.comparison.is_empty() { details .card { summary { "Changes" } (effects(&story.comparison)) } }
+        @if !story.plan.is_empty() {
+            details .card { summary { "Plan" } (plan::rows(&story.plan, Some(job.application), None)) }
+        }
+    };
+
     Ok(page
-        .live("job", html! {
-            div .head {
-                h2 { (title) }
-                (job_state(job))
-                span .hint { "Started " (time(job.created)) @if let Some(by) = &job.by { " by " (author(by)) } }
-                span .space {}
-                @if !job.state.is_final() && app.as_ref().is_some_and(ApplicationPage::may_change) {
-                    (action(&format!("/jobs/{id}/abort"), "Cancel it", "Cancel this job? What it started is undone, except for changes made by commands.", &[]))
-                }
-            }
-        })
+        .live("job", heading)
         .live("result", result)
-        .live("steps", html! {
-            (phases(job))
-            @if !job.parts.is_empty() {
-                p .hint { "Its parts have logs of their own:" @for part in &job.parts { " " a href={ "/jobs/" (part) } { "job " (part) } } }
-            }
-        })
+        .live("steps", steps)
         .fixed(html! { section .output { h2 { "Log of this job" } (viewer(&lines, Some(&url), "")) } })
-        .live("story", html! {
-            @if !story.comparison.is_empty() { details .card { summary { "Changes" } (effects(&story.comparison)) } }
-            @if !story.plan.is_empty() { details .card { summary { "Plan" } (plan::rows(&story.plan, Some(job.application), None)) } }
-        }))
+        .live("story", details))
 }
 
 /// The result or the failure; empty while the job runs.
 async fn result(visitor: &Visitor, app: &ApplicationPage, view: &JobView) -> Markup {
     let job = &view.job;
     let filter = JobFilter::newest(job.application, 2);
-    let recent = visitor.get(&jobs::LIST, (), &filter).await;
-    let recent = recent.unwrap_or_default();
+    let recent_jobs = visitor.get(&jobs::LIST, (), &filter).await.unwrap_or_default();
     let is_switch = matches!(job.kind, JobKind::Deploy | JobKind::Promote | JobKind::Rollback | JobKind::Start);
     let is_live = is_switch && job.state == JobState::Succeeded;
     let account = if is_live && view.story.first_steps.is_some() { account(visitor, app).await } else { EMPTY };
+
     html! {
-        @if let Some(later) = recent.first().filter(|newest| newest.id > job.id) {
-            p .hint { "Later: " a href={ "/jobs/" (later.id) } { (title(later, Some(&app.view))) } " " (job_state(later)) }
+        @if let Some(later) = recent_jobs.first().filter(|newest| newest.id > job.id) {
+            p .hint {
+                "Later: " a href={ "/jobs/" (later.id) } { (title(later, Some(&app.view))) } " " (job_state(later))
+            }
         }
         @if let Some(failure) = &job.failure { (failure_box(app, (job, failure), &view.story.findings, &EMPTY)) }
-        @if let [newest, earlier] = recent.as_slice() { @if is_live && newest.id == job.id { (retry_offer(app, earlier)) } }
+        @if let [newest, earlier] = recent_jobs.as_slice() {
+            @if is_live && newest.id == job.id { (retry_offer(app, earlier)) }
+        }
         @if is_live && !view.urls.is_empty() {
             section .card .result {
                 dl .facts {
                     dt { "Address" }
-                    dd { @for url in &view.urls { div { a .address href=(url) rel="noreferrer" data-copy { (wrapping(url)) } } } }
+                    dd {
+                        @for url in &view.urls {
+                            div { a .address href=(url) rel="noreferrer" data-copy { (wrapping(url)) } }
+                        }
+                    }
                     (account)
                 }
                 @if let (Some(url), Some(_)) = (view.urls.first(), &view.story.first_steps) {
@@ -120,18 +136,21 @@ async fn result(visitor: &Visitor, app: &ApplicationPage, view: &JobView) -> Mar
     }
 }
 
-/// The button for new code that failed just before the variables were changed. That change has restarted the old code.
+/// The button that retries new code which failed just before the variables were changed. The change of the variables
+/// has restarted the old code.
 fn retry_offer(app: &ApplicationPage, earlier: &Job) -> Markup {
-    let (view, number) = (&app.view, earlier.version_number);
+    let view = &app.view;
+    let number = earlier.version_number;
     let has_failed = earlier.kind == JobKind::Deploy && earlier.state == JobState::Failed;
     let is_built = view
         .versions
         .iter()
         .any(|release| release.id == earlier.version && release.is_untried && release.state != VersionState::New);
-    let is_changed =
+    let has_new_variables =
         current(view).is_some_and(|release| release.number > number && !release.changed_variables.is_empty());
-    // A safe update would be repeated without its backup.
-    html! { @if has_failed && is_built && is_changed && !earlier.is_safe_update() && app.may_change() {
+
+    // A safe update is not offered again, because it would be repeated without its backup.
+    html! { @if has_failed && is_built && has_new_variables && !earlier.is_safe_update() && app.may_change() {
         form .note .actions method="post" action=(app.path(&format!("/versions/{number}/promote"))) {
             "The variables are saved, but the old code still runs."
             button .main { "Try release " (number) " again" }
@@ -141,10 +160,11 @@ fn retry_offer(app: &ApplicationPage, earlier: &Job) -> Markup {
 
 /// The rows with the answers that a recipe has made its first account from.
 async fn account(visitor: &Visitor, app: &ApplicationPage) -> Markup {
-    let settings = visitor.get(&LIST, app.view.id, &SettingFilter::default()).await.unwrap_or_default();
+    let settings = visitor.get(&LIST, app.view.id, &SettingFilter::default()).await;
+    let settings = settings.unwrap_or_default();
     html! {
-        @for (end, label) in ACCOUNT {
-            @for setting in settings.iter().filter(|setting| setting.name.as_str().ends_with(end)) {
+        @for (suffix, label) in ACCOUNT {
+            @for setting in settings.iter().filter(|setting| setting.name.as_str().ends_with(suffix)) {
                 dt { (label) } dd { (variables::value(app, setting)) }
             }
         }
@@ -157,7 +177,8 @@ fn remedy(app: &ApplicationPage, job: &Job, output: &str) -> Option<(String, Vec
     if newest.id != job.version || !newest.is_untried || !app.may_change() {
         return None;
     }
-    let services: Vec<_> = app.view.used_services().map(|(plugin, _)| plugin).collect();
+
+    let services: Vec<_> = app.view.used_services().map(|service| service.plugin).collect();
     let failed = Failed { application: &app.view.name, services: &services, output };
     Some((diagnose(&failed)?, variables_to_set(output)))
 }
@@ -167,33 +188,44 @@ pub(super) fn failure_box(
     app: &ApplicationPage,
     (job, failure): (&Job, &JobFailure),
     findings: &[PlanItem],
-    more: &Markup,
+    more_buttons: &Markup,
 ) -> Markup {
     let id = Some(app.view.id);
-    let (remedy, missing) = remedy(app, job, &failure.output_tail).unwrap_or_default();
+    let (remedy, missing_variables) = remedy(app, job, &failure.output_tail).unwrap_or_default();
+
     // `pm` stores the same remedy with the job, but its command may name the workspace.
     let reason = remedy.split("`pm ").next().unwrap_or_default();
-    let notices = findings
-        .iter()
-        .filter(|item| item.kind == PlanItemKind::Notice && (reason.is_empty() || !item.text.starts_with(reason)));
-    let texts = findings.iter().map(|item| &item.text);
-    let mut texts = std::iter::once(&remedy).chain(texts).chain([&failure.message]);
-    let fix = texts.find_map(|text| control_in(text)).map(|(label, path)| (format!("Open {label}"), path));
-    let (label, path) = fix.unwrap_or_else(|| {
-        let (label, path) = usual_fix(app, job, failure);
-        (label.to_owned(), path.to_owned())
-    });
+    let is_remedy = |item: &PlanItem| !reason.is_empty() && item.text.starts_with(reason);
+    let notices = findings.iter().filter(|item| item.kind == PlanItemKind::Notice && !is_remedy(item));
+
+    let advised_control = std::iter::once(&remedy)
+        .chain(findings.iter().map(|item| &item.text))
+        .chain([&failure.message])
+        .find_map(|text| control_in(text));
+    let fix = match advised_control {
+        Some(Control { label, path }) => Control { label: format!("Open {label}"), path },
+        None => usual_fix(app, job, failure),
+    };
+
     html! {
         section .trouble {
             h2 { (headline(job, failure)) }
             (cause(&failure.output_tail))
-            @if !missing.is_empty() { (variables::missing_form(app, &missing)) } @else if !remedy.is_empty() { p { (advice(&remedy, id)) } }
+            @if !missing_variables.is_empty() {
+                (variables::missing_form(app, &missing_variables))
+            } @else if !remedy.is_empty() {
+                p { (advice(&remedy, id)) }
+            }
             @for item in notices { p { (advice(&item.text, id)) } }
             p { (advice(&failure.message, id)) " " (advice(job.describe_leftovers(), id)) }
             div .actions {
-                @if app.may_change() && missing.is_empty() { a .button .main href=(app.path(&path)) { (label) } }
-                @if let Some(instance) = failure.instance { a .button href={ (app.path("/logs")) "?instance=" (instance) } { "View the program's log" } }
-                (more)
+                @if app.may_change() && missing_variables.is_empty() {
+                    a .button .main href=(app.path(&fix.path)) { (fix.label) }
+                }
+                @if let Some(instance) = failure.instance {
+                    a .button href={ (app.path("/logs")) "?instance=" (instance) } { "View the program's log" }
+                }
+                (more_buttons)
             }
             (tail(&failure.output_tail))
         }
@@ -202,7 +234,7 @@ pub(super) fn failure_box(
 
 /// The failure in a few words.
 pub(super) fn headline(job: &Job, failure: &JobFailure) -> String {
-    let known = match failure.code.as_str() {
+    let headline = match failure.code.as_str() {
         "prepare_failed" => "The build failed",
         "release_failed" => "A release command failed",
         "startup_failed" | "launch_failed" => "The program could not be started",
@@ -211,14 +243,15 @@ pub(super) fn headline(job: &Job, failure: &JobFailure) -> String {
         "unhealthy" => "The program fails its health check",
         _ => return format!("{} failed", title(job, None)),
     };
-    known.to_owned()
+    headline.to_owned()
 }
 
-/// The control that most often fixes a failure without advice: the one for what this job has changed.
-fn usual_fix(app: &ApplicationPage, job: &Job, failure: &JobFailure) -> (&'static str, &'static str) {
+/// The control for what this job has changed, which most often fixes a failure without advice.
+fn usual_fix(app: &ApplicationPage, job: &Job, failure: &JobFailure) -> Control {
     let release = app.view.versions.iter().find(|release| release.id == job.version);
     let change = release.and_then(|release| release.change.as_deref());
-    match failure.step {
+
+    let (label, path) = match failure.step {
         _ if job.kind.is_about_data() => ("Open Data", "/data"),
         _ if job.kind == JobKind::Run => ("Open the terminal", "/terminal"),
         _ if release.is_some_and(|release| !release.changed_variables.is_empty()) => {
@@ -229,5 +262,6 @@ fn usual_fix(app: &ApplicationPage, job: &Job, failure: &JobFailure) -> (&'stati
             ("Edit the settings", "/configuration")
         }
         _ => ("Deploy a fix", "/deploy"),
-    }
+    };
+    Control { label: label.to_owned(), path: path.to_owned() }
 }

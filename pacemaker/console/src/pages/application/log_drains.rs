@@ -23,33 +23,40 @@ pub(super) fn routes() -> Router<Arc<Console>> {
 async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Page> {
     let (app, drains) =
         tokio::join!(ApplicationPage::of(&visitor, id), visitor.get(&log_drains::LIST, id, &NoQuery {}));
-    let (app, drains) = (app?, drains?);
+    let app = app?;
+    let drains = drains?;
     if !app.may_change() {
         return Ok(app.page("/log-drains").fixed(html! { p .empty { "Only developers can change the log drains." } }));
     }
+
     let path = app.path("/log-drains");
-    let rows = drains.iter().map(|drain| html! {
-        th scope="row" .value { (drain.receiver) }
-        td .actions { (action(&format!("{path}/{}/remove", drain.id), "Remove", &format!("Stop sending the output to {}?", drain.receiver), &[])) }
+    let rows = drains.iter().map(|drain| {
+        let question = format!("Stop sending the output to {}?", drain.receiver);
+        html! {
+            th scope="row" .value { (drain.receiver) }
+            td .actions { (action(&format!("{path}/{}/remove", drain.id), "Remove", &question, &[])) }
+        }
     });
     let empty = "The output is not sent anywhere. A log drain sends each line to another service, by syslog or HTTP.";
     let address = field("Receiver's address", "url").placeholder("syslog+tls://logs.example.com:6514");
+
     Ok(app
         .page("/log-drains")
         .live("drains", table(&["Receiver", ""], &rows.collect::<Vec<_>>(), empty))
         .fixed(fields_form(&path, "Add log drain", &[address.required()])))
 }
 
-fn back(id: ApplicationId) -> PageResult<FormResponse> {
+fn redirect_to_drains(id: ApplicationId) -> PageResult<FormResponse> {
     redirect(format!("/apps/{id}/log-drains"))
 }
 
 async fn add_drain(visitor: Visitor, id: ApplicationId, drain: NewLogDrain) -> PageResult<FormResponse> {
     visitor.change(&log_drains::ADD, id, &drain).await?;
-    back(id)
+    redirect_to_drains(id)
 }
 
 async fn remove_drain(visitor: Visitor, names: (ApplicationId, LogDrainId), _: NoQuery) -> PageResult<FormResponse> {
+    let (id, _) = names;
     visitor.change(&log_drains::REMOVE, names, &()).await?;
-    back(names.0)
+    redirect_to_drains(id)
 }

@@ -21,16 +21,17 @@ use self::search::{FoundLines, time};
 use super::ApplicationPage;
 use crate::Console;
 use crate::api_calls::{OPTIONAL_TIMEOUT, PageResult, Visitor};
-use crate::follow::{self, Filter, Positions, Resume};
+use crate::follow::{self, Filter, Positions, Resume, SourceSelection};
 use crate::instance_lines::{self, InstanceLines, Source};
 use crate::output::viewer;
 use crate::page::{Page, page, sentence};
 use crate::tails::TAIL;
 
-/// The maximum number of lines per instance that the page starts with …
+/// The maximum number of lines per instance that the page starts with.
 const LINES_SHOWN: u32 = 200;
-/// … and of all instances together, unless that leaves too few for each.
+/// The maximum number of lines of all instances together, unless that leaves too few for each instance.
 const LINES_OF_ALL: u32 = 2000;
+/// The fewest lines that are requested from each instance.
 const LINES_MIN: u32 = 10;
 
 pub(super) fn routes() -> Router<Arc<Console>> {
@@ -47,25 +48,31 @@ async fn show(visitor: Visitor, id: ApplicationId, filter: Filter) -> PageResult
         // New lines come through another stream.
         return Ok(page);
     }
+
     let is_live = search::is_live(&filter);
     let sources = if is_live { filter.sources(&app.view) } else { Vec::new() };
     let is_search = !is_live || !filter.q.is_empty();
-    let count = u32::try_from(sources.len().max(1)).unwrap_or(u32::MAX);
+    let source_count = u32::try_from(sources.len().max(1)).unwrap_or(u32::MAX);
     // A search finds the past lines itself, up to where each log ends now.
-    let tail = if is_search { 0 } else { (LINES_OF_ALL / count).clamp(LINES_MIN, LINES_SHOWN) };
-    let read = sources.iter().map(|source| last_lines(&visitor, source, tail));
-    let (mut found, mut positions) = (FoundLines::default(), Positions::default());
-    for (source, last) in sources.iter().zip(join_all(read).await) {
-        let (lines, offset) = last.unwrap_or_else(|reason| {
+    let tail = if is_search { 0 } else { (LINES_OF_ALL / source_count).clamp(LINES_MIN, LINES_SHOWN) };
+
+    let reads = sources.iter().map(|source| last_lines(&visitor, source, tail));
+    let mut found = FoundLines::default();
+    let mut positions = Positions::default();
+    for (source, result) in sources.iter().zip(join_all(reads).await) {
+        let (lines, offset) = result.unwrap_or_else(|reason| {
             found.warnings.push(format!("{}: {reason}", source.label()));
             (Vec::new(), TAIL)
         });
-        if let Some(first) = lines.first().filter(|_| lines.len() >= tail as usize) {
+        if let Some(first) = lines.first()
+            && lines.len() >= tail as usize
+        {
             found.complete_from = found.complete_from.max(Some(first.time));
         }
         found.lines.extend(lines);
         positions.0.insert(source.instance, offset);
     }
+
     if is_search {
         found = search::find(&visitor, id, &filter).await?;
         found.lines.retain(|line| {
@@ -75,6 +82,7 @@ async fn show(visitor: Visitor, id: ApplicationId, filter: Filter) -> PageResult
     } else {
         found.lines.sort_by_key(LogLine::position);
     }
+
     let url = link(&app.path("/output"), &filter, ("from", &positions.write()));
     let empty = match (is_search, is_live) {
         _ if !found.warnings.is_empty() => "",
@@ -84,26 +92,27 @@ async fn show(visitor: Visitor, id: ApplicationId, filter: Filter) -> PageResult
         (true, false) => "No matching lines.",
     };
     let lines: Vec<_> = found.lines.iter().map(instance_lines::show).collect();
-    Ok(page
-        .fixed(fields(&app, &filter))
-        .fixed(html! {
-            @if !found.warnings.is_empty() {
-                div .note { "Some logs cannot be read right now."
-                    ul { @for warning in &found.warnings { li { (sentence(warning)) } } } }
+    let header = html! {
+        @if !found.warnings.is_empty() {
+            div .note {
+                "Some logs cannot be read right now."
+                ul { @for warning in &found.warnings { li { (sentence(warning)) } } }
             }
-            (toolbar(&app, &filter, &found))
-        })
-        .fixed(viewer(&lines, is_live.then_some(&url), empty)))
+        }
+        (toolbar(&app, &filter, &found))
+    };
+
+    Ok(page.fixed(fields(&app, &filter)).fixed(header).fixed(viewer(&lines, is_live.then_some(&url), empty)))
 }
 
 /// A link that keeps the filter, with one more parameter.
-fn link(path: &str, filter: &Filter, more: (&str, &str)) -> String {
+fn link(path: &str, filter: &Filter, parameter: (&str, &str)) -> String {
     let query = [
         ("instance", filter.instance.as_str()),
         ("type", filter.instance_type.as_str()),
         ("q", filter.q.as_str()),
         ("show", filter.show.as_str()),
-        more,
+        parameter,
     ];
     let query: Vec<_> = query.iter().filter(|(_, value)| !value.is_empty()).collect();
     format!("{path}?{}", serde_urlencoded::to_string(query).unwrap_or_default())
@@ -111,27 +120,37 @@ fn link(path: &str, filter: &Filter, more: (&str, &str)) -> String {
 
 fn toolbar(app: &ApplicationPage, filter: &Filter, found: &FoundLines) -> Markup {
     let page = app.path("/logs");
-    // Lines with the time of the first one may not all be on this page, so the earlier page repeats them.
+    // Lines with the time of the first line may not all be on this page, so the earlier page repeats them.
     let earlier = match (found.lines.first(), found.lines.last()) {
         (Some(first), Some(last)) if first.time < last.time => Some(first.time.after(Span(1))),
         (first, _) => first.map(|first| first.time),
     };
     let earlier = earlier.max(found.complete_from.map(|time| time.after(Span(1))));
+
     html! {
         div .inline {
-            @if search::is_live(filter) { button .quiet type="button" data-pause hidden { "Pause" } }
-            @else { a .button .quiet href=(link(&page, filter, ("until", ""))) { "Newest lines" } }
-            @if let Some(until) = earlier { a .button .quiet href=(link(&page, filter, ("until", &until.to_string()))) { "Earlier lines" } }
-            a .button .quiet download href=(link(&app.path("/logs/download"), filter, ("until", &filter.until))) { "Download" }
+            @if search::is_live(filter) {
+                button .quiet type="button" data-pause hidden { "Pause" }
+            } @else {
+                a .button .quiet href=(link(&page, filter, ("until", ""))) { "Newest lines" }
+            }
+            @if let Some(until) = earlier {
+                a .button .quiet href=(link(&page, filter, ("until", &until.to_string()))) { "Earlier lines" }
+            }
+            a .button .quiet download href=(link(&app.path("/logs/download"), filter, ("until", &filter.until))) {
+                "Download"
+            }
         }
     }
 }
 
 fn fields(app: &ApplicationPage, filter: &Filter) -> Markup {
-    let all = follow::sources(&app.view, true);
-    let mut types: Vec<&str> = all.iter().map(|one| one.instance_type.as_str()).collect();
+    let sources = follow::sources(&app.view, SourceSelection::All);
+    let mut types: Vec<&str> = sources.iter().map(|source| source.instance_type.as_str()).collect();
     types.sort_unstable();
     types.dedup();
+    let is_selected = |source: &Source| source.instance.to_string() == filter.instance;
+
     html! {
         form .search method="get" action=(app.path("/logs")) {
             input type="search" name="q" value=(filter.q) placeholder="Text or request ID" aria-label="Search logs";
@@ -146,14 +165,18 @@ fn fields(app: &ApplicationPage, filter: &Filter) -> Markup {
                 }
                 select name="instance" aria-label="Instance" data-submit {
                     option value="" { "All instances" }
-                    @for one in &all {
-                        option value=(one.instance) selected[one.instance.to_string() == filter.instance] { (one.label()) }
+                    @for source in &sources {
+                        option value=(source.instance) selected[is_selected(source)] { (source.label()) }
                     }
-                    @if !filter.instance.is_empty() && !all.iter().any(|one| one.instance.to_string() == filter.instance) {
+                    @if !filter.instance.is_empty() && !sources.iter().any(is_selected) {
                         option value=(filter.instance) selected { (filter.instance) }
                     }
                 }
-                label { "Until " input type="datetime-local" name="until" step="1" data-until=[time(&filter.until).map(|time| time.0)]; }
+                label {
+                    "Until "
+                    input type="datetime-local" name="until" step="1"
+                        data-until=[time(&filter.until).map(|time| time.0)];
+                }
             }
             button { "Search" }
         }

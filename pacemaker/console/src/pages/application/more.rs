@@ -31,32 +31,47 @@ pub(super) fn routes() -> Router<Arc<Console>> {
 
 async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Page> {
     let (app, workspaces) =
-        tokio::join!(ApplicationPage::of(&visitor, id), visitor.get(&workspaces::LIST, (), &NoQuery {}),);
-    let (app, workspaces) = (app?, workspaces?);
+        tokio::join!(ApplicationPage::of(&visitor, id), visitor.get(&workspaces::LIST, (), &NoQuery {}));
+    let app = app?;
+    let workspaces = workspaces?;
     if !app.may_change() {
         let reason = html! { p .empty { "Only developers can publish this application." } };
         return Ok(app.page("/more").fixed(reason));
     }
+
     let name = &app.view.name;
-    let mut others = app.rights.workspaces_with(UserRole::Developer, &workspaces);
-    others.retain(|one| one.stub != app.view.workspace);
-    let services = app.view.services.iter().filter(|one| one.of.is_none());
-    let services: Vec<String> = services.map(|one| one.name.to_string()).collect();
+    let mut targets = app.rights.workspaces_with(UserRole::Developer, &workspaces);
+    targets.retain(|workspace| workspace.stub != app.view.workspace);
+    let services: Vec<String> = app
+        .view
+        .services
+        .iter()
+        .filter(|service| service.of.is_none())
+        .map(|service| service.name.to_string())
+        .collect();
+
     Ok(app.page("/more").fixed(html! {
-        @if app.view.current.is_some() {
-            @if !others.is_empty() { (other_workspaces(&app, &others)) }
-        }
+        @if app.view.current.is_some() && !targets.is_empty() { (other_workspaces(&app, &targets)) }
         @if app.may(UserRole::Operator) {
             section .card {
                 h2 { "Delete " (name) }
-                p { "This stops all releases"
+                p {
+                    "This stops all releases"
                     @if !services.is_empty() { " and deletes the data of these services: " b { (services.join(", ")) } }
                     "."
                     @if !services.is_empty() { " A final backup of each database and directory is kept for a week." }
-                    @if app.view.current.is_none() { " You cannot undo this." }
-                    @else { " Unless it is a preview, operators can bring it back within a week, on the page of its workspace." } }
+                    @if app.view.current.is_none() {
+                        " You cannot undo this."
+                    } @else {
+                        " Unless it is a preview, operators can bring it back within a week, on the page of \
+                         its workspace."
+                    }
+                }
                 form .inline method="post" action=(app.path("/delete")) {
-                    label { "Type its name" input name="name" autocomplete="off" autocapitalize="none" spellcheck="false" required; }
+                    label {
+                        "Type its name"
+                        input name="name" autocomplete="off" autocapitalize="none" spellcheck="false" required;
+                    }
                     button .danger { "Delete " (name) }
                 }
             }
@@ -64,18 +79,24 @@ async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Pag
     }))
 }
 
-fn other_workspaces(app: &ApplicationPage, others: &[&Workspace]) -> Markup {
+fn other_workspaces(app: &ApplicationPage, targets: &[&Workspace]) -> Markup {
     let choice = |label| {
         html! {
-            select name="workspace" aria-label=(label) { @for one in others { option value=(one.stub) { (one.name) } } }
+            select name="workspace" aria-label=(label) {
+                @for workspace in targets { option value=(workspace.stub) { (workspace.name) } }
+            }
         }
     };
+
     html! {
         section .card {
             h2 { "Deploy to another workspace" }
             p .hint { "Deploys the current release with the settings of the application in that workspace." }
             form .inline method="post" action=(app.path("/copy")) { (choice("Workspace")) button { "Deploy" } }
-            p .hint { "Publishing also takes the settings, data and domains there. The data there is replaced, and kept for a week. Requests wait during the copy, and workers and crons then stop here." }
+            p .hint {
+                "Publishing also takes the settings, data and domains there. The data there is replaced, and kept for \
+                 a week. Requests wait during the copy, and workers and crons then stop here."
+            }
             form .inline method="post" action=(app.path("/publish")) {
                 (always_reviewed("Publish the application?"))
                 (choice("Workspace to publish in")) button { "Publish" }
@@ -109,19 +130,21 @@ struct DeleteForm {
     name: String,
 }
 
-async fn delete(visitor: Visitor, id: ApplicationId, confirmed: DeleteForm) -> PageResult<FormResponse> {
+async fn delete(visitor: Visitor, id: ApplicationId, form: DeleteForm) -> PageResult<FormResponse> {
     let app = ApplicationPage::of(&visitor, id).await?;
-    if !confirmed.name.trim().eq_ignore_ascii_case(&app.view.name) {
+    if !form.name.trim().eq_ignore_ascii_case(&app.view.name) {
         return Err(Refusal::new(
             StatusCode::CONFLICT,
             "Nothing was deleted.",
             format!("You did not type the name of the application, `{}`.", app.view.name),
         ));
     }
+
     if app.view.versions.is_empty() {
         // The application was never deployed, so disconnecting its repository deletes it.
         visitor.change(&DISCONNECT, id, &()).await?;
         return redirect("/");
     }
+
     redirect_to_job(&visitor.change(&DELETE, id, &()).await?)
 }

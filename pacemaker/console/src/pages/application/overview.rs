@@ -46,14 +46,22 @@ enum Range {
     Month,
 }
 
+/// A range with its name, its length and the length of a step.
+#[derive(Clone, Copy)]
+struct RangeSpec {
+    range: Range,
+    name: &'static str,
+    seconds: u64,
+    step_seconds: u64,
+}
+
 impl Range {
-    /// Each range with its name, its length and the length of a step, in seconds.
-    const ALL: [(Self, &str, u64, u64); 5] = [
-        (Self::Minutes, "minutes", 600, 5),
-        (Self::Hour, "hour", 3600, 60),
-        (Self::Day, "day", 24 * 3600, 600),
-        (Self::Week, "week", 7 * 24 * 3600, 3600),
-        (Self::Month, "month", 30 * 24 * 3600, 4 * 3600),
+    const ALL: [RangeSpec; 5] = [
+        RangeSpec { range: Self::Minutes, name: "minutes", seconds: 600, step_seconds: 5 },
+        RangeSpec { range: Self::Hour, name: "hour", seconds: 3600, step_seconds: 60 },
+        RangeSpec { range: Self::Day, name: "day", seconds: 24 * 3600, step_seconds: 600 },
+        RangeSpec { range: Self::Week, name: "week", seconds: 7 * 24 * 3600, step_seconds: 3600 },
+        RangeSpec { range: Self::Month, name: "month", seconds: 30 * 24 * 3600, step_seconds: 4 * 3600 },
     ];
 }
 
@@ -64,12 +72,16 @@ struct OverviewQuery {
 
 async fn show(visitor: Visitor, id: ApplicationId, query: OverviewQuery) -> PageResult<Page> {
     let app = ApplicationPage::of(&visitor, id).await?;
+
     // An hour would be mostly empty for an application that is a few minutes old.
     let first = app.view.versions.last().filter(|version| version.number.0 == 1);
-    let is_new = first.is_some_and(|version| wall_clock().since(version.created) < Span::seconds(2 * Range::ALL[0].2));
-    let chosen = query.last.unwrap_or(if is_new { Range::Minutes } else { Range::Hour });
-    let (_, _, last, step) = Range::ALL.into_iter().find(|(range, ..)| *range == chosen).unwrap_or(Range::ALL[1]);
-    let statistics = StatisticsQuery { application: Some(id), last: Some(last), step: Some(step), by: None };
+    let is_new =
+        first.is_some_and(|version| wall_clock().since(version.created) < Span::seconds(2 * Range::ALL[0].seconds));
+    let range = query.last.unwrap_or(if is_new { Range::Minutes } else { Range::Hour });
+    let spec = Range::ALL.into_iter().find(|spec| spec.range == range).unwrap_or(Range::ALL[1]);
+
+    let statistics =
+        StatisticsQuery { application: Some(id), last: Some(spec.seconds), step: Some(spec.step_seconds), by: None };
     let by_instance =
         StatisticsQuery { last: Some(60), step: Some(60), by: Some(SeriesGrouping::Instance), ..statistics };
     let filter = JobFilter::newest(id, EVENTS_SHOWN.into());
@@ -79,61 +91,81 @@ async fn show(visitor: Visitor, id: ApplicationId, query: OverviewQuery) -> Page
         visitor.best_effort(visitor.get(&APPLICATIONS, (), &by_instance)),
     );
     let jobs = jobs?;
+
     let (alerts, timeline) =
-        tokio::join!(Box::pin(alerts::alerts(&visitor, &app, &jobs)), Box::pin(timeline(&visitor, &app, &jobs)),);
-    let has_run =
-        |version: &VersionView| !version.is_untried || version.instance_types.iter().any(|one| count_running(one) > 0);
+        tokio::join!(Box::pin(alerts::alerts(&visitor, &app, &jobs)), Box::pin(timeline(&visitor, &app, &jobs)));
+    let has_run = |version: &VersionView| {
+        !version.is_untried || version.instance_types.iter().any(|instance_type| count_running(instance_type) > 0)
+    };
     let has_graphs = app.view.versions.iter().any(has_run);
+
+    // After a rollback, the newest release is not the one that was deployed last.
+    let newest = app.view.versions.first().filter(|newest| newest.is_untried || newest.auto_rollback_reason.is_some());
+    let latest_deployment = html! {
+        @if let Some(release) = newest.or_else(|| crate::labels::current(&app.view)) {
+            h2 { "Latest deployment" }
+            ol .entries { (deployments::release_entry(&app, release, &jobs)) }
+        }
+    };
+
     Ok(app
         .page("")
         .live("trouble", alerts)
         .live("parts", parts(&app))
-        .live("latest", html! {
-            // After a rollback, the newest release is not the one that was deployed last.
-            @let newest = app.view.versions.first().filter(|newest| newest.is_untried || newest.retreat.is_some());
-            @if let Some(newest) = newest.or_else(|| crate::labels::current(&app.view)) { h2 { "Latest deployment" } ol .entries { (deployments::release_entry(&app, newest, &jobs)) } }
-        })
-        .live(
-            "graphs",
-            html! { @if has_graphs { (graphs(chosen, statistics.as_ref(), &app.view.versions)) } },
-        )
+        .live("latest", latest_deployment)
+        .live("graphs", html! { @if has_graphs { (graphs(range, statistics.as_ref(), &app.view.versions)) } })
         .live("instances", versions(&app, &instance_usage(instances)))
         .live("timeline", timeline))
 }
 
 fn graphs(range: Range, statistics: Option<&Statistics>, versions: &[VersionView]) -> Markup {
     let series = statistics.and_then(|statistics| statistics.series.first());
-    let points = series.map(|series| series.points.as_slice()).unwrap_or_default();
-    let (all, points) = (points, fitted(points, |point| point.requests > 0 || is_measured(point)));
-    let skipped = all.len() - points.len();
+    let all_points = series.map(|series| series.points.as_slice()).unwrap_or_default();
+    let points = fitted(all_points, |point| point.requests > 0 || is_measured(point));
+    let skipped = all_points.len() - points.len();
     let seconds = statistics.map_or(1, |statistics| (statistics.step.0 / 1000).max(1));
     let silent = statistics.map_or(&[][..], |statistics| &statistics.silent);
+
     let line = |name, class, value: &dyn Fn(&Point) -> Option<u64>| {
-        let known = |point| value(point).filter(|_| has_request_count(point, silent));
-        Line { name, class, values: points.iter().map(known).collect() }
+        let value_at = |point| if has_request_count(point, silent) { value(point) } else { None };
+        Line { name, class, values: points.iter().map(value_at).collect() }
     };
     let usage = |value: fn(&Point) -> u64| {
-        let known = |point| is_measured(point).then(|| value(point));
-        [Line { name: "", class: "first", values: points.iter().map(known).collect() }]
+        let value_at = |point| is_measured(point).then(|| value(point));
+        [Line { name: "", class: "first", values: points.iter().map(value_at).collect() }]
     };
     let axis = TimeAxis {
         from: statistics
             .map_or_else(wall_clock, |statistics| statistics.from.after(Span::seconds(seconds * skipped as u64))),
         length: Span::seconds(seconds * points.len().saturating_sub(1) as u64),
-        releases: versions.iter().filter(|one| !one.is_untried).map(|one| (one.created, one.number)).collect(),
+        releases: versions
+            .iter()
+            .filter(|version| !version.is_untried)
+            .map(|version| (version.created, version.number))
+            .collect(),
     };
+
     html! {
         div .head .below {
             h2 { "Metrics" }
             span .space {}
-            div .ranges { @for (own, name, ..) in Range::ALL { a href={ "?last=" (name) } aria-current=[(own == range).then_some("true")] { (name) } } }
+            div .ranges {
+                @for spec in Range::ALL {
+                    a href={ "?last=" (spec.name) } aria-current=[(spec.range == range).then_some("true")] {
+                        (spec.name)
+                    }
+                }
+            }
         }
         div .graphs {
             (graph("Requests", &axis, &[
                 line("", "first", &|point| Some(point.requests * 1000 / seconds)),
                 line("errors", "errors", &|point| Some(point.errors * 1000 / seconds)),
             ], Unit::decimal(|rate| format!("{}/s", milli(rate)))))
-            (graph("Latency", &axis, &[line("median", "first", &|point| point.median_us), line("p95", "second", &|point| point.p95_us)], Unit::decimal(latency)))
+            (graph("Latency", &axis, &[
+                line("median", "first", &|point| point.median_us),
+                line("p95", "second", &|point| point.p95_us),
+            ], Unit::decimal(latency)))
             (graph("Traffic", &axis, &[
                 line("out", "first", &|point| Some(point.bytes_out / seconds)),
                 line("in", "second", &|point| Some(point.bytes_in / seconds)),
@@ -147,64 +179,75 @@ fn graphs(range: Range, statistics: Option<&Statistics>, versions: &[VersionView
 
 /// The figures of each instance for the last minute.
 fn instance_usage(statistics: Option<Statistics>) -> BTreeMap<InstanceId, Point> {
-    let series = statistics.into_iter().flat_map(|statistics| statistics.series);
-    series
-        .filter_map(|one| Some((one.instance?, *one.points.last()?)))
+    statistics
+        .into_iter()
+        .flat_map(|statistics| statistics.series)
+        .filter_map(|series| Some((series.instance?, *series.points.last()?)))
         .filter(|(_, point)| is_measured(point))
         .collect()
 }
 
 fn versions(app: &ApplicationPage, usage: &BTreeMap<InstanceId, Point>) -> Markup {
-    let versions = app.view.versions.iter();
-    let with_instances = versions.filter(|version| {
-        let types = version.instance_types.iter();
-        let mut instances = types.flat_map(|one| &one.instances);
-        version.is_current || instances.any(|one| one.state != InstanceState::Stopped)
-    });
-    let mut with_instances: Vec<_> = with_instances.collect();
+    let has_instances = |version: &VersionView| {
+        version
+            .instance_types
+            .iter()
+            .flat_map(|instance_type| &instance_type.instances)
+            .any(|instance| instance.state != InstanceState::Stopped)
+    };
+    let mut with_instances: Vec<_> =
+        app.view.versions.iter().filter(|version| version.is_current || has_instances(version)).collect();
     with_instances.sort_by_key(|version| !version.is_current);
+
     html! {
         @if app.view.versions.is_empty() {
             (empty_state("image", "Nothing is deployed yet", &html! { "Choose Deploy, and then upload the project." }))
         }
         @for version in with_instances {
-            h2 { "Instances of release " (version.number)
-                @if version.retreat.is_some() { " " span .hint { "rolled back" } }
-                @else if Some(version.number) == app.view.previous { " " span .hint { "kept running for a rollback" } }
+            h2 {
+                "Instances of release " (version.number)
+                @if version.auto_rollback_reason.is_some() {
+                    " " span .hint { "rolled back" }
+                } @else if Some(version.number) == app.view.previous {
+                    " " span .hint { "kept running for a rollback" }
+                }
             }
-            @for one in &version.instance_types { (instance_type(app, version, one, usage)) }
+            @for instance_type in &version.instance_types { (type_card(app, version, instance_type, usage)) }
         }
     }
 }
 
-fn instance_type(
+fn type_card(
     app: &ApplicationPage,
     version: &VersionView,
-    one: &InstanceTypeView,
+    instance_type: &InstanceTypeView,
     usage: &BTreeMap<InstanceId, Point>,
 ) -> Markup {
     let may_scale = app.may_change() && version.is_current;
     html! {
         section .card {
             div .head {
-                h3 { (one.name) }
-                (type_state(one))
+                h3 { (instance_type.name) }
+                (type_state(instance_type))
                 @if may_scale {
                     span .space {}
                     form .quantity method="post" action=(app.path("/scale")) {
-                        input type="hidden" name="instance_type" value=(one.name);
-                        input type="number" name="quantity" min="0" value=(one.quantity) aria-label={ "Instances of " (one.name) } required;
+                        input type="hidden" name="instance_type" value=(instance_type.name);
+                        input type="number" name="quantity" min="0" value=(instance_type.quantity)
+                            aria-label={ "Instances of " (instance_type.name) } required;
                         " " button .quiet { "Scale" }
                     }
                 }
             }
-            @if !one.instances.is_empty() {
+            @if !instance_type.instances.is_empty() {
                 table .rows {
                     thead { tr {
                         th { "Instance" } th { "State" } th { "Node" } th .wide { "Requests" }
                         th .wide { "Memory" } th .wide { "CPU" } th .wide { "Last change" }
                     } }
-                    tbody { @for instance in &one.instances { (row(app, instance, usage.get(&instance.id))) } }
+                    tbody {
+                        @for instance in &instance_type.instances { (row(app, instance, usage.get(&instance.id))) }
+                    }
                 }
             }
         }
@@ -223,6 +266,7 @@ fn row(app: &ApplicationPage, instance: &InstanceView, usage: Option<&Point>) ->
         InstanceState::Allocated | InstanceState::Starting | InstanceState::Stopping => Tone::Busy,
     };
     let failure = instance.failure.as_ref().map(|failure| &failure.message);
+
     html! {
         tr {
             th scope="row" { a href={ (app.path("/logs")) "?instance=" (instance.id) } { (instance.id) } }

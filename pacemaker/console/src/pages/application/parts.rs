@@ -15,19 +15,31 @@ use crate::labels::{Tone, current, state, time, type_state, wrapping};
 pub(super) fn parts(app: &ApplicationPage) -> Markup {
     let view = &app.view;
     let types = current(view).map_or(&[][..], |version| &version.instance_types);
-    html! {
 
+    html! {
         @if !types.is_empty() {
             div .parts {
                 section {
                     h2 { "Domains" }
-                    @for url in &view.urls { a .box href=(url) rel="noreferrer" { (icon("domain")) div { b { (wrapping(url.split('/').nth(2).unwrap_or(url))) } } } }
+                    @for url in &view.urls {
+                        a .box href=(url) rel="noreferrer" {
+                            (icon("domain"))
+                            div { b { (wrapping(url.split('/').nth(2).unwrap_or(url))) } }
+                        }
+                    }
                     @if view.urls.is_empty() { small { "None" } }
                 }
-                section { h2 { "Processes" } @for one in types { div .box { (release_icon(current(view))) div { (process(one)) } } } }
+                section {
+                    h2 { "Processes" }
+                    @for instance_type in types {
+                        div .box { (release_icon(current(view))) div { (process(instance_type)) } }
+                    }
+                }
                 section {
                     h2 { "Databases and files" }
-                    @for service in &view.services { a .box href=(app.path("/data")) { (service_icon(service)) div { (data(service)) } } }
+                    @for service in &view.services {
+                        a .box href=(app.path("/data")) { (service_icon(service)) div { (data(service)) } }
+                    }
                     @if view.services.is_empty() { small { "None" } }
                 }
             }
@@ -35,12 +47,12 @@ pub(super) fn parts(app: &ApplicationPage) -> Markup {
     }
 }
 
-fn process(one: &InstanceTypeView) -> Markup {
-    let nodes = Vec::from_iter(one.instances.iter().map(|it| it.node).collect::<BTreeSet<_>>());
+fn process(instance_type: &InstanceTypeView) -> Markup {
+    let nodes = Vec::from_iter(instance_type.instances.iter().map(|instance| instance.node).collect::<BTreeSet<_>>());
     html! {
-        b { (one.name) } " " (type_state(one))
+        b { (instance_type.name) } " " (type_state(instance_type))
         small {
-            @if let Some(image) = &one.image { (image.split('@').next().unwrap_or(image)) " " }
+            @if let Some(image) = &instance_type.image { (image.split('@').next().unwrap_or(image)) " " }
             @if !nodes.is_empty() { "On node " (joined(&nodes, ", ")) }
         }
     }
@@ -49,8 +61,8 @@ fn process(one: &InstanceTypeView) -> Markup {
 /// The kind of a service as people call it.
 pub(super) fn title(service: &ServiceView) -> &str {
     let kind = service.kind.as_ref().unwrap_or(&service.plugin).as_str();
-    let other = if kind == common::manifest::service::FILESYSTEM { "Files" } else { kind };
-    database(kind).map_or(other, |database| database.title)
+    let fallback = if kind == common::manifest::service::FILESYSTEM { "Files" } else { kind };
+    database(kind).map_or(fallback, |database| database.title)
 }
 
 fn data(service: &ServiceView) -> Markup {
@@ -67,6 +79,7 @@ pub(super) fn last_backup(service: &ServiceView) -> Markup {
     let Some(last) = backups.max_by_key(|backup| backup.number) else {
         return html! { @if service.of.is_none() { "No backup yet" } };
     };
+
     let is_tested = service.tests.iter().any(|test| test.backup == last.number && test.failure.is_none());
     html! { "Last backup " (time(last.data_time())) @if is_tested { ", tested" } }
 }

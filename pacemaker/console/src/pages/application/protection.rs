@@ -33,10 +33,12 @@ async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Pag
     if view.since.is_some() {
         return Ok(page.live("protection", protected(&app, &view)));
     }
+
     let approvers = field("Approvers", "approvers")
         .hint("Names of users. Leave it empty if another application is already protected.");
     Ok(page.fixed(html! {
-        p { "With protection, whatever a token does to this application can be undone for a week. Deleting it then needs an approver." }
+        p { "With protection, whatever a token does to this application can be undone for a week. \
+             Deleting it then needs an approver." }
         (fields_form(&app.path("/protection"), "Protect", &[approvers]))
     }))
 }
@@ -49,23 +51,34 @@ fn protected(app: &ApplicationPage, view: &ProtectionView) -> Markup {
             td { @if app.may_change() { (restore_buttons(app, point)) } }
         }
     });
+
     html! {
         (approvals::waiting(&view.requests))
         p { "Approvers: " (joined(&Vec::from_iter(&view.approvers), ", ")) "." }
-        @if !view.uncovered.is_empty() { p { (sentence(&format!("points lack {}, for want of backups", quoted(&view.uncovered)))) } }
+        @if !view.uncovered.is_empty() {
+            p { (sentence(&format!("points lack {}, for want of backups", quoted(&view.uncovered)))) }
+        }
         h2 { "Points to return to" }
-        (table(&["Point", "What came after it", ""], &Vec::from_iter(rows), "Nothing has needed a point in the last week."))
-        div .below { (action(&app.path("/protection/end"), "End protection", "End the protection? This needs an approver.", &[])) }
+        (table(
+            &["Point", "What came after it", ""],
+            &Vec::from_iter(rows),
+            "Nothing has needed a point in the last week.",
+        ))
+        div .below {
+            (action(&app.path("/protection/end"), "End protection", "End the protection? This needs an approver.", &[]))
+        }
     }
 }
 
-/// The buttons of a point. The first is the smallest undo of what came after it.
+/// The buttons of a point. The first button is the smallest undo of what came after the point.
 fn restore_buttons(app: &ApplicationPage, point: &ReturnPoint) -> Markup {
-    let (path, number) = (app.path("/protection/restore"), point.number.to_string());
+    let path = app.path("/protection/restore");
+    let number = point.number.to_string();
     let button = |label: &str, no_data: &str| {
         let title = format!("{label} of point {number}?");
         reviewed_action(&path, label, &title, &[("point", &number), ("no_data", no_data)])
     };
+
     html! {
         @if point.is_setting || point.services.is_empty() { (button("Restore the settings", "true")) }
         @if !point.services.is_empty() { (button("Restore the code, settings and data", "false")) }

@@ -15,7 +15,7 @@ use crate::api_calls::{PageResult, Refusal, Visitor};
 use crate::labels::{Tone, state, time};
 use crate::page::{FormResponse, Page, confirmation, form, page, redirect};
 use crate::pages::entry::random_error;
-use crate::pages::new_application::repository::{credential_fields, reason, renew};
+use crate::pages::new_application::repository::{credential_fields, fetch_failure, renew};
 use crate::{Console, session};
 
 pub(super) fn routes() -> Router<Arc<Console>> {
@@ -34,7 +34,7 @@ struct FollowQuery {
     after: Option<VersionNumber>,
 }
 
-/// The job that deploys a version after this one, once it exists.
+/// The job that deploys a version after the given version, once that job exists.
 async fn deployment(visitor: &Visitor, id: ApplicationId, after: Option<VersionNumber>) -> Option<JobId> {
     let after = after?;
     let filter = JobFilter::newest(id, 1);
@@ -45,44 +45,63 @@ async fn deployment(visitor: &Visitor, id: ApplicationId, after: Option<VersionN
 async fn show(visitor: Visitor, id: ApplicationId, query: FollowQuery) -> PageResult<Page> {
     let (app, repository) = tokio::join!(ApplicationPage::of(&visitor, id), visitor.get(&VIEW, id, &NoQuery {}));
     let app = app?;
+
     let job = deployment(&visitor, id, query.after).await;
-    let page = app.page("/repository").live(
-        "next",
-        html! { @if let Some(job) = job { p { a .button .main href={ "/jobs/" (job) } data-go { "View deployment" } } } },
-    );
+    let job_link = html! {
+        @if let Some(job) = job { p { a .button .main href={ "/jobs/" (job) } data-go { "View deployment" } } }
+    };
+    let page = app.page("/repository").live("next", job_link);
+
     match repository {
         Ok(repository) => {
             let page = page.live("repository", connected(&app, &repository)).fixed(html! {
                 details .folded {
                     summary { "Renew the credentials" }
-                    form method="post" action=(app.path("/repository/credentials")) { (credential_fields()) div .actions { button { "Save credentials" } } }
+                    form method="post" action=(app.path("/repository/credentials")) {
+                        (credential_fields())
+                        div .actions { button { "Save credentials" } }
+                    }
                 }
             });
             if repository.has_previews { previews::add(page, &visitor, &app).await } else { Ok(page) }
         }
-        // The application exists; otherwise, loading it would have failed.
-        Err(refusal) if refusal.is_missing() || refusal.0.status == 422 => Ok(page.live(
-            "repository",
-            html! {
-                div .empty {
-                    (crate::icons::icon("gitea"))
-                    h2 { "No repository is connected" }
-                    p { "Each push to it can deploy this application." }
-                    a .button .main .below href={ "/new/repository?update=yes&application=" (app.view.name) "&workspace=" (app.view.workspace) } { "Connect a repository" } }
-            },
-        )),
+        // What is missing is the repository. The application exists; otherwise, loading it would have failed.
+        Err(refusal) if refusal.is_missing() || refusal.0.status == 422 => {
+            Ok(page.live("repository", not_connected(&app)))
+        }
         Err(refusal) => Err(refusal),
+    }
+}
+
+fn not_connected(app: &ApplicationPage) -> Markup {
+    let view = &app.view;
+    html! {
+        div .empty {
+            (crate::icons::icon("gitea"))
+            h2 { "No repository is connected" }
+            p { "Each push to it can deploy this application." }
+            a .button .main .below
+                href={ "/new/repository?update=yes&application=" (view.name) "&workspace=" (view.workspace) } {
+                "Connect a repository"
+            }
+        }
     }
 }
 
 fn connected(app: &ApplicationPage, repository: &RepositoryView) -> Markup {
     html! {
-        @if let Some(held) = &app.view.held_commit { p .note { b { "The newest commit is not live. " } (crate::labels::capitalized(&held.reason)) } }
+        @if let Some(held) = &app.view.held_commit {
+            p .note { b { "The newest commit is not live. " } (crate::labels::capitalized(&held.reason)) }
+        }
         dl .facts {
             dt { "URL" } dd { code { (repository.url) } }
             dt { "Branch" } dd { (repository.branch.as_deref().unwrap_or("main branch")) }
             dt { "Previews" } dd { @if repository.has_previews { "For each pull request" } @else { "Off" } }
-            dt { "Webhook" } dd { code data-copy { (repository.hook) } @if let Some(forge) = repository.hook_forge { " (created at " (forge) ")" } }
+            dt { "Webhook" }
+            dd {
+                code data-copy { (repository.hook) }
+                @if let Some(forge) = repository.hook_forge { " (created at " (forge) ")" }
+            }
             dt { "Polling" } dd { @if repository.polls { "Every five minutes" } @else { "Off" } }
             dt { "Checks" } dd { @if repository.waits_for_checks { "Must pass first" } @else { "Not awaited" } }
         }
@@ -94,14 +113,18 @@ fn connected(app: &ApplicationPage, repository: &RepositoryView) -> Markup {
                 button { "New webhook secret" }
             }
             form method="post" action=(app.path("/repository/disconnect")) {
-                (confirmation("Disconnect the repository? The application keeps running, but new commits are not deployed."))
+                (confirmation(
+                    "Disconnect the repository? The application keeps running, but new commits are not deployed.",
+                ))
                 button { "Disconnect" }
             }
         }
         @for source in &repository.waiting {
-            p { (state(Tone::Busy, "Fetching…")) " "
+            p {
+                (state(Tone::Busy, "Fetching…")) " "
                 @if source != MAIN_BRANCH { (source) }
-                @if let Some(job) = app.view.job { " " a href={ "/jobs/" (job) } { "View progress" } } }
+                @if let Some(job) = app.view.job { " " a href={ "/jobs/" (job) } { "View progress" } }
+            }
         }
         @if !repository.fetches.is_empty() {
             h2 { "Recent commits" }
@@ -112,7 +135,10 @@ fn connected(app: &ApplicationPage, repository: &RepositoryView) -> Markup {
                     }
                     td {
                         @match (&fetch.error(), fetch.fetched.version) {
-                            (Some(failure), _) => { (state(Tone::Bad, "failed")) details .folded { summary { "Why" } (reason(failure)) } }
+                            (Some(failure), _) => {
+                                (state(Tone::Bad, "failed"))
+                                details .folded { summary { "Why" } (fetch_failure(failure)) }
+                            }
                             (None, Some(version)) => (state(Tone::Good, &format!("release {version}"))),
                             (None, None) => (state(Tone::Good, "done")),
                         }
@@ -141,6 +167,7 @@ fn prefill_query(app: &ApplicationPage, repository: &RepositoryView) -> String {
 async fn fetch(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<FormResponse> {
     let view = visitor.get(&APPLICATION, id, &NoQuery {}).await?;
     visitor.confirm_replacement(&view).await?;
+
     let after = view.versions.first().map(|release| release.number).unwrap_or_default();
     visitor.change(&FETCH, id, &()).await?;
     redirect(format!("/apps/{id}/repository?after={after}"))
@@ -151,6 +178,7 @@ async fn new_secret(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResu
     let app = ApplicationPage::of(&visitor, id).await?;
     let repository = visitor.get(&VIEW, id, &NoQuery {}).await?;
     let secret = session::new_secret().map_err(|error| random_error(&error))?;
+
     let name = ApplicationName::parse(&app.view.name);
     let request = ConnectRepository {
         workspace: app.view.workspace.clone(),
@@ -169,6 +197,7 @@ async fn new_secret(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResu
     if connected.hook_forge.is_some() && connected.hook_failure.is_none() {
         return redirect(app.path("/repository"));
     }
+
     let page = app.page("/repository").fixed(html! {
         h2 { "Deploy every push automatically" }
         p { "Add a webhook to the repository for pushes" @if request.has_previews { " and pull requests" }

@@ -16,8 +16,11 @@ pub(super) fn section(app: &ApplicationPage, release: &VersionView) -> Markup {
             h2 { "Run a command in the background" }
             p .hint { "It continues when you leave this page. For shell syntax, use " code { "sh -c '…'" } "." }
             form .inline method="post" action=(app.path("/run")) {
-                input .long name="command" aria-label="Background command" placeholder="python manage.py migrate" autocomplete="off" autocapitalize="none" spellcheck="false" required;
-                select name="instance_type" aria-label="Process" { @for spec in &release.instance_types { option { (spec.name) } } }
+                input .long name="command" aria-label="Background command" placeholder="python manage.py migrate"
+                    autocomplete="off" autocapitalize="none" spellcheck="false" required;
+                select name="instance_type" aria-label="Process" {
+                    @for spec in &release.instance_types { option { (spec.name) } }
+                }
                 button { "Run" }
             }
         }

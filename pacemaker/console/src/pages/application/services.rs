@@ -37,25 +37,25 @@ use crate::labels::{Tone, pluralize, state, time};
 use crate::page::{FormResponse, Page, advice, confirmation, form, page, redirect, sentence};
 
 pub(super) fn routes() -> Router<Arc<Console>> {
-    let one = "/apps/{application}/services/{service}";
+    let service = "/apps/{application}/services/{service}";
     Router::new()
         .route("/apps/{application}/services", moved_to("/data").merge(form(adding::create)))
         .route("/apps/{application}/data", page(show))
         .route("/apps/{application}/services-of", form(adding::share))
         .route("/apps/{application}/backup-sets", form(back_up_set))
         .route("/apps/{application}/backup-sets/restore", form(restore_set))
-        .route(&format!("{one}/backup"), form(back_up))
-        .route(&format!("{one}/export"), post(export::download))
-        .route(&format!("{one}/backups/{{backup}}/download"), post(export::download_backup))
-        .route(&format!("{one}/backups/{{backup}}/delete"), form(delete_backup))
-        .route(&format!("{one}/restore"), form(restore))
-        .route(&format!("{one}/plan"), form(plan))
-        .route(&format!("{one}/rotate"), form(rotate))
-        .route(&format!("{one}/detach"), form(detach))
-        .route(&format!("{one}/move"), form(move_service))
-        .route(&format!("{one}/standby"), form(standby::set))
-        .route(&format!("{one}/takeover"), form(standby::take_over))
-        .route(&format!("{one}/delete"), form(delete))
+        .route(&format!("{service}/backup"), form(back_up))
+        .route(&format!("{service}/export"), post(export::download))
+        .route(&format!("{service}/backups/{{backup}}/download"), post(export::download_backup))
+        .route(&format!("{service}/backups/{{backup}}/delete"), form(delete_backup))
+        .route(&format!("{service}/restore"), form(restore))
+        .route(&format!("{service}/plan"), form(plan))
+        .route(&format!("{service}/rotate"), form(rotate))
+        .route(&format!("{service}/detach"), form(detach))
+        .route(&format!("{service}/move"), form(move_service))
+        .route(&format!("{service}/standby"), form(standby::set))
+        .route(&format!("{service}/takeover"), form(standby::take_over))
+        .route(&format!("{service}/delete"), form(delete))
 }
 
 type Names = (ApplicationId, ServiceName);
@@ -67,46 +67,58 @@ async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Pag
         visitor.best_effort(visitor.get(&SIZES, id, &NoQuery {})),
         visitor.get(&nodes::LIST, (), &NoQuery {}),
     );
+    let app = app?;
+
     // Viewers get no variables.
-    let (app, settings) = (app?, settings.unwrap_or_default());
+    let settings = settings.unwrap_or_default();
     // Moving a service requires the right to see nodes.
     let mut nodes = nodes.unwrap_or_default();
     nodes.retain(|entry| app.may(UserRole::Operator) && entry.node.description.roles.contains(&Role::Heart));
     // If a server does not answer, only its sizes are missing.
-    let sizes = sizes.unwrap_or_default().into_iter();
-    let sizes: BTreeMap<_, _> = sizes.filter_map(|one| Some((one.name, one.bytes?))).collect();
+    let sizes: BTreeMap<_, _> =
+        sizes.unwrap_or_default().into_iter().filter_map(|size| Some((size.name, size.bytes?))).collect();
     let activities = app.view.services.iter().map(|service| standby::activity(&visitor, &app, service));
     let activities = join_all(activities).await;
-    let page = app.page("/data").live(
-        "services",
-        html! {
-            @if app.view.services.is_empty() {
-                (empty_state("postgres", "No databases or kept files yet", &html! { "The cluster runs them, and backs them up each day." }))
-            }
-            (sets(&app))
-            @for (service, activity) in app.view.services.iter().zip(&activities) {
-                (card(&app, service, ServiceFigures { size: sizes.get(&service.name), activity: activity.as_ref(), settings: &settings }, &nodes))
-            }
-        },
-    );
+
+    let cards = html! {
+        @if app.view.services.is_empty() {
+            @let explanation = html! { "The cluster runs them, and backs them up each day." };
+            (empty_state("postgres", "No databases or kept files yet", &explanation))
+        }
+        (sets(&app))
+        @for (service, activity) in app.view.services.iter().zip(&activities) {
+            @let size = sizes.get(&service.name);
+            (card(&app, service, ServiceFigures { size, activity: activity.as_ref(), settings: &settings }, &nodes))
+        }
+    };
+    let page = app.page("/data").live("services", cards);
     if !app.may_change() {
         return Ok(page);
     }
+
     let add_forms = adding::forms(&visitor, &app).await?;
     Ok(page.fixed(add_forms))
 }
 
 /// The buttons for backups of all services together, whose data then fits together.
 fn sets(app: &ApplicationPage) -> Markup {
-    let own = || app.view.services.iter().filter(|one| one.of.is_none() && one.is_used);
-    let parts = || app.view.services.iter().flat_map(|one| &one.backups).filter_map(|one| Some((one.set?, one.at)));
-    let complete = parts().filter(|(set, _)| parts().filter(|(other, _)| other == set).count() == set.size);
-    let newest = complete.map(|(set, at)| (set.number, at)).max();
-    html! { @if app.may_change() && own().count() > 1 {
+    let services = &app.view.services;
+    let own_service_count = services.iter().filter(|service| service.of.is_none() && service.is_used).count();
+
+    let parts =
+        || services.iter().flat_map(|service| &service.backups).filter_map(|backup| Some((backup.set?, backup.at)));
+    let complete_sets = parts().filter(|(set, _)| parts().filter(|(other, _)| other == set).count() == set.size);
+    let newest = complete_sets.map(|(set, at)| (set.number, at)).max();
+
+    html! { @if app.may_change() && own_service_count > 1 {
         div .inline {
             (action(&app.path("/backup-sets"), "Back up all together", "", &[]))
             @if let Some((number, at)) = newest {
-                @let question = format!("Replace the data of all services with set {number}, which is {} old? What is replaced is kept for a week.", age(at));
+                @let question = format!(
+                    "Replace the data of all services with set {number}, which is {} old? What is replaced is \
+                     kept for a week.",
+                    age(at),
+                );
                 (action(&app.path("/backup-sets/restore"), "Restore all", &question, &[("set", &number.to_string())]))
                 span .hint { "Set " (number) ", " (time(at)) }
             }
@@ -116,8 +128,9 @@ fn sets(app: &ApplicationPage) -> Markup {
 
 /// The age of data. It has no seconds, because each change of the text updates the open page.
 fn age(at: Timestamp) -> String {
-    let elapsed = (UNIX_EPOCH + Duration::from_millis(at.0)).elapsed();
-    match elapsed.unwrap_or_default().as_secs() / 60 {
+    // A time in the future counts as no age.
+    let elapsed = (UNIX_EPOCH + Duration::from_millis(at.0)).elapsed().unwrap_or_default();
+    match elapsed.as_secs() / 60 {
         0..2 => "less than 2 minutes".to_owned(),
         minutes @ 2..120 => format!("{minutes} minutes"),
         minutes @ 120..2880 => format!("{} hours", minutes / 60),
@@ -142,13 +155,20 @@ fn card(
 ) -> Markup {
     let path = |rest: &str| app.path(&format!("/services/{}/{rest}", service.name));
     let may_change = app.may_change() && service.of.is_none();
+
     html! {
         section .card {
             div .head {
                 span .symbol { (service_icon(service)) }
                 div {
-                    h2 { (service.name) " " span .hint { (title(service)) @if let Some(size) = size { ", " (ByteSize(*size)) } } }
-                    div .hint { @match &service.of { Some(of) => { "Belongs to " (of) }, None => (last_backup(service)) } }
+                    h2 {
+                        (service.name) " "
+                        span .hint { (title(service)) @if let Some(size) = size { ", " (ByteSize(*size)) } }
+                    }
+                    div .hint { @match &service.of {
+                        Some(of) => { "Belongs to " (of) },
+                        None => (last_backup(service))
+                    } }
                 }
                 @if !service.is_used { (state(Tone::Off, "Not used")) }
                 span .space {}
@@ -183,10 +203,14 @@ fn rare_actions(app: &ApplicationPage, service: &ServiceView, path: &impl Fn(&st
     let kind = service.kind.as_ref().map_or("", |kind| kind.as_str());
     html! {
         a .button .quiet href=(path("data")) { "Import or restore" }
-        @if !runs_in_image(kind) { form method="post" action=(path("export")) data-stays { button .quiet { "Download the data" } } }
-        @if kind == FILESYSTEM { a .button .quiet href=(path("files")) { "Browse the files" } }
-        @else if !runs_in_image(kind) {
-            (action(&path("rotate"), "Change the password", &format!("Change the password of {}? The application will restart.", service.name), &[]))
+        @if !runs_in_image(kind) {
+            form method="post" action=(path("export")) data-stays { button .quiet { "Download the data" } }
+        }
+        @if kind == FILESYSTEM {
+            a .button .quiet href=(path("files")) { "Browse the files" }
+        } @else if !runs_in_image(kind) {
+            @let question = format!("Change the password of {}? The application will restart.", service.name);
+            (action(&path("rotate"), "Change the password", &question, &[]))
         }
         (standby::switch(app, service))
     }
@@ -194,22 +218,22 @@ fn rare_actions(app: &ApplicationPage, service: &ServiceView, path: &impl Fn(&st
 
 /// The row with the variable in which programs find a service, and its value.
 fn connection(app: &ApplicationPage, service: &ServiceView, settings: &[SettingView]) -> Markup {
-    let own = settings.iter().filter(|setting| setting.service_name() == Some(service.name.as_str()));
+    let service_settings = settings.iter().filter(|setting| setting.service_name() == Some(service.name.as_str()));
     html! {
-        @if let Some(setting) = own.min_by_key(|setting| !setting.name.as_str().ends_with("_URL")) {
+        @if let Some(setting) = service_settings.min_by_key(|setting| !setting.name.as_str().ends_with("_URL")) {
             dt { "Connection" } dd { code { (setting.name) } " " (variables::value(app, setting)) }
         }
     }
 }
 
 fn backups(service: &ServiceView, path: &impl Fn(&str) -> String, may_change: bool) -> Markup {
-    let mut all: Vec<_> = service.backups.iter().collect();
-    all.sort_by_key(|backup| Reverse(backup.number));
+    let mut backups: Vec<_> = service.backups.iter().collect();
+    backups.sort_by_key(|backup| Reverse(backup.number));
+
     html! {
-        @if !all.is_empty() {
+        @if !backups.is_empty() {
             h3 { "Backups" }
-            table .rows { tbody { @for backup in all {
-                @let own = |verb: &str| path(&format!("backups/{}/{verb}", backup.number));
+            table .rows { tbody { @for backup in backups {
                 tr {
                     th scope="row" {
                         "Backup " (backup.number)
@@ -217,19 +241,39 @@ fn backups(service: &ServiceView, path: &impl Fn(&str) -> String, may_change: bo
                             " " span .hint { (backup.origin()) ", expires " (time(expires)) }
                         }
                     }
-                    td { (time(backup.data_time())) @if let Some(location) = &backup.location { " " span .hint { (location) } } } td .wide { (ByteSize(backup.size).to_string()) }
-                    td .actions { @if may_change { (menu(&format!("backup {}", backup.number), &html! {
-                            @let question = format!("Replace all data in {} with backup {}, whose data is {} old? What is replaced is kept as a backup for a week.", service.name, backup.number, age(backup.data_time()));
-                            (action(&path("restore"), "Restore", &question, &[("backup", &backup.number.to_string())]))
-                            @if !backup.is_replaced_data() && backup.copy.is_none() { form method="post" action=(own("download")) data-stays { button .quiet { "Download" } } }
-                            (action(&own("delete"), "Delete", &format!("Delete backup {} of {}?", backup.number, service.name), &[]))
-                    })) } }
+                    td {
+                        (time(backup.data_time()))
+                        @if let Some(location) = &backup.location { " " span .hint { (location) } }
+                    }
+                    td .wide { (ByteSize(backup.size).to_string()) }
+                    td .actions { @if may_change {
+                        @let backup_path = |verb: &str| path(&format!("backups/{}/{verb}", backup.number));
+                        @let restore_question = format!(
+                            "Replace all data in {} with backup {}, whose data is {} old? What is replaced is \
+                             kept as a backup for a week.",
+                            service.name,
+                            backup.number,
+                            age(backup.data_time()),
+                        );
+                        @let delete_question = format!("Delete backup {} of {}?", backup.number, service.name);
+                        (menu(&format!("backup {}", backup.number), &html! {
+                            @let number = backup.number.to_string();
+                            (action(&path("restore"), "Restore", &restore_question, &[("backup", &number)]))
+                            @if !backup.is_replaced_data() && backup.copy.is_none() {
+                                form method="post" action=(backup_path("download")) data-stays {
+                                    button .quiet { "Download" }
+                                }
+                            }
+                            (action(&backup_path("delete"), "Delete", &delete_question, &[]))
+                        }))
+                    } }
                 }
             } } }
         }
         @for files in &service.earlier_files {
             p .hint {
-                "The server's files from " (time(files.backup.data_time())) " are " (files.backup.location.as_deref().unwrap_or_default()) "."
+                "The server's files from " (time(files.backup.data_time())) " are "
+                (files.backup.location.as_deref().unwrap_or_default()) "."
                 @if let Some(command) = &files.command { " " code { (command) } " swaps them with the live data." }
             }
         }
@@ -245,6 +289,8 @@ fn more_actions(service: &ServiceView, path: &impl Fn(&str) -> String, nodes: &[
         None => "Automatic backups: off".to_owned(),
     };
     let plan = service.plan.unwrap_or(BackupPlan { hours: 24, keep: 14 });
+    let can_move = is_on_a_node(service) && nodes.len() > 1;
+
     html! {
         details {
             summary { (summary) }
@@ -256,8 +302,8 @@ fn more_actions(service: &ServiceView, path: &impl Fn(&str) -> String, nodes: &[
             }
         }
         details {
-            summary { @if is_on_a_node(service) && nodes.len() > 1 { "Move or remove" } @else { "Remove this service" } }
-            @if is_on_a_node(service) && nodes.len() > 1 {
+            summary { @if can_move { "Move or remove" } @else { "Remove this service" } }
+            @if can_move {
                 form .inline method="post" action=(path("move")) {
                     (confirmation(&format!("Move {}? It is unavailable for some seconds at the end.", service.name)))
                     label { "Move to" select name="node" {
@@ -273,8 +319,10 @@ fn more_actions(service: &ServiceView, path: &impl Fn(&str) -> String, nodes: &[
                 }
             } @else {
                 form .inline method="post" action=(path("delete")) {
-                    label { "To delete its data and all but a final backup, type its name"
-                        input name="name" autocomplete="off" autocapitalize="none" spellcheck="false" required; }
+                    label {
+                        "To delete its data and all but a final backup, type its name"
+                        input name="name" autocomplete="off" autocapitalize="none" spellcheck="false" required;
+                    }
                     button .danger { "Delete data" }
                 }
             }
@@ -289,6 +337,7 @@ fn task_status(service: &ServiceView) -> Markup {
         OrderView::Restore => "Restoring a backup…",
         OrderView::Move => "Moving the data…",
     });
+
     html! {
         @if let Some(job) = service.job { p { a href={ "/jobs/" (job) } { "View progress" } } }
         @match (label, &service.ended) {
@@ -321,7 +370,7 @@ fn redirect_back(id: ApplicationId) -> PageResult<FormResponse> {
 }
 
 async fn back_up(visitor: Visitor, names: Names, _: NoQuery) -> PageResult<FormResponse> {
-    let id = names.0;
+    let (id, _) = names;
     visitor.change(&BACK_UP, names, &()).await?;
     redirect_back(id)
 }
@@ -341,25 +390,25 @@ async fn delete_backup(
     names: (ApplicationId, ServiceName, u64),
     _: NoQuery,
 ) -> PageResult<FormResponse> {
-    let id = names.0;
+    let (id, ..) = names;
     visitor.change(&DELETE_BACKUP, names, &()).await?;
     redirect_back(id)
 }
 
 async fn restore(visitor: Visitor, names: Names, request: RestoreRequest) -> PageResult<FormResponse> {
-    let id = names.0;
+    let (id, _) = names;
     visitor.change(&RESTORE, names, &request).await?;
     redirect_back(id)
 }
 
 async fn move_service(visitor: Visitor, names: Names, request: MoveRequest) -> PageResult<FormResponse> {
-    let id = names.0;
+    let (id, _) = names;
     visitor.change(&MOVE, names, &request).await?;
     redirect_back(id)
 }
 
 async fn plan(visitor: Visitor, names: Names, plan: BackupPlan) -> PageResult<FormResponse> {
-    let id = names.0;
+    let (id, _) = names;
     let plan = (plan.hours > 0).then_some(plan);
     visitor.change(&PLAN, names, &PlanRequest { plan }).await?;
     redirect_back(id)
@@ -378,13 +427,15 @@ struct DeleteForm {
     name: String,
 }
 
-async fn delete(visitor: Visitor, names: Names, confirmed: DeleteForm) -> PageResult<FormResponse> {
-    let (id, service) = (names.0, names.1.as_str());
-    if !confirmed.name.trim().eq_ignore_ascii_case(service) {
-        let reason = format!("You did not type the name of the service, `{service}`.");
+async fn delete(visitor: Visitor, names: Names, form: DeleteForm) -> PageResult<FormResponse> {
+    let (id, service) = names;
+    let expected = service.as_str();
+    if !form.name.trim().eq_ignore_ascii_case(expected) {
+        let reason = format!("You did not type the name of the service, `{expected}`.");
         return Err(Refusal::new(StatusCode::CONFLICT, "Nothing was deleted.", reason));
     }
-    visitor.change(&REMOVE, names, &()).await?;
+
+    visitor.change(&REMOVE, (id, service), &()).await?;
     redirect_back(id)
 }
 

@@ -21,9 +21,11 @@ pub(super) async fn activity(
     app: &ApplicationPage,
     service: &ServiceView,
 ) -> Option<DatabaseActivity> {
-    if ![POSTGRES, MYSQL].contains(&service.kind.as_ref()?.as_str()) || !app.may_change() {
+    let is_database = [POSTGRES, MYSQL].contains(&service.kind.as_ref()?.as_str());
+    if !is_database || !app.may_change() {
         return None;
     }
+
     visitor.best_effort(visitor.get(&ACTIVITY, (app.view.id, service.name.clone()), &NoQuery {})).await
 }
 
@@ -36,42 +38,41 @@ pub(super) fn section(
     html! {
         @if let Some(standby) = &service.standby {
             p {
-                @if standby.has_copy() && standby.trouble.is_none() { (state(Tone::Good, "Standby")) } @else { (state(Tone::Busy, "Standby")) }
+                @if standby.has_copy() && standby.trouble.is_none() {
+                    (state(Tone::Good, "Standby"))
+                } @else {
+                    (state(Tone::Busy, "Standby"))
+                }
                 " " (sentence(&standby.summary))
             }
             @if let Some(reason) = &standby.trouble { p .trouble { (sentence(reason)) } }
             @if standby.awaits_takeover && app.may_change() {
                 form method="post" action=(app.path(&format!("/services/{}/takeover", service.name))) {
-                    (confirmation(&format!("Let the standby of {} take over? Later writes will be missing, and workers on node {} may continue until that machine is off.", service.name, standby.primary)))
+                    (confirmation(&format!(
+                        "Let the standby of {} take over? Later writes will be missing, and workers on node {} may \
+                         continue until that machine is off.",
+                        service.name,
+                        standby.primary,
+                    )))
                     button { "Take over" }
                 }
             }
         }
         dl .facts {
             (first_rows)
-            @if let Some(version) = activity.and_then(|live| live.version.as_ref()).or(service.version.as_ref()) { dt { "Version" } dd { (version) } }
+            @let running_version = activity.and_then(|activity| activity.version.as_ref());
+            @if let Some(version) = running_version.or(service.version.as_ref()) { dt { "Version" } dd { (version) } }
             @for copy in service.best_copies().into_iter().filter(|copy| copy.kind != CopyKind::Backup) {
-                dt { @match copy.kind { CopyKind::Standby => "Standby", CopyKind::Archive => "Continuous backup", CopyKind::Live | CopyKind::Backup => "Location" } }
+                dt { @match copy.kind {
+                    CopyKind::Standby => "Standby",
+                    CopyKind::Archive => "Continuous backup",
+                    CopyKind::Live | CopyKind::Backup => "Location"
+                } }
                 dd { (capitalized(&copy.location.to_string())) @if let Some(at) = copy.at { ", from " (time(at)) } }
             }
-            @if let Some(activity) = activity {
-                dt { "Sessions" }
-                dd {
-                    (activity.connections) " of " (activity.connections_max)
-                    @if let Some(lag) = activity.lag_bytes { "; the standby has " (ByteSize(lag)) " left to apply" }
-                    @for session in &activity.slow { small { (sentence(&session.describe())) " " code { (session.query) } } }
-                }
-                @if !activity.queries.is_empty() {
-                    dt { "Costliest queries" }
-                    dd { @for cost in &activity.queries { div { code { (cost.query) } " " small { (cost.describe()) } } } }
-                }
-                @if !activity.tables.is_empty() {
-                    dt { "Largest tables" }
-                    dd { @for usage in &activity.tables { div { code { (usage.name) } " " (usage.describe()) } } }
-                }
-            }
+            @if let Some(activity) = activity { (activity_rows(activity)) }
         }
-        @if let Some(statement) = activity.and_then(|live| live.unblocking_statement()) {
+        @if let Some(statement) = activity.and_then(|activity| activity.unblocking_statement()) {
             div .note {
                 "Queries are waiting for a lock. To end the blocking session and undo its transaction, enter "
                 code { (statement) } " in the database's shell."
@@ -87,14 +88,36 @@ pub(super) fn section(
     }
 }
 
+/// The rows with the sessions, the costliest queries and the largest tables of a database.
+fn activity_rows(activity: &DatabaseActivity) -> Markup {
+    html! {
+        dt { "Sessions" }
+        dd {
+            (activity.connections) " of " (activity.connections_max)
+            @if let Some(lag) = activity.lag_bytes { "; the standby has " (ByteSize(lag)) " left to apply" }
+            @for session in &activity.slow { small { (sentence(&session.describe())) " " code { (session.query) } } }
+        }
+        @if !activity.queries.is_empty() {
+            dt { "Costliest queries" }
+            dd { @for cost in &activity.queries { div { code { (cost.query) } " " small { (cost.describe()) } } } }
+        }
+        @if !activity.tables.is_empty() {
+            dt { "Largest tables" }
+            dd { @for usage in &activity.tables { div { code { (usage.name) } " " (usage.describe()) } } }
+        }
+    }
+}
+
 /// The button that adds or removes the standby.
 pub(super) fn switch(app: &ApplicationPage, service: &ServiceView) -> Markup {
     let path = app.path(&format!("/services/{}/standby", service.name));
     let question =
         format!("Remove the standby of {}? It will no longer survive the loss of its machine.", service.name);
+
     html! {
-        @if service.standby.is_some() { (action(&path, "Remove the standby", &question, &[("wanted", "false")])) }
-        @else if service.copies.iter().any(|copy| copy.kind == CopyKind::Live && !copy.nodes.is_empty()) {
+        @if service.standby.is_some() {
+            (action(&path, "Remove the standby", &question, &[("wanted", "false")]))
+        } @else if service.copies.iter().any(|copy| copy.kind == CopyKind::Live && !copy.nodes.is_empty()) {
             (action(&path, "Add a standby", "", &[("wanted", "true")]))
         }
     }
@@ -105,7 +128,7 @@ pub(super) async fn set(
     names: (ApplicationId, ServiceName),
     request: StandbyRequest,
 ) -> PageResult<FormResponse> {
-    let id = names.0;
+    let (id, _) = names;
     visitor.change(&SET, names, &request).await?;
     redirect(format!("/apps/{id}/data"))
 }
@@ -115,7 +138,7 @@ pub(super) async fn take_over(
     names: (ApplicationId, ServiceName),
     _: NoQuery,
 ) -> PageResult<FormResponse> {
-    let id = names.0;
+    let (id, _) = names;
     visitor.change(&TAKE_OVER, names, &()).await?;
     redirect(format!("/apps/{id}/data"))
 }

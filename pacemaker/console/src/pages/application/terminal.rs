@@ -38,7 +38,7 @@ const UPDATE_INTERVAL: Duration = Duration::from_millis(30);
 const KEEPALIVE: Duration = Duration::from_secs(15);
 /// The largest message, which is pasted text.
 const MESSAGE_MAX_BYTES: usize = 1 << 20;
-/// Messages that wait for a program that does not read. Beyond that, keys are dropped, as by a real terminal.
+/// The most messages that wait for a program that does not read. Further keys are dropped, as by a real terminal.
 const QUEUED_KEYS: usize = 64;
 
 pub(super) fn routes() -> Router<Arc<Console>> {
@@ -50,22 +50,31 @@ pub(super) fn routes() -> Router<Arc<Console>> {
 
 async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Page> {
     let app = ApplicationPage::of(&visitor, id).await?;
-    let Some(version) = current(&app.view).filter(|_| app.may_change()) else {
+    let version = if app.may_change() { current(&app.view) } else { None };
+    let Some(version) = version else {
         let reason = html! { p .empty { "Developers can open a terminal once a release is current." } };
         return Ok(app.page("/terminal").fixed(reason));
     };
-    let types = version
-        .instance_types
-        .iter()
-        .map(|one| (format!("type:{}", one.name), format!("A new instance of {}", one.name)));
-    let services = app.view.services.iter().filter(|one| {
-        one.kind.as_ref().is_some_and(|kind| kind.as_str() == FILESYSTEM || database(kind.as_str()).is_some())
+
+    let types = version.instance_types.iter().map(|instance_type| {
+        (format!("type:{}", instance_type.name), format!("A new instance of {}", instance_type.name))
     });
-    let services = services.map(|one| (format!("service:{}", one.name), format!("The shell of {}", one.name)));
+    let services = app
+        .view
+        .services
+        .iter()
+        .filter(|service| {
+            service.kind.as_ref().is_some_and(|kind| kind.as_str() == FILESYSTEM || database(kind.as_str()).is_some())
+        })
+        .map(|service| (format!("service:{}", service.name), format!("The shell of {}", service.name)));
+
     Ok(app.page("/terminal").fixed(html! {
         form .fields .across data-terminal=(app.path("/terminal/socket")) {
             (field("Where", "target").choice(types.chain(services)))
-            (field("Command", "command").value("sh").required().hint("For an instance. The audit log records who ran it."))
+            (field("Command", "command")
+                .value("sh")
+                .required()
+                .hint("For an instance. The audit log records who ran it."))
             div .actions { button .main { "Open terminal" } span .hint role="status" {} }
         }
         div .terminal hidden {
@@ -113,9 +122,9 @@ async fn receive(socket: &mut WebSocket) -> io::Result<BrowserMessage> {
 fn request(target: &str, command: &str, size: TerminalSize) -> io::Result<RunRequest> {
     let request = match target.split_once(':') {
         Some(("service", name)) => client_request("shell", name),
-        other => RunRequest {
+        parts => RunRequest {
             command: common::launch::words(command).map_err(io::Error::other)?,
-            instance_type: other.map(|(_, name)| name.parse()).transpose().map_err(io::Error::other)?,
+            instance_type: parts.map(|(_, name)| name.parse()).transpose().map_err(io::Error::other)?,
             skips_startup: false,
             ..client_request("", "")
         },
@@ -128,27 +137,34 @@ async fn run(visitor: &Visitor, id: ApplicationId, socket: &mut WebSocket) -> io
     let BrowserMessage::Open { target, command, size } = receive(socket).await? else {
         return Err(io::ErrorKind::InvalidInput.into());
     };
+
     let (keys, mut queue) = mpsc::channel::<Vec<u8>>(QUEUED_KEYS);
     let input = stream::poll_fn(move |context| queue.poll_recv(context)).map(|bytes| Ok(bytes.into()));
     let started = visitor.run_in(id, &request(&target, &command, size)?, input.boxed()).await;
     let mut output = started.map_err(|refusal| io::Error::other(refusal.0.detail))?;
-    let (mut screen, mut sent, mut due) = (Screen::new(size), Instant::now(), Instant::now());
+
+    let mut screen = Screen::new(size);
+    let mut last_update = Instant::now();
+    let mut next_update = Instant::now();
+
     loop {
         tokio::select! {
             biased;
-            () = sleep_until(due) => {
+            () = sleep_until(next_update) => {
                 socket.send(Message::text(screen.update())).await.map_err(io::Error::other)?;
-                sent = Instant::now();
-                due = sent + KEEPALIVE;
+                last_update = Instant::now();
+                next_update = last_update + KEEPALIVE;
                 continue;
             }
             message = receive(socket) => match message? {
                 BrowserMessage::Keys(text) => {
                     screen.scroll(isize::MIN);
+                    // If the queue is full, the keys are dropped: see `QUEUED_KEYS`.
                     drop(keys.try_send(frame(FrameKind::Input, text.as_bytes())));
                 }
                 BrowserMessage::Size(size) => {
                     screen.resize(size);
+                    // If the queue is full, the new size is dropped like keys.
                     drop(keys.try_send(frame(FrameKind::Size, json!(size).to_string().as_bytes())));
                 }
                 BrowserMessage::Scroll(lines) => screen.scroll(lines),
@@ -158,12 +174,13 @@ async fn run(visitor: &Visitor, id: ApplicationId, socket: &mut WebSocket) -> io
                 Some((FrameKind::End, end)) => {
                     socket.send(Message::text(screen.update())).await.map_err(io::Error::other)?;
                     let RunEnd { code, message } = serde_json::from_slice(&end)?;
-                    return Ok(message.unwrap_or_else(|| format!("The command ended with code {}.", code.unwrap_or_default())));
+                    let code = code.unwrap_or_default();
+                    return Ok(message.unwrap_or_else(|| format!("The command ended with code {code}.")));
                 }
                 Some((_, bytes)) => screen.print(&bytes),
                 None => return Err(io::Error::other("The connection to the node was lost.")),
             },
         }
-        due = sent + UPDATE_INTERVAL;
+        next_update = last_update + UPDATE_INTERVAL;
     }
 }

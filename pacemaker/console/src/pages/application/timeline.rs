@@ -11,14 +11,14 @@ use maud::{Markup, html};
 
 use super::ApplicationPage;
 use crate::api_calls::Visitor;
-use crate::labels::{Tone, author, has_crashed, time};
+use crate::labels::{Status, Tone, author, has_crashed, time};
 use crate::output::cause;
 use crate::page::{advice, folded, sentence};
 use crate::pages::jobs::{is_retry, title, tone_of};
 
 /// The number of events to show, and to read from each source.
 pub(super) const EVENTS_SHOWN: u16 = 20;
-/// The newest of them, which are not folded away.
+/// The number of newest events that are not folded away.
 const EVENTS_UNFOLDED: usize = 5;
 /// The number of cron runs to search for failures. Most runs succeed.
 const RUNS_SEARCHED: u64 = 100;
@@ -42,20 +42,22 @@ impl TimelineEvent {
 /// The newest events. `jobs` are those of the application, newest first.
 pub(super) async fn timeline(visitor: &Visitor, app: &ApplicationPage, jobs: &[Job]) -> Markup {
     let id = app.view.id;
-    let changes = ChangeFilter { application: Some(id), limit: Some(EVENTS_SHOWN.into()), before: None };
-    let runs = RunFilter { limit: Some(RUNS_SEARCHED), ..RunFilter::default() };
+    let change_filter = ChangeFilter { application: Some(id), limit: Some(EVENTS_SHOWN.into()), before: None };
+    let run_filter = RunFilter { limit: Some(RUNS_SEARCHED), ..RunFilter::default() };
     let with_commands = JobFilter { runs: Some(true), ..JobFilter::newest(id, RUNS_SEARCHED) };
     let (all_jobs, changes, runs) = tokio::join!(
         visitor.get(&common::api::jobs::LIST, (), &with_commands),
-        visitor.get(&changes::LIST, (), &changes),
-        visitor.get(&RUNS, id, &runs),
+        visitor.get(&changes::LIST, (), &change_filter),
+        visitor.get(&RUNS, id, &run_filter),
     );
+    // Changes and runs that could not be read are left out below, and the page says so.
     let is_complete = changes.is_ok() && runs.is_ok();
+
     let mut events: Vec<_> = jobs.iter().map(|job| job_event(app, job)).collect();
     // A command that starts a job has the same time as that job, which says more. One-off commands are left out.
     let all_jobs = all_jobs.unwrap_or_default();
-    let changes = changes.into_iter().flatten();
-    let changes = changes.filter(|change| jobs.iter().chain(&all_jobs).all(|job| job.created != change.at));
+    let changes =
+        changes.into_iter().flatten().filter(|change| jobs.iter().chain(&all_jobs).all(|job| job.created != change.at));
     events.extend(changes.map(|change| TimelineEvent {
         at: change.at,
         tone: Tone::Off,
@@ -64,10 +66,12 @@ pub(super) async fn timeline(visitor: &Visitor, app: &ApplicationPage, jobs: &[J
     }));
     events.extend(crashes(&app.view));
     events.extend(failed_runs(app, &runs.unwrap_or_default()));
+
     events.sort_by_key(|event| Reverse(event.at));
     // A change that is repeated, as by a second attempt, is one event.
     events.dedup_by(|earlier, later| earlier.text.0 == later.text.0);
     events.truncate(EVENTS_SHOWN.into());
+
     html! {
         @let (newest, earlier) = events.split_at(events.len().min(EVENTS_UNFOLDED));
         @if !newest.is_empty() { h2 { "Timeline" } (list(newest)) }
@@ -91,40 +95,50 @@ fn list(events: &[TimelineEvent]) -> Markup {
 
 fn job_event(app: &ApplicationPage, job: &Job) -> TimelineEvent {
     let view = &app.view;
-    let version = view.versions.iter().find(|one| one.id == job.version);
-    let created = version.filter(|version| version.created == job.created);
-    let (tone, outcome) = tone_of(job.state);
+    let version = view.versions.iter().find(|version| version.id == job.version);
+    let created_version = version.filter(|version| version.created == job.created);
+    let Status { tone, label: outcome } = tone_of(job.state);
+
     let text = html! {
         a .row href={ "/jobs/" (job.id) } { (title(job, Some(view))) }
         @if job.state != JobState::Succeeded { " " span .(tone.class()) { (outcome.to_lowercase()) } }
-        @if let Some(version) = created {
-            @if version.repeats.is_some() && !is_retry(view, version) { small { "Release " (version.number) } }
-            @else if let Some(revision) = &version.revision { small { (revision) " (" (revision.author) ")" } }
-            @if let Some(reason) = &version.retreat { small { "Release " (version.number) " was rolled back automatically: " (reason) } }
+        @if let Some(version) = created_version {
+            @if version.repeats.is_some() && !is_retry(view, version) {
+                small { "Release " (version.number) }
+            } @else if let Some(revision) = &version.revision {
+                small { (revision) " (" (revision.author) ")" }
+            }
+            @if let Some(reason) = &version.auto_rollback_reason {
+                small { "Release " (version.number) " was rolled back automatically: " (reason) }
+            }
         }
         @if let Some(failure) = &job.failure {
             @let error = cause(&failure.output_tail);
             small { @if error.0.is_empty() { (advice(&failure.message, Some(view.id))) } @else { (error) } }
         }
     };
+
     TimelineEvent { at: job.created, tone, by: job.by.clone(), text }
 }
 
 /// The last crash of each instance. The cluster forgets it once the instance has run well for a while.
 fn crashes(view: &ApplicationView) -> Vec<TimelineEvent> {
-    let tried = view.versions.iter().filter(|version| !version.is_untried);
-    let types = tried.flat_map(|version| &version.instance_types);
-    let crashes = types.flat_map(|one| {
-        let crashed = one.instances.iter().filter(|it| has_crashed(it));
-        crashed.map(|it| {
+    let tried_versions = view.versions.iter().filter(|version| !version.is_untried);
+    let mut events = Vec::new();
+
+    for instance_type in tried_versions.flat_map(|version| &version.instance_types) {
+        for instance in instance_type.instances.iter().filter(|instance| has_crashed(instance)) {
             let text = html! {
-                (one.name) "." (it.id) " crashed"
-                @if let Some(failure) = &it.failure { small { (sentence(&failure.message)) (cause(&failure.output_tail)) } }
+                (instance_type.name) "." (instance.id) " crashed"
+                @if let Some(failure) = &instance.failure {
+                    small { (sentence(&failure.message)) (cause(&failure.output_tail)) }
+                }
             };
-            TimelineEvent::failure(it.since, text)
-        })
-    });
-    crashes.collect()
+            events.push(TimelineEvent::failure(instance.since, text));
+        }
+    }
+
+    events
 }
 
 /// The newest failure of each cron, so that a frequent cron does not displace all other events.
@@ -134,6 +148,7 @@ fn failed_runs(app: &ApplicationPage, runs: &[CronRunView]) -> Vec<TimelineEvent
     let mut failed: Vec<_> = runs.iter().filter(has_failed).collect();
     failed.sort_by_key(|run| &run.cron);
     failed.dedup_by_key(|run| &run.cron);
+
     let events = failed.into_iter().map(|run| {
         let text = html! {
             a href=(app.path(&format!("/runs/{}", run.id))) { "Cron " (run.cron) } " " span .bad { "failed" }

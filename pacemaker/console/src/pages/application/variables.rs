@@ -36,50 +36,70 @@ pub(super) fn routes() -> Router<Arc<Console>> {
 
 /// The variable that advice has named.
 #[derive(Clone, Debug, Default, Deserialize)]
-struct Wanted {
+struct SuggestedVariable {
     #[serde(default)]
     name: String,
 }
 
-async fn show(visitor: Visitor, id: ApplicationId, wanted: Wanted) -> PageResult<Page> {
-    let (app, all) = tokio::join!(ApplicationPage::of(&visitor, id), visitor.get(&LIST, id, &ALL));
-    let (app, all) = (app?, all?);
-    let (own, inherited): (Vec<_>, Vec<_>) = all.iter().partition(|setting| setting.source.is_none());
-    let own: Vec<_> = own.into_iter().map(|setting| editable_row(&app, setting)).collect();
-    let inherited = inherited.into_iter().map(|setting| html! { (heading(setting)) td .value { (value(&app, setting)) } td { (setting.describe_source(&all)) } });
-    let platform = platform_variables(&all).map(
+async fn show(visitor: Visitor, id: ApplicationId, suggested: SuggestedVariable) -> PageResult<Page> {
+    let (app, settings) = tokio::join!(ApplicationPage::of(&visitor, id), visitor.get(&LIST, id, &ALL));
+    let app = app?;
+    let settings = settings?;
+
+    let (own, inherited): (Vec<_>, Vec<_>) = settings.iter().partition(|setting| setting.source.is_none());
+    let own_rows: Vec<_> = own.into_iter().map(|setting| editable_row(&app, setting)).collect();
+    let inherited_rows = inherited.into_iter().map(|setting| {
+        html! { (heading(setting)) td .value { (value(&app, setting)) } td { (setting.describe_source(&settings)) } }
+    });
+    let platform_rows = platform_variables(&settings).map(
         |(name, description)| html! { th scope="row" { code { (name) } } td .hint { (description) } td { "platform" } },
     );
-    let others: Vec<_> = inherited.chain(platform).collect();
-    let types = current(&app.view).map_or(&[][..], |release| &release.instance_types);
-    let choices = types.iter().map(|spec| (spec.name.as_str(), spec.name.as_str()));
-    Ok(app.page("/variables").live("variables", html! {
+    let other_rows: Vec<_> = inherited_rows.chain(platform_rows).collect();
+
+    let content = html! {
         form .stack method="post" action=(app.path("/variables")) {
-            input type="hidden" name="suggested" value=(wanted.name);
-            (table(&["Variable", "Value", "Remove"], &own, "No variables of your own yet. Add the first below."))
-            section .card {
-                h2 { "Add a variable" }
-                div .fields .across {
-                    (field("Name", "name").value(&wanted.name).placeholder("LOG_LEVEL"))
-                    (field("Value", "value").lines(1))
-                    @if types.len() > 1 { (field("Process", "instance_type").choice([("", "All")].into_iter().chain(choices))) }
-                    div .whole { (field("Secret: only shown on request, and masked in logs", "secret").checkbox()) }
-                    details .whole {
-                        summary { "Paste a " code { ".env" } " file" }
-                        div .fields .across {
-                            div .whole { (field("One variable per line", "text").lines(6).placeholder("LOG_LEVEL=debug")) }
-                            (field("Store them as secrets", "are_secrets").value("yes").checkbox())
-                        }
-                    }
-                }
-            }
+            input type="hidden" name="suggested" value=(suggested.name);
+            (table(&["Variable", "Value", "Remove"], &own_rows, "No variables of your own yet. Add the first below."))
+            (add_card(&app, &suggested.name))
             div .actions {
                 @if app.can_retry() { (retry_button()) button { "Only save" } } @else { button .main { "Apply" } }
                 span .hint { "All changes become one release. A secret stays unless you type another." }
             }
         }
-        details .below { summary { "From the project, its databases and the platform (" (others.len()) ")" } (table(&["Variable", "Value", "Source"], &others, "")) }
-    }))
+        details .below {
+            summary { "From the project, its databases and the platform (" (other_rows.len()) ")" }
+            (table(&["Variable", "Value", "Source"], &other_rows, ""))
+        }
+    };
+
+    Ok(app.page("/variables").live("variables", content))
+}
+
+/// The fields that add a variable, or those of a pasted file.
+fn add_card(app: &ApplicationPage, suggested_name: &str) -> Markup {
+    let types = current(&app.view).map_or(&[][..], |release| &release.instance_types);
+    let choices = types.iter().map(|spec| (spec.name.as_str(), spec.name.as_str()));
+
+    html! {
+        section .card {
+            h2 { "Add a variable" }
+            div .fields .across {
+                (field("Name", "name").value(suggested_name).placeholder("LOG_LEVEL"))
+                (field("Value", "value").lines(1))
+                @if types.len() > 1 {
+                    (field("Process", "instance_type").choice([("", "All")].into_iter().chain(choices)))
+                }
+                div .whole { (field("Secret: only shown on request, and masked in logs", "secret").checkbox()) }
+                details .whole {
+                    summary { "Paste a " code { ".env" } " file" }
+                    div .fields .across {
+                        div .whole { (field("One variable per line", "text").lines(6).placeholder("LOG_LEVEL=debug")) }
+                        (field("Store them as secrets", "are_secrets").value("yes").checkbox())
+                    }
+                }
+            }
+        }
+    }
 }
 
 fn retry_button() -> Markup {
@@ -93,7 +113,13 @@ pub(super) fn missing_form(app: &ApplicationPage, names: &[String]) -> Markup {
         form .fields method="post" action=(app.path("/variables")) {
             @for name in names { (field(name, &format!("missing:{name}")).lines(1).required()) }
             (field("Secret: only shown on request, and masked in logs", "secret").checkbox())
-            div .actions { @if app.can_retry() { (retry_button()) } @else { button .main { "Save" } span .hint { "Then deploy again." } } }
+            div .actions {
+                @if app.can_retry() {
+                    (retry_button())
+                } @else {
+                    button .main { "Save" } span .hint { "Then deploy again." }
+                }
+            }
         }
     }
 }
@@ -104,18 +130,30 @@ fn key(setting: &SettingView) -> String {
 }
 
 fn heading(setting: &SettingView) -> Markup {
-    html! { th scope="row" { code { (setting.name) } @if let Some(only) = &setting.instance_type { small { "only " (only) } } } }
+    html! {
+        th scope="row" {
+            code { (setting.name) }
+            @if let Some(instance_type) = &setting.instance_type { small { "only " (instance_type) } }
+        }
+    }
 }
 
 fn editable_row(app: &ApplicationPage, setting: &SettingView) -> Markup {
-    let (key, text) = (key(setting), setting.value.as_deref());
+    let key = key(setting);
+    let text = setting.value.as_deref();
+
     html! {
         (heading(setting))
         td { div .editor {
             // Browsers drop the first line break.
-            textarea name={ "value:" (key) } rows="1" aria-label={ "Value of " (setting.name) } autocomplete="off" spellcheck="false"
-                placeholder=[text.is_none().then_some("Unchanged")] { "\n" (text.unwrap_or_default()) }
-            @match text { Some(text) => input type="hidden" name={ "was:" (key) } value=(text);, None => (value(app, setting)) }
+            textarea name={ "value:" (key) } rows="1" aria-label={ "Value of " (setting.name) } autocomplete="off"
+                spellcheck="false" placeholder=[text.is_none().then_some("Unchanged")] {
+                "\n" (text.unwrap_or_default())
+            }
+            @match text {
+                Some(text) => input type="hidden" name={ "was:" (key) } value=(text);,
+                None => (value(app, setting))
+            }
         } }
         td { input type="checkbox" name={ "remove:" (key) } aria-label={ "Remove " (setting.name) }; }
     }
@@ -125,6 +163,7 @@ fn editable_row(app: &ApplicationPage, setting: &SettingView) -> Markup {
 pub(super) fn value(app: &ApplicationPage, setting: &SettingView) -> Markup {
     let request = RevealRequest { name: setting.name.clone(), instance_type: setting.instance_type.clone() };
     let path = app.path(&format!("/variables/reveal?{}", serde_urlencoded::to_string(request).unwrap_or_default()));
+
     html! {
         @match &setting.value {
             Some(text) => code data-copy { (text) },
@@ -147,7 +186,7 @@ async fn reveal(
 struct Edits(BTreeMap<String, String>);
 
 impl Edits {
-    /// Browsers send line breaks as CRLF.
+    /// The value of a field, or an empty text. Browsers send line breaks as CRLF, so they are converted.
     fn text(&self, name: &str) -> String {
         self.0.get(name).map(|text| text.replace("\r\n", "\n")).unwrap_or_default()
     }
@@ -155,43 +194,53 @@ impl Edits {
     /// The change in a setting's row. It is compared with what the page showed, so it undoes no colleague's change.
     fn of_row(&self, setting: &SettingView) -> Option<SettingChange> {
         let key = key(setting);
-        let (typed, is_removed) = (self.text(&format!("value:{key}")), self.0.contains_key(&format!("remove:{key}")));
-        (is_removed || typed != self.text(&format!("was:{key}"))).then(|| SettingChange {
+        let new_value = self.text(&format!("value:{key}"));
+        let is_removed = self.0.contains_key(&format!("remove:{key}"));
+        if !is_removed && new_value == self.text(&format!("was:{key}")) {
+            return None;
+        }
+
+        Some(SettingChange {
             name: setting.name.clone(),
             instance_type: setting.instance_type.clone(),
-            value: (!is_removed).then(|| Secret::new(typed)),
+            value: (!is_removed).then(|| Secret::new(new_value)),
             is_secret: setting.value.is_none(),
         })
     }
 
-    /// The added, missing and pasted variables. A secret stays one, and an empty value does not replace it.
-    fn additions(&self, known: &[SettingView]) -> PageResult<Vec<SettingChange>> {
-        let pasted = dotenv::parse(&self.text("text")).map_err(invalid)?.variables.into_iter();
-        let mut all: Vec<_> = pasted.map(|(name, value)| (name, None, value, "are_secrets")).collect();
+    /// The added, missing and pasted variables. A secret stays secret, and an empty value does not replace it.
+    fn additions(&self, existing: &[SettingView]) -> PageResult<Vec<SettingChange>> {
+        let mut entries: Vec<_> = dotenv::parse(&self.text("text"))
+            .map_err(invalid)?
+            .variables
+            .into_iter()
+            .map(|(name, value)| (name, None, value, "are_secrets"))
+            .collect();
         for key in self.0.keys() {
             if let Some(name) = key.strip_prefix("missing:") {
-                all.push((parse(name)?, None, self.text(key), "secret"));
+                entries.push((parse(name)?, None, self.text(key), "secret"));
             }
         }
+
         let is_untouched = self.text("value").is_empty() && self.text("name") == self.text("suggested");
         if let Some(name) = non_empty(&self.text("name"))
             && !is_untouched
         {
             let instance_type = non_empty(&self.text("instance_type")).map(parse).transpose()?;
-            all.push((parse(name)?, instance_type, self.text("value"), "secret"));
+            entries.push((parse(name)?, instance_type, self.text("value"), "secret"));
         } else if !self.text("value").is_empty() {
             return Err(invalid("the new variable has no name"));
         }
-        let changes = all.into_iter().filter_map(|(name, instance_type, value, checkbox)| {
+
+        let changes = entries.into_iter().filter_map(|(name, instance_type, value, checkbox)| {
             let is_same = |setting: &&SettingView| setting.name == name && setting.instance_type == instance_type;
-            let was_secret = known.iter().find(is_same).is_some_and(|setting| setting.value.is_none());
+            let was_secret = existing.iter().find(is_same).is_some_and(|setting| setting.value.is_none());
+            if was_secret && value.is_empty() {
+                return None;
+            }
+
             let is_secret = was_secret || self.0.contains_key(checkbox) || is_secret_name(name.as_str());
-            (!was_secret || !value.is_empty()).then(|| SettingChange {
-                name,
-                instance_type,
-                value: Some(Secret::new(value)),
-                is_secret,
-            })
+            Some(SettingChange { name, instance_type, value: Some(Secret::new(value)), is_secret })
         });
         Ok(changes.collect())
     }
@@ -199,13 +248,14 @@ impl Edits {
 
 async fn change(visitor: Visitor, id: ApplicationId, edits: Edits) -> PageResult<FormResponse> {
     let app = ApplicationPage::of(&visitor, id).await?;
-    let known = visitor.get(&LIST, id, &SettingFilter::default()).await?;
-    let rows = known.iter().filter_map(|setting| edits.of_row(setting));
+    let existing = visitor.get(&LIST, id, &SettingFilter::default()).await?;
+    let row_changes = existing.iter().filter_map(|setting| edits.of_row(setting));
     let request = ChangeSettings {
         workspace: app.view.workspace.clone(),
         application: parse(&app.view.name)?,
-        changes: rows.chain(edits.additions(&known)?).collect(),
+        changes: row_changes.chain(edits.additions(&existing)?).collect(),
     };
+
     if !request.changes.is_empty()
         && let Some(started) = visitor.change(&CHANGE, (), &request).await?.job
     {
@@ -214,5 +264,6 @@ async fn change(visitor: Visitor, id: ApplicationId, edits: Edits) -> PageResult
     if edits.0.contains_key("retry") && app.can_retry() {
         return redirect_to_job(&visitor.change(&RESTART, id, &()).await?);
     }
+
     redirect(app.path("/variables"))
 }

@@ -24,7 +24,7 @@ use crate::commands::{
 use crate::fields::{invalid, optional, parse};
 use crate::page::EMPTY;
 use crate::page::review::{confirm_button, effects};
-use crate::start_command::{stored_command, typed_command};
+use crate::start_command::{displayed_command, stored_command};
 
 /// The type that corrections apply to.
 const WEB: &str = "web";
@@ -58,19 +58,16 @@ pub(in crate::pages) struct Submission {
 
 pub(super) async fn deploy(mut visitor: Visitor, Path(source): Path<Source>, body: Body) -> PageResult<Response> {
     let (values, file): (FormValues, _) = read_upload(body).await?;
-    let name = ApplicationName::parse(values.get("application"));
-    let mut form = Submission {
-        source,
-        name: name.map_err(|error| invalid(format!("This is not a valid application name: {error}")))?,
-        workspace: parse(values.get("workspace"))?,
-        values,
-    };
+    let name = ApplicationName::parse(values.get("application"))
+        .map_err(|error| invalid(format!("This is not a valid application name: {error}")))?;
+    let mut form = Submission { source, name, workspace: parse(values.get("workspace"))?, values };
     form.values.get("confirms").clone_into(&mut visitor.consent.confirms);
+
     Ok(respond(&visitor.clone(), async move {
         form.add_earlier_corrections(&visitor).await?;
         match form.run(&visitor, file).await {
             Err(failure) => Ok(form.explain(&failure)),
-            done => done,
+            outcome => outcome,
         }
     }))
 }
@@ -99,14 +96,17 @@ impl Submission {
     async fn run(&self, visitor: &Visitor, file: ByteStream) -> CommandResult<Outcome> {
         let existing = visitor.get(&LIST, (), &self.filter()).await?.pop();
         self.check(existing.as_ref().is_some_and(|view| view.current.is_some()))?;
+
         if self.values.has("plan") {
             let story = visitor.ask_pm::<Deployed>(self.command(visitor, file).await?).await?.story;
             return Ok(Outcome::Show(self.show_plan(&story, &EMPTY)));
-        } else if !self.values.has("update") {
+        }
+        if !self.values.has("update") {
             self.store_overrides(visitor).await?;
             self.store_needs(visitor).await?;
         }
-        let before = self.newest_deployment(visitor).await?;
+
+        let previous_job = self.newest_deployment(visitor).await?;
         // `pm` continues after the job has begun: it visits the application, and keeps its first databases.
         let mut work = if self.source == Source::Repository {
             host::spawn(repository::deploy(
@@ -115,50 +115,58 @@ impl Submission {
                 existing.is_none(),
             ))
         } else {
-            let (runner, step) = (visitor.clone(), self.command(visitor, file).await?);
+            let runner = visitor.clone();
+            let step = self.command(visitor, file).await?;
             host::spawn(async move { runner.ask_pm::<Deployed>(step).await })
         };
+
         let mut changes = visitor.console.changes.clone();
         loop {
             let ended = tokio::select! {
                 ended = &mut work => Some(ended.map_err(invalid)?),
                 Ok(()) = changes.changed() => None,
             };
-            let begun = self.newest_deployment(visitor).await?.filter(|job| Some(*job) > before);
+            let new_job = self.newest_deployment(visitor).await?.filter(|job| Some(*job) > previous_job);
             let job = match ended {
                 Some(Err(failure)) => Some(failure.job.ok_or(failure)?),
-                Some(Ok(deployed)) if deployed.job.or(begun).is_none() => {
+                Some(Ok(deployed)) if deployed.job.or(new_job).is_none() => {
                     return Ok(Outcome::Show(html! { p .note {
-                        @if deployed.keeps_release { "The connection is saved. A rollback or a manual deployment stays live until there is a new commit, or you choose “Deploy latest commit”." }
-                        @else { "Nothing has changed: this is deployed already." }
+                        @if deployed.keeps_release {
+                            "The connection is saved. A rollback or a manual deployment stays live until there is a \
+                             new commit, or you choose “Deploy latest commit”."
+                        } @else {
+                            "Nothing has changed: this is deployed already."
+                        }
                     } }));
                 }
-                Some(Ok(deployed)) => deployed.job.or(begun),
-                None => begun,
+                Some(Ok(deployed)) => deployed.job.or(new_job),
+                None => new_job,
             };
             if let Some(job) = job {
-                return Ok(Outcome::Go(format!("/jobs/{job}")));
+                return Ok(Outcome::Redirect(format!("/jobs/{job}")));
             }
         }
     }
 
-    /// The newest job that has brought new code from where this form does. Others are not the form's own.
+    /// The newest job that has brought new code from the same origin as this form. Other jobs are not the form's own.
     async fn newest_deployment(&self, visitor: &Visitor) -> PageResult<Option<JobId>> {
-        let (views, rights) = (visitor.get(&LIST, (), &self.filter()).await?, visitor.rights().await?);
-        let Some((view, release)) = views.first().and_then(|view| Some((view, view.versions.first()?))) else {
-            return Ok(None);
-        };
+        let views = visitor.get(&LIST, (), &self.filter()).await?;
+        let rights = visitor.rights().await?;
+        let Some(view) = views.first() else { return Ok(None) };
+        let Some(release) = view.versions.first() else { return Ok(None) };
+
         let is_own = self.source == Source::Repository || release.by.as_deref() == Some(rights.name());
         if !is_own || release.repeats.is_some() {
             return Ok(None);
         }
+
         let filter = JobFilter { application: Some(view.id), ..JobFilter::default() };
-        let mut jobs = visitor.get(&jobs::LIST, (), &filter).await?.into_iter();
-        let job = jobs.find(|job| job.version == release.id && job.created == release.created);
+        let jobs = visitor.get(&jobs::LIST, (), &filter).await?;
+        let job = jobs.iter().find(|job| job.version == release.id && job.created == release.created);
         Ok(job.map(|job| job.id))
     }
 
-    /// The application's definition; an empty one if it does not exist.
+    /// The application's definition; an empty definition if the application does not exist.
     async fn definition(&self, visitor: &Visitor) -> PageResult<ApplicationDocument> {
         if visitor.get(&LIST, (), &self.filter()).await?.is_empty() {
             return Ok(ApplicationDocument::default());
@@ -174,7 +182,7 @@ impl Submission {
         if self.is_correctable() && views.iter().all(|view| view.current.is_none()) {
             let overrides = self.definition(visitor).await?.set.remove(&parse(WEB)?).unwrap_or_default();
             for (key, value) in overrides.into_iter().filter(|(key, _)| CORRECTIONS.contains(&key.as_str())) {
-                self.values.0.entry(key).or_insert_with(|| typed_command(&value));
+                self.values.0.entry(key).or_insert_with(|| displayed_command(&value));
             }
         }
         Ok(())
@@ -183,13 +191,20 @@ impl Submission {
     /// The warnings to confirm, or a failure with the fields that may correct it.
     fn explain(&self, failure: &CommandFailure) -> Outcome {
         let story = JobStory { comparison: failure.comparison.clone(), ..JobStory::default() };
-        Outcome::Show(if !story.comparison.is_empty() {
-            self.show_plan(&story, &html! { p { "Nothing is deployed until you confirm this." } })
-        } else if self.is_correctable() && !failure.code.is_empty() && failure.code != FetchError::ACCESS_REFUSED {
-            self.show_plan(&story, &failure.render())
-        } else {
-            // Corrections that were typed stay.
-            html! { (failure) @for name in CORRECTIONS.into_iter().filter(|name| self.values.has(name)) { input type="hidden" name=(name) value=(self.values.get(name)); } }
+        if !story.comparison.is_empty() {
+            let notice = html! { p { "Nothing is deployed until you confirm this." } };
+            return Outcome::Show(self.show_plan(&story, &notice));
+        }
+        if self.is_correctable() && !failure.code.is_empty() && failure.code != FetchError::ACCESS_REFUSED {
+            return Outcome::Show(self.show_plan(&story, &failure.render()));
+        }
+
+        // Corrections that were typed stay in the form, as hidden fields.
+        Outcome::Show(html! {
+            (failure)
+            @for name in CORRECTIONS.into_iter().filter(|name| self.values.has(name)) {
+                input type="hidden" name=(name) value=(self.values.get(name));
+            }
         })
     }
 
@@ -198,10 +213,10 @@ impl Submission {
         !self.values.has("update") && self.source != Source::Catalog
     }
 
-    fn show_plan(&self, story: &JobStory, first: &Markup) -> Markup {
+    fn show_plan(&self, story: &JobStory, notice: &Markup) -> Markup {
         let has_changes = self.values.has("update") || story.comparison.iter().any(Difference::needs_consent);
         html! {
-            (first)
+            (notice)
             section .card {
                 h2 { "Plan" }
                 (plan::rows(&story.plan, None, self.is_correctable().then_some(self)))
@@ -216,21 +231,26 @@ impl Submission {
 
     /// The command that deploys, or shows the plan.
     async fn command(&self, visitor: &Visitor, file: ByteStream) -> PageResult<Step> {
-        let (values, name) = (&self.values, self.name.as_str());
+        let values = &self.values;
+        let name = self.name.as_str();
         let mode = if values.has("plan") { "--dry-run" } else { "--yes" };
         // Only files can have a manifest with another name.
         let deploy_files = |files| {
-            let step = self.step(&["deploy", mode]).option("as", name);
-            step.option("public", values.get("public"))
+            self.step(&["deploy", mode])
+                .option("as", name)
+                .option("public", values.get("public"))
                 .option("assume-command", &stored_command(values.get("command")))
                 .operands(&[name])
                 .reading(files)
         };
+
         Ok(match self.source {
             Source::Repository => repository::plan(self),
             Source::Catalog => {
                 let mut step = self.step(&["install", mode]).option("name", name);
-                step.arguments.extend(values.has("update").then(|| "--update".to_owned()));
+                if values.has("update") {
+                    step.arguments.push("--update".to_owned());
+                }
                 let answers =
                     values.0.iter().filter_map(|(key, answer)| Some(format!("{}={answer}", key.strip_prefix(ANSWER)?)));
                 answers.fold(step, |step, answer| step.option("set", &answer)).operands(&[values.get("recipe")])
@@ -244,9 +264,9 @@ impl Submission {
             Source::Compose => deploy_files(compose_project(values.get("text"))?),
             Source::Archive => deploy_files(file),
             Source::Template => {
-                let create = self.step(&["app", "new"]).option("from", values.get("template"));
-                let created = visitor.run_pm(create.operands(&[name])).await?;
-                deploy_files(bytes_of(collect(created).await?))
+                let create = self.step(&["app", "new"]).option("from", values.get("template")).operands(&[name]);
+                let project = visitor.run_pm(create).await?;
+                deploy_files(bytes_of(collect(project).await?))
             }
         })
     }
@@ -262,41 +282,44 @@ impl Submission {
         }
     }
 
-    /// Makes the overrides of `web` what the form says, also where that takes back those of an earlier attempt.
+    /// Makes the overrides of `web` what the form says, even if that undoes the overrides of an earlier attempt.
     async fn store_overrides(&self, visitor: &Visitor) -> PageResult<()> {
         let before = self.definition(visitor).await?;
         let mut wanted = before.clone();
+
         let overrides = wanted.set.entry(parse(WEB)?).or_default();
         // An image gets its port with the deployment.
         for key in ["command", "port"].into_iter().filter(|key| (*key, self.source) != ("port", Source::Image)) {
             overrides.remove(key);
             overrides.extend(optional(self.values.get(key)).map(|value| (key.to_owned(), stored_command(&value))));
         }
+
         wanted.set.retain(|_, values| !values.is_empty());
         if wanted == before {
             return Ok(());
         }
+
         let request = ApplyRequest {
             workspace: self.workspace.clone(),
             document: Document { applications: BTreeMap::from([(self.name.clone(), wanted)]) },
             prune: true,
         };
-        visitor.change(&APPLY, (), &request).await.map(drop)
+        visitor.change(&APPLY, (), &request).await?;
+        Ok(())
     }
 
     /// Stores the variables, the database and the versions for the first deployment.
     async fn store_needs(&self, visitor: &Visitor) -> CommandResult<()> {
-        let (values, name) = (&self.values, self.name.as_str());
-        let variables = optional(values.get("variables")).map(|lines| {
-            let import = self.step(&["env", "import"]);
-            import.operands(&[name, "-"]).reading(bytes_of(lines))
-        });
-        let database = optional(values.get("database")).map(|plugin| {
-            let create = self.step(&["service", "create"]);
-            create.option("plugin", &plugin).operands(&[name, "db"])
-        });
+        let values = &self.values;
+        let name = self.name.as_str();
+
+        let variables = optional(values.get("variables"))
+            .map(|lines| self.step(&["env", "import"]).operands(&[name, "-"]).reading(bytes_of(lines)));
+        let database = optional(values.get("database"))
+            .map(|plugin| self.step(&["service", "create"]).option("plugin", &plugin).operands(&[name, "db"]));
         let versions = optional(values.get("versions"))
             .map(|versions| self.step(&["env", "set"]).operands(&[name, &format!("{VERSIONS}={versions}")]));
+
         for step in [variables, database, versions].into_iter().flatten() {
             visitor.ask_pm::<serde_json::Value>(step).await?;
         }
@@ -306,9 +329,11 @@ impl Submission {
 
 /// An archive with nothing but this compose file.
 fn compose_project(text: &str) -> PageResult<ByteStream> {
-    let (mut archive, mut header) = (tar::Builder::new(Vec::new()), tar::Header::new_gnu());
+    let mut archive = tar::Builder::new(Vec::new());
+    let mut header = tar::Header::new_gnu();
     header.set_size(text.len() as u64);
     header.set_mode(0o644);
+
     archive.append_data(&mut header, "compose.yml", text.as_bytes()).map_err(invalid)?;
     archive.into_inner().map(bytes_of).map_err(invalid)
 }

@@ -1,4 +1,4 @@
-//! The plan of a deployment as rows. Those of a new application have fields that correct them.
+//! The plan of a deployment as rows. The rows of a new application have fields that correct them.
 
 use common::id::ApplicationId;
 use common::manifest::service::KINDS;
@@ -27,23 +27,32 @@ pub(in crate::pages) fn rows(
     form: Option<&Submission>,
 ) -> Markup {
     let rows = TOPICS.into_iter().filter_map(|(topic, label)| {
-        let is_own = |item: &&PlanItem| item.kind == PlanItemKind::Conclusion && item.topic.unwrap_or(PlanTopic::Other) == topic;
-        let items: Vec<_> = plan.iter().filter(is_own).collect();
+        let is_on_topic =
+            |item: &&PlanItem| item.kind == PlanItemKind::Conclusion && item.topic.unwrap_or(PlanTopic::Other) == topic;
+        let items: Vec<_> = plan.iter().filter(is_on_topic).collect();
         let fields = form.map_or(EMPTY, |form| corrections(topic, form));
-        (!items.is_empty() || !fields.0.is_empty()).then(|| html! {
+        if items.is_empty() && fields.0.is_empty() {
+            return None;
+        }
+
+        Some(html! {
             dt { (label) }
             dd {
                 @for item in items {
-                    div { (without_stop(&item.text, application)) @if let Some(file) = &item.file { " " span .tag { (file) } } }
+                    div {
+                        (without_stop(&item.text, application))
+                        @if let Some(file) = &item.file { " " span .tag { (file) } }
+                    }
                 }
                 @if !fields.0.is_empty() { div .fields .across { (fields) } }
             }
         })
     });
+
     html! { dl .plan { @for row in rows { (row) } } (notes(plan, application)) }
 }
 
-/// A conclusion, which often ends with a command, and is no sentence.
+/// Formats a conclusion without a full stop, because it is not a sentence, and often ends with a command.
 fn without_stop(text: &str, application: Option<ApplicationId>) -> Markup {
     advice(&format!("{text} "), application)
 }
@@ -52,29 +61,49 @@ fn without_stop(text: &str, application: Option<ApplicationId>) -> Markup {
 pub(in crate::pages) fn notes(items: &[PlanItem], application: Option<ApplicationId>) -> Markup {
     let of_kind = |kind| items.iter().filter(move |item| item.kind == kind);
     html! {
-        @for item in of_kind(PlanItemKind::Warning) { p .note { b { "Warning: " } (advice(&item.to_string(), application)) } }
+        @for item in of_kind(PlanItemKind::Warning) {
+            p .note { b { "Warning: " } (advice(&item.to_string(), application)) }
+        }
         @if of_kind(PlanItemKind::Notice).next().is_some() {
-            ul .effects .hint { @for item in of_kind(PlanItemKind::Notice) { li { (advice(&item.to_string(), application)) } } }
+            ul .effects .hint {
+                @for item in of_kind(PlanItemKind::Notice) { li { (advice(&item.to_string(), application)) } }
+            }
         }
     }
 }
 
 /// The fields for what a row lacks, or has wrong.
 fn corrections(topic: PlanTopic, form: &Submission) -> Markup {
-    let typed = |label, name| field(label, name).value(form.values.get(name));
+    let filled_field = |label, name| field(label, name).value(form.values.get(name));
     let databases = KINDS.iter().filter_map(|kind| Some((kind.plugin, kind.database.as_ref()?.title)));
+
     html! {
         @match topic {
             PlanTopic::Language if ![Source::Compose, Source::Image].contains(&form.source) => {
-                (typed("Use this version instead", "versions").placeholder("As the project says").hint("Such as python 3.12, or node 24."))
+                (filled_field("Use this version instead", "versions")
+                    .placeholder("As the project says")
+                    .hint("Such as python 3.12, or node 24."))
             }
             // The services of a compose file have their own names, commands and ports.
             PlanTopic::Start if form.source != Source::Compose => {
-                (typed("Use this command instead", "command").placeholder("As the project says").hint("Only for the process web. Write $PORT for its port."))
-                (typed("Port", "port").input("number").placeholder("Any").hint("Only for a program with a fixed port."))
+                (filled_field("Use this command instead", "command")
+                    .placeholder("As the project says")
+                    .hint("Only for the process web. Write $PORT for its port."))
+                (filled_field("Port", "port")
+                    .input("number")
+                    .placeholder("Any")
+                    .hint("Only for a program with a fixed port."))
             }
-            PlanTopic::Database => (typed("Add a database", "database").choice([("", "Only what the project needs")].into_iter().chain(databases))),
-            PlanTopic::Other => div .whole { (typed("Variables", "variables").lines(2).placeholder("NAME=value").hint("One per line. They are stored as secrets.")) },
+            PlanTopic::Database => {
+                (filled_field("Add a database", "database")
+                    .choice([("", "Only what the project needs")].into_iter().chain(databases)))
+            }
+            PlanTopic::Other => div .whole {
+                (filled_field("Variables", "variables")
+                    .lines(2)
+                    .placeholder("NAME=value")
+                    .hint("One per line. They are stored as secrets."))
+            },
             _ => {}
         }
     }

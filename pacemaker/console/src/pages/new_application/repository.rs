@@ -31,8 +31,12 @@ pub(super) fn rare_fields(query: &FormValues) -> Markup {
             summary { "Private repository" }
             (credential_fields())
         }
-        div .whole { (field("Create a preview for each pull request", "previews").value(query.get("previews")).checkbox()) }
-        @if query.has("url") { p .whole .hint { "Stored credentials stay. A different URL needs its own, and a new webhook secret." } }
+        div .whole {
+            (field("Create a preview for each pull request", "previews").value(query.get("previews")).checkbox())
+        }
+        @if query.has("url") {
+            p .whole .hint { "Stored credentials stay. A different URL needs its own, and a new webhook secret." }
+        }
     }
 }
 
@@ -79,8 +83,10 @@ fn task(values: &FormValues) -> FetchTask {
 /// The command that shows the plan.
 pub(super) fn plan(form: &Submission) -> Step {
     let input = bytes_of(serde_json::json!(task(&form.values)).to_string());
-    let step = form.step(&["git", "plan"]).option("assume-command", &stored_command(form.values.get("command")));
-    step.operands(&[form.name.as_str()]).reading(input)
+    form.step(&["git", "plan"])
+        .option("assume-command", &stored_command(form.values.get("command")))
+        .operands(&[form.name.as_str()])
+        .reading(input)
 }
 
 /// The request that connects the repository of a form.
@@ -93,12 +99,13 @@ pub(super) async fn connection(
     if let Some(view) = existing {
         visitor.confirm_replacement(view).await?;
     }
+
     Ok(ConnectRepository {
         workspace: form.workspace.clone(),
         application: form.name.clone(),
         hook_secret: hook_secret(visitor, existing, &task.url).await?,
         url: task.url,
-        // The form shows the present branch, so an empty field is a choice.
+        // The form shows the present branch, so an empty field is a deliberate choice of the main branch.
         branch: task.branch.or_else(|| Some(HEAD.to_owned())),
         folder: task.folder,
         has_previews: form.values.has("previews"),
@@ -115,16 +122,18 @@ pub(super) async fn deploy(visitor: Visitor, request: ConnectRepository, is_new:
     if connected.keeps_release {
         return Ok(Deployed { keeps_release: true, ..Deployed::default() });
     }
+
     let id = connected.view.application;
     visitor.change(&FETCH, id, &()).await?;
     let Some(failure) = await_fetch(&visitor, id).await? else {
         return Ok(Deployed::default());
     };
+
     if is_new && visitor.get(&APPLICATION, id, &NoQuery {}).await?.versions.is_empty() {
         // This deletes the application that was just created, unless it has corrections.
         visitor.change(&DISCONNECT, id, &()).await?;
     }
-    Err(Box::new(reason(&failure)))
+    Err(Box::new(fetch_failure(&failure)))
 }
 
 /// Returns the reason if the fetch of the branch has failed.
@@ -137,20 +146,28 @@ async fn await_fetch(visitor: &Visitor, id: ApplicationId) -> PageResult<Option<
         if !repository.waiting.iter().any(is_branch) {
             let last = repository.fetches.into_iter().rfind(|fetch| is_branch(&fetch.source));
             return Ok(last.and_then(|fetch| fetch.error()));
-        } else if changes.changed().await.is_err() {
+        }
+
+        if changes.changed().await.is_err() {
             return Err(invalid("the pacemaker is stopping, but the deployment continues"));
         }
     }
 }
 
 /// The reason why a commit was not deployed, with advice that fits the console.
-pub(in crate::pages) fn reason(error: &FetchError) -> CommandFailure {
-    let credentials =
-        "enter the credentials under “Private repository”, or renew them on the application's Repository tab.";
+pub(in crate::pages) fn fetch_failure(error: &FetchError) -> CommandFailure {
+    let next = if error.code == FetchError::ACCESS_REFUSED {
+        let advice =
+            "enter the credentials under “Private repository”, or renew them on the application's Repository tab.";
+        Some(advice.to_owned())
+    } else {
+        error.next.clone()
+    };
+
     CommandFailure {
         code: error.code.clone(),
         why: error.why.trim_start_matches("fatal: ").to_owned(),
-        next: (error.code == FetchError::ACCESS_REFUSED).then(|| credentials.to_owned()).or_else(|| error.next.clone()),
+        next,
         output: error.output.clone(),
         job: error.job,
         ..CommandFailure::default()
@@ -166,5 +183,6 @@ async fn hook_secret(visitor: &Visitor, existing: Option<&ApplicationView>, url:
             Ok(_) | Err(_) => {}
         }
     }
+
     session::new_secret().map(Some).map_err(|error| random_error(&error))
 }

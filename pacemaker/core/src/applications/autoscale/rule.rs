@@ -1,8 +1,8 @@
 //! Decides the quantity of a type from its measured demand.
 //!
-//! It grows as soon as instances have 110 % of their load, and shrinks only if fewer would have had at most 80 % for a
-//! whole cooldown. The gap between the two prevents oscillation. Latency says nothing about fewer instances, so the
-//! rule remembers the rate at which they last became too slow.
+//! A type grows as soon as its instances have 110 % of their load, and shrinks only if fewer instances would have had
+//! at most 80 % for a whole cooldown. The gap between the two prevents oscillation. Latency says nothing about fewer
+//! instances, so the rule remembers the rate at which the instances last became too slow.
 
 use common::time::{Span, Timestamp};
 
@@ -31,7 +31,7 @@ pub struct Demand {
     pub latency: Span,
     /// Processor use in thousandths of a core.
     pub cpu_milli: u64,
-    /// The number that its `url` has returned.
+    /// The number that the type's `url` has returned.
     pub backlog: u64,
     /// True if a node or the `url` has not answered, so the demand may be higher.
     pub is_partial: bool,
@@ -40,12 +40,27 @@ pub struct Demand {
 /// The leader's memory of one type. A new leader starts with a whole cooldown.
 #[derive(Clone, Debug, Default)]
 pub struct Scaler {
-    /// The quantity and the sleeping instances, and since when nothing has been starting.
-    steady: Option<((u32, usize), Timestamp)>,
-    /// Since when fewer instances would have been enough, and the most that were needed since.
-    low_demand: Option<(Timestamp, u32)>,
-    /// The last time that its instances were too slow.
+    /// The current period in which no instance has been starting.
+    steady: Option<SteadyPeriod>,
+    /// The current period in which fewer instances would have been enough.
+    low_demand: Option<LowDemandPeriod>,
+    /// The last time that the type's instances were too slow.
     overload: Option<Overload>,
+}
+
+/// A period in which the quantity and the number of sleeping instances have not changed.
+#[derive(Clone, Copy, Debug)]
+struct SteadyPeriod {
+    quantity: u32,
+    asleep: usize,
+    since: Timestamp,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct LowDemandPeriod {
+    since: Timestamp,
+    /// The most instances that were needed in this period.
+    peak: u32,
 }
 
 /// A demand that was too much.
@@ -54,72 +69,90 @@ struct Overload {
     /// The requests per second, and the instances that got them.
     requests: u64,
     instances: u32,
-    /// From then on, it is forgotten as soon as the demand has halved. A slow database may have caused it.
+    /// From then on, the overload is forgotten as soon as the demand has halved. A slow database may have caused it.
     expires: Timestamp,
+}
+
+/// A change of the quantity of a type.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ScalingDecision {
+    /// The quantity that the type should have.
+    pub quantity: u32,
+    /// The reason for the change.
+    pub reason: String,
 }
 
 impl Scaler {
     /// The quantity that a type should have, and why; none to leave it as it is.
-    pub fn decide(&mut self, scaled: &ScaledType, demand: Demand, now: Timestamp) -> Option<(u32, String)> {
-        let (scale, quantity) = (&scaled.scale, scaled.quantity);
+    pub fn decide(&mut self, scaled: &ScaledType, demand: Demand, now: Timestamp) -> Option<ScalingDecision> {
+        let scale = &scaled.scale;
+        let quantity = scaled.quantity;
         if quantity == 0 && scale.min > 0 {
-            // A user has stopped it.
+            // A user has stopped the type.
             return None;
         }
         if scale.clamp_quantity(quantity) != quantity {
-            return Some((scale.clamp_quantity(quantity), "it was outside of this range".to_owned()));
+            let reason = "it was outside of this range".to_owned();
+            return Some(ScalingDecision { quantity: scale.clamp_quantity(quantity), reason });
         }
-        let since =
-            self.steady.filter(|(known, _)| *known == (quantity, scaled.asleep)).map_or(now, |(_, since)| since);
-        self.steady = (scaled.running >= quantity).then_some(((quantity, scaled.asleep), since));
+
+        let since = self
+            .steady
+            .filter(|period| period.quantity == quantity && period.asleep == scaled.asleep)
+            .map_or(now, |period| period.since);
+        self.steady = (scaled.running >= quantity).then_some(SteadyPeriod { quantity, asleep: scaled.asleep, since });
         // Starting processes use the processor, and requests wait for them.
         let is_steady = self.steady.is_some() && now.since(since) > WINDOW;
-        let needed_at = |percent| {
-            needed_quantity(
-                scaled,
-                Demand { cpu_milli: if is_steady { demand.cpu_milli } else { 0 }, ..demand },
-                percent,
-            )
-        };
+        let steady_demand = Demand { cpu_milli: if is_steady { demand.cpu_milli } else { 0 }, ..demand };
         let is_slow = is_slow(scaled, demand);
-        let (mut wanted, mut reason) = needed_at(FULL_PERCENT);
-        if is_slow && is_steady {
+        let is_overloaded = is_slow && is_steady;
+
+        let (mut wanted, mut reason) = needed_quantity(scaled, steady_demand, FULL_PERCENT);
+        if is_overloaded {
             let expires = now.after(Span(scale.cooldown.0.saturating_mul(OVERLOAD_COOLDOWNS)));
             self.overload = Some(Overload { requests: demand.requests, instances: quantity, expires });
             let increased = quantity.saturating_add(quantity.div_ceil(2));
             if increased > wanted {
-                (wanted, reason) = (increased, format!("5 % of its requests took {} or longer", demand.latency));
+                wanted = increased;
+                reason = format!("5 % of its requests took {} or longer", demand.latency);
             }
         }
-        if is_slow && is_steady || needed_at(GROW_PERCENT).0 > quantity {
+        if is_overloaded || needed_quantity(scaled, steady_demand, GROW_PERCENT).0 > quantity {
             self.low_demand = None;
-            return Some((wanted, reason));
+            return Some(ScalingDecision { quantity: wanted, reason });
         }
+
         self.overload.take_if(|last| now > last.expires && demand.requests < last.requests / 2);
         let for_latency = self.overload.map_or(0, |last| {
             instances_for(demand.requests.saturating_mul(last.instances.into()), last.requests, SHRINK_PERCENT)
         });
         let enough = needed_quantity(scaled, demand, SHRINK_PERCENT).0.max(for_latency).max(scale.min);
-        self.shrink(scaled, (enough < quantity && !is_slow && !demand.is_partial).then_some(enough), now)
+        let may_shrink = enough < quantity && !is_slow && !demand.is_partial;
+        self.shrink(scaled, may_shrink.then_some(enough), now)
     }
 
     /// Takes a step down if fewer instances have been `enough` for a whole cooldown.
-    fn shrink(&mut self, scaled: &ScaledType, enough: Option<u32>, now: Timestamp) -> Option<(u32, String)> {
-        let (since, peak) = self.low_demand.take().unwrap_or((now, 0));
-        let (peak, cooldown) = (peak.max(enough?), scaled.scale.cooldown);
+    fn shrink(&mut self, scaled: &ScaledType, enough: Option<u32>, now: Timestamp) -> Option<ScalingDecision> {
+        let LowDemandPeriod { since, peak } = self.low_demand.take().unwrap_or(LowDemandPeriod { since: now, peak: 0 });
+        let peak = peak.max(enough?);
+        let cooldown = scaled.scale.cooldown;
         if now.since(since) < cooldown {
-            self.low_demand = Some((since, peak));
+            self.low_demand = Some(LowDemandPeriod { since, peak });
             return None;
         }
+
         let step = scaled.quantity.div_ceil(SHRINK_DIVISOR);
-        Some((peak.max(scaled.quantity.saturating_sub(step)), format!("{peak} would have been enough for {cooldown}")))
+        Some(ScalingDecision {
+            quantity: peak.max(scaled.quantity.saturating_sub(step)),
+            reason: format!("{peak} would have been enough for {cooldown}"),
+        })
     }
 }
 
 /// True if requests are slow and overlap. More instances would not help a single slow request.
 fn is_slow(scaled: &ScaledType, demand: Demand) -> bool {
     let overlap = demand.requests.saturating_mul(demand.latency.0) / 1000;
-    scaled.scale.latency.is_some_and(|peak| demand.latency > peak) && overlap > u64::from(scaled.running)
+    scaled.scale.latency.is_some_and(|limit| demand.latency > limit) && overlap > u64::from(scaled.running)
 }
 
 /// The instances for a demand if each gets this share of its load, and the measurement that decides.
@@ -135,9 +168,12 @@ fn needed_quantity(scaled: &ScaledType, demand: Demand, percent: u64) -> (u32, S
             format!("{} tasks were waiting", demand.backlog),
         ),
     ];
-    let needs =
-        loads.into_iter().filter_map(|(load, total, reason)| Some((instances_for(total, load?, percent), reason)));
-    needs.max().unwrap_or_default()
+
+    loads
+        .into_iter()
+        .filter_map(|(load, total, reason)| Some((instances_for(total, load?, percent), reason)))
+        .max()
+        .unwrap_or_default()
 }
 
 fn instances_for(total: u64, load: u64, percent: u64) -> u32 {

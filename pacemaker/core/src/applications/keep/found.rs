@@ -36,14 +36,16 @@ impl LogCommand for KeepFoundData {
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
-        let due = change.state.due_search(self.job);
-        let (step, _) = due.ok_or_else(|| stale("the job has already continued"))?;
+        let (step, _) = change.state.due_search(self.job).ok_or_else(|| stale("the job has already continued"))?;
+
         for (id, node, _) in self.results.iter().filter(|(.., paths)| paths.is_none()) {
             let text = format!(
-                "could not search instance {id} for databases and keys, because node {node} did not answer: `pm keep` brings missing files back"
+                "could not search instance {id} for databases and keys, because node {node} did not answer: \
+                 `pm keep` brings missing files back"
             );
             change.add_findings(self.job, &[PlanItem::warning(text)]);
         }
+
         change.keep_found_data(self);
         change.begin_step(self.job, step);
         change.touch_job(self.job);
@@ -51,33 +53,46 @@ impl LogCommand for KeepFoundData {
     }
 }
 
+/// The data that a switch to another version begins to keep.
+pub(crate) struct FoundData {
+    /// The paths that were not kept before.
+    pub(crate) paths: Vec<KeptPath>,
+    /// The next version, with these paths.
+    pub(crate) version: Version,
+    /// The instances that have the files.
+    pub(crate) writers: Vec<SearchResult>,
+}
+
 impl State {
     /// The jobs that wait for a [search](Self::due_search).
     pub fn due_searches(&self) -> impl Iterator<Item = JobId> {
-        let jobs = self.applications.values().filter_map(|own| own.job);
-        jobs.filter(|job| self.due_search(*job).is_some())
+        self.applications
+            .values()
+            .filter_map(|application| application.job)
+            .filter(|job| self.due_search(*job).is_some())
     }
 
     /// The step of a job that waits for a search for data, and the instances to search.
     pub fn due_search(&self, id: JobId) -> Option<(StepName, Vec<(InstanceId, NodeId)>)> {
         let record = self.jobs.get(&id)?;
-        let (job, step) = (&record.job, record.step()?);
-        let is_ahead = |name: &StepName| {
-            let mut steps = job.steps.iter();
-            steps.any(|step| step.name == *name && step.started.is_none())
-        };
-        let needed = [step, StepName::Place, StepName::Promote];
+        let job = &record.job;
+        let step = record.step()?;
+
         let application = self.applications.get(&job.application)?;
         let current = application.current_version()?;
         let next = application.versions.get(&job.version_number)?;
+
+        let is_ahead = |name: &StepName| job.steps.iter().any(|step| step.name == *name && step.started.is_none());
+        let needed_steps = [step, StepName::Place, StepName::Promote];
         let is_due = matches!(step, StepName::Release | StepName::Place)
-            && needed.iter().all(is_ahead)
+            && needed_steps.iter().all(is_ahead)
             && self.supports(Feature::FoundData)
             && current.spec.has_current_plan();
         is_due.then(|| (step, self.last_instances(application, current, next)))
     }
 
-    /// The only instance of each type that `next` replaces, or its last one if it has none now. `web` comes first.
+    /// The only instance of each type that `next` replaces, or the type's last instance if it has none now. `web` comes
+    /// first.
     pub(crate) fn last_instances(
         &self,
         application: &Application,
@@ -88,17 +103,25 @@ impl State {
         let mut names = Vec::from_iter(current.types().map(|spec| &spec.name));
         names.retain(|name| current.quantity(name) <= 1 && !untouched.contains(*name));
         names.sort_by_key(|name| name.as_str() != "web");
-        let last = names.into_iter().filter_map(|name| {
-            let placed = self.instances_of(current);
-            let placed = placed.filter(|own| own.instance_type == *name);
-            // While an instance moves, the older one has the data.
-            let placed = placed.min_by_key(|own| (!own.assigned, own.id));
-            let mut gone = application.gone.iter();
-            let gone = gone.rfind(|own| own.version == current.number && own.instance_type == *name);
-            let gone = gone.map(|own| (own.id, own.node));
-            placed.map(|own| (own.id, own.node)).or(gone)
-        });
-        last.filter(|(_, node)| !self.is_silent(*node)).collect()
+
+        names
+            .into_iter()
+            .filter_map(|name| {
+                // While an instance moves, the older instance has the data.
+                let placed = self
+                    .instances_of(current)
+                    .filter(|instance| instance.instance_type == *name)
+                    .min_by_key(|instance| (!instance.assigned, instance.id))
+                    .map(|instance| (instance.id, instance.node));
+                let gone = application
+                    .gone
+                    .iter()
+                    .rfind(|instance| instance.version == current.number && instance.instance_type == *name)
+                    .map(|instance| (instance.id, instance.node));
+                placed.or(gone)
+            })
+            .filter(|(_, node)| !self.is_silent(*node))
+            .collect()
     }
 
     /// The paths that a switch to `next` begins to keep, that version with these paths, and the instances that have the
@@ -108,22 +131,30 @@ impl State {
         application: &Application,
         next: &Version,
         mut writers: Vec<SearchResult>,
-    ) -> Option<(Vec<KeptPath>, Version, Vec<SearchResult>)> {
+    ) -> Option<FoundData> {
         let is_replaced = application.current != Some(next.number);
         let is_guessed = application.current_version()?.spec.has_current_plan();
+        if !is_replaced || !is_guessed {
+            return None;
+        }
+
         writers.retain(|(.., paths)| paths.as_ref().is_some_and(|paths| !paths.is_empty()));
         let (_, node, _) = *writers.first()?;
-        writers.retain(|(_, own, _)| is_replaced && is_guessed && *own == node);
+        writers.retain(|(_, writer_node, _)| *writer_node == node);
+
         let mut version = next.clone();
         version.credentials = Some(version.service_credentials());
+
         let mut paths = Vec::new();
         for path in writers.iter().flat_map(|(.., paths)| paths).flatten() {
+            let text = path.to_string();
             // If only an earlier release has the path, a user has chosen to stop keeping it.
-            let mut releases = application.versions.values();
-            let (text, mut changed) = (path.to_string(), version.clone());
-            if !releases.any(|release| !release.is_untried && release.spec.persists(&text))
+            let was_kept =
+                application.versions.values().any(|release| !release.is_untried && release.spec.persists(&text));
+            let mut changed = version.clone();
+            if !was_kept
                 && !version.spec.persists(&text)
-                && !version.spec.keep.iter().any(|kept| path.hides(kept))
+                && !version.spec.keep.iter().any(|kept_path| path.hides(kept_path))
                 && changed.add_kept_paths(std::slice::from_ref(path))
                 && changed.spec.persists(&text)
             {
@@ -131,14 +162,15 @@ impl State {
                 paths.push(path.clone());
             }
         }
-        let mut bound = application.clone();
-        bound.check_names(&version.spec.services).ok()?;
-        bound.check_keep(&version).ok()?;
+
+        let mut bound_application = application.clone();
+        bound_application.check_names(&version.spec.services).ok()?;
+        bound_application.check_keep(&version).ok()?;
         // A version that already has directories stays on their node.
-        let pinned = next.directories().next().and(bound.data_node);
-        let binding = self.bind_to_written_files(&mut bound, &mut version, pinned.or(Some(node)));
-        let may_keep = binding.is_ok() && bound.data_node == Some(node);
-        (may_keep && !paths.is_empty()).then_some((paths, version, writers))
+        let pinned_node = next.directories().next().and(bound_application.data_node);
+        let binding = self.bind_to_written_files(&mut bound_application, &mut version, pinned_node.or(Some(node)));
+        let may_keep = binding.is_ok() && bound_application.data_node == Some(node);
+        (may_keep && !paths.is_empty()).then_some(FoundData { paths, version, writers })
     }
 }
 
@@ -148,23 +180,27 @@ impl Transition<'_> {
         let target = self.state.jobs.get(job)?.target();
         let application = self.state.applications.get(&target.application)?;
         let next = application.versions.get(&target.version)?;
-        let (paths, version, writers) = self.state.found_data(application, next, results.clone())?;
+        let FoundData { paths, version, writers } = self.state.found_data(application, next, results.clone())?;
         let (preferred, node, _) = *writers.first()?;
         let has_choice = writers.len() > 1;
-        let found = keep::describe_found(&paths, &[]);
-        let notice = PlanItem::notice(format!("{found}; from now on, {}", keep::COST_NOTICE));
+
+        let description = keep::describe_found(&paths, &[]);
+        let notice = PlanItem::notice(format!("{description}; from now on, {}", keep::COST_NOTICE));
         self.add_findings(*job, &[notice]);
+
         // The steps of a new version begin the carry-over as late as possible. Any other version needs it now.
         let is_new = version.is_untried && version.instances.is_empty();
         let application = self.application(target.application)?;
-        application.keep.retain(|known| !known.is_in(&paths));
+        application.keep.retain(|kept_path| !kept_path.is_in(&paths));
         application.keep.extend(paths.iter().cloned());
+
         let carry_over = &mut application.carry_over;
-        if has_choice && carry_over.preferred.unzip().0 != Some(target.version) {
+        if has_choice && carry_over.preferred.is_none_or(|(version, _)| version != target.version) {
             carry_over.preferred = Some((target.version, preferred));
         }
         carry_over.stopping.extend(&version.instances);
         application.versions.insert(target.version, version);
+
         self.bind(target.application, Some(node));
         self.remember_services(target);
         if !is_new {

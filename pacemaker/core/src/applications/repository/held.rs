@@ -19,7 +19,8 @@ impl State {
         if repository.wanted.contains_key(&BRANCH) {
             return None;
         }
-        let name = self.typed(application.id);
+
+        let name = self.application_argument(application.id);
         unreadable(repository, &name)
             .or_else(|| held_back(application, repository, &name))
             .or_else(|| failed_deployment(application, repository, &name))
@@ -42,6 +43,7 @@ fn unreadable(repository: &Repository, name: &str) -> Option<HeldCommit> {
         next = format!("`pm repository fetch {name}` tries to deploy now, without checks");
         HoldCause::Unreadable
     };
+
     Some(HeldCommit { commit: None, cause, reason, next: Some(next) })
 }
 
@@ -55,6 +57,7 @@ fn held_back(application: &Application, repository: &Repository, name: &str) -> 
     if application.is_live(&commit) {
         return None;
     }
+
     let mut next = format!("`pm repository fetch {name}` deploys it anyway");
     let (cause, reason) = match verdict {
         Verdict::Wait(names) if names.is_empty() => (Waiting, "is waiting for its first check".to_owned()),
@@ -78,20 +81,24 @@ fn held_back(application: &Application, repository: &Repository, name: &str) -> 
         }
         Verdict::Deploy => (FailedDeployment, "could not be deployed".to_owned()),
     };
+
     Some(HeldCommit { reason: format!("commit {commit:.7} {reason}"), commit: Some(commit), cause, next: Some(next) })
 }
 
 fn failed_deployment(application: &Application, repository: &Repository, name: &str) -> Option<HeldCommit> {
-    let (error, head) = (repository.last_error()?, repository.watch.head.as_ref());
+    let error = repository.last_error()?;
+    let head = repository.watch.head.as_ref();
     if head.is_some_and(|head| application.is_live(&head.commit)) {
         return None;
     }
+
     let outcome = if error.code == ProblemCode::ApprovalRequired.as_str() {
         "needs an approval, and then `pm repository fetch`"
     } else {
         "failed"
     };
     let reason = error.why.lines().next().unwrap_or_default();
+
     Some(HeldCommit {
         commit: head.map(|head| head.commit.clone()),
         cause: HoldCause::FailedDeployment,
@@ -105,12 +112,18 @@ fn connect_command(repository: &Repository, name: &str, url: &str) -> String {
     let mut command = format!("pm repository connect {name} {}", quoted(url));
     let folder = &repository.folder;
     for (flag, value) in [("dir", &folder.directory), ("manifest", &folder.manifest)] {
-        let value = value.as_deref().map(quoted);
-        command.extend(value.map(|value| format!(" --{flag}={value}")));
+        if let Some(value) = value.as_deref().map(quoted) {
+            command += &format!(" --{flag}={value}");
+        }
     }
-    let must_repeat = url != repository.url && repository.watch.waits_for_checks;
-    command.extend(must_repeat.then_some(" --wait-for-checks"));
-    command.extend(repository.has_previews.then_some(" --pull-requests"));
+
+    if url != repository.url && repository.watch.waits_for_checks {
+        command += " --wait-for-checks";
+    }
+    if repository.has_previews {
+        command += " --pull-requests";
+    }
+
     command
 }
 
@@ -119,9 +132,12 @@ impl Application {
     pub(super) fn deployed_commit(&self) -> Option<DeployedCommit> {
         let repository = self.repository.as_ref()?;
         repository.watch.deployed.clone().or_else(|| {
-            let fetches = repository.fetches.iter().rev();
-            let mut fetches = fetches.filter(|fetch| fetch.pull_request == BRANCH);
-            fetches.find_map(|fetch| self.deployed_by(&fetch.fetched))
+            repository
+                .fetches
+                .iter()
+                .rev()
+                .filter(|fetch| fetch.pull_request == BRANCH)
+                .find_map(|fetch| self.deployed_by(&fetch.fetched))
         })
     }
 
@@ -135,17 +151,24 @@ impl Application {
 
     /// True if the live release was built from this commit, or has the same files in the application's folder.
     pub(super) fn is_live(&self, commit: &str) -> bool {
-        self.current_version().is_some_and(|live| {
-            let (revision, deployed) = (live.revision.as_ref(), self.deployed_commit());
-            revision.is_some_and(|revision| revision.commit == commit && !revision.is_changed)
-                || deployed.is_some_and(|last| last.commit == commit && last.release == live.revision)
-        })
+        let Some(live) = self.current_version() else {
+            return false;
+        };
+
+        let is_built_from_commit =
+            live.revision.as_ref().is_some_and(|revision| revision.commit == commit && !revision.is_changed);
+        let has_same_files =
+            self.deployed_commit().is_some_and(|last| last.commit == commit && last.release == live.revision);
+        is_built_from_commit || has_same_files
     }
 
     /// True if a rollback or a manual deployment has replaced what the branch last deployed.
     pub fn is_branch_replaced(&self) -> bool {
+        if self.repository.is_none() || self.current.is_none() {
+            return false;
+        }
+
         match self.deployed_commit() {
-            _ if self.repository.is_none() || self.current.is_none() => false,
             Some(last) => !self.is_live(&last.commit),
             None => self.previous > self.current,
         }
@@ -153,9 +176,12 @@ impl Application {
 
     /// True if deploying this commit again would undo a rollback or a manual deployment.
     pub(super) fn is_overruled(&self, commit: &str) -> bool {
-        let versions = self.versions.values();
-        let retreated = versions.filter(|version| version.retreat.is_some());
-        let mut retreated = retreated.filter_map(|version| version.revision.as_ref());
-        self.is_branch_replaced() || retreated.any(|revision| revision.commit == commit)
+        let was_rolled_back = self
+            .versions
+            .values()
+            .filter(|version| version.auto_rollback_reason.is_some())
+            .filter_map(|version| version.revision.as_ref())
+            .any(|revision| revision.commit == commit);
+        self.is_branch_replaced() || was_rolled_back
     }
 }

@@ -3,17 +3,21 @@
 use common::application::InstanceTypeSpec;
 use common::rules::{ErrorPage, Guard, Restrictions, RouteRules};
 
-use crate::applications::domains::answers;
+use crate::applications::domains::type_that_answers;
 use crate::records::applications::Application;
 use crate::state::State;
 
 impl State {
     /// The rules of every route to a type.
     pub(super) fn route_rules(&self, application: &Application, instance_type: &InstanceTypeSpec) -> RouteRules {
-        let pages = application.rules.error_pages.iter();
         RouteRules {
             restrictions: self.restrictions(application, instance_type),
-            pages: pages.map(|(status, page)| ErrorPage { status: *status, page: page.clone() }).collect(),
+            pages: application
+                .rules
+                .error_pages
+                .iter()
+                .map(|(status, page)| ErrorPage { status: *status, page: page.clone() })
+                .collect(),
             forwarding: instance_type.rules.forwarding.clone(),
             ..RouteRules::default()
         }
@@ -21,16 +25,20 @@ impl State {
 
     fn restrictions(&self, application: &Application, instance_type: &InstanceTypeSpec) -> Restrictions {
         // Other releases have the same data, so their hostnames must not be a way around the current manifest.
-        let current = application.current_version().and_then(|version| {
-            let renamed = || version.instance_type(answers(version, &instance_type.name)?);
+        let current_type = application.current_version().and_then(|version| {
+            let renamed = || version.instance_type(type_that_answers(version, &instance_type.name)?);
             version.instance_type(&instance_type.name).or_else(renamed)
         });
-        let (own_rules, current) = (&instance_type.rules, &current.unwrap_or(instance_type).rules);
+        let manifest_rules = &instance_type.rules;
+        let current_rules = &current_type.unwrap_or(instance_type).rules;
         let access = &application.rules.access;
-        let mut networks = vec![access.networks.clone(), own_rules.networks.clone(), current.networks.clone()];
+
+        let mut networks =
+            vec![access.networks.clone(), manifest_rules.networks.clone(), current_rules.networks.clone()];
         networks.retain(|list| !list.is_empty());
         networks.dedup();
-        let has_login = access.login || own_rules.login || current.login;
+
+        let has_login = access.login || manifest_rules.login || current_rules.login;
         let guard = (has_login || !access.passwords.is_empty()).then(|| Guard {
             application: application.id,
             passwords: access.passwords.clone(),
@@ -39,6 +47,7 @@ impl State {
             open_paths: access.open_paths.clone(),
             preflights: access.preflights,
         });
+
         Restrictions {
             networks,
             blocked: access.blocked.clone(),
@@ -49,7 +58,7 @@ impl State {
 }
 
 /// True if the backends of both routes expect their requests in the same form.
-pub(super) fn same_forwarding(one: &RouteRules, other: &RouteRules) -> bool {
-    one.forwarding.protocol == other.forwarding.protocol
-        && (&one.strip, &one.link, one.tcp) == (&other.strip, &other.link, other.tcp)
+pub(super) fn same_forwarding(left: &RouteRules, right: &RouteRules) -> bool {
+    left.forwarding.protocol == right.forwarding.protocol
+        && (&left.strip, &left.link, left.tcp) == (&right.strip, &right.link, right.tcp)
 }

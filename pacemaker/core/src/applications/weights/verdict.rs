@@ -1,7 +1,7 @@
 //! The rule that decides whether a release with a weight is worse than the current one.
 //!
-//! It must be twice as bad, and by a margin that visitors notice. So chance alone rarely rolls a release back, and
-//! neither does a failing database, which affects both.
+//! The release must be twice as bad, and by a margin that visitors notice. So chance alone rarely rolls a release back,
+//! and neither does a failing database, which affects both releases.
 
 use common::api::statistics::Point;
 use common::time::Span;
@@ -28,7 +28,9 @@ pub fn regression(new: &Point, current: &Point) -> Option<String> {
             new.errors, new.requests, current.errors, current.requests
         ));
     }
-    (new.requests >= LATENCY_REQUESTS_MIN && is_worse(new, current, p95_ms, LATENCY_MARGIN_MS)).then(|| {
+
+    let is_slower = new.requests >= LATENCY_REQUESTS_MIN && is_worse(new, current, p95_ms, LATENCY_MARGIN_MS);
+    is_slower.then(|| {
         format!(
             "the 95th percentile of its {} requests took {}ms, compared with {}ms for the current release",
             new.requests,

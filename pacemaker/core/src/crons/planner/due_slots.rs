@@ -20,27 +20,28 @@ struct DueCron<'a> {
 }
 
 impl<'a> CronPlanBuilder<'a> {
-    /// Examines an application's crons, and decides about those that are due: first those that replace their own runs,
-    /// then those that have waited longest.
+    /// Examines an application's crons, and decides about the due crons. Crons that replace their own runs come first,
+    /// and then the crons that have waited longest.
     pub(super) fn decide_application(&mut self, application: &'a Application) -> Alarm {
         let mut alarm = Alarm { is_due: false, next: None };
-        let version = application.crons_version;
-        let version = version.and_then(|number| application.versions.get(&number));
-        let mut all_due = Vec::new();
+        let mut due_crons = Vec::new();
+
+        let version = application.crons_version.and_then(|number| application.versions.get(&number));
         let specs = version.map(|version| cron_specs(application, version));
         for (cron, spec) in specs.into_iter().flatten() {
-            let record = application.crons.get(&cron);
-            let Some(record) = record.filter(|record| !record.suspended) else {
+            let Some(record) = application.crons.get(&cron).filter(|record| !record.suspended) else {
                 continue;
             };
             let Some(policy) = record.policy else {
                 continue;
             };
+
             if self.is_over_budget() {
                 self.is_partial = true;
                 alarm.is_due = true;
                 break;
             }
+
             if record.is_ahead_of(self.wall) {
                 alarm.is_due = true;
                 if !self.is_full() {
@@ -53,6 +54,7 @@ impl<'a> CronPlanBuilder<'a> {
                 }
                 continue;
             }
+
             let mut next = |after| {
                 self.checks = self.checks.saturating_add(1);
                 spec.runspec.next_after(after, &spec.timezone)
@@ -64,26 +66,30 @@ impl<'a> CronPlanBuilder<'a> {
                 alarm.next = alarm.next.into_iter().chain([first]).min();
                 continue;
             }
-            all_due.push(DueCron { application, cron, record, policy, slots: due(record, first, self.wall, next) });
+            due_crons.push(DueCron { application, cron, record, policy, slots: due(record, first, self.wall, next) });
         }
-        alarm.is_due |= !all_due.is_empty();
-        all_due.sort_by_key(|due| (due.policy.overlap != Overlap::Replace, due.record.considered));
-        for due in all_due {
+
+        alarm.is_due |= !due_crons.is_empty();
+        due_crons.sort_by_key(|due| (due.policy.overlap != Overlap::Replace, due.record.considered));
+        for due in due_crons {
             if self.is_full() {
                 self.is_partial = true;
                 break;
             }
             self.decide_slots(&due);
         }
+
         alarm
     }
 
     /// Decides about the slots of one cron. The newest may have to wait for capacity.
     fn decide_slots(&mut self, due: &DueCron<'_>) {
-        let (application, cron) = (due.application.id, &due.cron);
+        let application = due.application.id;
+        let cron = &due.cron;
         let newest = due.slots.newest;
-        let is_run = !self.is_late(application, newest) || due.policy.missed == MissedPolicy::Once;
-        let missed = if is_run { due.slots.older } else { Some(MissedSlots::extend(due.slots.older, newest)) };
+        let should_run = !self.is_late(application, newest) || due.policy.missed == MissedPolicy::Once;
+        let missed = if should_run { due.slots.older } else { Some(MissedSlots::extend(due.slots.older, newest)) };
+
         let mut after = due.record.considered;
         if let Some(missed) = missed {
             self.decisions.push(CronDecision::Miss {
@@ -97,33 +103,25 @@ impl<'a> CronPlanBuilder<'a> {
             });
             after = missed.last;
         }
-        if !is_run {
+        if !should_run {
             return;
         }
-        let reason = match (due.record.is_taken(self.wall), due.policy.overlap) {
-            (true, Overlap::Allow) => Some(SkipReason::TooMany),
-            (true, Overlap::Forbid | Overlap::Replace) => Some(SkipReason::Overlap),
-            (false, _) => None,
+
+        let skip = |reason| CronDecision::Skip { application, cron: cron.clone(), after, scheduled: newest, reason };
+        if due.record.blocks_new_run(self.wall) {
+            self.decisions.push(skip(match due.policy.overlap {
+                Overlap::Allow => SkipReason::TooMany,
+                Overlap::Forbid | Overlap::Replace => SkipReason::Overlap,
+            }));
+            return;
+        }
+        let Some(version) = due.application.current else {
+            self.decisions.push(skip(SkipReason::NoCurrentVersion));
+            return;
         };
-        match (reason, due.application.current) {
-            (None, Some(version)) => {
-                if self.may_fire(due) {
-                    self.begin(CronDecision::Fire {
-                        application,
-                        cron: cron.clone(),
-                        version,
-                        after,
-                        scheduled: newest,
-                    });
-                }
-            }
-            (reason, _) => self.decisions.push(CronDecision::Skip {
-                application,
-                cron: cron.clone(),
-                after,
-                scheduled: newest,
-                reason: reason.unwrap_or(SkipReason::NoCurrentVersion),
-            }),
+
+        if self.may_fire(due) {
+            self.begin(CronDecision::Fire { application, cron: cron.clone(), version, after, scheduled: newest });
         }
     }
 
@@ -138,6 +136,7 @@ impl<'a> CronPlanBuilder<'a> {
             self.record_shortage(due.application.id);
             return false;
         }
+
         self.take_capacity(due.application.id, replaced.running)
     }
 }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use common::id::{NodeId, RunId};
 use common::time::Timestamp;
 
-use super::{CronPlanBuilder, CronPlanner};
+use super::{CronPlanBuilder, CronPlanner, Suspect};
 use crate::records::crons::{CronDecision, CronRun};
 use crate::state::State;
 
@@ -17,32 +17,37 @@ impl CronPlanner {
     pub(super) fn give_up_lost(
         &mut self,
         new_plan: &mut CronPlanBuilder<'_>,
-        me: NodeId,
+        leader: NodeId,
         dead_nodes: &BTreeSet<NodeId>,
     ) {
-        let (state, wall) = (new_plan.state, new_plan.wall);
+        let state = new_plan.state;
+        let wall = new_plan.wall;
         let orphans: Vec<(RunId, u32)> = dead_nodes
             .iter()
-            .filter(|node| **node != me)
+            .filter(|node| **node != leader)
             .flat_map(|node| state.cron_runs_of(*node))
             .map(|run| (run.id, run.attempts))
             .collect();
+
         let mut suspects = BTreeMap::new();
         let overdue = ..=(wall, RunId(u64::MAX));
         for (_, id) in state.cron_index.deadlines.range(overdue) {
             let Some(run) = state.cron_runs.get(id) else {
                 continue;
             };
-            let known = self.suspects.get(id).filter(|known| known.0 == run.attempts);
-            let since = known.map_or(wall, |(_, since)| wall.min(*since));
-            suspects.insert(*id, (run.attempts, since));
+            let earlier = self.suspects.get(id).filter(|suspect| suspect.attempt == run.attempts);
+            let since = earlier.map_or(wall, |suspect| wall.min(suspect.since));
+            suspects.insert(*id, Suspect { attempt: run.attempts, since });
         }
         self.suspects = suspects;
-        let lost = self.suspects.iter().filter(|(id, (_, since))| {
-            let run = state.cron_runs.get(id);
-            run.is_some_and(|run| wall.since(*since) >= run.timeout)
-        });
-        let lost = lost.map(|(id, (attempt, _))| (*id, *attempt));
+
+        let lost = self
+            .suspects
+            .iter()
+            .filter(|&(id, suspect)| {
+                state.cron_runs.get(id).is_some_and(|run| wall.since(suspect.since) >= run.timeout)
+            })
+            .map(|(id, suspect)| (*id, suspect.attempt));
         for (run, attempt) in orphans.into_iter().chain(lost) {
             if new_plan.is_full() {
                 new_plan.is_partial = true;
@@ -52,19 +57,23 @@ impl CronPlanner {
         }
     }
 
-    /// Corrects runs with times ahead of the wall clock, which are at the end of its index.
+    /// Corrects runs with times ahead of the wall clock. Such runs are at the end of the index of runs.
     pub(super) fn rewind_runs(new_plan: &mut CronPlanBuilder<'_>) {
         let index = &new_plan.state.cron_index;
-        let last_claims = index.claims.values().filter_map(|claims| claims.last());
-        let ahead: Vec<&CronRun> = last_claims
+        let ahead: Vec<&CronRun> = index
+            .claims
+            .values()
+            .filter_map(|claims| claims.last())
             .chain(index.deadlines.last())
             .filter_map(|(_, run)| new_plan.state.cron_runs.get(run))
             .filter(|run| run.is_ahead_of(new_plan.wall))
             .collect();
+
         for run in ahead {
-            let application = new_plan.state.applications.get(&run.application);
-            let record = application.and_then(|application| application.crons.get(&run.cron));
-            if let Some(record) = record.filter(|_| !new_plan.is_full()) {
+            if !new_plan.is_full()
+                && let Some(application) = new_plan.state.applications.get(&run.application)
+                && let Some(record) = application.crons.get(&run.cron)
+            {
                 new_plan.decisions.push(CronDecision::Rewind {
                     application: run.application,
                     cron: run.cron.clone(),
@@ -87,9 +96,9 @@ impl CronPlanner {
                 let Some(run) = state.cron_runs.get(id) else {
                     continue;
                 };
+
                 if run.due().is_some_and(|due| new_plan.is_late(*application, due)) {
-                    let (run, attempt) = (*id, run.attempts);
-                    new_plan.decisions.push(CronDecision::Lose { run, attempt });
+                    new_plan.decisions.push(CronDecision::Lose { run: *id, attempt: run.attempts });
                     continue;
                 }
                 if !state.may_claim_cron_run(run, new_plan.wall) {
@@ -99,6 +108,7 @@ impl CronPlanner {
                 if !new_plan.take_capacity(*application, 0) {
                     break;
                 }
+
                 new_plan.begin(CronDecision::Claim { run: *id });
             }
         }
@@ -108,14 +118,15 @@ impl CronPlanner {
     pub(crate) fn next_of_runs(&self, state: &State, wall: Timestamp) -> Option<Timestamp> {
         let later = (Timestamp(wall.0.saturating_add(1)), RunId(0));
         let index = &state.cron_index;
-        let claims = index.claims.values();
-        let claims = claims.filter_map(|claims| claims.range(later..).next());
+        let claims = index.claims.values().filter_map(|claims| claims.range(later..).next());
         let overdue = index.deadlines.range(later..).next();
         let alarms = claims.chain(overdue).map(|(at, _)| *at);
-        let suspects = self.suspects.iter().filter_map(|(id, (_, since))| {
+
+        let suspects = self.suspects.iter().filter_map(|(id, suspect)| {
             let run = state.cron_runs.get(id)?;
-            Some(since.after(run.timeout))
+            Some(suspect.since.after(run.timeout))
         });
+
         alarms.chain(suspects).min()
     }
 }

@@ -13,7 +13,7 @@ use crate::records::backups::archives::Archive;
 use crate::services::servers::ServerState;
 use crate::state::State;
 
-/// The age of a server at which its archive begins. Before, it is usually busy with migrations or an import.
+/// The age of a server at which its archive begins. A younger server is usually busy with migrations or an import.
 const FIRST_BASE_AFTER: Span = Span::seconds(5 * 60);
 /// The shortest time between two base backups, unless a chain reaches its limits.
 const BASE_INTERVAL: Span = Span::seconds(24 * 60 * 60);
@@ -38,24 +38,28 @@ pub enum ArchiveGoal {
 impl State {
     /// The services that have a managed PostgreSQL server.
     pub fn archived_services(&self) -> Vec<(ApplicationId, ServiceName)> {
-        let servers = self.applications.values();
-        let served = servers.filter_map(|server| server.serves.as_ref());
-        let archived = served.filter(|one| self.has_archive(one.application, &one.service));
-        archived.map(|one| (one.application, one.service.clone())).collect()
+        self.applications
+            .values()
+            .filter_map(|server| server.serves.as_ref())
+            .filter(|served| self.is_managed_postgres(served.application, &served.service))
+            .map(|served| (served.application, served.service.clone()))
+            .collect()
     }
 
     /// The managed server of a service, if it is a PostgreSQL.
     pub fn postgres_server(&self, application: ApplicationId, service: &ServiceName) -> Option<ApplicationId> {
         let server = self.server_of(application, service)?;
-        self.has_archive(application, service).then_some(server.id)
+        self.is_managed_postgres(application, service).then_some(server.id)
     }
 
-    /// True for a service that has a managed PostgreSQL server.
-    pub(crate) fn has_archive(&self, application: ApplicationId, service: &ServiceName) -> bool {
-        let owner = self.applications.get(&application);
-        let mut services = owner.into_iter().flat_map(|owner| &owner.services);
-        let spec = services.find(|one| one.name == *service);
-        let kind = spec.and_then(|spec| self.kind_of(application, spec));
+    /// True for a service that has a managed PostgreSQL server. Always false until all pacemakers support archives.
+    pub(crate) fn is_managed_postgres(&self, application: ApplicationId, service: &ServiceName) -> bool {
+        let Some(owner) = self.applications.get(&application) else {
+            return false;
+        };
+        let kind =
+            owner.services.iter().find(|spec| spec.name == *service).and_then(|spec| self.kind_of(application, spec));
+
         self.supports(Feature::Archives)
             && self.server_of(application, service).is_some()
             && kind.is_some_and(|kind| kind.as_str() == POSTGRES)
@@ -68,20 +72,21 @@ impl State {
         service: &ServiceName,
         now: Timestamp,
     ) -> Option<ArchiveGoal> {
-        if !self.has_archive(application, service) {
+        if !self.is_managed_postgres(application, service) {
             return None;
         }
         let owner = self.applications.get(&application)?;
         let server = self.server_of(application, service)?;
         let backups = owner.backups.get(service);
-        let mut versions = server.versions.values();
-        let is_settled = versions.any(|version| now.since(version.created) >= FIRST_BASE_AFTER)
-            || backups.is_some_and(|one| one.plan.is_some() || !one.archive.is_blank());
+
+        let is_settled = server.versions.values().any(|version| now.since(version.created) >= FIRST_BASE_AFTER)
+            || backups.is_some_and(|backups| backups.plan.is_some() || !backups.archive.is_blank());
         let is_running = matches!(self.server_state(application, service), ServerState::Running { .. })
             && server.data_node.is_some_and(|node| !self.is_silent(node))
             && !owner.is_held && !server.is_held
             // The empty server that replaces a lost one must not displace the archive.
             && self.loss_of(owner, service).is_none();
+
         Some(if !is_running || !is_settled {
             ArchiveGoal::Wait
         } else if self.schedule_of(owner, service).is_some() {
@@ -93,45 +98,49 @@ impl State {
 
     /// The bytes of all archives that pacemakers keep.
     pub fn archived_bytes(&self) -> u64 {
-        let all = self.all_backups();
-        bytes_on_pacemakers(all.flat_map(|(_, _, backups)| backups.archive.files()))
+        bytes_on_pacemakers(self.all_backups().flat_map(|(_, _, backups)| backups.archive.files()))
     }
 }
 
 impl Archive {
     /// True if a new chain must begin. A base backup is only worth its space once the log is larger.
     pub fn needs_base(&self, now: Timestamp) -> bool {
-        let chain = self.chains.last().filter(|_| self.head.is_some());
-        let Some((base, log)) = chain.and_then(|chain| chain.files.split_first()) else {
+        if self.head.is_none() {
+            return true;
+        }
+        let Some((base, log)) = self.chains.last().and_then(|chain| chain.files.split_first()) else {
             return true;
         };
+
         let age = now.since(base.at);
         let has_failed = self.tested.as_ref().is_some_and(|test| test.failure.is_some() && test.at > base.at);
-        age >= RECOVERY_WINDOW
-            // A damaged file makes the rest of its chain useless.
-            || (age >= BASE_INTERVAL && has_failed)
-            || (age >= BASE_INTERVAL && bytes(log) >= base.content.size)
-            // So that the previous chain fits next to the new one for a while.
-            || log.len() >= ARCHIVE_FILES_MAX / 2
-            || bytes_on_pacemakers(log.iter()) >= ARCHIVE_MAX_BYTES / 4
+        // A damaged file makes the rest of its chain useless, so a failed test also calls for a new base.
+        let is_worthwhile = age >= BASE_INTERVAL && (has_failed || bytes(log) >= base.content.size);
+        // Stay well below the limits, so that the previous chain fits next to the new chain for a while.
+        let is_large = log.len() >= ARCHIVE_FILES_MAX / 2 || bytes_on_pacemakers(log.iter()) >= ARCHIVE_MAX_BYTES / 4;
+
+        age >= RECOVERY_WINDOW || is_worthwhile || is_large
     }
 
     /// True if the newest chain alone exceeds the limits, which happens if no base backup succeeds.
     pub fn is_full(&self) -> bool {
-        let newest = self.chains.last().map(std::slice::from_ref);
-        newest.is_some_and(exceeds_limits)
+        self.chains.last().map(std::slice::from_ref).is_some_and(exceeds_limits)
     }
 
-    /// The files that the next one must contain and replace. A recovery may still read them.
+    /// The files that the next file must contain and replace. There are none during a recovery, which may still read
+    /// them.
     pub fn files_to_merge(&self) -> &[Backup] {
-        let chain = self.chains.last();
-        let unmerged = chain.and_then(|chain| {
-            let first = chain.files.len().saturating_sub(chain.unmerged);
-            chain.files.get(first..)
-        });
-        let is_due = |files: &&[Backup]| files.len() >= MERGED_FILES || bytes(files) >= MERGED_BYTES;
-        let due = unmerged.filter(|_| self.pending_recovery().is_none());
-        due.filter(is_due).unwrap_or_default()
+        if self.pending_recovery().is_some() {
+            return &[];
+        }
+        let Some(chain) = self.chains.last() else {
+            return &[];
+        };
+
+        let first = chain.files.len().saturating_sub(chain.unmerged);
+        let unmerged = chain.files.get(first..).unwrap_or_default();
+        let is_due = unmerged.len() >= MERGED_FILES || bytes(unmerged) >= MERGED_BYTES;
+        if is_due { unmerged } else { &[] }
     }
 }
 
@@ -144,24 +153,28 @@ impl Application {
     pub(crate) fn problems_of_archives(&self, now: Timestamp) -> Vec<String> {
         let mut problems = Vec::new();
         for (service, backups) in &self.backups {
-            let Archive { failure, gap, .. } = &backups.archive;
-            problems.extend(failure.as_ref().map(|reason| {
+            let Archive { failure, tested, gap, .. } = &backups.archive;
+            if let Some(reason) = failure {
                 let reason = reason.lines().next().unwrap_or_default().trim_end_matches('.');
-                format!("Could not archive `{service}` for point-in-time recovery: {reason}.")
-            }));
-            let tested = backups.archive.tested.as_ref();
-            problems.extend(tested.and_then(|test| test.failure.as_ref()).map(|reason| {
+                problems.push(format!("Could not archive `{service}` for point-in-time recovery: {reason}."));
+            }
+            if let Some(test) = tested
+                && let Some(reason) = &test.failure
+            {
                 let reason = Vec::from_iter(reason.split_whitespace()).join(" ");
-                format!("The archive of `{service}` could not be recovered in a test: {reason}.")
-            }));
-            let recent = gap.filter(|at| now.since(*at) < GAP_REPORTED);
-            problems.extend(recent.map(|at| {
-                format!(
-                    "The server of `{service}` deleted log that was not archived yet, which was noticed {} ago. `pm service show` lists the times that can still be recovered.",
+                problems.push(format!("The archive of `{service}` could not be recovered in a test: {reason}."));
+            }
+            if let Some(at) = *gap
+                && now.since(at) < GAP_REPORTED
+            {
+                problems.push(format!(
+                    "The server of `{service}` deleted log that was not archived yet, which was noticed {} ago. \
+                     `pm service show` lists the times that can still be recovered.",
                     now.since(at).rounded()
-                )
-            }));
+                ));
+            }
         }
+
         problems
     }
 }

@@ -1,7 +1,7 @@
 //! Point-in-time recovery: the archive of a service and a time become a backup.
 //!
 //! ```text
-//! OrderRecovery ─► a heart replays the log and dumps the database ─► NoteRecovery: one more backup, for a week
+//! OrderRecovery ─► a heart replays the log and dumps the database ─► RecordRecovery: one more backup, for a week
 //! ```
 //! A recovery never touches the live data, so it runs next to the orders of `backups`.
 
@@ -55,20 +55,24 @@ impl LogCommand for OrderRecovery {
 
     /// Repeating the request while the same time is being recovered changes nothing.
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
-        let (service, to, now) = (&self.service, self.to, change.now());
-        let view = change.state.archive_view(self.application, service, now)?;
+        let service = &self.service;
+        let to = self.to;
+        let now = change.now();
+        let archive = change.state.archive_view(self.application, service, now)?;
+
         let refuse = |reason: String| Err(RejectionCode::Invalid.with(reason));
-        if let Some(reason) = view.unavailable {
+        if let Some(reason) = archive.unavailable {
             return refuse(reason);
         }
         if to > now {
             return refuse(format!("{to} is in the future: the cluster's time is {now}"));
         }
-        if !view.windows.iter().any(|window| window.contains(to)) {
+        if !archive.windows.iter().any(|window| window.contains(to)) {
             return refuse(format!(
                 "the archive of `{service}` does not contain {to}: `pm service show` lists the times that it has"
             ));
         }
+
         let backups = change.state.backups_of(self.application, service);
         match backups.and_then(|backups| backups.archive.pending_recovery()) {
             Some(pending) if pending.to == to => return Ok(Outcome::Done),
@@ -79,6 +83,7 @@ impl LogCommand for OrderRecovery {
             }
             None => {}
         }
+
         let by = change.by.clone();
         if let Some(backups) = change.backups(self.application, service) {
             backups.archive.recovery = Some(RecoveryView { to, by, backup: None, failure: None });
@@ -96,21 +101,32 @@ impl LogCommand for RecordRecovery {
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
-        let (order, now, protocol) = (&self.order, change.now(), change.state.protocol);
+        let order = &self.order;
+        let now = change.now();
+        let protocol = change.state.protocol;
+
+        // Record the file even if the recovery is no longer pending, so that an unused object is deleted later.
         change.record_file(self.outcome.as_deref().ok())?;
-        let backups = change.state.backups_of(order.application, &order.service);
-        let pending = backups.and_then(|backups| backups.archive.pending_recovery());
-        if let Some(pending) = pending.filter(|pending| pending.to == order.to).cloned()
+
+        let pending = change
+            .state
+            .backups_of(order.application, &order.service)
+            .and_then(|backups| backups.archive.pending_recovery())
+            .cloned();
+        if let Some(pending) = pending
+            && pending.to == order.to
             && let Some(backups) = change.backups(order.application, &order.service)
         {
             backups.end_recovery(pending, self, now);
             backups.prune(protocol);
         }
+
         Ok(Outcome::Done)
     }
 }
 
 impl Backups {
+    /// Stores the outcome of a recovery, and adds its backup if it has succeeded.
     fn end_recovery(&mut self, mut recovery: RecoveryView, result: &RecordRecovery, now: Timestamp) {
         match &result.outcome {
             Ok(backup) => {
@@ -122,12 +138,13 @@ impl Backups {
                     occasion: Some(BackupReason::Recovery),
                     ..Backup::clone(backup)
                 };
-                // Last, whatever its time, because earlier recoveries must make room for it.
+                // The backup goes last, whatever its time, because earlier recoveries must make room for it.
                 self.kept.push(backup);
                 recovery.backup = Some(self.last);
             }
             Err(reason) => recovery.failure = Some(truncate_message(reason)),
         }
+
         self.archive.recovery = Some(recovery);
     }
 }
@@ -137,11 +154,12 @@ impl Archive {
     fn windows(&self) -> Vec<RecoveryWindow> {
         let mut windows: Vec<RecoveryWindow> = Vec::new();
         for chain in &self.chains {
-            match windows.last_mut() {
-                Some(last) if chain.since() <= last.until => last.until = chain.until(),
-                Some(_) | None => {
-                    windows.push(RecoveryWindow { from: chain.since(), until: chain.until(), is_open: false })
-                }
+            if let Some(last) = windows.last_mut()
+                && chain.since() <= last.until
+            {
+                last.until = chain.until();
+            } else {
+                windows.push(RecoveryWindow { from: chain.since(), until: chain.until(), is_open: false });
             }
         }
         windows
@@ -161,14 +179,16 @@ impl State {
     ) -> Result<ArchiveView, Rejection> {
         let owner = self.find_application(application)?;
         check_service(owner, service)?;
+
         let blank = Archive::default();
-        let backups = owner.backups.get(service);
-        let archive = backups.map_or(&blank, |backups| &backups.archive);
+        let archive = owner.backups.get(service).map_or(&blank, |backups| &backups.archive);
         let goal = self.archive_goal(application, service, now);
         let mut windows = archive.windows();
         if let Some(last) = windows.last_mut() {
             last.is_open = goal == Some(ArchiveGoal::Archive) && archive.head.is_some();
         }
+
+        // The view includes this reason only if the archive has no window.
         let reason = match goal {
             None if !self.supports(Feature::Archives) => "upgrade all pacemakers first",
             None if owner.borrowed.contains_key(service) => "recover it in the application that it belongs to",
@@ -177,8 +197,15 @@ impl State {
             Some(_) => "the archive has not begun yet; it begins a few minutes after the server",
         };
         let unavailable = format!("point-in-time recovery is not available: {reason}");
+
+        let latest = windows.last().map(|last| {
+            let reaches_present = last.is_open && archive.failure.is_none();
+            if reaches_present { now } else { last.until }
+        });
+
         Ok(ArchiveView {
-            latest: windows.last().map(|last| if last.is_open && archive.failure.is_none() { now } else { last.until }),
+            latest,
+            // The job of a recovery has no order number.
             job: self.job_of_order(application, service, None),
             unavailable: windows.is_empty().then_some(unavailable),
             windows,
@@ -189,44 +216,61 @@ impl State {
         })
     }
 
-    /// The backup that the last recovery of a service has made, if that was to this time.
-    pub(crate) fn recovered(&self, id: ApplicationId, service: &ServiceName, to: Timestamp) -> Option<u64> {
-        let recovery = self.backups_of(id, service)?.archive.recovery.as_ref();
-        let number = recovery.filter(|recovery| recovery.to == to)?.backup?;
-        self.backup(id, service, Some(number)).ok().map(|backup| backup.number)
+    /// The backup that the last recovery of a service has made, if that recovery was to the time `to`.
+    pub(crate) fn recovered_backup(&self, id: ApplicationId, service: &ServiceName, to: Timestamp) -> Option<u64> {
+        let recovery = self.backups_of(id, service)?.archive.recovery.as_ref()?;
+        if recovery.to != to {
+            return None;
+        }
+
+        // The backup may have been deleted since.
+        self.backup(id, service, Some(recovery.backup?)).ok().map(|backup| backup.number)
     }
 
     /// The recoveries that are in progress.
     pub fn pending_recoveries(&self) -> Vec<OrderRecovery> {
-        let all = self.all_backups().filter_map(|(application, service, backups)| {
-            Some(OrderRecovery {
-                application: application.id,
-                service: service.clone(),
-                to: backups.archive.pending_recovery()?.to,
+        self.all_backups()
+            .filter_map(|(application, service, backups)| {
+                Some(OrderRecovery {
+                    application: application.id,
+                    service: service.clone(),
+                    to: backups.archive.pending_recovery()?.to,
+                })
             })
-        });
-        all.collect()
+            .collect()
     }
 
     /// The nodes that can replay the log of a major version. The server's own node is first, because it has the
     /// extensions that the database uses.
     pub fn replay_nodes(&self, order: &OrderRecovery, major: u32) -> Vec<NodeId> {
-        let (kind, major) = (server(POSTGRES), major.to_string());
-        let capable = self.nodes.values().filter(|node| {
-            let mut runtimes = node.node.description.runtimes.iter();
-            let has_programs = runtimes.any(|(name, versions)| {
-                kind.is_some_and(|kind| kind.runtime == name.as_str())
-                    && (versions.iter()).any(|one| one.split('.').next() == Some(&major))
-            });
-            has_programs && node.takes_commands()
-        });
-        let mut capable: Vec<NodeId> = capable.map(|node| node.node.id).collect();
-        let server_node = self.server_of(order.application, &order.service);
-        let server_node = server_node.and_then(|server| server.data_node);
+        let kind = server(POSTGRES);
+        let major = major.to_string();
+        let is_wanted_major = |version: &str| version.split('.').next() == Some(major.as_str());
+        let mut capable: Vec<NodeId> = self
+            .nodes
+            .values()
+            .filter(|record| {
+                let has_programs = record.node.description.runtimes.iter().any(|(name, versions)| {
+                    let is_postgres = kind.is_some_and(|kind| kind.runtime == name.as_str());
+                    is_postgres && versions.iter().any(|version| is_wanted_major(version))
+                });
+                has_programs && record.takes_commands()
+            })
+            .map(|record| record.node.id)
+            .collect();
+
+        let server_node = self.server_of(order.application, &order.service).and_then(|server| server.data_node);
         capable.sort_by_key(|node| Some(*node) != server_node);
-        // An upgrade uses programs that were installed after the agent described its node.
-        let undescribed = server_node.filter(|node| !capable.contains(node) && !self.is_silent(*node));
-        capable.extend(undescribed);
+
+        // The server's node may have the programs without saying so: an upgrade uses programs that were installed after
+        // the agent described its node.
+        if let Some(node) = server_node
+            && !capable.contains(&node)
+            && !self.is_silent(node)
+        {
+            capable.push(node);
+        }
+
         capable
     }
 }

@@ -34,8 +34,8 @@ impl LogCommand for AdoptBackup {
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let application = change.state.find_application(self.application)?;
         change.state.check_backed_up(application, &self.service)?;
-        let backups = application.backups.get(&self.service);
-        if backups.is_some_and(|backups| backups.wanted.is_some()) {
+
+        if application.backups.get(&self.service).is_some_and(|backups| backups.wanted.is_some()) {
             let reason =
                 format!("a backup of `{}` is being made or restored: wait until it has finished", self.service);
             return Err(RejectionCode::Busy.with(reason));
@@ -46,6 +46,7 @@ impl LogCommand for AdoptBackup {
             let reason = format!("`{key}` already belongs to a backup");
             return Err(RejectionCode::Invalid.with(reason));
         }
+
         let order = BackupOrder::new(OrderKind::Adopt(self.object.clone()));
         change.submit_order(self.application, &self.service, order);
         Ok(Outcome::Done)

@@ -1,7 +1,7 @@
 //! Where backups are kept: by the pacemakers themselves, or in an S3 bucket.
 //!
 //! ```text
-//! NoteBackup ──► the object is recorded ──► no backup has it any more ──► the leader deletes it ──► NoteRemovedObjects
+//! RecordBackup ─► the object is recorded ─► no backup has it any more ─► the leader deletes it ─► RecordRemovedObjects
 //! ```
 //! Only recorded objects are ever deleted. So a cluster that was recovered from an older copy of its state does not
 //! touch backups that were made later. The same is true for two clusters, or two addresses of one bucket, that share
@@ -24,7 +24,7 @@ use crate::transition::Transition;
 pub struct KeepBackups {
     /// None for the pacemakers.
     pub bucket: Option<Bucket>,
-    /// Known buckets that are actually the same one at another address. They get its address and key.
+    /// Known buckets that are actually the same bucket at another address. They get the new address and key.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub same: BTreeSet<u32>,
 }
@@ -42,6 +42,30 @@ impl Buckets {
     /// True if there has never been a bucket.
     pub fn is_empty(&self) -> bool {
         self.last == 0
+    }
+}
+
+impl KeepBackups {
+    /// Stores the bucket under each number that it already has, or else under a new number. Returns its lowest number.
+    fn store_bucket(&self, buckets: &mut Buckets, bucket: &Bucket) -> u32 {
+        let mut numbers: Vec<u32> = buckets
+            .known
+            .iter()
+            .filter(|(number, known)| {
+                let has_address = known.url == bucket.url && known.endpoint == bucket.endpoint;
+                has_address || self.same.contains(number)
+            })
+            .map(|(number, _)| *number)
+            .collect();
+        if numbers.is_empty() {
+            buckets.last = buckets.last.saturating_add(1);
+            numbers.push(buckets.last);
+        }
+
+        for number in &numbers {
+            buckets.known.insert(*number, bucket.clone());
+        }
+        numbers.first().copied().unwrap_or(buckets.last)
     }
 }
 
@@ -72,22 +96,15 @@ impl LogCommand for KeepBackups {
                 check_text("the endpoint or region of a bucket", text)?;
             }
         }
+
         let buckets = &mut change.state.buckets;
-        buckets.current = self.bucket.as_ref().map(|bucket| {
-            let known = buckets.known.iter();
-            let same = known.filter(|(number, known)| {
-                let has_address = (&known.url, &known.endpoint) == (&bucket.url, &bucket.endpoint);
-                has_address || self.same.contains(number)
-            });
-            let mut same: Vec<u32> = same.map(|(number, _)| *number).collect();
-            if same.is_empty() {
-                buckets.last = buckets.last.saturating_add(1);
-                same.push(buckets.last);
-            }
-            let all = same.iter().map(|number| (*number, bucket.clone()));
-            buckets.known.extend(all);
-            same.first().copied().unwrap_or(buckets.last)
-        });
+        if let Some(bucket) = &self.bucket {
+            let number = self.store_bucket(buckets, bucket);
+            buckets.current = Some(number);
+        } else {
+            buckets.current = None;
+        }
+
         change.state.forget_empty_buckets();
         Ok(Outcome::Done)
     }
@@ -112,7 +129,7 @@ impl LogCommand for RecordRemovedObjects {
 }
 
 impl State {
-    /// The buckets that have backups, and the one for new backups.
+    /// The buckets that have backups, and the bucket for new backups.
     pub fn buckets(&self) -> &Buckets {
         &self.buckets
     }
@@ -121,32 +138,38 @@ impl State {
     /// delete them too.
     pub fn abandoned_objects(&self) -> BTreeMap<u32, BTreeSet<String>> {
         let needed = self.needed_objects();
-        let abandoned = self.buckets.objects.iter().map(|(number, recorded)| {
-            let is_needed = |key: &&String| needed.contains(&(*number, key.as_str()));
-            let keys = recorded.iter().filter(|key| !is_needed(key));
-            (*number, keys.cloned().collect())
-        });
-        abandoned.filter(|(_, keys): &(_, BTreeSet<String>)| !keys.is_empty()).collect()
+
+        let mut abandoned = BTreeMap::new();
+        for (number, recorded) in &self.buckets.objects {
+            let keys: BTreeSet<String> =
+                recorded.iter().filter(|key| !needed.contains(&(*number, key.as_str()))).cloned().collect();
+            if !keys.is_empty() {
+                abandoned.insert(*number, keys);
+            }
+        }
+
+        abandoned
     }
 
     /// The objects that contain backups, each with the number of its bucket.
     pub fn needed_objects(&self) -> BTreeSet<(u32, &str)> {
-        let cluster_backups = self.cluster_backups.all();
-        let mut needed: BTreeSet<_> = cluster_backups.map(|one| (one.bucket, one.object.as_str())).collect();
+        let mut needed: BTreeSet<_> =
+            self.cluster_backups.all().map(|backup| (backup.bucket, backup.object.as_str())).collect();
+
         let indexes = self.all_backups().filter_map(|(.., backups)| backups.archive.index.as_ref());
         for location in self.backups().map(|backup| &backup.place).chain(indexes) {
             if let BackupLocation::Bucket { number, key } = location {
                 needed.insert((*number, key.as_str()));
             }
         }
+
         needed
     }
 
     /// The names of all known objects in any bucket.
     pub fn known_objects(&self) -> BTreeSet<String> {
         let recorded = self.buckets.objects.values().flatten().cloned();
-        let needed = self.needed_objects().into_iter();
-        let needed = needed.map(|(_, key)| key.to_owned());
+        let needed = self.needed_objects().into_iter().map(|(_, key)| key.to_owned());
         recorded.chain(needed).collect()
     }
 
@@ -159,8 +182,8 @@ impl State {
         if !is_known || !self.supports(Feature::BucketObjects) {
             return false;
         }
-        let recorded = self.buckets.objects.entry(*number).or_default();
-        recorded.insert(key.clone())
+
+        self.buckets.objects.entry(*number).or_default().insert(key.clone())
     }
 
     /// Records the objects of all backups. Before [`Feature::BucketObjects`], they were not recorded.

@@ -1,6 +1,6 @@
 //! Backups of the cluster itself in a bucket: when one is due, and which are kept.
 //!
-//! Their objects are recorded like those of services, so the leader deletes the ones that are no longer kept.
+//! Their objects are recorded like those of services, so the leader deletes the objects that are no longer kept.
 
 pub(crate) mod recent;
 
@@ -20,10 +20,10 @@ use crate::state::State;
 use crate::text::truncate_message;
 use crate::transition::Transition;
 
-/// The shortest time between two scheduled backups, and the pause after a failure. Each backs up all services.
+/// The shortest time between two scheduled backups, and the pause after a failure. Each backup includes all services.
 const INTERVAL_MIN: Span = Span::seconds(3600);
 
-/// The age up to which a service's copy in the bucket spares it another backup for the cluster's.
+/// A service whose copy in the bucket is younger than this is not backed up again before a backup of the cluster.
 const FRESH: Span = Span::seconds(15 * 60);
 
 /// Orders a backup into the bucket.
@@ -45,7 +45,7 @@ impl LogCommand for OrderClusterBackup {
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let every = self.every.map(|every| format!(", and one every {every}"));
-        let passphrase = self.key.as_ref().map_or("", |_| ", with a new passphrase");
+        let passphrase = if self.key.is_some() { ", with a new passphrase" } else { "" };
         Some(AuditMessage::cluster(format!("ordered a backup of the cluster{}{passphrase}", every.unwrap_or_default())))
     }
 
@@ -58,15 +58,19 @@ impl LogCommand for OrderClusterBackup {
         if self.every.is_some_and(|every| every < INTERVAL_MIN) {
             return refuse("scheduled backups of the cluster must be at least an hour apart");
         }
+
         let backups = &mut change.state.cluster_backups;
         let Some(key) = self.key.as_ref().or(backups.key.as_ref()) else {
             return refuse("the first backup of the cluster into a bucket needs a passphrase");
         };
+
         backups.key = Some(key.clone());
         backups.every = self.every.or(backups.every);
         backups.order = Some(order);
         backups.has_services = self.with_services;
-        backups.is_risk_accepted &= self.every.is_none();
+        if self.every.is_some() {
+            backups.is_risk_accepted = false;
+        }
         Ok(Outcome::Done)
     }
 }
@@ -88,10 +92,10 @@ impl LogCommand for EndClusterBackups {
     }
 }
 
-/// Accepts that the loss of one machine may cost everything, or ends that.
+/// Accepts that the loss of one machine may cost everything, or withdraws that acceptance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AcceptRisk {
-    /// False to end it.
+    /// False to withdraw the acceptance.
     pub is_accepted: bool,
 }
 
@@ -131,44 +135,59 @@ impl LogCommand for RecordClusterBackup {
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let now = change.now();
-        let is_new = self.result.as_ref().is_ok_and(|backup| {
-            change.state.record_object(&BackupLocation::Bucket { number: backup.bucket, key: backup.object.clone() })
-        });
         let is_scheduled = self.order.is_none() && change.state.supports(Feature::CompleteClusterBackups);
-        let backups = &mut change.state.cluster_backups;
-        backups.order = backups.order.filter(|order| Some(*order) != self.order);
+        if change.state.cluster_backups.order == self.order {
+            change.state.cluster_backups.order = None;
+        }
+
         match &self.result {
-            Ok(backup) if is_new => {
-                let reason = format!("it lacks {} packages that no pacemaker could provide", backup.missing);
-                let fault = backup.fault.as_deref().map(truncate_message);
-                backups.failure =
-                    (backup.missing > 0).then_some(reason).or_else(|| fault.clone()).map(|reason| (now, reason));
-                // Hourly attempts must not displace the backups of a week.
-                backups.kept.pop_if(|last| last.fault.is_some());
-                // Neither must those that new applications cause: each replaces the one before.
-                if let ([.., before, last], Some(every)) = (&backups.kept[..], backups.every)
-                    && is_scheduled
-                    && backups.failure.is_none()
-                    && last.at.since(before.at) < every
-                    && last.at > before.at
-                {
-                    backups.kept.pop();
-                }
-                backups.kept.push(ClusterBackup { fault, ..backup.clone() });
-                if let Some(recent) = backups.recent.as_mut() {
-                    recent.kept.retain(|later| later.at > backup.at);
-                }
-                if backups.kept.len() > CLUSTER_BACKUPS_KEPT {
-                    // The last complete one stays.
-                    let complete = backups.kept.iter().rposition(|one| one.missing == 0);
-                    backups.kept.remove(usize::from(complete == Some(0)));
+            Ok(backup) => {
+                // The object is not new if the command was repeated, or if the bucket is no longer known.
+                let location = BackupLocation::Bucket { number: backup.bucket, key: backup.object.clone() };
+                let is_new = change.state.record_object(&location);
+                if is_new {
+                    add_backup(&mut change.state.cluster_backups, backup, is_scheduled, now);
                 }
             }
-            // The note was repeated, or the bucket is no longer known.
-            Ok(_) => {}
-            Err(reason) => backups.failure = Some((now, truncate_message(reason))),
+            Err(reason) => change.state.cluster_backups.failure = Some((now, truncate_message(reason))),
         }
+
         Ok(Outcome::Done)
+    }
+}
+
+/// Adds a new backup, and drops the backups that it replaces. An incomplete or faulty backup also counts as a failure.
+fn add_backup(backups: &mut ClusterBackups, backup: &ClusterBackup, is_scheduled: bool, now: Timestamp) {
+    let fault = backup.fault.as_deref().map(truncate_message);
+    let failure = if backup.missing > 0 {
+        Some(format!("it lacks {} packages that no pacemaker could provide", backup.missing))
+    } else {
+        fault.clone()
+    };
+    backups.failure = failure.map(|reason| (now, reason));
+
+    // Hourly attempts after a fault must not displace the backups of a week.
+    backups.kept.pop_if(|last| last.fault.is_some());
+    // Neither must the early backups that new applications cause: each replaces the early backup before it.
+    if is_scheduled
+        && backups.failure.is_none()
+        && let Some(every) = backups.every
+        && let [.., before, last] = &backups.kept[..]
+        && last.at.since(before.at) < every
+        && last.at > before.at
+    {
+        backups.kept.pop();
+    }
+
+    backups.kept.push(ClusterBackup { fault, ..backup.clone() });
+    if let Some(recent) = backups.recent.as_mut() {
+        recent.kept.retain(|later| later.at > backup.at);
+    }
+
+    if backups.kept.len() > CLUSTER_BACKUPS_KEPT {
+        // Drop the oldest backup, unless it is the only complete backup. Then drop the second oldest.
+        let last_complete = backups.kept.iter().rposition(|backup| backup.missing == 0);
+        backups.kept.remove(usize::from(last_complete == Some(0)));
     }
 }
 
@@ -197,19 +216,29 @@ impl State {
     /// True if a backup was ordered, or the schedule asks for one.
     pub fn is_cluster_backup_due(&self, now: Timestamp) -> bool {
         let backups = &self.cluster_backups;
-        let is_scheduled = |every| match (&backups.failure, backups.kept.last()) {
-            (Some((at, _)), _) => now >= at.after(INTERVAL_MIN),
-            (None, last) => last.is_none_or(|last| {
-                now >= last.at.after(every)
-                    || self.first_addition_after(last.at).is_some()
-                    || self.buckets.current.is_some_and(|bucket| bucket != last.bucket)
-            }),
+        if backups.order.is_some() {
+            return true;
+        }
+        let Some(every) = backups.every else {
+            return false;
         };
-        let is_paused = backups.paused_until.is_some_and(|until| now < until);
-        backups.order.is_some() || !is_paused && backups.every.is_some_and(is_scheduled)
+        if backups.paused_until.is_some_and(|until| now < until) {
+            return false;
+        }
+
+        if let Some((failed_at, _)) = &backups.failure {
+            return now >= failed_at.after(INTERVAL_MIN);
+        }
+        let Some(last) = backups.kept.last() else {
+            return true;
+        };
+
+        let has_other_bucket = self.buckets.current.is_some_and(|bucket| bucket != last.bucket);
+        now >= last.at.after(every) || self.first_addition_after(last.at).is_some() || has_other_bucket
     }
 
-    /// Ends the order that the restored backup has answered, and lets the schedule rest while the data is restored.
+    /// After a restore of the cluster, ends the order that the restored backup has answered, and pauses the schedule
+    /// while the data is restored.
     pub(crate) fn resume_cluster_backups(&mut self, now: Timestamp) {
         self.cluster_backups.order = None;
         if self.supports(Feature::CompleteClusterBackups) && self.cluster_backups.every.is_some() {
@@ -222,20 +251,25 @@ impl State {
         if !self.cluster_backups.includes_services() || !self.supports(Feature::CompleteClusterBackups) {
             return Vec::new();
         }
+
         // An attempt after a failure only adds what is missing.
         let backups = &self.cluster_backups;
-        let age_max = backups.failure.as_ref().and(backups.every).unwrap_or(FRESH);
+        let age_max = if backups.failure.is_some() { backups.every.unwrap_or(FRESH) } else { FRESH };
         let is_fresh = |copy: &DataCopy| {
             copy.nodes.is_empty() && copy.is_proven != Some(false) && copy.at.is_some_and(|at| now.since(at) < age_max)
         };
-        let due = self.applications.values().filter(|application| {
-            application.services.iter().any(|service| {
-                self.can_back_up(application.id, &service.name)
-                    && self.silent_machine(application, &service.name).is_none()
-                    && !self.copies_of(application, &service.name).iter().any(is_fresh)
+
+        self.applications
+            .values()
+            .filter(|application| {
+                application.services.iter().any(|service| {
+                    self.can_back_up(application.id, &service.name)
+                        && self.silent_machine(application, &service.name).is_none()
+                        && !self.copies_of(application, &service.name).iter().any(is_fresh)
+                })
             })
-        });
-        due.map(|application| application.id).collect()
+            .map(|application| application.id)
+            .collect()
     }
 
     /// The backups as the API shows them.
@@ -250,6 +284,7 @@ impl State {
             })
         });
         let bucket = self.buckets.current.and_then(|number| self.buckets.known.get(&number));
+
         ClusterBackupsView {
             every: backups.every,
             has_passphrase: backups.key.is_some(),
@@ -270,9 +305,13 @@ impl State {
     /// The failure of the last scheduled backup, as a sentence.
     pub(crate) fn problem_of_cluster_backups(&self) -> Option<String> {
         let backups = &self.cluster_backups;
-        let scheduled = backups.failure.as_ref().map(|(_, reason)| reason);
+        // Failures are only reported while there is a schedule.
         backups.every?;
-        let reason = scheduled.or_else(|| backups.recent.as_ref()?.failure.as_ref())?;
+
+        let reason = match &backups.failure {
+            Some((_, reason)) => reason,
+            None => backups.recent.as_ref()?.failure.as_ref()?,
+        };
         Some(format!("The last backup of the cluster failed: {reason}. `pm cluster backup --bucket` tries again."))
     }
 }

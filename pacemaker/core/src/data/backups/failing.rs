@@ -13,76 +13,99 @@ use crate::records::applications::Application;
 use crate::records::backups::Backups;
 use crate::state::State;
 
-/// The time in which a new service gets a proven backup by itself. The test of a large one waits up to a day.
+/// The time in which a new service gets a proven backup by itself. The test of a large backup waits up to a day.
 const PROVEN_WITHIN: Span = Span::seconds(2 * 24 * 3_600);
 
 impl State {
     /// The services of an application whose last backup failed or is overdue.
     pub fn failing_backups(&self, application: ApplicationId, now: Timestamp) -> Vec<FailingBackup> {
-        let application = self.applications.get(&application);
-        let services = application.into_iter().flat_map(|one| &one.backups);
-        let failing = services.filter_map(|(service, backups)| {
-            let (at, failure) = backups.problem(self.schedule_of(application?, service), now)?;
-            Some(FailingBackup { service: service.clone(), at, failure })
-        });
-        failing.collect()
+        let Some(application) = self.applications.get(&application) else {
+            return Vec::new();
+        };
+
+        application
+            .backups
+            .iter()
+            .filter_map(|(service, backups)| {
+                let (at, failure) = backups.problem(self.schedule_of(application, service), now)?;
+                Some(FailingBackup { service: service.clone(), at, failure })
+            })
+            .collect()
     }
 
-    /// The same for all applications, one sentence each.
+    /// The problems of all backups and archives, one sentence each.
     pub fn problems_of_backups(&self, now: Timestamp) -> Vec<String> {
-        let all = self.applications.values().flat_map(|application| {
-            let workspace = self.workspaces.get(&application.workspace);
-            let workspace = workspace.map_or(DEFAULT_WORKSPACE, |one| one.stub.as_str());
-            let typed = match workspace {
+        let of_applications = self.applications.values().flat_map(|application| {
+            let workspace = self
+                .workspaces
+                .get(&application.workspace)
+                .map_or(DEFAULT_WORKSPACE, |workspace| workspace.stub.as_str());
+            let arguments = match workspace {
                 DEFAULT_WORKSPACE => application.name.to_string(),
                 _ => format!("{} --workspace {workspace}", application.name),
             };
-            let failing = self.failing_backups(application.id, now).into_iter();
-            let failing = failing.map(move |one| one.describe(&typed, now));
-            let problems = failing.chain(application.problems_of_archives(now));
-            let problems =
-                problems.chain(self.unproven_backups(application, now)).chain(application.inconsistent_volumes());
-            problems.map(|problem| format!("{}: {problem}", application.name))
+
+            self.failing_backups(application.id, now)
+                .into_iter()
+                .map(move |failing| failing.describe(&arguments, now))
+                .chain(application.problems_of_archives(now))
+                .chain(self.unproven_backups(application, now))
+                .chain(application.inconsistent_volumes())
+                .map(|problem| format!("{}: {problem}", application.name))
         });
-        all.chain(self.problem_of_cluster_backups()).collect()
+
+        of_applications.chain(self.problem_of_cluster_backups()).collect()
     }
 
     /// The services that should have backups, but none that a test has restored. Failures are reported on their own.
     fn unproven_backups(&self, application: &Application, now: Timestamp) -> Vec<String> {
-        let is_tested = self.supports(Feature::TemporaryBackups) && application.current.is_some();
-        let services = application.services.iter().filter(|_| is_tested);
-        let unproven = services.filter_map(|service| {
+        if !self.supports(Feature::TemporaryBackups) || application.current.is_none() {
+            return Vec::new();
+        }
+
+        let mut problems = Vec::new();
+        for service in &application.services {
             let name = &service.name;
-            let plan = self.schedule_of(application, name)?;
-            let backups = application.backups.get(name);
-            let is_known = backups.is_some_and(|backups| {
-                backups.proven.is_some() || backups.problem(Some(plan), now).is_some()
-            });
-            (!is_known && application.age_of(name, now) >= PROVEN_WITHIN).then(|| {
-                let workspace = self.workspaces.get(&application.workspace);
-                let flag = workspace.map(|one| workspace_flag(&one.stub)).unwrap_or_default();
-                format!(
-                    "`{name}` has no proven backup yet: `pm service backup {} {name}{flag}` makes one, which is then restored in a test.",
-                    application.name
-                )
-            })
-        });
-        unproven.collect()
+            let Some(plan) = self.schedule_of(application, name) else {
+                continue;
+            };
+            let is_proven_or_failing = application
+                .backups
+                .get(name)
+                .is_some_and(|backups| backups.proven.is_some() || backups.problem(Some(plan), now).is_some());
+            if is_proven_or_failing || application.age_of(name, now) < PROVEN_WITHIN {
+                continue;
+            }
+
+            let flag = self
+                .workspaces
+                .get(&application.workspace)
+                .map(|workspace| workspace_flag(&workspace.stub))
+                .unwrap_or_default();
+            problems.push(format!(
+                "`{name}` has no proven backup yet: `pm service backup {} {name}{flag}` makes one, which is then \
+                 restored in a test.",
+                application.name
+            ));
+        }
+
+        problems
     }
 }
 
 impl Application {
-    /// Volumes often contain a database server, whose files only work if they are of one moment. No test notices that.
+    /// Warns if the last backup of the volumes was read while they changed. Volumes often contain a database server,
+    /// whose files only work if they are all from the same moment. A test restore does not notice the difference.
     fn inconsistent_volumes(&self) -> Option<String> {
         let (service, backups) = self.backups.iter().find(|(service, _)| service.as_str() == VOLUMES)?;
-        let last = backups.real_backups().next_back()?;
-        let live = last.consistency().filter(|one| matches!(one, FileConsistency::Live(_)))?;
+        let last = backups.ordinary_backups().next_back()?;
+        let live = last.consistency().filter(|consistency| matches!(consistency, FileConsistency::Live(_)))?;
         Some(format!("Backup {} of `{service}` may be unusable. {}", last.number, live.describe()))
     }
 }
 
 impl Backups {
-    /// When and why the last backup or its test failed; or, if one is overdue, when the last one was made.
+    /// When and why the last backup or its test failed; or, if a backup is overdue, when the last backup was made.
     fn problem(&self, plan: Option<BackupPlan>, now: Timestamp) -> Option<(Timestamp, Option<String>)> {
         if let Some((at, reason)) = &self.failure {
             return Some((*at, Some(reason.clone())));
@@ -91,9 +114,11 @@ impl Backups {
             let reason = test.failure.as_deref().unwrap_or_default();
             return Some((test.at, Some(format!("it could not be restored in a test: {reason}"))));
         }
-        let (plan, last) = plan.zip(self.real_backups().next_back())?;
+
+        let plan = plan?;
+        let last = self.ordinary_backups().next_back()?;
         // Backups of large services take hours.
-        let latest = last.at.after(BackupPlan::span(plan.hours.saturating_mul(2)));
-        (now > latest).then_some((last.at, None))
+        let overdue_after = last.at.after(BackupPlan::span(plan.hours.saturating_mul(2)));
+        (now > overdue_after).then_some((last.at, None))
     }
 }

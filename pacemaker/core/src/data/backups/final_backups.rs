@@ -36,8 +36,8 @@ impl LogCommand for ExpireFinalBackups {
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let now = Some(change.now());
-        change.state.final_backups.retain(|one| one.backup.expires > now);
-        change.state.deleted.retain(|one| Some(one.expires) > now);
+        change.state.final_backups.retain(|final_backup| final_backup.backup.expires > now);
+        change.state.deleted.retain(|deleted| Some(deleted.expires) > now);
         Ok(Outcome::Done)
     }
 }
@@ -45,8 +45,8 @@ impl LogCommand for ExpireFinalBackups {
 impl State {
     /// True if a backup of a deleted service has been kept long enough.
     pub fn has_expired_final_backups(&self, now: Timestamp) -> bool {
-        let mut all = self.final_backups.iter();
-        all.any(|one| one.backup.expires <= Some(now)) || self.deleted.iter().any(|one| one.expires <= now)
+        self.final_backups.iter().any(|final_backup| final_backup.backup.expires <= Some(now))
+            || self.deleted.iter().any(|deleted| deleted.expires <= now)
     }
 
     /// True if a service is backed up before it is deleted.
@@ -56,9 +56,13 @@ impl State {
 
     /// The services that are backed up before their application is deleted.
     fn final_backup_services(&self, application: &Application) -> Vec<ServiceName> {
-        let names = application.services.iter().map(|one| &one.name);
-        let names = names.filter(|name| self.needs_final_backup(application.id, name));
-        names.cloned().collect()
+        application
+            .services
+            .iter()
+            .map(|service| &service.name)
+            .filter(|name| self.needs_final_backup(application.id, name))
+            .cloned()
+            .collect()
     }
 
     /// True if the deletion of an application begins with backups. Refuses it while they cannot be ordered.
@@ -66,21 +70,21 @@ impl State {
         let services = self.final_backup_services(application);
         for service in &services {
             self.check_not_moving(application, service)?;
-            let backups = application.backups.get(service);
-            let wanted = backups.and_then(|backups| backups.wanted.as_ref());
-            // The final backup takes the place of a scheduled one, whose data may be hours old by now.
-            let is_scheduled = wanted.is_some_and(BackupOrder::is_scheduled_backup);
-            if !is_scheduled {
+
+            // The final backup takes the place of a scheduled backup, whose data may be hours old by now.
+            let running = application.backups.get(service).and_then(|backups| backups.wanted.as_ref());
+            if !running.is_some_and(BackupOrder::is_scheduled_backup) {
+                // Called only for its refusal, in case another action is running.
                 application.is_new_order(service, &final_order())?;
             }
         }
+
         Ok(!services.is_empty())
     }
 
     /// True from the request to delete an application until it is gone.
     pub(crate) fn is_being_deleted(&self, application: &Application) -> bool {
-        let job = self.running_job(application);
-        job.is_some_and(|record| record.job.kind == JobKind::Delete)
+        self.running_job(application).is_some_and(|record| record.job.kind == JobKind::Delete)
     }
 }
 
@@ -98,28 +102,30 @@ impl Application {
 }
 
 impl Backups {
-    /// The backups that outlive their service: the newest, and those from earlier deletions. Deleting a new, empty
-    /// service must not drop the backup of the one before.
+    /// The backups that outlive their service: the newest backup, and the backups from earlier deletions. Deleting a
+    /// new, empty service must not drop the backup of its predecessor.
     fn surviving_backups(&self, now: Timestamp) -> Vec<Backup> {
         let is_final = |backup: &Backup| backup.occasion == Some(BackupReason::Deletion);
-        let mut all = self.kept.iter();
-        let newest = all.rfind(|backup| backup.expires.is_none() || is_final(backup));
-        let newest = newest.filter(|backup| !is_final(backup)).map(|backup| Backup {
+        let newest = self.kept.iter().rfind(|backup| backup.expires.is_none() || is_final(backup));
+        let newest_as_final = newest.filter(|backup| !is_final(backup)).map(|backup| Backup {
             occasion: Some(BackupReason::Deletion),
             expires: Some(now.after(REPLACED_DATA_KEPT)),
             ..backup.clone()
         });
-        let earlier = self.kept.iter().filter(|backup| is_final(backup));
-        earlier.cloned().chain(newest).collect()
+
+        self.kept.iter().filter(|backup| is_final(backup)).cloned().chain(newest_as_final).collect()
     }
 }
 
 impl Transition<'_> {
     /// Orders a backup of each service of an application that is about to be deleted.
     pub(crate) fn order_final_backups(&mut self, id: ApplicationId) {
-        let application = self.state.applications.get(&id);
-        let services = application.map(|one| self.state.final_backup_services(one));
-        for service in services.unwrap_or_default() {
+        let Some(application) = self.state.applications.get(&id) else {
+            return;
+        };
+
+        let services = self.state.final_backup_services(application);
+        for service in services {
             self.submit_order(id, &service, final_order());
         }
     }
@@ -129,11 +135,14 @@ impl Transition<'_> {
         let Some(application) = self.state.applications.get(&id) else {
             return;
         };
-        let job = self.state.running_job(application);
-        let job = job.filter(|job| job.job.kind == JobKind::Delete && job.step() == Some(StepName::BackUp));
-        let Some(job) = job.filter(|_| self.state.can_back_up(id, service)) else {
+        let Some(record) = self.state.running_job(application) else {
             return;
         };
+        let is_backing_up = record.job.kind == JobKind::Delete && record.step() == Some(StepName::BackUp);
+        if !is_backing_up || !self.state.can_back_up(id, service) {
+            return;
+        }
+
         let failure = JobFailure::new(
             StepName::BackUp,
             "backup_failed",
@@ -143,17 +152,21 @@ impl Transition<'_> {
                 application.name
             ),
         );
-        let job = job.job.id;
+        let job = record.job.id;
         self.end_and_undo(job, Some(failure));
     }
 
     /// Keeps the last backup of each selected service, which is about to be removed from its application.
     pub(crate) fn keep_final_backups(&mut self, id: ApplicationId, is_selected: impl Fn(&ServiceName) -> bool) {
-        let (now, state) = (self.now(), &*self.state);
-        let application = state.applications.get(&id);
-        let Some(application) = application.filter(|_| state.supports(Feature::TemporaryBackups)) else {
+        let now = self.now();
+        let state = &*self.state;
+        if !state.supports(Feature::TemporaryBackups) {
+            return;
+        }
+        let Some(application) = state.applications.get(&id) else {
             return;
         };
+
         let mut retained = Vec::new();
         for (service, backups) in application.backups.iter().filter(|(name, _)| is_selected(name)) {
             retained.extend(backups.surviving_backups(now).into_iter().map(|backup| FinalBackup {
@@ -164,29 +177,31 @@ impl Transition<'_> {
                 backup,
             }));
         }
-        let all = &mut self.state.final_backups;
-        all.extend(retained);
-        all.drain(..all.len().saturating_sub(FINAL_BACKUPS_MAX));
+
+        let final_backups = &mut self.state.final_backups;
+        final_backups.extend(retained);
+        final_backups.drain(..final_backups.len().saturating_sub(FINAL_BACKUPS_MAX));
     }
 
-    /// Gives the services of an application the backups of deleted ones with the same names and kinds.
+    /// Gives the services of an application the backups of deleted services with the same names and kinds.
     pub(crate) fn inherit_final_backups(&mut self, id: ApplicationId) {
-        let all = std::mem::take(&mut self.state.final_backups);
+        let final_backups = std::mem::take(&mut self.state.final_backups);
         let state = &*self.state;
-        let is_inherited = |one: &FinalBackup| {
+        let is_inherited = |final_backup: &FinalBackup| {
             state.applications.get(&id).is_some_and(|heir| {
-                let kind = state.kind_by_name(heir, &one.service);
-                heir.workspace == one.workspace
-                    && heir.name.is_same(one.application.as_str())
+                let kind = state.kind_by_name(heir, &final_backup.service);
+                heir.workspace == final_backup.workspace
+                    && heir.name.is_same(final_backup.application.as_str())
                     && kind.is_some()
-                    && (one.kind.is_none() || one.kind == kind)
+                    && (final_backup.kind.is_none() || final_backup.kind == kind)
             })
         };
-        let (inherited, others): (Vec<_>, _) = all.into_iter().partition(is_inherited);
+
+        let (inherited, others): (Vec<_>, _) = final_backups.into_iter().partition(is_inherited);
         self.state.final_backups = others;
-        for one in inherited {
-            if let Some(backups) = self.backups(id, &one.service) {
-                backups.add(one.backup);
+        for final_backup in inherited {
+            if let Some(backups) = self.backups(id, &final_backup.service) {
+                backups.add(final_backup.backup);
             }
         }
     }

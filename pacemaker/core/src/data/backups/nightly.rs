@@ -30,14 +30,14 @@ pub const NO_SPACE: &str = "store backups in a bucket (`pm cluster bucket`)";
 /// The disk space that nightly backups take on each pacemaker, in bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct NightlyUsage {
-    /// All of them.
+    /// The size of all nightly backups.
     pub total: u64,
-    /// The newest one of each other service, which is never deleted to make room.
+    /// The size of the newest backup of each other service, which is never deleted to make room.
     pub reserved: u64,
 }
 
 impl NightlyUsage {
-    /// The most that they may take: a quarter of what would be free without them.
+    /// The most that nightly backups may take: a quarter of what would be free without them.
     pub fn budget(self, free: u64) -> u64 {
         free.saturating_add(self.total) / 4
     }
@@ -47,8 +47,8 @@ impl Application {
     /// The time since the oldest known version or backup with this service.
     pub(super) fn age_of(&self, service: &ServiceName, now: Timestamp) -> Span {
         let versions =
-            self.versions.values().filter(|version| version.spec.services.iter().any(|one| one.name == *service));
-        let backups = self.backups.get(service).into_iter().flat_map(Backups::real_backups);
+            self.versions.values().filter(|version| version.spec.services.iter().any(|spec| spec.name == *service));
+        let backups = self.backups.get(service).into_iter().flat_map(Backups::ordinary_backups);
         let first = versions.map(|version| version.created).chain(backups.map(|backup| backup.at)).min();
         now.since(first.unwrap_or(now))
     }
@@ -62,17 +62,22 @@ impl Backups {
 
     /// The nightly backups that pacemakers store, oldest first.
     fn nightly(&self) -> impl DoubleEndedIterator<Item = &Backup> {
-        self.real_backups()
+        self.ordinary_backups()
             .filter(|backup| self.plan.is_none() && backup.by.is_none() && backup.place == BackupLocation::Pacemakers)
     }
 
     /// True if no backup was made since `slot`, and none has failed recently.
     fn is_due_since(&self, slot: Timestamp, now: Timestamp) -> bool {
-        let failed = self.ended.as_ref().filter(|ended| ended.at >= slot);
-        let failed = failed.and_then(|ended| Some((ended.at, ended.failure.as_ref()?)));
-        self.wanted.is_none()
-            && self.last_regular().is_none_or(|last| last.at < slot)
-            && failed.is_none_or(|(at, reason)| now.since(at) >= HOUR && !reason.ends_with(NO_SPACE))
+        // A failed backup is repeated after an hour, unless it has failed for lack of space.
+        if let Some(ended) = &self.ended
+            && ended.at >= slot
+            && let Some(reason) = &ended.failure
+            && (now.since(ended.at) < HOUR || reason.ends_with(NO_SPACE))
+        {
+            return false;
+        }
+
+        self.wanted.is_none() && self.last_regular().is_none_or(|last| last.at < slot)
     }
 }
 
@@ -84,10 +89,11 @@ impl State {
         let has_nightly = self.supports(Feature::NightlyBackups)
             && kind.is_some_and(|kind| exported_data(kind.as_str()) != ExportedData::All)
             && self.check_backed_up(application, service).is_ok();
+
         if has_nightly { backups.map_or(Some(NIGHTLY), Backups::schedule) } else { backups?.plan }
     }
 
-    /// The same by the application's ID.
+    /// The schedule in force for a service of the application with this ID.
     pub fn schedule(&self, id: ApplicationId, service: &ServiceName) -> Option<BackupPlan> {
         self.schedule_of(self.applications.get(&id)?, service)
     }
@@ -98,20 +104,26 @@ impl State {
         let is_due = |application: &Application, service: &ServiceName| {
             let slot = last_slot(application.id, service, now, utc_offset);
             let backups = application.backups.get(service);
-            let is_old = application.age_of(service, now) >= FIRST_BACKUP_AFTER;
-            is_old
-                && backups.is_none_or(|one| one.plan.is_none() && one.is_due_since(slot, now))
+            let is_old_enough = application.age_of(service, now) >= FIRST_BACKUP_AFTER;
+            is_old_enough
+                && backups.is_none_or(|backups| backups.plan.is_none() && backups.is_due_since(slot, now))
                 && application.busy_with().is_none()
                 && self.schedule_of(application, service).is_some()
                 && self.can_back_up(application.id, service)
                 && !self.is_moving(application, service)
         };
-        let all = self.applications.values().flat_map(|application| {
-            let names = application.services.iter().map(|service| &service.name);
-            let due = names.filter(|service| is_due(application, service));
-            due.map(|service| (application.id, service.clone()))
-        });
-        all.collect()
+
+        self.applications
+            .values()
+            .flat_map(|application| {
+                application
+                    .services
+                    .iter()
+                    .map(|service| &service.name)
+                    .filter(|service| is_due(application, service))
+                    .map(|service| (application.id, service.clone()))
+            })
+            .collect()
     }
 
     /// The disk space of nightly backups, if this service has them.
@@ -119,6 +131,7 @@ impl State {
         if self.backups_of(id, service)?.plan.is_some() {
             return None;
         }
+
         let mut usage = NightlyUsage::default();
         for (application, name, backups) in self.all_backups() {
             for (age, backup) in backups.nightly().rev().enumerate() {
@@ -128,47 +141,48 @@ impl State {
                 }
             }
         }
+
         Some(usage)
     }
 
-    /// The oldest nightly backups that free this many bytes, as far as each service keeps its newest.
+    /// The oldest nightly backups that free this many bytes, as far as possible. Each service keeps its newest backup.
     pub fn surplus_backups(&self, mut bytes: u64) -> Vec<DeleteBackup> {
         let mut older = Vec::new();
         for (application, service, backups) in self.all_backups().filter(|(.., backups)| !backups.is_protected) {
-            let others = backups.nightly().rev().skip(1);
-            let others = others.filter(|backup| backups.last_good() != Some(backup.number));
+            let others = backups.nightly().rev().skip(1).filter(|backup| backups.last_good() != Some(backup.number));
             older.extend(others.map(|backup| (backup, application.id, service)));
         }
         older.sort_by_key(|(backup, ..)| backup.at);
-        let needed = older.into_iter().take_while(|(backup, ..)| {
-            let is_needed = bytes > 0;
+
+        let mut commands = Vec::new();
+        for (backup, application, service) in older {
+            if bytes == 0 {
+                break;
+            }
             bytes = bytes.saturating_sub(backup.content.size);
-            is_needed
-        });
-        let commands = needed.map(|(backup, application, service)| DeleteBackup {
-            application,
-            service: service.clone(),
-            number: backup.number,
-        });
-        commands.collect()
+            commands.push(DeleteBackup { application, service: service.clone(), number: backup.number });
+        }
+
+        commands
     }
 
     /// The backups of every service, with its application and name.
     pub(crate) fn all_backups(&self) -> impl Iterator<Item = (&Application, &ServiceName, &Backups)> {
         self.applications.values().flat_map(|application| {
-            let all = application.backups.iter();
-            all.map(move |(service, backups)| (application, service, backups))
+            application.backups.iter().map(move |(service, backups)| (application, service, backups))
         })
     }
 }
 
 /// The last time at which a service's nightly backup was due. It is the same time every night.
 fn last_slot(id: ApplicationId, service: &ServiceName, now: Timestamp, utc_offset: i32) -> Timestamp {
+    // A hash of the service picks its time of night. The last 12 characters of a digest are always hexadecimal.
     let digest = Digest::of(format!("{id} {service}").as_bytes()).to_string();
     let digits = digest.get(digest.len().saturating_sub(12)..).unwrap_or_default();
     let hash = u64::from_str_radix(digits, 16).unwrap_or_default();
-    let slot = NIGHT_START.0.saturating_add(hash.checked_rem(NIGHT_LENGTH.0).unwrap_or_default());
+    let time_of_day = NIGHT_START.0.saturating_add(hash.checked_rem(NIGHT_LENGTH.0).unwrap_or_default());
+
     let local = now.0.saturating_add_signed(i64::from(utc_offset).saturating_mul(1_000));
-    let since = local.saturating_add(DAY.0).saturating_sub(slot).checked_rem(DAY.0).unwrap_or_default();
-    Timestamp(now.0.saturating_sub(since))
+    let since_slot = local.saturating_add(DAY.0).saturating_sub(time_of_day).checked_rem(DAY.0).unwrap_or_default();
+    Timestamp(now.0.saturating_sub(since_slot))
 }

@@ -1,7 +1,7 @@
 //! Data that a restore or an import replaced. It stays next to the live data for a week, as one more backup.
 //!
 //! ```text
-//! NoteBackup ─► kept until `expires` ─► DeleteBackup ─► discarded ─► the leader deletes the data ─► RecordCleanup
+//! RecordBackup ─► kept until `expires` ─► DeleteBackup ─► discarded ─► the leader deletes the data ─► RecordCleanup
 //! ```
 //! Nothing is deleted from a server before the state records the deletion.
 
@@ -10,7 +10,7 @@ use common::protocol::Feature;
 use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use crate::data::backups::DueBackup;
+use crate::data::backups::DueOrder;
 use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::backups::BackupLocation;
 use crate::records::backups::orders::BackupOrder;
@@ -38,23 +38,27 @@ impl LogCommand for DeleteBackup {
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
-        let (application, service) = (self.application, &self.service);
+        let application = self.application;
+        let service = &self.service;
         change.state.find_application(application)?;
         let backup = change.state.backup(application, service, Some(self.number))?;
+
         let Some(backups) = change.backups(application, service) else {
             return Ok(Outcome::Done);
         };
-        let restored = backups.wanted.as_ref().and_then(BackupOrder::source);
-        if restored.is_some_and(|restored| restored.number == self.number) {
+        let source = backups.wanted.as_ref().and_then(BackupOrder::source);
+        if source.is_some_and(|source| source.number == self.number) {
             let reason = format!("backup {} of `{service}` is being restored", self.number);
             return Err(RejectionCode::Busy.with(reason));
         }
-        backups.kept.retain(|stored| stored.number != self.number);
+
+        backups.kept.retain(|kept| kept.number != self.number);
         // The alarm about a backup that failed its test ends with that backup.
         backups.tested.take_if(|test| test.backup == self.number && test.failure.is_some());
         if let BackupLocation::Beside { order, .. } = backup.place {
             backups.discarded.insert(order);
         }
+
         if let Some(application) = change.application(application) {
             application.remove_from_points(service, |backup| backup == Some(self.number));
         }
@@ -65,30 +69,31 @@ impl LogCommand for DeleteBackup {
 impl State {
     /// Replaced data that has been kept long enough.
     pub fn expired_backups(&self, now: Timestamp) -> Vec<DeleteBackup> {
-        let all = self.all_backups().flat_map(|(application, service, backups)| {
-            let stored = backups.kept.iter();
-            let expired =
-                stored.filter(|backup| backup.left_on.is_none() && backup.expires.is_some_and(|at| at <= now));
-            expired.map(|backup| DeleteBackup {
-                application: application.id,
-                service: service.clone(),
-                number: backup.number,
+        self.all_backups()
+            .flat_map(|(application, service, backups)| {
+                let expired = backups
+                    .kept
+                    .iter()
+                    .filter(|backup| backup.left_on.is_none() && backup.expires.is_some_and(|at| at <= now));
+                expired.map(|backup| DeleteBackup {
+                    application: application.id,
+                    service: service.clone(),
+                    number: backup.number,
+                })
             })
-        });
-        all.collect()
+            .collect()
     }
 
     /// Data next to the live data that must be deleted, with the orders that put it there.
-    pub fn discarded_data(&self) -> Vec<DueBackup> {
-        let all = self.applications.values().flat_map(|application| {
-            application.backups.iter().flat_map(|(service, backups)| {
-                backups.discarded.iter().map(|order| DueBackup {
+    pub fn discarded_data(&self) -> Vec<DueOrder> {
+        self.all_backups()
+            .flat_map(|(application, service, backups)| {
+                backups.discarded.iter().map(move |order| DueOrder {
                     application: application.id,
                     service: service.clone(),
                     order: BackupOrder::backup(*order),
                 })
             })
-        });
-        all.collect()
+            .collect()
     }
 }

@@ -7,7 +7,7 @@ use common::protocol::{Feature, ProtocolVersion};
 use common::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::DueBackup;
+use super::DueOrder;
 use crate::limits::REPLACED_DATA_KEPT;
 use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::backups::orders::{BackupOrder, OrderKind, OrderStage};
@@ -38,10 +38,9 @@ pub struct RecordBackup {
 impl LogCommand for RecordBackup {
     fn needs(&self) -> Option<Feature> {
         let is_next_to_live = matches!(&self.outcome, Ok(Some((_, BackupLocation::Beside { .. }))));
-        let is_new = is_next_to_live || self.restored_size.is_some();
         Some(if self.reading.is_some() {
             Feature::DataJobs
-        } else if is_new {
+        } else if is_next_to_live || self.restored_size.is_some() {
             Feature::ReplacedData
         } else {
             Feature::Backups
@@ -53,18 +52,15 @@ impl LogCommand for RecordBackup {
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
-        let application = change.state.applications.get(&self.application);
-        let backups = application.and_then(|known| known.backups.get(&self.service));
-        let wanted = backups.and_then(|backups| backups.wanted.as_ref());
-        let Some(wanted) = wanted.filter(|one| one.order == self.order) else {
+        let Some(wanted) = change.state.pending_order(self.application, &self.service, self.order).cloned() else {
             return self.give_up(change);
         };
-        let wanted = wanted.clone();
-        let restores = matches!(wanted.kind, OrderKind::Restore { .. });
+
         if let Ok(Some((content, location))) = &self.outcome {
             change.state.check_stored(content, location)?;
             change.state.record_object(location);
         }
+
         if let Some(moves) = wanted.moves() {
             if change.state.supports(Feature::LiveMoves) && self.outcome.is_ok() && !change.state.is_node(moves.to) {
                 return Err(stale("the target of the move was removed"));
@@ -72,16 +68,21 @@ impl LogCommand for RecordBackup {
             self.record_move(change, moves);
             return Ok(Outcome::Done);
         }
-        let (now, protocol) = (change.now(), change.state.protocol);
-        if restores && self.outcome.is_ok() {
+
+        let is_restore = matches!(wanted.kind, OrderKind::Restore { .. });
+        let now = change.now();
+        let protocol = change.state.protocol;
+        if is_restore && self.outcome.is_ok() {
             self.end_absence(change, &wanted);
             change.clear_loss(self.application, &self.service);
         }
+
         let Some(backups) = change.backups(self.application, &self.service) else {
             return Ok(Outcome::Done);
         };
         backups.end_order(self, now, protocol);
-        if protocol.supports(Feature::DataJobs) && restores {
+
+        if protocol.supports(Feature::DataJobs) && is_restore {
             self.end_restore(change, &wanted);
         }
         if wanted.is_final_backup()
@@ -94,8 +95,8 @@ impl LogCommand for RecordBackup {
 }
 
 impl RecordBackup {
-    /// The note about an order, without details.
-    pub fn of(due: &DueBackup, outcome: Result<Option<(PackageReference, BackupLocation)>, String>) -> Self {
+    /// The command that records the outcome of an order, without details.
+    pub fn of(due: &DueOrder, outcome: Result<Option<(PackageReference, BackupLocation)>, String>) -> Self {
         Self {
             application: due.application,
             service: due.service.clone(),
@@ -106,48 +107,74 @@ impl RecordBackup {
         }
     }
 
+    /// The data that the order has restored, if it has succeeded and the protocol version records that.
+    fn restored_data(&self, order: &BackupOrder, protocol: ProtocolVersion) -> Option<RestoredData> {
+        if !protocol.supports(Feature::DataJobs) || self.outcome.is_err() {
+            return None;
+        }
+
+        let source = order.source()?;
+        Some(RestoredData {
+            backup: (source.place != BackupLocation::Archive).then_some(source.number),
+            at: source.data_time(),
+        })
+    }
+
     /// Forgets that the data was missing, and that its last backup failed for that reason.
     fn end_absence(&self, change: &mut Transition<'_>, order: &BackupOrder) {
-        let (id, service) = (self.application, &self.service);
+        let id = self.application;
+        let service = &self.service;
         let was_missing =
             change.state.is_lost(id, service) || change.state.is_dropped(id, service) || order.server_order().is_some();
         if was_missing
             && change.state.supports(Feature::IndependentRestores)
             && let Some(backups) = change.backups(id, service)
         {
-            (backups.is_dropped, backups.failure) = (false, None);
+            backups.is_dropped = false;
+            backups.failure = None;
         }
     }
 
     /// Lets the application run again. After a failure, gives up the loaded files and the rest of the set.
     fn end_restore(&self, change: &mut Transition<'_>, order: &BackupOrder) {
-        let (id, service) = (self.application, &self.service);
-        if let Some(application) = change.application(id).filter(|_| order.stage == Some(OrderStage::Holding)) {
+        let id = self.application;
+        let service = &self.service;
+
+        if let Some(application) = change.application(id)
+            && order.stage == Some(OrderStage::Holding)
+        {
             application.is_held = application.has_holding_order();
         }
+
         let server = change.image_server(id, service);
         let has_image_server = server.is_some();
-        if let Some(server) = server.filter(|_| order.is_switching()) {
+        if let Some(server) = server
+            && order.is_switching()
+        {
             server.is_held = false;
         }
+
         let Err(reason) = &self.outcome else {
             change.end_emptying(id, order);
             return;
         };
+
         change.return_server_files(id, service, order);
         if (has_image_server || change.state.is_directory(id, service))
             && let Some(backups) = change.backups(id, service)
         {
             backups.discarded.insert(order.loaded_number());
         }
-        let others = change.state.rest_of_set(id, service, order);
-        for other in others.iter().filter(|other| !other.order.is_switching()) {
+
+        let rest_of_set = change.state.rest_of_set(id, service, order);
+        for other in rest_of_set.iter().filter(|other| !other.order.is_switching()) {
             change.cancel_order(other, &format!("could not restore `{service}` of the same set: {reason}"));
         }
     }
 
-    /// Another leader was faster, or the service was removed. What was written for this order is recorded, so that it
-    /// is deleted like any other backup. An object that was to be adopted is older, and stays.
+    /// Handles the outcome of an order that has already ended, because another leader was faster or the service was
+    /// removed. An object that was written for this order is recorded, so that it is deleted like any other backup.
+    /// An object that was to be adopted is older, and stays.
     fn give_up(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         if let Ok(Some((_, location))) = &self.outcome
             && let BackupLocation::Bucket { key, .. } = location
@@ -166,9 +193,9 @@ impl Backups {
         let Some(wanted) = self.wanted.take() else {
             return;
         };
+
         let keeps_replaced = protocol.supports(Feature::ReplacedData);
-        let failure = result.outcome.as_ref().err();
-        let failure = failure.map(|reason| truncate_message(reason));
+        let failure = result.outcome.as_ref().err().map(|reason| truncate_message(reason));
         if keeps_replaced && matches!(wanted.kind, OrderKind::BackUp(_)) {
             self.failure = failure.clone().map(|reason| (now, reason));
         }
@@ -177,13 +204,9 @@ impl Backups {
             at: now,
             failure,
             task: keeps_replaced.then(|| wanted.task()),
-            restored: wanted.source().filter(|_| protocol.supports(Feature::DataJobs) && result.outcome.is_ok()).map(
-                |source| RestoredData {
-                    backup: (source.place != BackupLocation::Archive).then_some(source.number),
-                    at: source.data_time(),
-                },
-            ),
+            restored: result.restored_data(&wanted, protocol),
         });
+
         let Ok(stored) = result.outcome.clone() else {
             return;
         };
@@ -194,15 +217,19 @@ impl Backups {
             // This data is now live.
             self.kept.retain(|kept| kept.number != restored.number);
         }
+
         let Some((content, location)) = stored else {
             return;
         };
+
         let has_replaced = wanted.loads_backup() || wanted.replaces_data();
-        let (mut occasion, mut adopted, mut copy) = (None, None, None);
+        let mut occasion = None;
+        let mut adopted_at = None;
+        let mut copy = None;
         let mut reading = result.reading.clone().map(Box::new);
         match wanted.kind {
             OrderKind::BackUp(reason) => occasion = reason,
-            OrderKind::Adopt(object) => adopted = Some(object.at),
+            OrderKind::Adopt(object) => adopted_at = Some(object.at),
             OrderKind::Copy { source, name } => {
                 copy = Some(name);
                 if protocol.supports(Feature::SetAsideCopies) {
@@ -211,6 +238,7 @@ impl Backups {
             }
             OrderKind::Restore { .. } | OrderKind::Import(_) | OrderKind::Move { .. } => {}
         }
+
         let is_temporary = has_replaced || occasion.is_some();
         let backup = Backup {
             by: wanted.by,
@@ -219,15 +247,16 @@ impl Backups {
             occasion,
             copy,
             reading,
-            set: wanted.set.filter(|_| !has_replaced),
-            ..Backup::new(adopted.unwrap_or(now), content, location)
+            set: if has_replaced { None } else { wanted.set },
+            ..Backup::new(adopted_at.unwrap_or(now), content, location)
         };
+
         if has_replaced && backup.is_stored() {
             // The import was copied from its place next to the live data.
             self.discarded.insert(result.order);
         }
         self.add(backup);
-        if adopted.is_none() {
+        if adopted_at.is_none() {
             self.prune(protocol);
         }
     }
@@ -235,10 +264,10 @@ impl Backups {
     /// Numbers a backup, and adds it.
     pub(crate) fn add(&mut self, backup: Backup) {
         self.last = self.last.saturating_add(1);
+
         // Only a backup that is older than the order that adds it, such as an adopted object, can precede others.
         let is_older = self.ended.as_ref().is_some_and(|ended| backup.at < ended.at);
-        let newer = self.kept.iter().rev();
-        let newer = newer.take_while(|other| is_older && backup.at < other.at);
+        let newer = self.kept.iter().rev().take_while(|other| is_older && backup.at < other.at);
         let position = self.kept.len().saturating_sub(newer.count());
         let number = self.last;
         self.kept.insert(position, Backup { number, ..backup });

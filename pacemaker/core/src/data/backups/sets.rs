@@ -1,7 +1,7 @@
 //! Sets: backups of all services of an application, which are restored together.
 //!
-//! Databases are read before files, so that a row finds the upload that it names. A restore loads all of them before it
-//! replaces any (`switching`), and one failure before that ends the others.
+//! Databases are read before files, so that a row finds the upload that it names. A restore loads all backups before it
+//! replaces any data (`switching`). If one fails to load, the other restores are canceled.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use common::id::{ApplicationId, ServiceName};
 use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
-use super::DueBackup;
+use super::DueOrder;
 use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::backups::LastSet;
 use crate::records::backups::orders::{BackupOrder, OrderStage};
@@ -32,7 +32,7 @@ pub struct BackUpSet {
 pub struct RestoreSet {
     /// The application.
     pub application: ApplicationId,
-    /// The number of the set; the last complete one if none is given.
+    /// The number of the set; the last complete set if none is given.
     pub set: Option<u64>,
 }
 
@@ -45,18 +45,24 @@ impl LogCommand for BackUpSet {
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
-        let (state, id) = (&*change.state, self.application);
+        let state = &*change.state;
+        let id = self.application;
         let application = state.find_application(id)?;
-        let names = application.services.iter().map(|one| one.name.clone());
-        let mut services: Vec<_> =
-            names.filter(|name| state.can_back_up(id, name) || state.loss_of(application, name).is_some()).collect();
-        let last = application.last_set.as_ref();
+
+        let mut services: Vec<_> = application
+            .services
+            .iter()
+            .map(|service| service.name.clone())
+            .filter(|name| state.can_back_up(id, name) || state.loss_of(application, name).is_some())
+            .collect();
+        let last_set = application.last_set.as_ref();
         let set = BackupSet {
-            number: last.map_or(1, |last| last.number.saturating_add(1)),
+            number: last_set.map_or(1, |last_set| last_set.number.saturating_add(1)),
             size: services.len(),
             is_for_cluster: self.is_for_cluster,
         };
         let order = BackupOrder { set: Some(set), ..BackupOrder::backup(0) };
+
         let check = |service: &ServiceName| {
             state.check_not_lost(application, service)?;
             state.check_not_moving(application, service)?;
@@ -70,6 +76,7 @@ impl LogCommand for BackUpSet {
             let reason = format!("`{}` has no database or directory that can be backed up now", application.name);
             return Err(RejectionCode::Invalid.with(reason));
         }
+
         change.order_set(id, services.into_iter().map(|service| (service, order.clone())).collect());
         Ok(Outcome::Done)
     }
@@ -84,15 +91,18 @@ impl LogCommand for RestoreSet {
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
-        let (state, id) = (&*change.state, self.application);
+        let state = &*change.state;
+        let id = self.application;
         let application = state.find_application(id)?;
+
         let mut sets: BTreeMap<u64, Vec<_>> = BTreeMap::new();
         for (service, backups) in &application.backups {
-            for (set, backup) in backups.real_backups().filter_map(|one| Some((one.set?, one))) {
+            for (set, backup) in backups.ordinary_backups().filter_map(|backup| Some((backup.set?, backup))) {
                 let order = BackupOrder { set: Some(set), ..BackupOrder::restore(backup.clone()) };
                 sets.entry(set.number).or_default().push((service.clone(), order));
             }
         }
+
         sets.retain(|number, orders| {
             self.set.is_none_or(|wanted| wanted == *number)
                 && orders.iter().all(|(_, order)| order.set.is_some_and(|set| set.size == orders.len()))
@@ -100,10 +110,11 @@ impl LogCommand for RestoreSet {
         let Some((_, orders)) = sets.pop_last() else {
             let reason = format!(
                 "there is no such set, or one of its backups is missing: `pm service backup {} --all` makes one",
-                state.typed(id)
+                state.application_argument(id)
             );
             return Err(RejectionCode::Invalid.with(reason));
         };
+
         change.restore_set(id, orders)?;
         Ok(Outcome::Done)
     }
@@ -116,7 +127,9 @@ impl Transition<'_> {
         id: ApplicationId,
         orders: Vec<(ServiceName, BackupOrder)>,
     ) -> Result<(), Rejection> {
-        let (state, application) = (&*self.state, self.state.find_application(id)?);
+        let state = &*self.state;
+        let application = self.state.find_application(id)?;
+
         for (service, order) in &orders {
             state.check_not_moving(application, service)?;
             state.check_restorable(application, service)?;
@@ -124,18 +137,21 @@ impl Transition<'_> {
                 return Ok(());
             }
         }
+
         for (service, _) in &orders {
             self.place_lost_data(id, service)?;
         }
         self.order_set(id, orders);
         Ok(())
     }
+
     fn order_set(&mut self, id: ApplicationId, orders: Vec<(ServiceName, BackupOrder)>) {
         let services = orders.iter().map(|(service, _)| service.clone()).collect();
         let number = orders.iter().find_map(|(_, order)| order.set).map_or(0, |set| set.number);
         for (service, order) in orders {
             self.submit_order(id, &service, order);
         }
+
         // The backups of a point have no set of their own.
         if let Some(application) = self.application(id)
             && number > 0
@@ -151,25 +167,31 @@ impl State {
     pub(crate) fn rest_of_set(
         &self,
         application: ApplicationId,
-        own: &ServiceName,
-        of: &BackupOrder,
-    ) -> Vec<DueBackup> {
-        let all = self.applications.get(&application).into_iter().flat_map(|one| &one.backups);
-        let others = all.filter(|(service, _)| *service != own && of.set.is_some());
-        others
+        own_service: &ServiceName,
+        own_order: &BackupOrder,
+    ) -> Vec<DueOrder> {
+        if own_order.set.is_none() {
+            return Vec::new();
+        }
+
+        self.applications
+            .get(&application)
+            .into_iter()
+            .flat_map(|owner| &owner.backups)
+            .filter(|(service, _)| *service != own_service)
             .filter_map(|(service, backups)| {
-                let order = backups.wanted.clone().filter(|order| order.set == of.set)?;
-                Some(DueBackup { application, service: service.clone(), order })
+                let order = backups.wanted.clone().filter(|order| order.set == own_order.set)?;
+                Some(DueOrder { application, service: service.clone(), order })
             })
             .collect()
     }
 
-    /// True while the backup of a directory waits for those of databases, or a loaded backup for the others.
-    pub fn waits_for_set(&self, due: &DueBackup) -> bool {
+    /// True while a directory waits for the backups of the databases, or a loaded backup for the rest of its set.
+    pub fn waits_for_set(&self, due: &DueOrder) -> bool {
         if due.order.loads_backup() {
             return due.order.stage == Some(OrderStage::Loaded);
         }
-        let is_directory = |one: &DueBackup| self.is_directory(one.application, &one.service);
+        let is_directory = |member: &DueOrder| self.is_directory(member.application, &member.service);
         is_directory(due) && !self.rest_of_set(due.application, &due.service, &due.order).iter().all(is_directory)
     }
 }

@@ -1,8 +1,8 @@
-//! Test restores: which backups are due for one, and the record of the result. A backup that cannot be restored does not
-//! count as a backup.
+//! Test restores: which backups are due for one, and the record of the result. A backup that cannot be restored does
+//! not count as a backup.
 //!
-//! The newest backup of each service is tested as soon as it is made. Of a large one, only the schema is loaded then,
-//! and everything once a week. The end of an archive is tested after a full test of a backup.
+//! The newest backup of each service is tested as soon as it is made. If it is large, that test loads only the schema,
+//! and a full test follows once a week. The end of an archive is tested after a full test of a backup.
 
 use common::api::backups::{TestDepth, TestRestore};
 use common::assignment::PackageReference;
@@ -45,6 +45,13 @@ pub struct DueTest {
     pub can_wait: bool,
 }
 
+/// The test that the newest backup of a service needs.
+struct NextTest<'a> {
+    backup: &'a Backup,
+    depth: TestDepth,
+    can_wait: bool,
+}
+
 /// Records the result of a test restore.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecordTestRestore {
@@ -69,12 +76,14 @@ impl LogCommand for RecordTestRestore {
         if change.state.backups_of(self.application, &self.service).is_none() {
             return Err(stale(format!("`{}` was deleted", self.service)));
         }
+
         let shortened = |text: &String| truncate_message(text);
         let test = TestRestore {
             contents: self.test.contents.as_ref().map(shortened),
             failure: self.test.failure.as_ref().map(shortened),
             ..self.test
         };
+
         if let Some(backups) = change.backups(self.application, &self.service) {
             if test.is_of_archive() {
                 backups.archive.tested = Some(test);
@@ -101,54 +110,60 @@ impl Backups {
         self.proven.as_ref().map(|test| test.backup)
     }
 
-    /// The last test, and the last full one that succeeded, if that is another.
+    /// The last test, and the last full test that succeeded, unless they are the same.
     pub(crate) fn test_views(&self) -> Vec<TestRestore> {
         let mut tests: Vec<TestRestore> = self.tested.iter().chain(&self.proven).cloned().collect();
         tests.dedup();
         tests
     }
 
-    /// The end of the archive, if it needs a test. It needs one each week even if no backup succeeds.
+    /// The end of the archive, if it needs a test. A test is due each week, even if no backup succeeds.
     fn untested_archive(&self, now: Timestamp) -> Option<Backup> {
         let chain = self.archive.chains.last()?;
-        let newest = self.real_backups().next_back();
+        let newest = self.ordinary_backups().next_back();
+
         let is_due = match &self.archive.tested {
             None => self.proven.is_some() || now.since(chain.since()) >= ARCHIVE_INTERVAL,
             Some(last) => {
                 let age = now.since(last.at);
                 let is_requested = newest.and_then(|backup| backup.by.as_deref()).is_some_and(|by| by != POINT_AUTHOR);
                 let follows_backup = self.proven.as_ref().is_some_and(|proven| proven.at > last.at);
-                follows_backup && (is_requested || age >= ARCHIVE_INTERVAL)
-                    || age >= last.failure.as_ref().map_or(RECOVERY_WINDOW, |_| RETRY_INTERVAL)
+                let is_due_after_backup = follows_backup && (is_requested || age >= ARCHIVE_INTERVAL);
+                let age_max = if last.failure.is_some() { RETRY_INTERVAL } else { RECOVERY_WINDOW };
+                is_due_after_backup || age >= age_max
             }
         };
+
         is_due.then(|| Backup {
             restored_size: newest.and_then(|backup| backup.restored_size),
             ..Backup::new(chain.until(), PackageReference::empty(), BackupLocation::Archive)
         })
     }
 
-    /// The test that the newest backup needs, and whether it can wait.
-    fn next_test(&self, has_schema: bool, now: Timestamp) -> Option<(&Backup, TestDepth, bool)> {
-        let newest = self.real_backups().next_back()?;
+    /// The test that the newest backup needs now, if any.
+    fn next_test(&self, has_schema: bool, now: Timestamp) -> Option<NextTest<'_>> {
+        let newest = self.ordinary_backups().next_back()?;
         let is_untested = self.tested.as_ref().is_none_or(|test| test.backup != newest.number);
+        let full_test = NextTest { backup: newest, depth: TestDepth::Full, can_wait: false };
+
         if let Some(failed) = self.failed_test() {
             // Only a full test may end the alarm.
             let is_due = is_untested || now.since(failed.at) >= RETRY_INTERVAL;
-            return is_due.then_some((newest, TestDepth::Full, false));
+            return is_due.then_some(full_test);
         }
         if newest.restored_size.unwrap_or(newest.content.size) <= SMALL_BYTES {
-            return is_untested.then_some((newest, TestDepth::Full, false));
+            return is_untested.then_some(full_test);
         }
         if is_untested && has_schema {
-            return Some((newest, TestDepth::Schema, false));
+            return Some(NextTest { depth: TestDepth::Schema, ..full_test });
         }
-        let due = match &self.proven {
+
+        let due_at = match &self.proven {
             Some(proven) if proven.backup == newest.number => return None,
             Some(proven) => proven.at.after(FULL_INTERVAL),
-            None => self.real_backups().next()?.at,
+            None => self.ordinary_backups().next()?.at,
         };
-        (now >= due).then_some((newest, TestDepth::Full, now < due.after(IDLE_TIMEOUT)))
+        (now >= due_at).then_some(NextTest { can_wait: now < due_at.after(IDLE_TIMEOUT), ..full_test })
     }
 }
 
@@ -158,32 +173,34 @@ impl State {
         if !self.supports(Feature::TemporaryBackups) {
             return Vec::new();
         }
-        let due = self.all_backups().filter_map(|(application, service, backups)| {
-            let kind = self.kind_by_name(application, service)?;
-            let has_schema = database(kind.as_str()).is_some_and(|kind| !kind.client.tables.is_empty());
-            let (backup, depth, can_wait) = match backups.next_test(has_schema, now) {
-                Some((backup, depth, can_wait)) => (backup.clone(), depth, can_wait),
-                None if self.supports(Feature::IndependentRestores) => {
-                    (backups.untested_archive(now)?, TestDepth::Full, false)
-                }
-                None => return None,
-            };
-            self.may_test(application.id, service).then(|| DueTest {
-                application: application.id,
-                service: service.clone(),
-                backup,
-                depth,
-                can_wait,
+
+        self.all_backups()
+            .filter_map(|(application, service, backups)| {
+                let kind = self.kind_by_name(application, service)?;
+                let has_schema = database(kind.as_str()).is_some_and(|kind| !kind.client.tables.is_empty());
+                let (backup, depth, can_wait) = match backups.next_test(has_schema, now) {
+                    Some(test) => (test.backup.clone(), test.depth, test.can_wait),
+                    None if self.supports(Feature::IndependentRestores) => {
+                        (backups.untested_archive(now)?, TestDepth::Full, false)
+                    }
+                    None => return None,
+                };
+
+                self.may_test(application.id, service).then(|| DueTest {
+                    application: application.id,
+                    service: service.clone(),
+                    backup,
+                    depth,
+                    can_wait,
+                })
             })
-        });
-        due.collect()
+            .collect()
     }
 
     /// False while the service is needed for something else. A test that is running then ends without a result.
     pub fn may_test(&self, id: ApplicationId, service: &ServiceName) -> bool {
         self.applications.get(&id).is_some_and(|application| {
-            let backups = application.backups.get(service);
-            backups.is_some_and(|backups| backups.wanted.is_none())
+            application.backups.get(service).is_some_and(|backups| backups.wanted.is_none())
                 && !self.is_being_deleted(application)
                 && self.silent_machine(application, service).is_none()
                 && !self.is_moving(application, service)

@@ -1,4 +1,4 @@
-//! Files that users upload in order to restore them. Each is one more backup for a week.
+//! Files that users upload in order to restore them. Each is listed as a backup for a week.
 
 use common::api::backups::BackupReason;
 use common::assignment::PackageReference;
@@ -40,7 +40,9 @@ impl LogCommand for AddUpload {
         change.state.check_upload(self.application, &self.service)?;
         change.state.check_stored(&self.content, &self.place)?;
         change.state.record_object(&self.place);
-        let (now, protocol) = (change.now(), change.state.protocol);
+
+        let now = change.now();
+        let protocol = change.state.protocol;
         let backup = Backup {
             by: change.by.clone(),
             restored_size: self.restored_size,
@@ -52,6 +54,7 @@ impl LogCommand for AddUpload {
             backups.add(backup);
             backups.prune(protocol);
         }
+
         Ok(Outcome::Done)
     }
 }

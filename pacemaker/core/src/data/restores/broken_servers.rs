@@ -1,7 +1,7 @@
 //! Restores into a managed server that cannot start, has lost its files, or refuses its administrator.
 //!
 //! ```text
-//! EmptyServer ─► the server's files are swapped with none ─► the restore continues ─ if it fails ─► they are swapped back
+//! EmptyServer ─► the server gets an empty directory ─► the restore continues ─ if it fails ─► it gets its files back
 //! ```
 //! Both swaps are ordinary restores of the server's own directory, so the replaced files are kept for a week.
 
@@ -40,19 +40,25 @@ impl LogCommand for EmptyServer {
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
-        let (id, service) = (self.application, &self.service);
+        let id = self.application;
+        let service = &self.service;
         let order = change.state.pending_order(id, service, self.order);
-        let Some((order, files)) = order.zip(change.state.replaceable_files(self)) else {
+        let files = change.state.replaceable_files(self);
+        let (Some(order), Some(files)) = (order, files) else {
             return Err(stale("the server's files cannot be set aside now"));
         };
+
         let place = BackupLocation::Beside { order: order.loaded_number(), is_part: false };
         change.swap_server_files(&files, Backup::new(change.now(), PackageReference::empty(), place));
-        let number = change.state.backups_of(files.application, &files.service).map(|backups| backups.orders);
+
+        // The restore remembers the server's own order, so that a failure can swap the files back.
+        let swap_order = change.state.backups_of(files.application, &files.service).map(|backups| backups.orders);
         if let Some(order) = change.backups(id, service).and_then(|backups| backups.wanted.as_mut())
             && let OrderKind::Restore { server_order, .. } = &mut order.kind
         {
-            *server_order = number;
+            *server_order = swap_order;
         }
+
         Ok(Outcome::Done)
     }
 }
@@ -64,10 +70,14 @@ impl State {
         Some(ServiceReference { application: server.id, service: server.directory_names().next()?.clone() })
     }
 
-    /// The directory that a restore may set aside. None if it has done so, or could not replace all data in it.
+    /// The directory that a restore may set aside. None if the restore has already done that, or could not replace
+    /// all data in the directory.
     pub fn replaceable_files(&self, restore: &EmptyServer) -> Option<ServiceReference> {
-        let (id, service) = (restore.application, &restore.service);
-        let (order, server) = (self.pending_order(id, service, restore.order)?, self.server_of(id, service)?);
+        let id = restore.application;
+        let service = &restore.service;
+        let order = self.pending_order(id, service, restore.order)?;
+        let server = self.server_of(id, service)?;
+
         let is_possible = self.supports(Feature::IndependentRestores)
             && matches!(&order.kind, OrderKind::Restore { source, server_order: None } if source.is_stored())
             && order.stage.is_none()
@@ -75,14 +85,17 @@ impl State {
             && self.node_of_steady_files(server).is_some()
             && server.upgrade.is_none()
             && server.orders().next().is_none();
-        is_possible.then(|| self.server_files(id, service))?
+        if !is_possible {
+            return None;
+        }
+
+        self.server_files(id, service)
     }
 
     /// True between a crash of a managed server and its next start.
     pub fn has_crashed(&self, server: ApplicationId) -> bool {
         self.applications.get(&server).is_some_and(|server| {
-            let mut instances = self.instances_of_application(server);
-            instances.any(|instance| {
+            self.instances_of_application(server).any(|instance| {
                 instance.assigned
                     && Some(instance.node) == server.data_node
                     && instance.seen.state == InstanceState::Failed
@@ -92,45 +105,55 @@ impl State {
 
     /// True while the files of a service's managed server are being swapped.
     pub fn is_swapping_server(&self, id: ApplicationId, service: &ServiceName) -> bool {
-        let mut orders = self.server_of(id, service).into_iter().flat_map(Application::orders);
-        orders.any(BackupOrder::loads_backup)
+        self.server_of(id, service).into_iter().flat_map(Application::orders).any(BackupOrder::loads_backup)
     }
 }
 
 impl Transition<'_> {
-    /// Gives a server its files back after a restore has failed, if that had set them aside.
+    /// Gives a server its files back after a restore has failed, if the restore had set them aside.
     pub(crate) fn return_server_files(&mut self, id: ApplicationId, service: &ServiceName, restore: &BackupOrder) {
-        if let Some((order, files)) = restore.server_order().zip(self.state.server_files(id, service)) {
+        if let Some(order) = restore.server_order()
+            && let Some(files) = self.state.server_files(id, service)
+        {
             self.swap_back(&files, order);
         }
     }
 
-    /// Does the same when a server's own order ends, if the restore that needed it was canceled in the meantime.
+    /// Gives a server its files back when its own order ends, if the restore that needed the swap was canceled in the
+    /// meantime.
     pub(crate) fn end_emptying(&mut self, server: ApplicationId, swap: &BackupOrder) {
-        let served = self.state.served_by(server);
-        // Files that a user restores have a number.
-        if swap.source().is_some_and(|files| files.number == 0)
-            && let Some(ServiceReference { application, service }) = served
+        // Files that a user restores have a number. The replacement from `EmptyServer` has none.
+        let is_emptying = swap.source().is_some_and(|files| files.number == 0);
+        if !is_emptying {
+            return;
+        }
+        let Some(ServiceReference { application, service }) = self.state.served_by(server) else {
+            return;
+        };
+
+        let awaited_swap =
+            self.state.backups_of(*application, service).and_then(|backups| backups.wanted.as_ref()?.server_order());
+        if awaited_swap != Some(swap.order)
             && let Some(files) = self.state.server_files(*application, service)
-            && self.state.backups_of(*application, service).and_then(|backups| backups.wanted.as_ref()?.server_order())
-                != Some(swap.order)
         {
             self.swap_back(&files, swap.order);
         }
     }
 
+    /// Restores the files that this order of the server set aside, unless another order is in progress.
     fn swap_back(&mut self, files: &ServiceReference, order: u64) {
         let place = BackupLocation::Beside { order, is_part: false };
-        let backups =
-            self.state.backups_of(files.application, &files.service).filter(|backups| backups.wanted.is_none());
-        if let Some(earlier) = backups.and_then(|backups| backups.kept.iter().find(|kept| kept.place == place)) {
-            self.swap_server_files(files, earlier.clone());
+        if let Some(backups) = self.state.backups_of(files.application, &files.service)
+            && backups.wanted.is_none()
+            && let Some(set_aside) = backups.kept.iter().find(|backup| backup.place == place).cloned()
+        {
+            self.swap_server_files(files, set_aside);
         }
     }
 
-    fn swap_server_files(&mut self, files: &ServiceReference, other: Backup) {
+    fn swap_server_files(&mut self, files: &ServiceReference, replacement: Backup) {
         self.unpair(files.application);
-        let order = BackupOrder::restore(other);
+        let order = BackupOrder::restore(replacement);
         self.submit_order(files.application, &files.service, order);
     }
 }

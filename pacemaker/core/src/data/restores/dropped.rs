@@ -25,7 +25,7 @@ pub struct RecordDropped {
     pub application: ApplicationId,
     /// The service.
     pub service: ServiceName,
-    /// The number of its last order before the server was asked.
+    /// The number of the service's last order before the server was asked.
     pub last_order: u64,
     /// False if the database exists again.
     pub is_dropped: bool,
@@ -54,8 +54,7 @@ impl State {
     pub fn sql_databases(&self) -> impl Iterator<Item = (ApplicationId, &ServiceName)> {
         self.applications.values().flat_map(move |application| {
             let databases = application.services.iter().filter(move |service| {
-                let kind = self.kind_of(application.id, service);
-                kind.is_some_and(|kind| [POSTGRES, MYSQL].contains(&kind.as_str()))
+                self.kind_of(application.id, service).is_some_and(|kind| [POSTGRES, MYSQL].contains(&kind.as_str()))
             });
             databases.map(|service| (application.id, &service.name))
         })
@@ -63,13 +62,16 @@ impl State {
 
     /// The applications with a job that has failed or was aborted within this time.
     pub fn recently_failed(&self, within: Span, now: Timestamp) -> BTreeSet<ApplicationId> {
-        let jobs = self.jobs.values().map(|record| &record.job);
-        let failed = jobs
-            .filter(|job| job.state != JobState::Succeeded && job.finished.is_some_and(|at| now.since(at) < within));
-        failed.map(|job| job.application).collect()
+        self.jobs
+            .values()
+            .map(|record| &record.job)
+            .filter(|job| job.state != JobState::Succeeded && job.finished.is_some_and(|at| now.since(at) < within))
+            .map(|job| job.application)
+            .collect()
     }
 
-    /// The number of a service's last order. None while its database may be missing for a reason that the cluster knows.
+    /// The number of a service's last order. None while its database may be missing for a reason that the cluster
+    /// knows.
     pub fn last_order_if_idle(&self, id: ApplicationId, service: &ServiceName) -> Option<u64> {
         let application = self.applications.get(&id)?;
         let backups = application.backups.get(service);
@@ -102,13 +104,14 @@ impl State {
         if !self.is_dropped(application.id, service) {
             return None;
         }
-        let restore = format!("pm service restore {} {service}", self.typed(application.id));
+
+        let restore = format!("pm service restore {} {service}", self.application_argument(application.id));
         let best = self.copies_of(application, service).into_iter().find(DataCopy::is_stored);
-        let backup = best.map_or_else(
+        let advice = best.map_or_else(
             || "there is no backup".to_owned(),
             |copy| format!("`{restore}` restores {}", copy.dated_name()),
         );
-        Some(format!("its server no longer has the database; {backup}, and `{restore} --empty` creates an empty one"))
+        Some(format!("its server no longer has the database; {advice}, and `{restore} --empty` creates an empty one"))
     }
 }
 
@@ -118,6 +121,7 @@ impl Transition<'_> {
         let Some(application) = self.application(id) else {
             return;
         };
+
         application.needs_release = true;
         if let Some(version) = application.current.and_then(|current| application.versions.get_mut(&current)) {
             version.is_released = false;

@@ -1,6 +1,6 @@
 //! Copies: a backup is restored next to the live data under a name, to be inspected and perhaps made live.
 //!
-//! This is the first half of a restore. The copy is listed as one more backup for a week, and restoring that is the
+//! This is the first half of a restore. The copy is listed as a backup for a week, and restoring that backup is the
 //! second half.
 
 use common::id::{ApplicationId, ServiceName};
@@ -37,12 +37,14 @@ impl LogCommand for CopyBackup {
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
-        let (state, service) = (&*change.state, &self.service);
+        let state = &*change.state;
+        let service = &self.service;
         let application = state.find_application(self.application)?;
         state.check_backed_up(application, service)?;
         state.check_not_moving(application, service)?;
         state.check_not_lost(application, service)?;
         self.check_possible(state)?;
+
         let order = BackupOrder::new(OrderKind::Copy {
             source: state.stored_backup(self.application, service, self.backup)?,
             name: self.name.clone(),
@@ -55,27 +57,30 @@ impl LogCommand for CopyBackup {
 }
 
 impl CopyBackup {
-    /// A copy is opened like a service, so its name must be unique among both.
+    /// Refuses a copy that cannot be made. A copy is opened like a service, so no service or copy may have its name.
     pub(crate) fn check_possible(&self, state: &State) -> Result<(), Rejection> {
-        let (name, service) = (&self.name, &self.service);
+        let name = &self.name;
+        let service = &self.service;
         let application = state.find_application(self.application)?;
         let kind = state.kind_by_name(application, service);
-        let all = application.backups.iter().flat_map(|(of, backups)| {
-            let copies = backups.kept.iter().filter(|backup| backup.copy.is_some());
-            copies.map(move |backup| (of, backup))
-        });
-        let mut taken = all.clone().filter(|(_, backup)| backup.copy.as_ref() == Some(name));
         let has_no_copies = |kind| exported_data(kind) == ExportedData::All || runs_in_image(kind);
+
+        let copies = application.backups.iter().flat_map(|(original, backups)| {
+            backups.kept.iter().filter(|backup| backup.copy.is_some()).map(move |backup| (original, backup))
+        });
+        let namesake = copies.clone().find(|(_, backup)| backup.copy.as_ref() == Some(name));
+
         let reason = if kind.as_ref().is_some_and(|kind| has_no_copies(kind.as_str())) {
             format!("`{service}` cannot have copies: restore its backup into another application")
-        } else if application.services.iter().any(|one| one.name == *name) {
+        } else if application.services.iter().any(|spec| spec.name == *name) {
             format!("`{name}` is the name of a service: choose another one for the copy")
-        } else if let Some((of, backup)) = taken.next() {
+        } else if let Some((original, backup)) = namesake {
             format!(
-                "there is already a copy `{name}`: choose another name, or delete it with `pm service backup {} {of} --delete {}`",
+                "there is already a copy `{name}`: choose another name, or delete it with \
+                 `pm service backup {} {original} --delete {}`",
                 application.name, backup.number
             )
-        } else if all.filter(|(of, _)| *of == service).count() >= COPIES_MAX {
+        } else if copies.filter(|(original, _)| *original == service).count() >= COPIES_MAX {
             format!(
                 "`{service}` has {COPIES_MAX} copies, which is the limit: delete one with `pm service backup --delete`"
             )

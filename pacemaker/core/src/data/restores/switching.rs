@@ -1,17 +1,18 @@
 //! The short last part of a restore or a move, in which the new data is put in place.
 //!
 //! ```text
-//! copying ─NoteLoaded─► (the rest of its set) ─► switching; for files, the application stops ─NoteBackup─► it resumes
+//! copying ─RecordLoaded─► (the rest of its set) ─► switching ─RecordBackup─► the application resumes
 //! ```
 //!
-//! The same instances stop and start, so this needs no release and no free node. Routers hold the requests meanwhile.
+//! For files, the application stops during the switch. The same instances stop and start, so this needs no release and
+//! no free node. Routers hold the requests meanwhile.
 
 use common::id::{ApplicationId, ServiceName};
 use common::manifest::service::FILESYSTEM;
 use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
-use crate::data::backups::DueBackup;
+use crate::data::backups::DueOrder;
 use crate::instances::is_type_settled;
 use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::{Application, VersionGoal};
@@ -34,8 +35,8 @@ pub struct RecordLoaded {
 }
 
 impl RecordLoaded {
-    /// The note about an order.
-    pub fn of(due: &DueBackup) -> Self {
+    /// The command that records that this order has loaded its data.
+    pub fn of(due: &DueOrder) -> Self {
         Self { application: due.application, service: due.service.clone(), order: due.order.order, is_undone: false }
     }
 }
@@ -50,10 +51,12 @@ impl LogCommand for RecordLoaded {
     /// Repeating it changes nothing.
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let id = self.application;
-        let order = change.state.pending_order(id, &self.service, self.order);
-        let order = order.ok_or_else(|| stale(format!("order {} has ended", self.order)))?;
+        let Some(order) = change.state.pending_order(id, &self.service, self.order) else {
+            return Err(stale(format!("order {} has ended", self.order)));
+        };
+
         if self.is_undone {
-            if let Some(order) = change.backups(id, &self.service).and_then(|one| one.wanted.as_mut()) {
+            if let Some(order) = change.backups(id, &self.service).and_then(|backups| backups.wanted.as_mut()) {
                 order.stage = None;
             }
             if let Some(application) = change.application(id) {
@@ -64,16 +67,22 @@ impl LogCommand for RecordLoaded {
         if order.stage.is_some() {
             return Ok(Outcome::Done);
         }
-        let others = change.state.rest_of_set(id, &self.service, order);
-        if others.iter().any(|other| other.order.stage.is_none()) {
+
+        // No data of a set is replaced before all of it is loaded.
+        let rest_of_set = change.state.rest_of_set(id, &self.service, order);
+        if rest_of_set.iter().any(|other| other.order.stage.is_none()) {
             change.set_stage(id, &self.service, OrderStage::Loaded);
             return Ok(Outcome::Done);
         }
-        let services: Vec<_> = others.iter().map(|other| &other.service).chain([&self.service]).collect();
-        let holds = order.moves().is_some() || services.iter().any(|service| change.state.uses_directory(id, service));
+
+        let services: Vec<_> = rest_of_set.iter().map(|other| &other.service).chain([&self.service]).collect();
+        let must_stop =
+            order.moves().is_some() || services.iter().any(|service| change.state.uses_directory(id, service));
+        let stage = if must_stop { OrderStage::Holding } else { OrderStage::Switching };
         for service in services {
-            change.set_stage(id, service, if holds { OrderStage::Holding } else { OrderStage::Switching });
+            change.set_stage(id, service, stage);
         }
+
         Ok(Outcome::Done)
     }
 }
@@ -81,19 +90,19 @@ impl LogCommand for RecordLoaded {
 impl State {
     /// True for files, on a node or on shared storage.
     pub fn is_directory(&self, id: ApplicationId, service: &ServiceName) -> bool {
-        let kind = self.applications.get(&id).and_then(|one| self.kind_by_name(one, service));
+        let kind = self.applications.get(&id).and_then(|application| self.kind_by_name(application, service));
         kind.is_some_and(|kind| kind.as_str() == FILESYSTEM)
     }
 
     fn uses_directory(&self, id: ApplicationId, service: &ServiceName) -> bool {
         let current = self.current_version_of(id);
         self.is_directory(id, service)
-            && current.is_some_and(|version| version.spec.services.iter().any(|one| one.name == *service))
+            && current.is_some_and(|version| version.spec.services.iter().any(|spec| spec.name == *service))
     }
 }
 
 impl Application {
-    /// True while a restore or a move needs it stopped.
+    /// True while a restore or a move needs the application stopped.
     pub(crate) fn has_holding_order(&self) -> bool {
         self.orders().any(|order| order.stage == Some(OrderStage::Holding))
     }
@@ -101,17 +110,23 @@ impl Application {
 
 impl Transition<'_> {
     pub(crate) fn set_stage(&mut self, id: ApplicationId, service: &ServiceName, stage: OrderStage) {
-        if let Some(order) = self.backups(id, service).and_then(|one| one.wanted.as_mut()) {
+        if let Some(order) = self.backups(id, service).and_then(|backups| backups.wanted.as_mut()) {
             order.stage = Some(stage);
         }
+
         if stage != OrderStage::Loaded
             && let Some(server) = self.image_server(id, service)
         {
-            (server.is_held, server.is_resuming) = (true, true);
+            server.is_held = true;
+            server.is_resuming = true;
         }
-        if let Some(application) = self.application(id).filter(|_| stage == OrderStage::Holding) {
-            (application.is_held, application.is_resuming) = (true, true);
-            // They would go on writing to the old files, and report success.
+
+        if let Some(application) = self.application(id)
+            && stage == OrderStage::Holding
+        {
+            application.is_held = true;
+            application.is_resuming = true;
+            // Running commands would continue to write to the old files, and report success.
             self.end_runs(id);
         }
     }
@@ -119,19 +134,26 @@ impl Transition<'_> {
     /// Stops holding requests once the application runs again, or has evidently failed to.
     pub(crate) fn end_resuming(&mut self, id: ApplicationId) {
         let state = &*self.state;
-        let Some(application) = state.applications.get(&id).filter(|one| one.is_resuming && !one.is_held) else {
+        let Some(application) = state.applications.get(&id) else {
             return;
         };
+        if !application.is_resuming || application.is_held {
+            return;
+        }
+
         let is_done = state.is_missing_data(application)
             || application.current_version().is_none_or(|version| {
                 version.types().all(|spec| {
-                    let is_starting = version.goal == VersionGoal::Running
+                    let awaits_instance = version.goal == VersionGoal::Running
                         && version.quantity(&spec.name) > 0
                         && state.has_feasible_node(spec, &[])
-                        && !state.instances_of(version).any(|one| one.assigned && one.instance_type == spec.name);
-                    !is_starting && is_type_settled(state, application, version, spec)
+                        && !state
+                            .instances_of(version)
+                            .any(|instance| instance.assigned && instance.instance_type == spec.name);
+                    !awaits_instance && is_type_settled(state, application, version, spec)
                 })
             });
+
         if is_done && let Some(application) = self.application(id) {
             application.is_resuming = false;
         }

@@ -1,4 +1,4 @@
-//! Exports from a service and imports into it, which pass by the log.
+//! Exports from a service and imports into it, whose data does not go through the log.
 
 use common::id::{ApplicationId, ServiceName};
 use common::protocol::Feature;
@@ -9,7 +9,7 @@ use crate::records::outcome::{Outcome, Rejection};
 use crate::state::State;
 use crate::transition::Transition;
 
-/// Records who exported data from a service, or imported data into it, which the state itself does not know.
+/// Records who exported data from a service or imported data into it. The state itself does not see a transfer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecordTransfer {
     /// The application that owns the service.

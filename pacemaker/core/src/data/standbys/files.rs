@@ -3,8 +3,8 @@
 //! ```text
 //! Place ─► the leader copies the changes ─► Copied ─► … ─► the machine is lost ─► a user lets the copy take over
 //! ```
-//! All directories of an application are on one node, so they share one standby. `takeover` lets it continue, and
-//! rescues what the old machine has. `explain` has the words for users.
+//! All directories of an application are on one node, so they share one standby. `takeover` continues with the standby,
+//! and rescues what the old machine has. `explain` describes the standby to users.
 
 mod explain;
 pub(crate) mod takeover;
@@ -35,7 +35,7 @@ pub struct StepFileStandby {
 /// An event of a standby of files.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum FileStandbyStep {
-    /// This node gets the changes from now on. A complete copy elsewhere stays until it has one too.
+    /// This node gets the changes from now on. A complete copy elsewhere stays until this node's copy is complete.
     Place(NodeId),
     /// This copy has all writes before this time.
     Copied(NodeCopy, Timestamp),
@@ -50,26 +50,28 @@ impl LogCommand for StepFileStandby {
         let FileStandbyStep::Place(node) = self.step else {
             return None;
         };
-        let (user, service) = state.service_with_files(self.application)?;
+        let (application, service) = state.service_with_files(self.application)?;
         let node = state.describe_node(node);
         let text = format!("started a standby of `{service}` on {node}");
-        Some(AuditMessage::application(user, text))
+        Some(AuditMessage::application(application, text))
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
-        let (id, number) = (self.application, change.index().0);
+        let id = self.application;
+        let number = change.index().0;
         let Some((_, record)) = change.state.active_standby(id) else {
             return Err(stale("the standby gets no changes now"));
         };
+
         let mut record = record.clone();
         match &self.step {
             FileStandbyStep::Place(node) if change.state.nodes_for_files(id).contains(node) => {
                 let existing = record.copies().find(|copy| copy.node == *node);
-                let node = *node;
-                record.target = Some(existing.unwrap_or(NodeCopy { node, number }));
+                record.target = Some(existing.unwrap_or(NodeCopy { node: *node, number }));
             }
             FileStandbyStep::Copied(copy, at) if record.target == Some(*copy) => {
-                (record.complete, record.trouble) = (Some((*copy, *at)), None);
+                record.complete = Some((*copy, *at));
+                record.trouble = None;
             }
             FileStandbyStep::Failed(reason) => {
                 record.trouble = Some(truncate_message(reason));
@@ -78,6 +80,7 @@ impl LogCommand for StepFileStandby {
                 return Err(stale("that node cannot have the standby now"));
             }
         }
+
         change.update_file_standby(id, |current| *current = record);
         Ok(Outcome::Done)
     }
@@ -92,17 +95,21 @@ impl FileStandby {
 }
 
 impl State {
-    /// The node whose files can be copied now, and their standby. A restore or a move must not be seen half done.
+    /// The node whose files can be copied now, and their standby. None while a restore or a move is changing the
+    /// files, because the standby must not copy them half done.
     pub fn active_standby(&self, id: ApplicationId) -> Option<(NodeId, &FileStandby)> {
         let owner = self.applications.get(&id)?;
-        let node = self.node_of_steady_files(owner);
-        node.zip(Some(&*owner.file_standby)).filter(|(_, record)| record.is_wanted)
+        if !owner.file_standby.is_wanted {
+            return None;
+        }
+
+        let node = self.node_of_steady_files(owner)?;
+        Some((node, &*owner.file_standby))
     }
 
-    /// True if a node should give its standbys to other nodes. One that reboots keeps them.
+    /// True if a node should give its standbys to other nodes. A node that only reboots keeps them.
     pub fn is_being_emptied(&self, node: NodeId) -> bool {
-        let node = self.nodes.get(&node);
-        node.is_some_and(|node| node.is_draining && !node.is_shutting_down)
+        self.nodes.get(&node).is_some_and(|node| node.is_draining && !node.is_shutting_down)
     }
 
     /// The node with the files of an application, if it responds and nothing replaces or moves them.
@@ -122,7 +129,9 @@ impl Transition<'_> {
         self.update_file_standby(id, |record| {
             record.is_wanted = is_wanted;
             if !is_wanted {
-                (record.target, record.complete, record.trouble) = (None, None, None);
+                record.target = None;
+                record.complete = None;
+                record.trouble = None;
             }
         });
     }
@@ -133,14 +142,15 @@ impl Transition<'_> {
             let record = &owner.file_standby;
             record.former.contains_key(&node) || record.copies().any(|copy| copy.node == node)
         });
+
         for id in affected.map(|owner| owner.id).collect::<Vec<_>>() {
             self.update_file_standby(id, |record| {
                 record.leave(node);
                 record.former.remove(&node);
             });
             if !self.state.files_left_on(id, node).is_empty() {
-                self.update_set_aside(id, |kept| {
-                    kept.retain(|backup| backup.left_on != Some(node));
+                self.update_set_aside(id, |backups| {
+                    backups.retain(|backup| backup.left_on != Some(node));
                 });
             }
         }
@@ -151,11 +161,14 @@ impl Transition<'_> {
         let Some(owner) = self.application(id) else {
             return;
         };
-        let (record, primary) = (&mut owner.file_standby, owner.data_node);
+
+        let record = &mut owner.file_standby;
+        let primary = owner.data_node;
         let mut retired: Vec<NodeCopy> = record.copies().collect();
         update(record);
         retired.retain(|old| record.copies().all(|copy| copy != *old));
         retired.dedup();
+
         for copy in retired {
             for node in primary.into_iter().chain([copy.node]) {
                 self.delete_directory(node, id, copy_directory(copy.number));

@@ -17,7 +17,7 @@ use crate::state::State;
 use crate::transition::Transition;
 
 impl State {
-    /// A managed server, and its release with the toolchain of a major version, or else with its present programs.
+    /// A managed server, and the spec of its next release: with the toolchain of `major`, or else its present programs.
     fn upgraded_spec(
         &self,
         serves: &ServiceReference,
@@ -29,10 +29,7 @@ impl State {
             let current = server.current_version().ok_or_else(|| stale("the server has never run"))?;
             return Ok((server, (*current.spec).clone()));
         };
-        // A database keeps the extensions of earlier releases, and the newest may name one that the server still lacks.
-        let releases = owner.versions.values().flat_map(|version| &version.spec.services);
-        let named = releases.chain(&owner.services).filter(|service| service.name == serves.service);
-        let extensions: Vec<String> = named.flat_map(|service| service.extensions.clone()).collect();
+
         let oldest = match (server.live_toolchain(), server.server_major) {
             (Some(_), Some(present)) => present,
             _ => FIRST_COMPLETE_VERSION,
@@ -46,6 +43,16 @@ impl State {
                 format!("no node can fetch PostgreSQL {major}: a node needs {}", Capability::Toolchains.needs());
             return Err(RejectionCode::NotOffered.with(reason));
         }
+
+        // A database keeps the extensions of earlier releases, and the newest may name one that the server still lacks.
+        let extensions: Vec<String> = owner
+            .versions
+            .values()
+            .flat_map(|version| &version.spec.services)
+            .chain(&owner.services)
+            .filter(|service| service.name == serves.service)
+            .flat_map(|service| service.extensions.clone())
+            .collect();
         let spec = server.spec_with(&extensions, major)?;
         check_offered(self, &spec)?;
         Ok((server, spec))
@@ -56,6 +63,7 @@ impl State {
         if self.applications.get(&server)?.job.is_some() {
             return None;
         }
+
         let job = self.jobs(Some(server), None, 1).pop()?;
         Some(match (job.state, &job.failure) {
             (JobState::Succeeded, _) => UpgradeOutcome::Done,
@@ -66,7 +74,7 @@ impl State {
 }
 
 impl Transition<'_> {
-    /// Begins with a backup. A server whose programs are gone cannot make one, and gets them at once.
+    /// Begins with a backup. A server whose programs are gone cannot make one, so it fetches them immediately.
     pub(super) fn prepare_fetch(
         &mut self,
         serves: &ServiceReference,
@@ -76,6 +84,7 @@ impl Transition<'_> {
         let (server, _) = self.state.upgraded_spec(serves, Some(major))?;
         let has_failure = |version| self.state.instances_of(version).any(|instance| instance.seen.failure.is_some());
         let cannot_start = server.versions.values().any(has_failure);
+
         match self.state.server_state(serves.application, &serves.service) {
             ServerState::Waiting(_) | ServerState::Failed(_) if cannot_start => self.fetch(serves, upgrade),
             ServerState::Waiting(reason) | ServerState::Failed(reason) => {

@@ -1,7 +1,7 @@
 //! Data directories that upgrades replaced. They stay next to the live one for a week.
 //!
 //! ```text
-//! NoteUpgrade ─► kept until it expires, or until DeleteOldData ─► the leader deletes it ─► NoteOldDataDeleted
+//! RecordUpgrade ─► kept until it expires, or until DeleteOldData ─► the leader deletes it ─► RecordOldDataDeleted
 //! ```
 
 use common::api::upgrades::UpgradeView;
@@ -48,6 +48,7 @@ impl LogCommand for DeleteOldData {
             let reason = format!("`{}` has no data from before an upgrade", self.service);
             return Err(RejectionCode::Invalid.with(reason));
         }
+
         let id = server.id;
         if let Some(server) = change.application(id) {
             for old in &mut server.old_data {
@@ -77,22 +78,21 @@ impl LogCommand for RecordOldDataDeleted {
 impl Application {
     /// The last upgrade of a server whose old data is kept, with the number of that data.
     pub(crate) fn last_upgrade(&self) -> Option<(u64, UpgradeView)> {
-        let mut newest = self.old_data.iter().rev();
-        newest.find_map(|old| Some((old.number, old.kept?)))
+        self.old_data.iter().rev().find_map(|old| Some((old.number, old.kept?)))
     }
 }
 
 impl State {
-    /// Old data that must be deleted, as the commands that record this. It stays while an upgrade or a move may use it.
+    /// Old data that must be deleted, as the commands that record its deletion. The data stays while an upgrade or a
+    /// move may use it.
     pub fn expired_old_data(&self, now: Timestamp) -> Vec<RecordOldDataDeleted> {
-        let servers = self.applications.values();
-        let idle =
-            servers.filter(|server| server.upgrade.is_none() && !server.is_held && server.outgoing_move().is_none());
-        let expired = idle.flat_map(|server| {
-            let all = server.old_data.iter();
-            let expired = all.filter(|old| old.kept.is_none_or(|kept| kept.expires <= now));
-            expired.map(|old| RecordOldDataDeleted { server: server.id, number: old.number })
-        });
-        expired.collect()
+        self.applications
+            .values()
+            .filter(|server| server.upgrade.is_none() && !server.is_held && server.outgoing_move().is_none())
+            .flat_map(|server| {
+                let expired = server.old_data.iter().filter(|old| old.kept.is_none_or(|kept| kept.expires <= now));
+                expired.map(|old| RecordOldDataDeleted { server: server.id, number: old.number })
+            })
+            .collect()
     }
 }

@@ -41,7 +41,9 @@ impl Application {
         if self.wanted_standby().is_none_or(|record| record.successor().is_some() && record.destination.is_none()) {
             return Ok(());
         }
-        let reason = "its standby is not in sync, or a move is in progress: try again when `pm service show` says that it is in sync";
+
+        let reason = "its standby is not in sync, or a move is in progress: \
+             try again when `pm service show` says that it is in sync";
         Err(RejectionCode::Busy.with(reason))
     }
 }
@@ -49,13 +51,13 @@ impl Application {
 impl State {
     /// The instance of a managed server on a node.
     pub(crate) fn server_on(&self, server: &Application, node: NodeId) -> Option<&Instance> {
-        let mut instances = self.instances_of(server.current_version()?);
-        instances.find(|instance| instance.assigned && instance.node == node)
+        self.instances_of(server.current_version()?).find(|instance| instance.assigned && instance.node == node)
     }
 
     /// The instance of a managed server on a node, if it has the release of the update in progress.
     pub(crate) fn updated_server(&self, server: &Application, node: NodeId) -> Option<&Instance> {
-        let (release, origins) = (server.rolls_to()?, &server.current_version()?.adopted);
+        let release = server.rolls_to()?;
+        let origins = &server.current_version()?.adopted;
         self.server_on(server, node).filter(|instance| origins.get(&instance.id) == Some(&release))
     }
 
@@ -69,17 +71,24 @@ impl Transition<'_> {
     /// Replaces the instance of a standby, and keeps its data. The new instance runs `release`, or else the current
     /// release, and starts when the old instance has stopped.
     pub(crate) fn restart_standby(&mut self, id: ApplicationId, release: Option<VersionNumber>) {
-        let standby = self.state.applications.get(&id).zip(self.state.standby_node(id));
-        let Some(old) = standby.and_then(|(server, node)| self.state.server_on(server, node)).cloned() else {
+        let Some(server) = self.state.applications.get(&id) else {
             return;
         };
+        let Some(old) = self.state.standby_node(id).and_then(|node| self.state.server_on(server, node)).cloned() else {
+            return;
+        };
+
         self.expose(old.id, Exposure::Out);
         self.set_goal(old.id, InstanceGoal::Registered, false);
+
         let target = VersionTarget::new(id, old.version);
         let new = self.add_instance(target, &old.instance_type, old.node, InstanceGoal::Registered);
-        if let Some((version, release)) = self.version(id, old.version).zip(release) {
+        if let Some(version) = self.version(id, old.version)
+            && let Some(release) = release
+        {
             version.adopted.insert(new, release);
         }
+
         self.unpair(id);
     }
 
@@ -88,8 +97,10 @@ impl Transition<'_> {
         let Some(server) = self.state.applications.get(&id) else {
             return;
         };
+
         let is_updated = |node| self.state.updated_server(server, node).is_some();
-        if let Some((from, to)) = server.current.zip(server.rolls_to())
+        if let Some(from) = server.current
+            && let Some(to) = server.rolls_to()
             && server.data_node.is_some_and(is_updated)
         {
             self.hand_servers_over(id, from, to);
@@ -102,14 +113,18 @@ impl Transition<'_> {
     fn hand_servers_over(&mut self, id: ApplicationId, from: VersionNumber, to: VersionNumber) {
         if let Some(version) = self.version(id, to) {
             version.untouched = version.quantities.keys().cloned().collect();
-            (version.goal, version.state) = (VersionGoal::Running, VersionState::Running);
+            version.goal = VersionGoal::Running;
+            version.state = VersionState::Running;
             version.is_untried = false;
         }
+
         self.adopt_untouched(id, from, to);
         self.set_version_goal(id, from, VersionGoal::Absent);
         self.set_version_state(id, from, VersionState::Prepared);
+
         if let Some(server) = self.application(id) {
-            (server.current, server.exclusive_owner) = (Some(to), Some(to));
+            server.current = Some(to);
+            server.exclusive_owner = Some(to);
         }
     }
 }

@@ -29,14 +29,17 @@ impl Candidates {
                 }
             }
         }
-        let request = Requirements::of(placement.spec);
-        let mut suitable = match self.suitable.remove(&request) {
+
+        let requirements = Requirements::of(placement.spec);
+        let mut suitable = match self.suitable.remove(&requirements) {
             Some(suitable) => suitable,
             None => self.suitable_nodes(state, placement.spec),
         };
+
         let mut chosen = self.choose_among(&mut suitable, placement);
         if chosen.len() < placement.count && placement.package_bytes.is_some() {
-            // If no node has room, choose one anyway: it reports what it lacks, while waiting would explain nothing.
+            // If no node has room, choose a node anyway: it will report what it lacks, while waiting would explain
+            // nothing.
             let rest = PlacementRequest {
                 occupied: placement.occupied.iter().chain(&chosen).copied().collect(),
                 package_bytes: None,
@@ -45,11 +48,13 @@ impl Candidates {
             };
             chosen.extend(self.choose_among(&mut suitable, &rest));
         }
+
         if self.suitable.len() >= REQUESTS_MAX {
             self.suitable.clear();
         }
-        self.suitable.insert(request, suitable);
+        self.suitable.insert(requirements, suitable);
         self.chosen.extend(chosen.iter().copied());
+
         chosen
     }
 
@@ -64,7 +69,7 @@ impl Candidates {
         suitable
     }
 
-    /// Keeps the best node of each zone in order. A choice changes only those of its own zone.
+    /// Keeps the best node of each zone in order. After a choice, only the chosen node's zone is ranked again.
     fn choose_among(&mut self, suitable: &mut SuitableNodes, placement: &PlacementRequest<'_>) -> Vec<NodeId> {
         let mut counts = Counts::default();
         for node in &placement.occupied {
@@ -72,13 +77,15 @@ impl Candidates {
                 counts.add(*node, candidate.zone);
             }
         }
+
         let is_by_zone = placement.spec.placement.spread_zones;
         let zones: Vec<Zone> = suitable.zones.keys().copied().collect();
         let mut best: BTreeSet<(Score, Zone)> = BTreeSet::new();
         for zone in zones {
-            let found = suitable.best(&self.nodes, zone, Distribution { counts: &counts, fewest: 0 }, placement);
-            best.extend(found.map(|found| (counts.score(found, zone, is_by_zone), zone)));
+            let zone_best = suitable.best(&self.nodes, zone, Distribution { counts: &counts, fewest: 0 }, placement);
+            best.extend(zone_best.map(|rank| (counts.score(rank, zone, is_by_zone), zone)));
         }
+
         let mut chosen = Vec::with_capacity(placement.count);
         while chosen.len() < placement.count
             && let Some((score, zone)) = best.pop_first()
@@ -87,6 +94,7 @@ impl Candidates {
             chosen.push(node);
             // No node of the zone had fewer instances, and none ever will.
             let fewest = counts.count_on(node);
+
             counts.add(node, zone);
             if let Some(candidate) = self.nodes.get_mut(&node) {
                 candidate.starting = candidate.starting.saturating_add(1);
@@ -96,9 +104,11 @@ impl Candidates {
                 // Planned instances are counted again once the plan has been applied.
                 candidate.changed = Generation(0);
             }
-            let found = suitable.best(&self.nodes, zone, Distribution { counts: &counts, fewest }, placement);
-            best.extend(found.map(|found| (counts.score(found, zone, is_by_zone), zone)));
+
+            let zone_best = suitable.best(&self.nodes, zone, Distribution { counts: &counts, fewest }, placement);
+            best.extend(zone_best.map(|rank| (counts.score(rank, zone, is_by_zone), zone)));
         }
+
         chosen
     }
 }
@@ -110,37 +120,48 @@ struct Distribution<'a> {
     fewest: usize,
 }
 
+/// The rank of a node within its zone. The smallest wins.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct RankInZone {
+    /// The number of instances of the type on the node.
+    on_node: usize,
+    load: NodeLoad,
+    node: NodeId,
+}
+
 impl SuitableNodes {
-    /// The best node of a zone: the one with the fewest instances of the type, then the least burdened. No node has
-    /// fewer than `fewest`, so the first one with that number is the best.
+    /// The best node of a zone: the node with the fewest instances of the type, then the least loaded. No node has
+    /// fewer than `fewest`, so the first node with that number is the best.
     fn best(
         &mut self,
         nodes: &BTreeMap<NodeId, Candidate>,
         zone: Zone,
         Distribution { counts, fewest }: Distribution<'_>,
         placement: &PlacementRequest<'_>,
-    ) -> Option<(usize, NodeLoad, NodeId)> {
+    ) -> Option<RankInZone> {
         loop {
-            let mut best: Option<(usize, NodeLoad, NodeId)> = None;
+            let mut best: Option<RankInZone> = None;
             let mut outdated = None;
-            for (known, node) in self.zones.get(&zone)? {
-                let found = nodes.get(node)?;
-                let load = found.node_load();
-                if load != *known {
+            for (stored_load, node) in self.zones.get(&zone)? {
+                let candidate = nodes.get(node)?;
+                let load = candidate.node_load();
+                if load != *stored_load {
                     outdated = Some((*node, load));
                     break;
                 }
-                let has_memory = |bytes| found.has_memory(bytes);
-                if placement.failing.contains(node) || !placement.package_bytes.is_none_or(has_memory) {
+
+                let lacks_space = placement.package_bytes.is_some_and(|bytes| !candidate.has_disk_space(bytes));
+                if placement.failing.contains(node) || lacks_space {
                     continue;
                 }
-                let candidate = (counts.count_on(*node), load, *node);
-                let is_best = candidate.0 <= fewest;
-                best = Some(best.map_or(candidate, |best| best.min(candidate)));
-                if is_best {
+
+                let rank = RankInZone { on_node: counts.count_on(*node), load, node: *node };
+                best = Some(best.map_or(rank, |best| best.min(rank)));
+                if rank.on_node <= fewest {
                     break;
                 }
             }
+
             match outdated {
                 Some((node, load)) => self.set(node, zone, load),
                 None => return best,
@@ -168,7 +189,7 @@ impl Counts {
         self.nodes.get(&node).copied().unwrap_or_default()
     }
 
-    fn score(&self, (on_node, load, node): (usize, NodeLoad, NodeId), zone: Zone, is_by_zone: bool) -> Score {
+    fn score(&self, RankInZone { on_node, load, node }: RankInZone, zone: Zone, is_by_zone: bool) -> Score {
         let in_zone = self.zones.get(&zone).copied().unwrap_or_default();
         Score { in_zone_first: if is_by_zone { in_zone } else { 0 }, on_node, in_zone, load, node }
     }
@@ -177,6 +198,7 @@ impl Counts {
 /// The score of a node for one more instance of a type. The smallest wins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Score {
+    /// Equal to `in_zone` if the manifest says `spread: zone`, and otherwise 0.
     in_zone_first: usize,
     on_node: usize,
     in_zone: usize,

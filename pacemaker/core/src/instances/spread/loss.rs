@@ -14,8 +14,8 @@ use crate::nodes::describe_data;
 use crate::state::State;
 
 impl State {
-    /// The consequences of losing a node now. `voters` are the pacemakers that vote, and `answering` those of them that
-    /// are alive. None if there is no such node.
+    /// The consequences of losing a node now. `voters` is the number of pacemakers that vote, and `answering` has the
+    /// voters that are alive. None if there is no such node.
     pub fn consequences_of_losing(
         &self,
         node: NodeId,
@@ -25,6 +25,7 @@ impl State {
     ) -> Option<NodeLoss> {
         let record = self.nodes.get(&node)?;
         let mut loss = NodeLoss::default();
+
         let remaining = answering.iter().filter(|voter| **voter != node).count();
         let has_leader = remaining.saturating_mul(2) > voters;
         if !has_leader {
@@ -32,18 +33,21 @@ impl State {
                 "Nothing could be changed or replaced, because {remaining} of {voters} pacemakers would be left."
             ));
         }
-        if record.has_role(Role::Router) && self.live_routers().all(|one| one.node.id == node) {
+
+        if record.has_role(Role::Router) && self.live_routers().all(|router| router.node.id == node) {
             let text = "No application could be reached, because this is the only router.";
             loss.stops.push(text.to_owned());
         }
+
         let mut groups = self.type_groups();
         let mut model = Model::of(self, reports, &groups);
         for group in groups.iter_mut().filter(|group| group.count_on(node) > 0) {
-            let (lost, all) = (group.count_on(node), group.placements.len());
-            if let Some(record) = group.application.wanted_standby() {
+            let lost = group.count_on(node);
+            let total = group.placements.len();
+            if let Some(replication) = group.application.wanted_standby() {
                 let name = self.describe_type(group);
                 let is_primary = group.application.data_node == Some(node);
-                if is_primary && record.successor().is_none() {
+                if is_primary && replication.successor().is_none() {
                     loss.stops.push(format!("{name} would stop, because its standby is not in sync."));
                 } else if !has_leader {
                     loss.stops.push(format!("{name} would stop, because no leader could confirm its primary."));
@@ -53,21 +57,23 @@ impl State {
                 }
                 continue;
             }
+
             let is_replaced = has_leader && model.replace(group, node);
             let name = self.describe_type(group);
-            match (is_replaced, lost == all) {
+            match (is_replaced, lost == total) {
                 (true, false) => {}
                 (true, true) => {
-                    loss.suffers.push(format!("{name} would be down until it has started on another node."))
+                    loss.suffers.push(format!("{name} would be down until it has started on another node."));
                 }
                 (false, false) => loss
                     .suffers
-                    .push(format!("{name} would continue with {} of {all} instances.", all.saturating_sub(lost))),
+                    .push(format!("{name} would continue with {} of {total} instances.", total.saturating_sub(lost))),
                 (false, true) => {
-                    loss.stops.push(format!("{name} would stop, because {}.", unreplaced_reason(group, has_leader)))
+                    loss.stops.push(format!("{name} would stop, because {}.", unreplaced_reason(group, has_leader)));
                 }
             }
         }
+
         loss.only_copies = self.describe_only_copies(node);
         for other in model.added.keys() {
             let shortfall = model.memory_shortfall(*other, 0);
@@ -77,31 +83,35 @@ impl State {
                 loss.short_of_memory.push(text);
             }
         }
+
         loss.moves = model.moves;
         Some(loss)
     }
 
     fn describe_only_copies(&self, node: NodeId) -> Vec<String> {
-        let data = self.only_copies(node).into_iter();
-        let data = data.filter(|one| one.fallback.as_ref().is_none_or(DataCopy::is_stored));
-        data.map(|one| {
-            let risk = self.owner_of_data(&one).and_then(|owner| self.risk_of(owner, &one.service));
-            format!(
-                "The data of {} is only on this node. {}",
-                describe_data(&one),
-                risk.map(|risk| risk.describe()).unwrap_or_default()
-            )
-        })
-        .chain(self.backups_only_on(node))
-        .chain(self.risk_of_state(node))
-        .collect()
+        self.only_copies(node)
+            .into_iter()
+            .filter(|data| data.fallback.as_ref().is_none_or(DataCopy::is_stored))
+            .map(|data| {
+                let risk = self.owner_of_data(&data).and_then(|owner| self.risk_of(owner, &data.service));
+                format!(
+                    "The data of {} is only on this node. {}",
+                    describe_data(&data),
+                    risk.map(|risk| risk.describe()).unwrap_or_default()
+                )
+            })
+            .chain(self.backups_only_on(node))
+            .chain(self.risk_of_state(node))
+            .collect()
     }
 
     /// The name of a type for the start of a sentence. A managed server is named by the service that its users know.
     pub(in crate::instances) fn describe_type(&self, group: &TypeGroup<'_>) -> String {
         match &group.application.serves {
-            Some(served) => format!("The database `{}` of `{}`", served.service, self.typed(served.application)),
-            None => format!("Type `{}` of `{}`", group.spec.name, self.typed(group.application.id)),
+            Some(served) => {
+                format!("The database `{}` of `{}`", served.service, self.application_argument(served.application))
+            }
+            None => format!("Type `{}` of `{}`", group.spec.name, self.application_argument(group.application.id)),
         }
     }
 }
@@ -109,12 +119,16 @@ impl State {
 impl Model<'_> {
     /// Replaces the instances that a type has on a lost node. Returns false if no other node can run them.
     fn replace(&mut self, group: &mut TypeGroup<'_>, lost: NodeId) -> bool {
-        let affected = group.placements.iter().filter(|(_, at)| *at == lost);
-        let instances: Vec<InstanceId> = affected.map(|(instance, _)| instance.id).collect();
-        instances.into_iter().all(|instance| {
-            let to = self.best(group, |node| node != lost);
-            to.inspect(|to| self.record(group, instance, *to)).is_some()
-        })
+        let instances: Vec<InstanceId> =
+            group.placements.iter().filter(|(_, node)| *node == lost).map(|(instance, _)| instance.id).collect();
+
+        for instance in instances {
+            let Some(to) = self.best(group, |node| node != lost) else {
+                return false;
+            };
+            self.record(group, instance, to);
+        }
+        true
     }
 }
 

@@ -23,8 +23,11 @@ impl StepLogic for Provide {
 
     fn is_met(&self, context: &StepContext<'_>) -> bool {
         // The first protocol version has this step, but creates nothing.
-        !context.state.supports(Feature::Services)
-            || context.version.credentials.is_some() && missing_data(context).is_none()
+        if !context.state.supports(Feature::Services) {
+            return true;
+        }
+
+        context.version.credentials.is_some() && missing_data(context).is_none()
     }
 
     fn waits(&self, context: &StepContext<'_>, _: &NodeReports) -> Vec<String> {
@@ -45,9 +48,11 @@ impl StepLogic for BackUp {
     }
 
     fn waits(&self, context: &StepContext<'_>, _: &NodeReports) -> Vec<String> {
-        let services = context.application.awaited_backups();
-        let waits = services.map(|service| format!("a final backup of `{service}` is being made"));
-        waits.collect()
+        context
+            .application
+            .awaited_backups()
+            .map(|service| format!("a final backup of `{service}` is being made"))
+            .collect()
     }
 }
 
@@ -56,15 +61,17 @@ pub(crate) struct BackUpFirst;
 
 impl StepLogic for BackUpFirst {
     fn is_met(&self, context: &StepContext<'_>) -> bool {
-        let (state, application) = (context.state, context.application);
-        let has_servers = |version: &Version| {
-            let types = version.types();
-            types
+        let state = context.state;
+        let application = context.application;
+        let are_servers_settled = |version: &Version| {
+            version
+                .types()
                 .filter(|spec| application.serves_migration(version, spec))
                 .all(|spec| is_type_settled(state, application, version, spec))
         };
+
         application.update.is_none_or(|update| {
-            update.stage > UpdateStage::BackingUp && application.current_version().is_none_or(has_servers)
+            update.stage > UpdateStage::BackingUp && application.current_version().is_none_or(are_servers_settled)
         })
     }
 
@@ -93,15 +100,14 @@ impl StepLogic for Remove {
 
 /// The missing data that a user must restore first.
 fn missing_data(context: &StepContext<'_>) -> Option<String> {
-    let checked = context.state.check_data(context.application, context.version);
-    checked.err().map(|rejection| rejection.message)
+    context.state.check_data(context.application, context.version).err().map(|rejection| rejection.message)
 }
 
 fn wait_message(action: &str) -> String {
     format!("its services are being {action}; if this takes long, the leader's `pm.log` says why")
 }
 
-/// Waits until the data of another application, or of a deleted one, is in place (`definition::transfer`).
+/// Waits until the data of another application, or of a deleted application, is in place (`definition::transfer`).
 pub(crate) struct CopyData;
 
 impl StepLogic for CopyData {
@@ -109,10 +115,12 @@ impl StepLogic for CopyData {
         let Some(application) = change.application(target.application) else {
             return;
         };
+
         // The release is current, and stays so whatever happens to the job.
         application.switch = None;
         if let Some(record) = application.job.and_then(|job| change.job(job)) {
-            (record.goal_before, record.state_before) = (VersionGoal::Running, VersionState::Running);
+            record.goal_before = VersionGoal::Running;
+            record.state_before = VersionState::Running;
         }
     }
 
@@ -122,15 +130,13 @@ impl StepLogic for CopyData {
 
     fn waits(&self, context: &StepContext<'_>, _: &NodeReports) -> Vec<String> {
         let transfer = context.state.transfers.get(&context.application.id);
-        vec![match transfer.and_then(|transfer| Some((transfer.stage, transfer.services.last()?))) {
-            Some((TransferStage::BackingUp, service)) => {
-                format!("`{service}` of the original is being backed up")
-            }
-            Some((TransferStage::Restoring, service)) => {
-                format!("`{service}` is being restored")
-            }
+        let progress = transfer.and_then(|transfer| Some((transfer.stage, transfer.services.last()?)));
+        let line = match progress {
+            Some((TransferStage::BackingUp, service)) => format!("`{service}` of the original is being backed up"),
+            Some((TransferStage::Restoring, service)) => format!("`{service}` is being restored"),
             Some(_) => "the original is stopping".to_owned(),
             None => "the instances are starting, or the original's jobs, commands and crons must end first".to_owned(),
-        }]
+        };
+        vec![line]
     }
 }

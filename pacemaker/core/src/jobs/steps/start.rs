@@ -1,4 +1,8 @@
-//! The steps from a source to running instances.
+//! The steps from a source to running instances, in their order: [`Prepare`], [`Release`], [`PlaceInstances`],
+//! [`Register`], [`Start`] and [`Healthy`]. The steps in `switch` then make the version current.
+//!
+//! These steps mostly set a goal, and wait until the state shows that it is reached. The planner does the work:
+//! `jobs::build` gives the commands to a node, and `instances::placement` places and starts the instances.
 
 use common::api::VersionState;
 use common::application::InstanceTypeSpec;
@@ -12,7 +16,7 @@ use crate::records::applications::{VersionGoal, VersionTarget};
 use crate::records::health::PageCheck;
 use crate::transition::Transition;
 
-/// Runs the prepare commands on a builder.
+/// Waits until a builder has run the prepare commands, and the version has its package.
 pub(crate) struct Prepare;
 
 impl StepLogic for Prepare {
@@ -21,21 +25,22 @@ impl StepLogic for Prepare {
     }
 
     fn waits(&self, context: &StepContext<'_>, _: &NodeReports) -> Vec<String> {
-        let ahead = context.record.builder.map(|node| builds_ahead(context.state, context.record.job.id, node));
-        let ahead = ahead.unwrap_or_default();
-        vec![match context.record.builder {
-            Some(node) if !ahead.is_empty() => waiting_for_builds(&context.state.describe_node(node), &ahead),
-            Some(node) => format!(
-                "{} runs the prepare commands; follow them with `pm job follow {}`",
-                context.state.describe_node(node),
-                context.record.job.id
-            ),
-            None => "no live node can run the prepare commands: start a heart".to_owned(),
-        }]
+        let Some(builder) = context.record.builder else {
+            return vec!["no live node can run the prepare commands: start a heart".to_owned()];
+        };
+        let node = context.state.describe_node(builder);
+        let job = context.record.job.id;
+
+        let earlier_builds = builds_ahead(context.state, job, builder);
+        if !earlier_builds.is_empty() {
+            return vec![waiting_for_builds(&node, &earlier_builds)];
+        }
+
+        vec![format!("{node} runs the prepare commands; follow them with `pm job follow {job}`")]
     }
 }
 
-/// Runs the release commands on a node.
+/// Waits until a node has run the release commands.
 pub(crate) struct Release;
 
 impl StepLogic for Release {
@@ -52,27 +57,26 @@ impl StepLogic for Release {
     }
 
     fn waits(&self, context: &StepContext<'_>, _: &NodeReports) -> Vec<String> {
-        vec![match context.record.builder {
-            Some(node) => format!(
-                "{} runs the release commands; follow them with `pm job follow {}`",
-                context.state.describe_node(node),
-                context.record.job.id
-            ),
-            None if context.state.awaits_scrub_servers(context.application, context.version) => {
-                "the private images start, so that the scrubbing command can reach them".to_owned()
-            }
-            None => "no live node can run the release commands: start a heart".to_owned(),
-        }]
+        if let Some(builder) = context.record.builder {
+            let node = context.state.describe_node(builder);
+            let job = context.record.job.id;
+            return vec![format!("{node} runs the release commands; follow them with `pm job follow {job}`")];
+        }
+
+        if context.state.awaits_scrub_servers(context.application, context.version) {
+            return vec!["the private images start, so that the scrubbing command can reach them".to_owned()];
+        }
+
+        vec!["no live node can run the release commands: start a heart".to_owned()]
     }
 }
 
-/// Chooses nodes for the instances.
+/// Sets the version's goal to running, and waits until the planner has chosen a node for every instance.
 pub(crate) struct PlaceInstances;
 
 impl PlaceInstances {
-    fn is_missing(context: &StepContext<'_>, spec: &InstanceTypeSpec) -> bool {
-        let desired = context.state.desired_type(context.application, context.version, spec);
-        desired.missing > 0
+    fn lacks_instances(context: &StepContext<'_>, spec: &InstanceTypeSpec) -> bool {
+        context.state.desired_type(context.application, context.version, spec).missing > 0
     }
 }
 
@@ -81,23 +85,26 @@ impl StepLogic for PlaceInstances {
         change.set_version_goal(target.application, target.version, VersionGoal::Running);
         change.mark_untouched(target);
         change.begin_page_check(target);
-        // Exclusive types only start at the handover.
-        let version = change.version(target.application, target.version);
-        let starts_now = |spec: &InstanceTypeSpec| !spec.exclusive;
-        if version.is_some_and(|version| version.types().any(starts_now)) {
+
+        // Exclusive types only start at the handover. If the version has no other type, the step `promote` carries the
+        // files over.
+        let starts_instances_now = change
+            .version(target.application, target.version)
+            .is_some_and(|version| version.types().any(|spec| !spec.exclusive));
+        if starts_instances_now {
             change.begin_carry_over(target);
         }
     }
 
     fn is_met(&self, context: &StepContext<'_>) -> bool {
-        let mut types = context.version.types();
-        !types.any(|spec| Self::is_missing(context, spec))
+        !context.version.types().any(|spec| Self::lacks_instances(context, spec))
     }
 
     fn waits(&self, context: &StepContext<'_>, _: &NodeReports) -> Vec<String> {
-        let types = context.version.types();
-        types
-            .filter(|spec| Self::is_missing(context, spec))
+        context
+            .version
+            .types()
+            .filter(|spec| Self::lacks_instances(context, spec))
             .flat_map(|spec| context.state.describe_nodes(context.application, context.version, spec))
             .collect()
     }
@@ -112,8 +119,9 @@ impl StepLogic for Register {
     }
 
     fn end(&self, change: &mut Transition<'_>, target: VersionTarget) {
-        let version = change.version(target.application, target.version);
-        if let Some(version) = version.filter(|version| version.state == VersionState::Prepared) {
+        if let Some(version) = change.version(target.application, target.version)
+            && version.state == VersionState::Prepared
+        {
             version.state = VersionState::Ready;
         }
     }
@@ -136,12 +144,13 @@ impl StepLogic for Start {
     }
 }
 
-/// Waits until the start checks have passed.
+/// Waits until the start checks have passed, and any comparison of pages before the switch has ended.
 pub(crate) struct Healthy;
 
 impl StepLogic for Healthy {
     fn is_met(&self, context: &StepContext<'_>) -> bool {
-        context.has_reached(Level::Healthy) && context.application.page_check != Some(PageCheck::BeforeSwitch)
+        let is_comparing_pages = context.application.page_check == Some(PageCheck::BeforeSwitch);
+        context.has_reached(Level::Healthy) && !is_comparing_pages
     }
 
     fn end(&self, change: &mut Transition<'_>, target: VersionTarget) {
@@ -150,13 +159,9 @@ impl StepLogic for Healthy {
 
     fn waits(&self, context: &StepContext<'_>, reports: &NodeReports) -> Vec<String> {
         let mut lines = context.state.waits_for_instances(context.version, reports);
-        lines.extend(
-            context
-                .application
-                .page_check
-                .iter()
-                .map(|_| "`GET /` must work if it does in the current release".to_owned()),
-        );
+        if context.application.page_check.is_some() {
+            lines.push("`GET /` must work if it does in the current release".to_owned());
+        }
         lines
     }
 }

@@ -12,9 +12,9 @@ use crate::records::instances::Instance;
 use crate::state::State;
 use crate::transition::Transition;
 
-fn sentences(context: &StepContext<'_>) -> Vec<String> {
-    let instances = context.instances();
-    instances.map(|instance| context.state.instance_sentence(instance)).collect()
+/// One sentence for each instance of the job's version.
+fn instance_sentences(context: &StepContext<'_>) -> Vec<String> {
+    context.instances().map(|instance| context.state.instance_sentence(instance)).collect()
 }
 
 /// Withdraws a version's instances from the table, and waits for their last requests.
@@ -46,20 +46,23 @@ impl StepLogic for Stop {
         context.instances().all(|instance| {
             // An instance that is about to start has no process either.
             let is_wanted = context.application.stopped.is_some() && instance.wants_process();
-            !is_wanted && has_no_process(instance.seen.state) || is_silent(context.state, instance)
+            let has_stopped = !is_wanted && has_no_process(instance.seen.state);
+            has_stopped || is_silent(context.state, instance)
         })
     }
 
     fn end(&self, change: &mut Transition<'_>, target: VersionTarget) {
         // The release of a stopped application stays current.
-        if change.application(target.application).is_some_and(|application| application.current != Some(target.version))
-        {
+        let is_not_current = change
+            .application(target.application)
+            .is_some_and(|application| application.current != Some(target.version));
+        if is_not_current {
             change.set_version_state(target.application, target.version, VersionState::Ready);
         }
     }
 
     fn waits(&self, context: &StepContext<'_>, _: &NodeReports) -> Vec<String> {
-        sentences(context)
+        instance_sentences(context)
     }
 }
 
@@ -77,7 +80,7 @@ impl StepLogic for Deregister {
     }
 
     fn waits(&self, context: &StepContext<'_>, _: &NodeReports) -> Vec<String> {
-        sentences(context)
+        instance_sentences(context)
     }
 }
 
@@ -94,7 +97,7 @@ impl StepLogic for Abandon {
     }
 
     fn waits(&self, context: &StepContext<'_>, reports: &NodeReports) -> Vec<String> {
-        waits_for_all(context, reports)
+        describe_all_instances(context, reports)
     }
 }
 
@@ -107,16 +110,17 @@ impl StepLogic for AwaitRemoval {
     }
 
     fn waits(&self, context: &StepContext<'_>, reports: &NodeReports) -> Vec<String> {
-        waits_for_all(context, reports)
+        describe_all_instances(context, reports)
     }
 }
 
-fn waits_for_all(context: &StepContext<'_>, reports: &NodeReports) -> Vec<String> {
+fn describe_all_instances(context: &StepContext<'_>, reports: &NodeReports) -> Vec<String> {
     context.all_instances().flat_map(|instance| context.state.describe_instance(instance, reports)).collect()
 }
 
-/// True for what remains on a silent node. Its heart removes it when it comes back. By then, an instance with a lease
-/// has no process.
+/// True for a removed instance that remains on a silent node. The heart removes it when the node comes back. An
+/// instance with a lease only counts once it cannot have a process.
 fn is_left_behind(state: &State, instance: &Instance) -> bool {
-    !instance.assigned && is_silent(state, instance) && (instance.quiet || !state.is_leased(instance))
+    let may_hold_lease = !instance.quiet && state.is_leased(instance);
+    !instance.assigned && is_silent(state, instance) && !may_hold_lease
 }

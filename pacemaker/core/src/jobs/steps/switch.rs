@@ -1,11 +1,13 @@
-//! The steps from running instances to a current version.
+//! The steps from running instances to a current version, in their order: [`Route`], [`Promote`], [`Drain`] and
+//! [`Retire`]. The first three wait until the routers have acknowledged the routing table of their [`SwitchPhase`].
 //!
-//! A switch does not wait for the requests in flight to the old version. Nothing interrupts them: the version stays
-//! warm and has hostnames of its own, so routers keep it among their backends, and do not report its requests. When
-//! the watch window ends, its instances are withdrawn, and have the drain limit before they are stopped. So the step
-//! `drain` of a switch only waits for requests to instances that left the table entirely. If it waited for all, each
-//! deployment of an application with long-lived connections would take as long as the drain limit, and protect
-//! nothing.
+//! A switch does not wait for the requests in flight to the old version, because nothing interrupts them: that version
+//! stays warm and has hostnames of its own, so routers keep it among their backends, and do not report its requests.
+//! When the watch window ends, its instances are withdrawn, and have the drain limit before they are stopped.
+//!
+//! So the step `drain` of a switch only waits for requests to instances that left the table entirely. If it waited for
+//! all requests, each deployment of an application with long-lived connections would take as long as the drain limit,
+//! and the wait would protect nothing.
 
 use common::id::InstanceId;
 use common::time::Timestamp;
@@ -14,7 +16,7 @@ use super::{StepContext, StepLogic};
 use crate::instances::Level;
 use crate::node_reports::NodeReports;
 use crate::plan_builder::PlanBuilder;
-use crate::records::applications::{Application, SwitchPhase, VersionTarget};
+use crate::records::applications::{Application, SwitchPhase, Version, VersionTarget};
 use crate::state::State;
 use crate::transition::Transition;
 
@@ -25,19 +27,27 @@ pub(crate) fn switch_deadline(state: &State, application: &Application) -> Optio
 }
 
 fn is_in_phase(context: &StepContext<'_>, phase: SwitchPhase) -> bool {
-    let switch = context.application.switch;
-    switch.is_some_and(|switch| switch.phase == phase)
+    context.application.switch.is_some_and(|switch| switch.phase == phase)
 }
 
-/// True without a previous version: both tables are the same, so one acknowledgment is enough.
-fn is_first(context: &StepContext<'_>) -> bool {
-    let switch = context.application.switch;
-    switch.and_then(|switch| switch.from).is_none()
+/// True if the switch replaces no version. The routing tables of all phases are then the same, so only the step
+/// `promote` waits for the routers.
+fn is_first_version(context: &StepContext<'_>) -> bool {
+    context.application.switch.and_then(|switch| switch.from).is_none()
 }
 
+/// The version that the switch replaces.
+fn previous_version<'a>(context: &StepContext<'a>) -> Option<&'a Version> {
+    let number = context.application.switch?.from?;
+    context.application.versions.get(&number)
+}
+
+/// Describes the routers that have not acknowledged the routing table of the current phase.
 fn waits_for_routers(context: &StepContext<'_>, reports: &NodeReports) -> Vec<String> {
-    let switch = context.application.switch;
-    switch.map(|switch| context.state.waits_for_routers(switch.generation, reports)).unwrap_or_default()
+    let Some(switch) = context.application.switch else {
+        return Vec::new();
+    };
+    context.state.waits_for_routers(switch.generation, reports)
 }
 
 /// Waits until every live router sends requests to both versions.
@@ -49,11 +59,11 @@ impl StepLogic for Route {
     }
 
     fn is_met(&self, context: &StepContext<'_>) -> bool {
-        is_first(context)
+        is_first_version(context)
     }
 
     fn may_complete(&self, context: &StepContext<'_>) -> bool {
-        // The new version must still be complete, so that there are always enough instances in the table.
+        // All instances of the new version must still serve, so that the table always has enough instances.
         is_in_phase(context, SwitchPhase::Both) && context.has_reached(Level::Healthy)
     }
 
@@ -66,8 +76,8 @@ impl StepLogic for Route {
 
 /// Makes the version current, and waits until every live router sends requests only to it.
 ///
-/// [`Transition::hand_over`] makes it current as soon as its exclusive types run. The step succeeds when the routers
-/// have followed.
+/// [`Transition::hand_over`] makes the version current as soon as its exclusive types run. The step succeeds when the
+/// routers have acknowledged the routing table that follows.
 pub(crate) struct Promote;
 
 impl StepLogic for Promote {
@@ -77,6 +87,7 @@ impl StepLogic for Promote {
     }
 
     fn is_met(&self, _: &StepContext<'_>) -> bool {
+        // The state alone never completes this step: it always waits for the routers.
         false
     }
 
@@ -88,18 +99,16 @@ impl StepLogic for Promote {
         if !is_in_phase(context, SwitchPhase::Handover) {
             return waits_for_routers(context, reports);
         }
-        let before = context.application.switch.and_then(|switch| switch.from);
-        let before = before.and_then(|number| context.application.versions.get(&number));
-        let changing = before.into_iter().chain([context.version]).flat_map(|version| {
-            context
-                .state
-                .instances_of(version)
-                .filter(|instance| context.state.is_exclusive(instance))
-                .map(|instance| context.state.instance_sentence(instance))
-        });
-        std::iter::once("the new release is taking over the exclusive types, and requests to them wait".to_owned())
-            .chain(changing)
-            .collect()
+
+        let state = context.state;
+        let mut lines =
+            vec!["the new release is taking over the exclusive types, and requests to them wait".to_owned()];
+        for version in previous_version(context).into_iter().chain([context.version]) {
+            for instance in state.instances_of(version).filter(|instance| state.is_exclusive(instance)) {
+                lines.push(state.instance_sentence(instance));
+            }
+        }
+        lines
     }
 }
 
@@ -107,11 +116,8 @@ impl StepLogic for Promote {
 pub(crate) struct Drain;
 
 impl Drain {
-    fn old(context: &StepContext<'_>) -> Vec<InstanceId> {
-        let before = context.application.switch.and_then(|switch| switch.from);
-        let before = before.and_then(|number| context.application.versions.get(&number));
-        let instances = before.into_iter().flat_map(|version| &version.instances);
-        instances.copied().collect()
+    fn previous_instances(context: &StepContext<'_>) -> Vec<InstanceId> {
+        previous_version(context).into_iter().flat_map(|version| &version.instances).copied().collect()
     }
 }
 
@@ -121,7 +127,7 @@ impl StepLogic for Drain {
     }
 
     fn is_met(&self, context: &StepContext<'_>) -> bool {
-        is_first(context)
+        is_first_version(context)
     }
 
     fn may_complete(&self, context: &StepContext<'_>) -> bool {
@@ -129,17 +135,17 @@ impl StepLogic for Drain {
     }
 
     fn is_confirmed(&self, context: &StepContext<'_>, new_plan: &PlanBuilder<'_>) -> bool {
-        let until = switch_deadline(context.state, context.application);
-        until.is_some_and(|until| new_plan.now >= until)
-            || Self::old(context).into_iter().all(|instance| new_plan.is_drained(instance))
+        let is_overdue =
+            switch_deadline(context.state, context.application).is_some_and(|deadline| new_plan.now >= deadline);
+        is_overdue || Self::previous_instances(context).into_iter().all(|instance| new_plan.is_drained(instance))
     }
 
     fn waits(&self, context: &StepContext<'_>, reports: &NodeReports) -> Vec<String> {
         let Some(switch) = context.application.switch else {
             return Vec::new();
         };
-        let state = context.state;
-        let mut lines = state.waits_for_drain(&Self::old(context), switch.since, reports);
+
+        let mut lines = context.state.waits_for_drain(&Self::previous_instances(context), switch.since, reports);
         lines.extend(waits_for_routers(context, reports));
         lines
     }
@@ -154,6 +160,7 @@ impl StepLogic for Retire {
     }
 
     fn is_met(&self, _: &StepContext<'_>) -> bool {
+        // `begin` has done everything: the job does not wait for the watch window.
         true
     }
 
@@ -162,12 +169,12 @@ impl StepLogic for Retire {
     }
 }
 
-/// The last step of an observed deployment. It frees the application, and `procedures::first_start` ends it.
+/// The last step of an observed deployment. It frees the application, and `procedures::first_start` ends the step.
 pub(super) struct Observe;
 
 impl StepLogic for Observe {
     fn begin(&self, change: &mut Transition<'_>, target: VersionTarget) {
-        change.release_application(target.application);
+        change.make_idle(target.application);
     }
 
     fn is_met(&self, _: &StepContext<'_>) -> bool {

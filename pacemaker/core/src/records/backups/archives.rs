@@ -70,14 +70,12 @@ impl Archive {
 
     /// The recovery that is in progress.
     pub fn pending_recovery(&self) -> Option<&RecoveryView> {
-        let recovery = self.recovery.as_ref();
-        recovery.filter(|one| one.backup.is_none() && one.failure.is_none())
+        self.recovery.as_ref().filter(|recovery| recovery.backup.is_none() && recovery.failure.is_none())
     }
 
     /// The chain that can recover a time, without the files that are not needed for it.
     pub fn chain_to(&self, time: Timestamp) -> Option<Chain> {
-        let mut chains = self.chains.iter().rev();
-        let mut chain = chains.find(|chain| chain.since() <= time)?.clone();
+        let mut chain = self.chains.iter().rev().find(|chain| chain.since() <= time)?.clone();
         let last = chain.files.iter().position(|file| time <= file.at)?;
         chain.files.truncate(last.saturating_add(1));
         Some(chain)

@@ -45,7 +45,7 @@ pub enum OrderKind {
         /// The name of the copy.
         name: ServiceName,
     },
-    /// Move an import into the live data. It was loaded next to that under this number.
+    /// Move an import into the live data. The import was loaded next to the live data under this number.
     Import(u64),
     /// Move all files of the application to another node.
     Move {
@@ -63,7 +63,7 @@ pub enum OrderStage {
     Loaded,
     /// The new data is being put in place while the application runs.
     Switching,
-    /// The same while it is stopped.
+    /// The new data is being put in place while the application is stopped.
     Holding,
 }
 
@@ -92,7 +92,7 @@ impl BackupOrder {
         }
     }
 
-    /// The move, if it is one.
+    /// The move, if the order is a move.
     pub const fn moves(&self) -> Option<Move> {
         if let OrderKind::Move { moves, .. } = self.kind {
             return Some(moves);
@@ -100,7 +100,7 @@ impl BackupOrder {
         None
     }
 
-    /// The number of the import, if it is one.
+    /// The number of the import, if the order is an import.
     pub const fn import(&self) -> Option<u64> {
         if let OrderKind::Import(number) = self.kind {
             return Some(number);
@@ -136,7 +136,7 @@ impl BackupOrder {
         self.stage.is_some_and(|stage| stage != OrderStage::Loaded)
     }
 
-    /// The number under which restored files wait for the switch. The order's own number is for the replaced ones.
+    /// The number under which restored files wait for the switch. The order's own number is for the replaced files.
     pub const fn loaded_number(&self) -> u64 {
         self.order | 1 << 52
     }
@@ -156,7 +156,7 @@ impl BackupOrder {
     }
 }
 
-/// An order in the form that all releases store.
+/// An order in the form that all versions of the program store.
 #[serde_with::skip_serializing_none]
 #[derive(Default, Serialize, Deserialize)]
 struct StoredOrder {
@@ -185,6 +185,7 @@ impl From<StoredOrder> for BackupOrder {
                 (None, None) => OrderKind::BackUp(stored.occasion),
             },
         };
+
         Self { order: stored.order, kind, by: stored.by, set: stored.set, stage: stored.stage }
     }
 }
@@ -193,20 +194,25 @@ impl From<BackupOrder> for StoredOrder {
     fn from(order: BackupOrder) -> Self {
         let mut stored =
             Self { order: order.order, by: order.by, set: order.set, stage: order.stage, ..Self::default() };
+
         match order.kind {
             OrderKind::BackUp(occasion) => stored.occasion = occasion,
             OrderKind::Adopt(object) => stored.adopts = Some(object),
             OrderKind::Restore { source, server_order } => {
-                (stored.restore, stored.server_order) = (Some(source), server_order)
+                stored.restore = Some(source);
+                stored.server_order = server_order;
             }
             OrderKind::Copy { source, name } => {
-                (stored.restore, stored.copy) = (Some(source), Some(name));
+                stored.restore = Some(source);
+                stored.copy = Some(name);
             }
             OrderKind::Import(number) => stored.import = Some(number),
             OrderKind::Move { moves, packed } => {
-                (stored.moves, stored.restore) = (Some(moves), packed);
+                stored.moves = Some(moves);
+                stored.restore = packed;
             }
         }
+
         stored
     }
 }

@@ -5,7 +5,7 @@ use common::id::{ApplicationId, InstanceId, RunId, VersionNumber};
 use common::time::{Span, Timestamp};
 use serde::{Deserialize, Serialize};
 
-/// One decision of a leader. It is checked again when it is applied, and a stale one does nothing.
+/// One decision of a leader. It is checked again when it is applied, and does nothing if it is stale.
 ///
 /// All times are the leader's wall clock.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -68,8 +68,8 @@ pub enum CronDecision {
         /// The number of the attempt. For a waiting run, the last one that began.
         attempt: u32,
     },
-    /// Corrects the times of a cron that lie ahead of the wall clock, because it was set back. So nothing waits for a
-    /// time that never existed. Fired slots stay fired.
+    /// Corrects the times of a cron that are ahead of the wall clock because the clock was set back, so that nothing
+    /// waits for a time that never existed. Fired slots stay fired.
     Rewind {
         /// The application.
         application: ApplicationId,
@@ -90,8 +90,6 @@ pub enum CronDecision {
     },
 }
 
-impl CronDecision {}
-
 /// Why a due slot did not run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SkipReason {
@@ -105,8 +103,8 @@ pub enum SkipReason {
     NoRoom,
 }
 
-/// An attempt that a decision begins. Its runner makes it only if it is still the latest of its run and still granted
-/// to that runner, because the outcome may arrive late, when others have continued the run.
+/// An attempt that a decision begins. The runner makes the attempt only if it is still the latest of its run and still
+/// granted to that runner, because the outcome may arrive late, when other pacemakers have continued the run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CronGrant {
     /// The run.

@@ -31,12 +31,13 @@ impl CronIndex {
         if run.phase.is_final() {
             return;
         }
+
         self.live = self.live.saturating_add(1);
-        if let Some(due) = claim_of(run) {
-            let claims = self.claims.entry(run.application).or_default();
-            claims.insert((due, run.id));
+        if let Some(due) = claim_time(run) {
+            self.claims.entry(run.application).or_default().insert((due, run.id));
             return;
         }
+
         self.deadlines.insert((run.deadline(), run.id));
         let running = self.running.entry(run.application).or_default();
         *running = running.saturating_add(1);
@@ -50,8 +51,9 @@ impl CronIndex {
         if run.phase.is_final() {
             return;
         }
+
         self.live = self.live.saturating_sub(1);
-        if let Some(due) = claim_of(run) {
+        if let Some(due) = claim_time(run) {
             if let Some(claims) = self.claims.get_mut(&run.application) {
                 claims.remove(&(due, run.id));
                 if claims.is_empty() {
@@ -60,6 +62,7 @@ impl CronIndex {
             }
             return;
         }
+
         self.deadlines.remove(&(run.deadline(), run.id));
         if let Some(running) = self.running.get_mut(&run.application) {
             *running = running.saturating_sub(1);
@@ -67,6 +70,7 @@ impl CronIndex {
                 self.running.remove(&run.application);
             }
         }
+
         if let Some(runner) = run.runner
             && let Some(runs) = self.runners.get_mut(&runner)
         {
@@ -79,7 +83,7 @@ impl CronIndex {
 }
 
 /// When the next attempt of an idle run is due. Manual runs are due immediately.
-fn claim_of(run: &CronRun) -> Option<Timestamp> {
+fn claim_time(run: &CronRun) -> Option<Timestamp> {
     if run.phase == RunPhase::Waiting {
         return Some(Timestamp(0));
     }

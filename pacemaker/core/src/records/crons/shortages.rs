@@ -1,8 +1,8 @@
 //! Applications that recently lacked capacity for requests of crons.
 //!
 //! A slot that has been due for longer than [`CRON_GRACE`] is missed, unless it was noticed in time and only had to
-//! wait. The leader remembers this. It also records a lasting shortage from time to time, so that the next leader
-//! knows.
+//! wait. The leader remembers such waits. It also records a lasting shortage from time to time, so that the next leader
+//! knows about it.
 
 use std::collections::BTreeMap;
 
@@ -29,9 +29,10 @@ impl Shortages {
     pub(crate) fn forget_old(&mut self, wall: Timestamp) {
         self.0.retain(|_, shortage| {
             if shortage.until > wall.after(CRON_CLOCK_SLACK) {
-                // The clock was ahead, so the real time of this is unknown.
+                // The clock was ahead, so the real time of this shortage is unknown.
                 return false;
             }
+
             // The wall clock may have been set back.
             shortage.since = shortage.since.min(wall);
             shortage.until = shortage.until.min(wall);
@@ -39,7 +40,7 @@ impl Shortages {
         });
     }
 
-    /// Records a shortage since then, or extends a known one.
+    /// Records a shortage that began at `since`, or extends a known shortage. No key means all applications.
     pub(crate) fn record(&mut self, key: Option<ApplicationId>, since: Timestamp, now: Timestamp) {
         let shortage = self.0.entry(key).or_insert(Shortage { since, until: now });
         shortage.since = shortage.since.min(since);
@@ -59,10 +60,11 @@ impl Shortages {
         self.0.iter().map(|(key, shortage)| (*key, *shortage))
     }
 
-    /// True if what was due then was noticed in time, and has lacked capacity ever since.
+    /// True if a slot or run that became due at this time was noticed in time, and has lacked capacity ever since.
     pub(crate) fn covers(&self, application: ApplicationId, due: Timestamp) -> bool {
-        let keys = [Some(application), None];
-        let mut shortages = keys.into_iter().filter_map(|key| self.get(key));
-        shortages.any(|shortage| shortage.since.since(due) <= CRON_GRACE)
+        [Some(application), None]
+            .into_iter()
+            .filter_map(|key| self.get(key))
+            .any(|shortage| shortage.since.since(due) <= CRON_GRACE)
     }
 }

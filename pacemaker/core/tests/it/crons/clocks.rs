@@ -11,7 +11,7 @@ fn signed(milliseconds: u64) -> i64 {
     i64::try_from(milliseconds).unwrap()
 }
 
-/// Per-minute, hourly and daily, of both policies.
+/// A world with crons for each minute, hour and day, with each of the two policies for missed slots.
 fn world() -> CronWorld {
     let mut world = CronWorld::new(1);
     let crons = [("minute", "* * * * *"), ("hour", "0 * * * *"), ("day", "0 12 * * *")]
@@ -28,15 +28,16 @@ fn world() -> CronWorld {
     world
 }
 
-/// Requests of each cron that are made at this moment.
+/// Runs the leader without advancing the time, and counts the requests of each cron.
 fn immediate_calls(world: &mut CronWorld) -> BTreeMap<String, usize> {
     let before = world.calls.len();
     world.run_leader();
-    let mut count = BTreeMap::new();
+
+    let mut counts = BTreeMap::new();
     for call in &world.calls[before..] {
-        *count.entry(call.cron.to_string()).or_default() += 1;
+        *counts.entry(call.cron.to_string()).or_default() += 1;
     }
-    count
+    counts
 }
 
 fn each_slot_is_fired_at_most_once(world: &CronWorld) {
@@ -76,8 +77,8 @@ fn schedule_resumes_immediately_after_a_fast_clock_is_corrected() {
         world.run_for(DAY);
 
         // What was fired while the clock was ahead is not fired again.
-        let ahead = if step > DAY { 0 } else { 11 };
-        assert_eq!(world.called_slots("minute-skip").len(), 24 * 60 - ahead);
+        let fired_ahead = if step > DAY { 0 } else { 11 };
+        assert_eq!(world.called_slots("minute-skip").len(), 24 * 60 - fired_ahead);
         assert_eq!(world.called_slots("hour-skip").len(), 24);
         assert_eq!(world.called_slots("day-skip").len(), 1);
         each_slot_is_fired_at_most_once(&world);
@@ -119,6 +120,7 @@ fn correcting_a_slow_clock_fires_no_slot_twice() {
 #[test]
 fn alternating_leaders_with_clocks_an_hour_apart_fire_no_slot_twice() {
     let mut world = world();
+
     for round in 0..20 {
         world.elect();
         world.offset = if round % 2 == 0 { signed(HOUR) } else { 0 };
@@ -126,11 +128,12 @@ fn alternating_leaders_with_clocks_an_hour_apart_fire_no_slot_twice() {
         assert!(burst.values().all(|count| *count <= 1), "{burst:?}");
         world.run_for(3 * MINUTE);
     }
+
     world.offset = 0;
     world.calls.clear();
     world.run_for(3 * HOUR);
 
-    // An hour of slots was fired ahead of time at most, and then every minute again.
+    // At most an hour of slots was fired ahead of time. After that hour, the cron fires every minute again.
     assert!(world.called_slots("minute-skip").len() >= 100);
     each_slot_is_fired_at_most_once(&world);
 }

@@ -1,4 +1,4 @@
-//! What holds of crons for every run of things that can happen.
+//! Properties of crons that hold for every sequence of events.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,7 +22,7 @@ const RETRIES_MAX: u32 = 3;
 #[derive(Clone, Debug)]
 enum Op {
     Wait(u64),
-    /// Nobody leads for so long.
+    /// There is no leader for this many milliseconds.
     Sleep(u64),
     Deploy {
         application: u8,
@@ -39,8 +39,9 @@ enum Op {
     Kill,
     /// A leader that was deposed commits what it decided, and sends nothing.
     CommitWithoutSending,
-    /// The same; it hears of it only after others have led.
+    /// The leader commits what it decided, but receives its grants only after other leaders have taken over.
     CommitUnheard,
+    /// Deposed leaders receive the grants of `CommitUnheard`.
     Hear,
     /// Something that was committed before is committed again.
     Repeat(u16),
@@ -61,6 +62,7 @@ fn op() -> impl Strategy<Value = Op> {
         -90_000..90_000_i64,
     ];
     let wait = prop_oneof![1..90 * SECOND, MINUTE..20 * MINUTE, HOUR..2 * HOUR];
+
     prop_oneof![
         12 => wait.clone().prop_map(Op::Wait),
         2 => wait.prop_map(Op::Sleep),
@@ -84,7 +86,7 @@ fn op() -> impl Strategy<Value = Op> {
 }
 
 fn crons() -> impl Strategy<Value = Vec<CronSpec>> {
-    let one = (
+    let cron_fields = (
         0..RUNSPECS.len(),
         0..ZONES.len(),
         prop_oneof![Just(Overlap::Allow), Just(Overlap::Forbid), Just(Overlap::Replace)],
@@ -92,7 +94,7 @@ fn crons() -> impl Strategy<Value = Vec<CronSpec>> {
         0..=RETRIES_MAX,
         prop_oneof![Just(Span::seconds(5)), Just(Span::seconds(600))],
     );
-    proptest::collection::vec(one, 0..=NAMES.len()).prop_map(|crons| {
+    proptest::collection::vec(cron_fields, 0..=NAMES.len()).prop_map(|crons| {
         crons
             .into_iter()
             .zip(NAMES)
@@ -117,7 +119,7 @@ fn application(world: &CronWorld, number: u8) -> Option<ApplicationId> {
     ids.get(usize::from(number) % ids.len().max(1)).copied()
 }
 
-/// What people and the log may ask for, sensible or not.
+/// The command for an operation that is a user's request or a repeated log entry, whether it makes sense or not.
 fn request(world: &CronWorld, op: &Op) -> Option<Command> {
     Some(match op {
         Op::Promote(number, version) => Command::PromoteVersion(PromoteVersion(VersionTarget {
@@ -163,6 +165,7 @@ fn perform(world: &mut CronWorld, op: &Op) {
         world.settle();
         return;
     }
+
     match op {
         Op::Wait(milliseconds) => world.run_for(*milliseconds),
         Op::Sleep(milliseconds) => world.sleep_for(*milliseconds),
@@ -191,7 +194,7 @@ fn perform(world: &mut CronWorld, op: &Op) {
 fn world(seed: u64) -> CronWorld {
     let mut world = CronWorld::new(seed);
     world.duration = (0, 400 * SECOND);
-    world.failures = 3;
+    world.fails_one_in = 3;
     world.check_every = 5;
     world
 }
@@ -200,40 +203,44 @@ fn slots_fire_once_with_bounded_retries(world: &CronWorld) {
     for (slot, count) in world.first_attempts() {
         assert_eq!(count, 1, "{slot:?}");
     }
+
     let mut attempts: BTreeMap<RunId, Vec<(u32, u32)>> = BTreeMap::new();
     for call in &world.calls {
-        let attempts = attempts.entry(call.run).or_default();
-        attempts.push((call.attempt, call.retries));
+        attempts.entry(call.run).or_default().push((call.attempt, call.retries));
     }
+
     for (run, attempts) in attempts {
-        assert!(attempts.is_sorted_by(|one, next| one.0 < next.0), "{run}: {attempts:?}");
-        // Neither the version that began it nor the one that is called allows more.
-        let (_, first) = attempts[0];
+        assert!(attempts.is_sorted_by(|previous, next| previous.0 < next.0), "{run}: {attempts:?}");
+        // A run has no more retries than both the version that began it and the version that is called allow.
+        let (_, first_retries) = attempts[0];
         assert!(
-            attempts.iter().all(|(attempt, tick_calls)| *attempt <= 1 + first.min(*tick_calls)),
+            attempts.iter().all(|(attempt, retries)| *attempt <= 1 + first_retries.min(*retries)),
             "{run}: {attempts:?}"
         );
     }
 }
 
-/// What only a new leader that has not seen anything yet would not decide.
+/// The sorted decisions of a command, without `Lose` and `Wait`, which depend on what a leader has seen before.
 fn without_losses(command: Option<Command>) -> Vec<String> {
     let Some(Command::DecideCrons(DecideCrons { decisions, .. })) = command else {
         return Vec::new();
     };
-    let mut words: Vec<String> = decisions
+
+    let mut descriptions: Vec<String> = decisions
         .iter()
         .filter(|decision| !matches!(decision, CronDecision::Lose { .. } | CronDecision::Wait { .. }))
         .map(|decision| format!("{decision:?}"))
         .collect();
-    words.sort();
-    words.dedup();
-    words
+    descriptions.sort();
+    descriptions.dedup();
+    descriptions
 }
 
-/// Does `op`. A decision is committed twice only when a leader did not hear of the first time and is
-/// one no more; who leads then reads all crons anew. (One that plans on would see what a repetition has
-/// done to a cron's record at the cron's next slot only.)
+/// Performs `op`, and elects a new leader after a repeated command.
+///
+/// A decision is committed twice only if a leader missed the first commit and has been deposed, and the next leader
+/// reads all crons again. A leader that continued to plan would see the repetition's effect on a cron's record only at
+/// that cron's next slot.
 fn perform_and_plan(world: &mut CronWorld, op: &Op) {
     perform(world, op);
     if matches!(op, Op::Repeat(_)) {
@@ -241,7 +248,7 @@ fn perform_and_plan(world: &mut CronWorld, op: &Op) {
     }
 }
 
-/// Slots in a row that may be skipped while the clock is ahead, and then count as fired with their
+/// The most consecutive slots that may be skipped while the clock is ahead, and then count as fired together with their
 /// neighbours.
 const STALL_MAX: u32 = 30;
 
@@ -281,9 +288,10 @@ proptest! {
                 Some(deadline) => Timestamp(deadline.0 - 1),
                 None => world.wall().after(Span(HOUR)),
             };
+
             let mut later = world.clone();
             later.real = Timestamp(early.0.saturating_add_signed(-world.offset));
-            // A new leader gives up what this one knows to have waited for room.
+            // A new leader gives up on slots that, as the current leader knows, have waited for capacity.
             let fresh = without_losses(later.fresh_decisions());
             prop_assert!(fresh.is_empty(), "after {:?}: {:?}", op, fresh);
             prop_assert_eq!(later.decisions(), None, "after {:?}", op);
@@ -295,27 +303,34 @@ proptest! {
         let mut world = world(seed);
         world.deploy(&with_crons("always", vec![cron("tick", "* * * * *")]));
         let mut farthest = world.wall();
+
         for op in &ops {
             perform(&mut world, op);
             farthest = farthest.max(world.wall());
         }
+
         let application = *world.state.applications().keys().next().unwrap();
         world.duration = (0, SECOND);
         world.resume(application, "tick");
-        // All that was under way has ended by then, and the clock is right.
+        // Correct the clock, and wait until every request in flight has ended.
         world.offset = 0;
         world.check_every = 50;
         world.run_for(15 * MINUTE);
+
         let start = world.real;
         world.run_for(3 * HOUR);
 
         // A slot that was skipped while the clock was ahead, between two that were fired, is not made
-        // up for; what the clock had not shown yet comes without exception.
-        let calls = world.calls.iter();
-        let tick_calls = calls.filter(|call| call.application == application && call.cron == key("tick"));
-        let called: BTreeSet<Timestamp> = tick_calls.map(|call| call.scheduled).collect();
+        // up for. Every slot that the clock had not reached yet must be fired.
+        let called: BTreeSet<Timestamp> = world
+            .calls
+            .iter()
+            .filter(|call| call.application == application && call.cron == key("tick"))
+            .map(|call| call.scheduled)
+            .collect();
         let slots = (start.0.div_ceil(MINUTE)..).map(|minute| Timestamp(minute * MINUTE));
-        let (mut stalled, mut longest) = (0_u32, 0);
+        let mut stalled = 0_u32;
+        let mut longest = 0;
         for slot in slots.take_while(|slot| *slot < world.real) {
             stalled = if called.contains(&slot) { 0 } else { stalled + 1 };
             longest = longest.max(stalled);

@@ -1,4 +1,4 @@
-//! What a user would tell of crons, one story per test.
+//! How crons behave from a user's point of view, with one scenario in each test.
 
 mod added;
 mod by_hand;

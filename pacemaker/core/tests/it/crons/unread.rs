@@ -1,4 +1,4 @@
-//! Crons whose times only another release can read: they are kept, never due, and that is said.
+//! Crons whose schedule or time zone only another release can read. They are kept and reported, but never due.
 
 use common::cron::{Schedule, Zone};
 use pacemaker_core::node_reports::NodeReports;
@@ -18,12 +18,12 @@ fn unparsable_cron_is_kept_but_never_due() {
 
     assert!(world.calls.len() >= 2, "{:?}", world.calls);
     assert_eq!(world.called_slots("tick").len(), world.calls.len());
-    let reason = world.state.explain_application(application, &NodeReports::default()).unwrap();
-    for words in [
+    let explanation = world.state.explain_application(application, &NodeReports::default()).unwrap();
+    for expected in [
         "cron `web/strange` is never due: the cluster does not support its expression `0 0 * * * 2030`",
         "cron `web/far` is never due: the cluster does not support its time zone `Mars/Olympus`",
     ] {
-        assert!(reason.lines.iter().any(|line| line.starts_with(words)), "{reason:?}");
+        assert!(explanation.lines.iter().any(|line| line.starts_with(expected)), "{explanation:?}");
     }
-    assert!(!reason.lines.iter().any(|line| line.contains("tick")), "{reason:?}");
+    assert!(!explanation.lines.iter().any(|line| line.contains("tick")), "{explanation:?}");
 }

@@ -1,7 +1,7 @@
 //! A modelled cluster of pacemakers that make requests of crons, and a receiver that records them.
 //!
-//! Real time is a number; each leader's wall clock is it and an offset. What the model knows and
-//! the core cannot: which requests were really made, and until when each really went on.
+//! Real time is a number, and each leader's wall clock is real time plus an offset. The model knows what the core
+//! cannot know: which requests were really made, and when each of them really ended.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -49,7 +49,7 @@ pub(crate) fn cron(name: &str, runspec: &str) -> CronSpec {
     }
 }
 
-/// A version whose type `web` has these crons, and no instance: who is called is not modelled.
+/// A version whose type `web` has these crons, but no instance: the model leaves out which instance is called.
 pub(crate) fn with_crons(application: &str, crons: Vec<CronSpec>) -> VersionSpec {
     let mut web = instance_type("web", 0);
     web.crons = crons;
@@ -68,7 +68,7 @@ pub(crate) struct Call {
     pub(crate) application: ApplicationId,
     pub(crate) cron: CronKey,
     pub(crate) version: VersionNumber,
-    /// What that version allows.
+    /// How many retries that version allows.
     pub(crate) retries: u32,
     pub(crate) scheduled: Timestamp,
     pub(crate) is_manual: bool,
@@ -91,27 +91,28 @@ pub(crate) struct CronWorld {
     pub(crate) random: Random,
     /// Real time.
     pub(crate) real: Timestamp,
-    /// How far the leader's wall clock is ahead of it.
+    /// How far the leader's wall clock is ahead of real time, in milliseconds.
     pub(crate) offset: i64,
     pub(crate) leader: NodeId,
-    /// Pacemakers that make no request any more.
+    /// Pacemakers that have died, and no longer make requests.
     pub(crate) dead_nodes: BTreeSet<NodeId>,
     /// Requests are recorded, unless there are too many to keep.
     pub(crate) calls: Vec<Call>,
-    /// How long requests take at least and at most.
+    /// The shortest and the longest duration of a request, in milliseconds.
     pub(crate) duration: (u64, u64),
-    /// Answers come in these steps, so that several are reported at once.
+    /// Durations are multiples of this, so that several answers are reported at once.
     pub(crate) granularity: u64,
-    /// One request in so many fails; zero for none.
-    pub(crate) failures: u64,
-    /// Invariants are checked after every so many commands.
+    /// One request in this many fails; zero for none.
+    pub(crate) fails_one_in: u64,
+    /// The number of commands between two checks of the invariants.
     pub(crate) check_every: u64,
-    /// Decisions and reports, to be repeated.
+    /// The committed decisions and reports, which tests can repeat.
     pub(crate) history: Vec<Command>,
     pub(crate) keeps_history: bool,
-    /// What was granted and not heard of yet, by whom.
+    /// Grants that have not reached their pacemaker yet.
     undelivered: Vec<(NodeId, CronGrant)>,
     planner: CronPlanner,
+    /// The end, the run and the attempt of each request in flight, with the earliest end first.
     in_flight: BTreeSet<(Timestamp, RunId, u32)>,
     details: BTreeMap<(RunId, u32), InFlight>,
     log_time: Timestamp,
@@ -130,7 +131,7 @@ impl CronWorld {
             calls: Vec::new(),
             duration: (200, 200),
             granularity: 1,
-            failures: 0,
+            fails_one_in: 0,
             check_every: 1,
             history: Vec::new(),
             keeps_history: true,
@@ -141,6 +142,7 @@ impl CronWorld {
             log_time: Timestamp(0),
             index: 0,
         };
+
         let setup = [
             Command::InitializeCluster(InitializeCluster {
                 closes_ports: false,
@@ -171,6 +173,7 @@ impl CronWorld {
         self.log_time = self.log_time.max(self.wall());
         let ctx = ApplyContext { now: self.log_time, index: Generation(self.index) };
         let outcome = self.state.apply(command, &ctx);
+
         if self.index.is_multiple_of(self.check_every) {
             let violations = self.state.invariants();
             assert!(violations.is_empty(), "after {command:?}: {violations:#?}");
@@ -198,6 +201,7 @@ impl CronWorld {
             secrets: BTreeMap::new(),
             backs_up: false,
         }));
+
         let Ok(Outcome::Job { application, .. }) = outcome else {
             panic!("a deployment makes a job, not {outcome:?}");
         };
@@ -205,7 +209,7 @@ impl CronWorld {
         application
     }
 
-    /// The planner of instances has its way; there are none, so nothing is waited for.
+    /// Applies the instance planner's actions until it has none. There are no instances, so no job has to wait.
     pub(crate) fn settle(&mut self) {
         for _ in 0..100 {
             let reports = NodeReports { elected: self.log_time, ..NodeReports::default() };
@@ -226,11 +230,12 @@ impl CronWorld {
         (!decisions.is_empty()).then_some(Command::DecideCrons(DecideCrons { runner: self.leader, at, decisions }))
     }
 
-    /// Commits decisions; what is granted is sent by whoever still lives to do it.
+    /// Commits decisions and returns their grants. The caller sends the requests, if the leader is still alive.
     pub(crate) fn commit(&mut self, command: &Command) -> Vec<CronGrant> {
         if self.keeps_history {
             self.history.push(command.clone());
         }
+
         let Ok(Outcome::CronsDecided { grants }) = self.apply(command) else {
             panic!("decisions are never refused as a whole");
         };
@@ -258,16 +263,18 @@ impl CronWorld {
         let runner = self.leader;
         assert!(self.state.cron_call(grant, runner).is_some(), "{grant:?}");
         let run = self.state.cron_run(grant.run).unwrap();
-        let takes = self.random.between(self.duration.0, self.duration.1) / self.granularity * self.granularity;
-        let fails = self.failures > 0 && self.random.one_in(self.failures);
-        let duration = Span(takes).min(run.timeout);
-        let result = if takes > run.timeout.0 {
+
+        let needed_ms = self.random.between(self.duration.0, self.duration.1) / self.granularity * self.granularity;
+        let fails = self.fails_one_in > 0 && self.random.one_in(self.fails_one_in);
+        let duration = Span(needed_ms).min(run.timeout);
+        let result = if needed_ms > run.timeout.0 {
             CronResult::TimedOut
         } else if fails {
             CronResult::Failed
         } else {
             CronResult::Succeeded
         };
+
         let ends = self.real.after(duration);
         self.calls.push(Call {
             run: run.id,
@@ -289,28 +296,30 @@ impl CronWorld {
         let application = &self.state.applications()[&run.application];
         let version = &application.versions[&run.version];
         let instance_type = version.instance_type(&run.cron.instance_type).unwrap();
-        let mut crons = instance_type.crons.iter();
         let added = application.added_crons.get(&run.cron);
-        added.or_else(|| crons.find(|spec| spec.name == run.cron.name)).unwrap()
+        added.or_else(|| instance_type.crons.iter().find(|spec| spec.name == run.cron.name)).unwrap()
     }
 
-    /// The leader commits what it decided and is cut off before it hears of it.
+    /// The leader commits what it decided and is cut off before it receives its grants.
     pub(crate) fn commit_undelivered(&mut self) {
         let Some(command) = self.decisions() else {
             return;
         };
+
         let grants = self.commit(&command);
         let leader = self.leader;
         self.undelivered.extend(grants.into_iter().map(|grant| (leader, grant)));
     }
 
-    /// Those who were cut off hear of their grants: too late to send. What is still theirs, they say.
+    /// Leaders that were cut off receive their grants, too late to send the requests. Each leader reports the attempts
+    /// that still belong to it as lost.
     pub(crate) fn deliver_grants(&mut self) {
         let ended = self.wall();
         for (runner, grant) in std::mem::take(&mut self.undelivered) {
             if self.state.cron_call(grant, runner).is_none() {
                 continue;
             }
+
             let report = CronReport {
                 run: grant.run,
                 attempt: grant.attempt,
@@ -326,11 +335,12 @@ impl CronWorld {
         }
     }
 
-    /// Tells what has been answered by now.
+    /// Reports the requests that have ended by now.
     fn report(&mut self) {
         let mut reports: BTreeMap<NodeId, Vec<CronReport>> = BTreeMap::new();
         let mut count = 0;
         let ended = self.wall();
+
         while let Some((ends, run, attempt)) = self.in_flight.first().copied()
             && ends <= self.real
             && count < 512
@@ -351,6 +361,7 @@ impl CronWorld {
                 words: String::new(),
             });
         }
+
         for (runner, reports) in reports {
             let command = Command::ReportCronRuns(ReportCronRuns { runner, reports });
             if self.keeps_history {
@@ -360,7 +371,7 @@ impl CronWorld {
         }
     }
 
-    /// Everything that happens until so many milliseconds have really passed.
+    /// Runs the cluster until this many milliseconds of real time have passed.
     pub(crate) fn run_for(&mut self, milliseconds: u64) {
         let target = self.real.after(Span(milliseconds));
         loop {
@@ -372,22 +383,21 @@ impl CronWorld {
         }
     }
 
-    /// To the next moment at which something happens.
+    /// Advances real time to the next moment at which something happens, but not beyond `target`.
     pub(crate) fn advance(&mut self, target: Timestamp) {
-        let answer = self.in_flight.first().map(|(ends, ..)| *ends);
+        let next_answer = self.in_flight.first().map(|(ends, ..)| *ends);
         let deadline =
             self.planner.next_deadline().map(|deadline| Timestamp(deadline.0.saturating_add_signed(-self.offset)));
-        let next = [answer, deadline, Some(target)].into_iter().flatten();
-        self.real = next.min().unwrap().clamp(self.real, target);
+        self.real = [next_answer, deadline, Some(target)].into_iter().flatten().min().unwrap().clamp(self.real, target);
         self.report();
     }
 
-    /// Time passes and nobody leads.
+    /// Time passes without a leader.
     pub(crate) fn sleep_for(&mut self, milliseconds: u64) {
         self.real = self.real.after(Span(milliseconds));
     }
 
-    /// The leader dies: what it waits for is never reported, though the requests go on.
+    /// The leader dies: its requests continue, but their outcomes are never reported.
     pub(crate) fn kill_leader(&mut self) {
         let dead = self.leader;
         self.details.retain(|_, flight| flight.runner != dead);
@@ -395,7 +405,7 @@ impl CronWorld {
         self.elect();
     }
 
-    /// Another leads; the leader before it lives and reports what it waits for.
+    /// Elects the next pacemaker. The previous leader, if it is alive, still reports the outcomes of its requests.
     pub(crate) fn elect(&mut self) {
         self.leader = NodeId(self.leader.0 % 3 + 1);
         if self.dead_nodes.contains(&self.leader) {
@@ -410,7 +420,7 @@ impl CronWorld {
         self.dead_nodes.remove(&node);
     }
 
-    /// The leader may have so many requests under way.
+    /// Limits the number of requests that the leader may have in flight.
     pub(crate) fn limit(&mut self, requests: u64) {
         self.planner.limit(requests);
     }
@@ -427,31 +437,28 @@ impl CronWorld {
     /// Every run that the state keeps of a cron, oldest first.
     pub(crate) fn runs(&self, application: ApplicationId, name: &str) -> Vec<CronRun> {
         let record = &self.state.applications()[&application].crons[&key(name)];
-        let runs = record.runs.iter();
-        runs.map(|run| self.state.cron_run(*run).unwrap().clone()).collect()
+        record.runs.iter().map(|run| self.state.cron_run(*run).unwrap().clone()).collect()
     }
 
     pub(crate) fn phases(&self, application: ApplicationId, name: &str) -> Vec<RunPhase> {
-        let runs = self.runs(application, name);
-        runs.iter().map(|run| run.phase).collect()
+        self.runs(application, name).iter().map(|run| run.phase).collect()
     }
 
     /// How many first attempts were made of each slot.
     pub(crate) fn first_attempts(&self) -> BTreeMap<(ApplicationId, CronKey, Timestamp), u32> {
-        let mut count = BTreeMap::new();
+        let mut counts = BTreeMap::new();
         for call in &self.calls {
             if call.attempt == 1 && !call.is_manual {
                 let slot = (call.application, call.cron.clone(), call.scheduled);
-                *count.entry(slot).or_default() += 1;
+                *counts.entry(slot).or_default() += 1;
             }
         }
-        count
+        counts
     }
 
     /// The slots that were called, in the order of the calls.
     pub(crate) fn called_slots(&self, name: &str) -> Vec<u64> {
-        let matching = self.calls.iter().filter(|call| call.cron == key(name));
-        matching.map(|call| call.scheduled.0).collect()
+        self.calls.iter().filter(|call| call.cron == key(name)).map(|call| call.scheduled.0).collect()
     }
 
     pub(crate) fn fresh_decisions(&self) -> Option<Command> {
@@ -464,7 +471,7 @@ impl CronWorld {
         self.planner.next_deadline()
     }
 
-    /// The commands of people, one without an answer but done or refused.
+    /// Suspends a cron, as a user would.
     pub(crate) fn suspend(&mut self, application: ApplicationId, name: &str) {
         let cron = key(name);
         self.apply(&Command::SuspendCron(SuspendCron { application, cron })).unwrap();

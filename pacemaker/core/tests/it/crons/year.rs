@@ -23,6 +23,12 @@ struct Ledger {
     missed: Vec<(Timestamp, Timestamp)>,
 }
 
+/// How many slots were fired, and how many were skipped or missed.
+struct SlotCounts {
+    fired: usize,
+    not_fired: usize,
+}
+
 /// 1 hourly, 20 daily, 200 weekly, 579 monthly, 200 yearly, at quarters of an hour.
 fn spec(number: usize, random: &mut Random) -> CronSpec {
     let minute = 15 * random.below(4);
@@ -34,6 +40,7 @@ fn spec(number: usize, random: &mut Random) -> CronSpec {
         221..=799 => format!("{minute} {hour} {} * *", random.between(1, 31)),
         _ => format!("{minute} {hour} {} {} *", random.between(1, 28), random.between(1, 12)),
     };
+
     let name = format!("c{:02}", number % CRONS_EACH);
     CronSpec {
         timezone: Zone::parse(random.pick(&ZONES).unwrap()).unwrap(),
@@ -56,14 +63,17 @@ impl Year {
         let mut world = CronWorld::new(seed);
         world.check_every = u64::MAX;
         world.keeps_history = false;
+
         let mut random = Random::new(seed);
         let specs: Vec<CronSpec> = (0..APPLICATIONS * CRONS_EACH).map(|number| spec(number, &mut random)).collect();
         for (number, crons) in specs.chunks(CRONS_EACH).enumerate() {
             world.deploy(&with_crons(&format!("app{number}"), crons.to_vec()));
         }
+
         world.duration = (0, 8 * SECOND);
         world.granularity = SECOND;
-        world.failures = 50;
+        world.fails_one_in = 50;
+
         let ledgers = vec![Ledger::default(); specs.len()];
         Self { world, specs, ledgers }
     }
@@ -71,15 +81,16 @@ impl Year {
     /// Decides and commits until nothing is due, and keeps a ledger of it.
     fn run_leader(&mut self) {
         while let Some(command) = self.world.decisions() {
-            let runs = self.world.commit(&command);
+            let grants = self.world.commit(&command);
             let Command::DecideCrons(DecideCrons { decisions, .. }) = &command else {
                 panic!("decisions");
             };
+
             for decision in decisions {
                 self.record(decision);
             }
-            for run in runs {
-                self.world.send(run);
+            for grant in grants {
+                self.world.send(grant);
             }
             self.world.calls.clear();
         }
@@ -88,13 +99,13 @@ impl Year {
     fn record(&mut self, decision: &CronDecision) {
         match decision {
             CronDecision::Fire { application, cron, scheduled, .. } => {
-                self.ledger(*application, cron).fired.push(*scheduled)
+                self.ledger(*application, cron).fired.push(*scheduled);
             }
             CronDecision::Skip { application, cron, scheduled, .. } => {
-                self.ledger(*application, cron).skipped.push(*scheduled)
+                self.ledger(*application, cron).skipped.push(*scheduled);
             }
             CronDecision::Miss { application, cron, first, last, .. } => {
-                self.ledger(*application, cron).missed.push((*first, *last))
+                self.ledger(*application, cron).missed.push((*first, *last));
             }
             CronDecision::Claim { .. } | CronDecision::Lose { .. } => {}
             CronDecision::Rewind { .. } => panic!("the clock is right: {decision:?}"),
@@ -118,10 +129,11 @@ impl Year {
         }
     }
 
-    /// Every slot of the schedule was decided, and in one way.
-    fn check(&self) -> (usize, usize) {
+    /// Checks that every slot of every schedule was decided in exactly one way.
+    fn check(&self) -> SlotCounts {
         let mut fired = 0;
-        let mut others = 0;
+        let mut not_fired = 0;
+
         for (spec, ledger) in self.specs.iter().zip(&self.ledgers) {
             let mut after = Timestamp(START);
             let mut runs = ledger.fired.iter().peekable();
@@ -135,16 +147,15 @@ impl Year {
                 let outcomes = u32::from(is_fired) + u32::from(is_skipped) + u32::from(is_missed);
                 assert_eq!(outcomes, 1, "{slot} of {spec:?}: {ledger:?}");
                 fired += usize::from(is_fired);
-                others += usize::from(!is_fired);
+                not_fired += usize::from(!is_fired);
                 after = slot;
             }
             assert_eq!((runs.next(), skips.next()), (None, None), "{spec:?}");
         }
-        (fired, others)
-    }
-}
 
-impl Year {
+        SlotCounts { fired, not_fired }
+    }
+
     fn commit_without_sending(&mut self, command: &Command) {
         self.world.commit(command);
         let Command::DecideCrons(DecideCrons { decisions, .. }) = command else {
@@ -165,11 +176,12 @@ mod gate {
 
         let end = Timestamp(START + YEAR);
         while year.world.real < end {
-            // Often in the midst of requests: slots lie at quarters of an hour.
-            let quarters = year.world.random.between(1, 700) * 15 * MINUTE;
-            let moment = year.world.random.below(4 * SECOND);
-            let quarter = year.world.real.0 / (15 * MINUTE) * 15 * MINUTE;
-            year.run_until(Timestamp(quarter + quarters + moment).min(end));
+            // Stop just after a quarter of an hour, where the slots are, so that requests are often in flight.
+            let whole_quarters_ms = year.world.random.between(1, 700) * 15 * MINUTE;
+            let offset_ms = year.world.random.below(4 * SECOND);
+            let current_quarter = year.world.real.0 / (15 * MINUTE) * 15 * MINUTE;
+            year.run_until(Timestamp(current_quarter + whole_quarters_ms + offset_ms).min(end));
+
             match year.world.random.below(8) {
                 0..=3 => year.world.kill_leader(),
                 4 => {
@@ -193,7 +205,7 @@ mod gate {
         year.run_until(Timestamp(year.world.real.0 + 5 * MINUTE));
 
         assert_eq!(year.world.state.invariants(), Vec::<String>::new());
-        let (fired, others) = year.check();
-        assert!(fired > 25_000 && others < fired / 50, "{fired} {others}");
+        let SlotCounts { fired, not_fired } = year.check();
+        assert!(fired > 25_000 && not_fired < fired / 50, "{fired} {not_fired}");
     }
 }

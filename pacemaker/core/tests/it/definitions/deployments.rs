@@ -33,11 +33,11 @@ fn deploy_with(world: &mut World, manifest: &str, imports: &[(&str, &str)]) -> V
 
 /// The plain settings, as `KEY=value` with spaces between them.
 fn variables(world: &World) -> String {
-    let all = definition(world, DEFAULT).variables.into_iter().map(|(key, value)| match value {
+    let settings = definition(world, DEFAULT).variables.into_iter().map(|(key, value)| match value {
         Value::Plain(text) => format!("{key}={text}"),
         Value::Secret(_) => key,
     });
-    all.collect::<Vec<_>>().join(" ")
+    settings.collect::<Vec<_>>().join(" ")
 }
 
 /// A first deployment with a suggested database and an imported variable.
@@ -72,7 +72,8 @@ fn repeated_deployment_is_derived_differently_but_has_no_second_effect() {
     let request = with_database(&mut world, &manifest("", "", ""));
     let first = requests::derive(&world, &request).unwrap();
     let outcome = world.apply(&first.clone().with_key("key")).unwrap();
-    let (second, before) = (requests::derive(&world, &request).unwrap(), world.state.clone());
+    let second = requests::derive(&world, &request).unwrap();
+    let before = world.state.clone();
 
     let repeated = world.apply(&second.clone().with_key("key"));
 
@@ -133,16 +134,16 @@ fn image_follows_its_setting_in_a_deployment_and_in_a_change_of_settings() {
     deploy(&mut world, DEFAULT, &image_manifest(1));
 
     assert_eq!(image(definition(&world, DEFAULT)), "work:15");
-    let with = |name, value| {
+
+    let image_after_setting = |name, value| {
         let Command::ChangeSettings(change) = requests::env(DEFAULT, name, Some(plain(value))) else {
             unreachable!("it changes settings");
         };
-        let define = world.state.define_with_images(&change, &|_, _| None);
-        define.map(|define| define.map(|define| image(*define.wanted)))
+        world.state.define_with_images(&change, &|_, _| None).map(|define| define.map(|define| image(*define.wanted)))
     };
-    assert_eq!(with("TAG", "16"), Ok(Some("work:16".to_owned())));
-    assert_eq!(with("OTHER", "16"), Ok(None));
-    assert!(with("TAG", "no tag").unwrap_err().message.contains("check TAG"));
+    assert_eq!(image_after_setting("TAG", "16"), Ok(Some("work:16".to_owned())));
+    assert_eq!(image_after_setting("OTHER", "16"), Ok(None));
+    assert!(image_after_setting("TAG", "no tag").unwrap_err().message.contains("check TAG"));
 }
 
 #[test]
@@ -180,7 +181,8 @@ fn file_replaces_no_database_of_a_running_application_and_spares_a_new_one_an_em
         run(&mut world, |world| requests::derive(world, &request));
         world
     };
-    let (mut managed, external) = (first_deployment(&[]), first_deployment(&["DATABASE_URL"]));
+    let mut managed = first_deployment(&[]);
+    let external = first_deployment(&["DATABASE_URL"]);
 
     deploy_with(&mut managed, &text, &[("DATABASE_URL", "laptop")]);
 
@@ -197,8 +199,7 @@ fn changed_directory_that_only_filled_a_volume_is_named_once() {
         let entries = [("index.html".to_owned(), page), ("logo.png".to_owned(), 7)];
         request.options.seeds.insert("html".to_owned(), entries.into());
         let comparison = run(&mut world, |world| requests::derive(world, &request));
-        let warnings = comparison.into_iter().filter(Difference::needs_consent);
-        warnings.map(|effect| effect.text).collect::<String>()
+        comparison.into_iter().filter(Difference::needs_consent).map(|effect| effect.text).collect::<String>()
     };
 
     let [first, changed, again] = [1, 2, 2].map(&mut warnings);
@@ -217,6 +218,7 @@ fn promotion_during_an_upgrade_is_stored_with_the_older_commands() {
     super::edit(&mut world, |wanted| {
         wanted.set(&super::type_name("web"), "command", Some("other")).unwrap();
     });
+
     let original = application(&world, DEFAULT).id;
     let content = world.state.deployed(original).unwrap();
 
@@ -252,17 +254,20 @@ fn automatic_rollback_names_the_secret_that_it_revives() {
     let replace = requests::by_user(&world, requests::env(DEFAULT, "API_KEY", Some(Value::Secret(sealed(2)))));
     let job = begin(&mut world, &replace, Behaviour::Good);
     finish(&mut world, job);
-    let (id, watch) = (application(&world, DEFAULT).id, application(&world, DEFAULT).watch);
+    let id = application(&world, DEFAULT).id;
+    let watch = application(&world, DEFAULT).watch;
     let failed = FailRelease { application: id, watch: watch.unwrap(), reason: "its requests fail".to_owned() };
 
     world.apply(&Command::FailRelease(failed)).unwrap();
 
     let job = application(&world, DEFAULT).job.unwrap();
     finish(&mut world, job);
+
     let story = world.state.job_view(job, RouterPorts::plain(80)).unwrap().story;
     let revived = story.comparison.iter().find(|effect| effect.risk == Some(Risk::RevivesSecret));
     assert_eq!(revived.map(|effect| &*effect.name), Some("API_KEY"));
+
     let view = world.state.application_views(RouterPorts::plain(80)).remove(0);
-    let reason = view.versions[0].retreat.clone().unwrap();
+    let reason = view.versions[0].auto_rollback_reason.clone().unwrap();
     assert!(reason.contains("earlier values again: `API_KEY`"), "{reason}");
 }

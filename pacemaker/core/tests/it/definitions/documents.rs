@@ -28,13 +28,13 @@ fn literal_password_next_to_a_reference_is_exported_by_name_only() {
 #[test]
 fn name_of_a_secret_is_refused_under_variables() {
     for unmentioned in [Unmentioned::Keep, Unmentioned::Prune] {
-        let known = with_variable("TOKEN", Value::Secret(sealed(1)));
+        let current = with_variable("TOKEN", Value::Secret(sealed(1)));
         let document = ApplicationDocument {
             variables: [("TOKEN".to_owned(), "plain".to_owned())].into(),
             ..ApplicationDocument::default()
         };
 
-        let refusal = known.applied(document, unmentioned).unwrap_err();
+        let refusal = current.applied(document, unmentioned).unwrap_err();
 
         assert!(refusal.message.contains("`TOKEN` is a secret"), "{refusal}");
     }
@@ -47,12 +47,12 @@ fn pruning_passwords_opens_access_even_if_the_new_release_has_a_login() {
     edit(&mut world, |wanted| {
         wanted.access.passwords = [("guest".to_owned(), Secret::new(sealed(1).0))].into();
     });
-    let mut known = definition(&world, DEFAULT);
-    known.code.as_mut().unwrap().manifest = manifest("", "access: {login: people}", "");
+    let mut current = definition(&world, DEFAULT);
+    current.code.as_mut().unwrap().manifest = manifest("", "access: {login: people}", "");
 
-    let wanted = known.applied(ApplicationDocument::default(), Unmentioned::Prune).unwrap();
+    let wanted = current.applied(ApplicationDocument::default(), Unmentioned::Prune).unwrap();
     let comparison = run(&mut world, |world| requests::define(world, DEFAULT, wanted, Operation::Edit));
 
     assert_eq!(risks(&comparison), [(Risk::OpensAccess, Part::Access, "web")]);
-    assert!(definition(&world, DEFAULT).types().any(|one| one.rules.login));
+    assert!(definition(&world, DEFAULT).types().any(|instance_type| instance_type.rules.login));
 }

@@ -39,21 +39,24 @@ fn report_database(world: &mut World) {
 /// One step of the cluster, and of the duty. Every first release creates a database.
 fn observe(world: &mut World, job: JobId) {
     serve(world);
-    let visited = world.state.due_visit(job).filter(|due| world.state.has_reports_of(due.application, &world.reports));
+
+    let due_visit =
+        world.state.due_visit(job).filter(|due| world.state.has_reports_of(due.application, &world.reports));
     let command = world.state.correction(job).or_else(|| {
-        let due = visited?;
+        let due = due_visit?;
         report_database(world);
         let created = world.state.created_paths(due.application, &BTreeSet::new(), &world.reports);
-        let remedy = created.filter(|_| due.keeps).map(Remedy::Keep);
+        let remedy = if due.keeps { created.map(Remedy::Keep) } else { None };
         Some(ContinueFirstStart { job, findings: Vec::new(), remedy })
     });
+
     if let Some(command) = command {
         world.apply(&Command::ContinueFirstStart(command.clone())).unwrap();
         assert!(world.apply(&Command::ContinueFirstStart(command)).is_err(), "it is done only once");
     }
 }
 
-/// Returns the findings.
+/// Observes a job until it ends, and returns its findings.
 fn finish_observed(world: &mut World, job: JobId) -> String {
     for _ in 0..3_000 {
         if world.job(job).state.is_final() {
@@ -65,7 +68,7 @@ fn finish_observed(world: &mut World, job: JobId) -> String {
     panic!("stuck: {:#?}", world.state.jobs(None, None, 3));
 }
 
-fn kept(world: &World) -> String {
+fn kept_paths(world: &World) -> String {
     keep::describe(definition(world, DEFAULT).kept_paths())
 }
 
@@ -80,7 +83,7 @@ fn one_job_corrects_the_port_and_keeps_the_database() {
     assert!(job.steps.iter().all(|step| step.state == JobState::Succeeded), "{job:#?} {findings}");
     assert_eq!((job.state, job.parts.len(), job.version_number.0), (JobState::Succeeded, 2, 3));
     assert_eq!(definition(&world, DEFAULT).overrides[&type_name("web")]["port"], "3000");
-    assert_eq!(kept(&world), "`notes.db`");
+    assert_eq!(kept_paths(&world), "`notes.db`");
     assert!(findings.contains("with port 3000") && findings.contains("keeping `notes.db`"), "{findings}");
 }
 
@@ -94,7 +97,7 @@ fn database_of_the_release_commands_is_kept_before_they_run_again() {
     assert_eq!(world.job(job).state, JobState::Succeeded, "{findings}");
     let retry = world.job(world.job(job).parts[0]);
     assert!(retry.steps.iter().any(|step| step.name == StepName::Release), "{retry:#?}");
-    assert_eq!(kept(&world), "`db.sqlite3`, `notes.db`");
+    assert_eq!(kept_paths(&world), "`db.sqlite3`, `notes.db`");
 }
 
 #[test]
@@ -183,7 +186,7 @@ fn every_change_keeps_a_late_database_once() {
         let again = unobserved(&mut world, PLANNED);
         run_with_database(&mut world, &again);
 
-        assert_eq!(kept(&world), "`notes.db`", "{change}");
+        assert_eq!(kept_paths(&world), "`notes.db`", "{change}");
         let carry_over = &application(&world, DEFAULT).carry_over;
         assert!(carry_over.writers.contains(&writer), "{change}");
     }
@@ -201,7 +204,7 @@ fn database_is_kept_on_its_node_after_scaling_to_zero() {
 
     run_with_database(&mut world, &command);
 
-    assert_eq!(kept(&world), "`notes.db`");
+    assert_eq!(kept_paths(&world), "`notes.db`");
     assert_eq!(application(&world, DEFAULT).data_node, Some(node));
 }
 
@@ -225,7 +228,7 @@ fn manifest_of_a_user_decides_what_is_kept() {
 
     run_with_database(&mut world, &command);
 
-    assert_eq!(kept(&world), "");
+    assert_eq!(kept_paths(&world), "");
 }
 
 #[test]
@@ -244,7 +247,9 @@ fn first_start_ends_whenever_it_is_aborted_or_its_leader_changes() {
         for steps in 0.. {
             let mut world = cluster();
             let job = begin_first(&mut world, "", Behaviour::ListensElsewhere);
-            (0..steps).for_each(|_| observe(&mut world, job));
+            for _ in 0..steps {
+                observe(&mut world, job);
+            }
             if world.job(job).state.is_final() {
                 break;
             }
@@ -258,7 +263,7 @@ fn first_start_ends_whenever_it_is_aborted_or_its_leader_changes() {
             finish_observed(&mut world, job);
             let has_succeeded = world.job(job).state == JobState::Succeeded;
             assert_eq!(has_succeeded, application(&world, DEFAULT).current.is_some(), "after {steps} steps");
-            assert!(is_aborted || kept(&world) == "`notes.db`", "after {steps} steps");
+            assert!(is_aborted || kept_paths(&world) == "`notes.db`", "after {steps} steps");
             serve_until(&mut world, |world| {
                 application(world, DEFAULT).busy_with().is_none()
                     && (!has_succeeded || !processes(world, DEFAULT, "web").is_empty())

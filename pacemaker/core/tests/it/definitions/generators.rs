@@ -27,12 +27,12 @@ use crate::world::World;
 
 pub(super) const SECRET: &str = "hunter2hunter2";
 
-pub(super) fn choose<T: Clone>(random: &mut Random, all: &[T]) -> T {
-    random.pick(all).unwrap().clone()
+pub(super) fn choose<T: Clone>(random: &mut Random, options: &[T]) -> T {
+    random.pick(options).unwrap().clone()
 }
 
 /// Up to two items, made from numbers that often repeat between definitions.
-fn few<T, C: FromIterator<T>>(random: &mut Random, make: impl Fn(u16) -> T) -> C {
+fn up_to_two<T, C: FromIterator<T>>(random: &mut Random, make: impl Fn(u16) -> T) -> C {
     (0..2).filter(|_| !random.one_in(3)).map(make).collect()
 }
 
@@ -77,7 +77,6 @@ fn random_code(world: &mut World) -> Code {
     }
 }
 
-#[expect(clippy::too_many_lines, reason = "one entry for each field")]
 pub(super) fn random_definition(world: &mut World, workspace: &str) -> Definition {
     let code = Some(random_code(world));
     let random = &mut world.random;
@@ -86,6 +85,7 @@ pub(super) fn random_definition(world: &mut World, workspace: &str) -> Definitio
     let has_scrub = random.one_in(2);
     let maintenance = Maintenance { allow: Vec::new(), hold: None, retry_after: Span::seconds(60), page: None };
     let command = BTreeMap::from([("command".to_owned(), format!("run {variant}"))]);
+
     Definition {
         code,
         overrides: [(type_name(choose(random, &["web", "worker"])), command)].into(),
@@ -93,20 +93,22 @@ pub(super) fn random_definition(world: &mut World, workspace: &str) -> Definitio
             .map(|name| (name.to_owned(), random_value(random)))
             .into(),
         quantities: ["web", "worker"].map(|name| (type_name(name), choose(random, &[1, 2]))).into(),
-        services: Vec::from_iter((!has_scrub).then(|| outside_service(variant))),
-        keep: few(random, |number| KeptPath::try_from(format!("data{number}")).unwrap()),
-        domains: few(random, |number| domain(&format!("{workspace}{number}.example.com"))),
+        services: if has_scrub { Vec::new() } else { vec![outside_service(variant)] },
+        keep: up_to_two(random, |number| KeptPath::try_from(format!("data{number}")).unwrap()),
+        domains: up_to_two(random, |number| domain(&format!("{workspace}{number}.example.com"))),
         access: AccessRules {
-            networks: few(random, |number| format!("10.{number}.0.0/16").parse::<common::network::Network>().unwrap()),
-            passwords: few(random, |number| (format!("guest{number}"), Secret::new(sealed(variant).0))),
+            networks: up_to_two(random, |number| {
+                format!("10.{number}.0.0/16").parse::<common::network::Network>().unwrap()
+            }),
+            passwords: up_to_two(random, |number| (format!("guest{number}"), Secret::new(sealed(variant).0))),
             login: random.one_in(2),
             ..AccessRules::default()
         },
         maintenance: random.one_in(3).then(|| (maintenance, Some(format!("<p>Back at {variant}</p>")))),
-        error_pages: few(random, |number| (502 + number, format!("<p>Error {variant}</p>"))),
-        crons: few(random, |number| added_cron(number, variant)),
-        drains: few(random, |number| (format!("logs{number}.example.com"), sealed(number))),
-        channels: few(random, |number| Subscription {
+        error_pages: up_to_two(random, |number| (502 + number, format!("<p>Error {variant}</p>"))),
+        crons: up_to_two(random, |number| added_cron(number, variant)),
+        drains: up_to_two(random, |number| (format!("logs{number}.example.com"), sealed(number))),
+        channels: up_to_two(random, |number| Subscription {
             kind: ChannelKind::Webhook,
             address: sealed(variant),
             receiver: format!("chat{number}.example.com"),

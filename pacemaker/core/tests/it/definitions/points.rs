@@ -43,11 +43,18 @@ pub(super) fn id(world: &World) -> ApplicationId {
 
 /// The services with data that the current release uses.
 pub(super) fn used_services(world: &World) -> Vec<ServiceName> {
-    let services = application(world, DEFAULT).current_version().unwrap().spec.services.iter();
-    services.filter(|service| service.has_data()).map(|service| service.name.clone()).collect()
+    application(world, DEFAULT)
+        .current_version()
+        .unwrap()
+        .spec
+        .services
+        .iter()
+        .filter(|service| service.has_data())
+        .map(|service| service.name.clone())
+        .collect()
 }
 
-/// A visitor adds a row to each of them.
+/// A visitor adds a row to each service that the current release uses.
 pub(super) fn write(world: &mut World) {
     world.step();
     for service in used_services(world) {
@@ -80,7 +87,7 @@ pub(super) fn make_point(world: &mut World, request: &PointRequest) {
     let command = |before| Command::MakePoint(MakePoint { request: request.clone(), before });
     while !world.state.plan_point(request, world.now).is_ready() {
         world.apply(&command(None)).unwrap();
-        serve_until(world, |world| world.state.wanted_backups().is_empty());
+        serve_until(world, |world| world.state.pending_orders().is_empty());
     }
     world.apply(&command(Some("agent: changed it".to_owned()))).unwrap();
 }
@@ -90,10 +97,12 @@ pub(super) fn make_points_before(world: &mut World, command: &Command) {
     if !world.state.has_protection() {
         return;
     }
+
     let mut after = world.state.clone();
     if after.apply(command, &world.next_context()).is_err() {
         return;
     }
+
     for (application, needed) in world.state.points_before(&after) {
         let request = PointRequest { application, ..request(world, needed.depth) };
         make_point(world, &request);
@@ -127,7 +136,8 @@ fn points_expire_after_a_week_and_their_numbers_are_not_used_again() {
     set(&mut world, "COLOR", Value::Plain("red".to_owned()));
     world.now = world.now.after(PROTECTED_PERIOD).after(Span::seconds(1));
 
-    let (request, undo) = (request(&world, PointDepth::Definition), return_to(&world, 1, true));
+    let request = request(&world, PointDepth::Definition);
+    let undo = return_to(&world, 1, true);
     make_point(&mut world, &request);
 
     assert_eq!(Vec::from_iter(points(&world).iter().map(|point| point.number)), [2]);
@@ -166,9 +176,11 @@ fn gaps_on_full_disk(world: &mut World) -> Vec<GapHandling> {
     let first = request(world, PointDepth::Exact);
     make_point(world, &first);
     write(world);
+
     let disk = Some(DiskFill { used: 90 << 30, free: 10 << 30 });
     let request = PointRequest { disk, ..request(world, PointDepth::Exact) };
     let plan = world.state.plan_point(&request, world.now);
+
     assert!(plan.is_possible() && plan.to_back_up.is_empty(), "{plan:?}");
     assert!(plan.gaps[0].reason.contains("would lack `exports`"), "{plan:?}");
     plan.gaps.iter().map(|gap| gap.handling).collect()
@@ -184,14 +196,17 @@ fn shop_of_format_5() -> World {
     let mut world = World::with_first_protocol(67, 1);
     let protocol = ProtocolVersion(5);
     world.apply(&Command::AdoptProtocol(AdoptProtocol { protocol })).unwrap();
+
     deploy(&mut world, DEFAULT, &shop_manifest(""));
     let application = id(&world);
     protect(&mut world, application);
     write(&mut world);
+
     for before in [None, Some("agent: deploy".to_owned())] {
         world.apply(&Command::MarkPoint(MarkPoint { application, before })).unwrap();
-        serve_until(&mut world, |world| world.state.wanted_backups().is_empty());
+        serve_until(&mut world, |world| world.state.pending_orders().is_empty());
     }
+
     world.adopt_protocol();
     world
 }
@@ -220,6 +235,7 @@ fn undoing_a_renewal_keeps_the_webhook() {
     let application = id(&world);
     let watch = Watch { hook_url: Some("https://cluster.test/hook".to_owned()), ..Watch::default() };
     connect(&mut world, application, watch);
+
     let before = world.state.repository(application).unwrap().clone();
     let renew = RenewRepositoryKeys { application, secrets: sealed(1) };
     try_run(&mut world, &Command::RenewRepositoryKeys(renew)).unwrap();

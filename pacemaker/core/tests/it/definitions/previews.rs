@@ -65,7 +65,7 @@ fn unscrubbed_preview_refuses_deployments_and_starts() {
     let refusals = commands.map(|command| submit(&mut world, &command).unwrap_err());
 
     assert_eq!(state, JobState::Failed);
-    assert!(refusals.iter().all(|one| one.message.contains("not been scrubbed")), "{refusals:#?}");
+    assert!(refusals.iter().all(|refusal| refusal.message.contains("not been scrubbed")), "{refusals:#?}");
     assert!(processes(&world, PREVIEW, "web").is_empty());
 }
 
@@ -79,7 +79,8 @@ fn preview_gets_the_variables_and_limits_of_its_originals_workspace() {
     run(&mut world, |world| requests::preview(world));
     deploy(&mut world, PREVIEW, &manifest("", "", ""));
 
-    assert!(definition(&world, PREVIEW).types().all(|one| one.env["REGION"] == "north"));
+    assert!(definition(&world, PREVIEW).types().all(|instance_type| instance_type.env["REGION"] == "north"));
+
     let larger = requests::edit(&world, PREVIEW, |wanted| {
         wanted.quantities.insert(super::type_name("web"), 5);
         wanted.domains.extend([super::generators::domain("shop.example.com")]);
@@ -90,7 +91,7 @@ fn preview_gets_the_variables_and_limits_of_its_originals_workspace() {
 #[test]
 fn roles_for_the_original_apply_to_its_preview_but_not_the_reverse() {
     let (world, _) = scrub(Behaviour::Good);
-    let [original, preview] = [DEFAULT, PREVIEW].map(|at| Scope::Application(application(&world, at).id));
+    let [original, preview] = [DEFAULT, PREVIEW].map(|workspace| Scope::Application(application(&world, workspace).id));
     let developer = |scope| Rights::of(Grant { role: UserRole::Developer, scope });
 
     for scope in [original, Scope::Workspace(application(&world, DEFAULT).workspace)] {

@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use common::application::image::ImageConfig;
 use common::digest::Digest;
 use common::secret::Secret;
-use pacemaker_core::command::{ChangeSettings, Command, Deployed, Rejection, Rollback, Scale, SetStopped, StartRun};
+use pacemaker_core::command::{
+    ChangeSettings, Command, DeployedSource, Rejection, Rollback, Scale, SetStopped, StartRun,
+};
 use pacemaker_core::definition::Operation;
 use pacemaker_core::deployment::{
     CodeSource, DeploymentError, DeploymentOptions, DeploymentRequest, DerivedDeployment, NewSetting, ResolvedImage,
@@ -40,7 +42,7 @@ pub(super) fn deploy(world: &mut World, workspace: &str, manifest: &str) -> Requ
 /// Uploads a new source, and returns the plain request to deploy it.
 pub(super) fn upload(world: &mut World, workspace: &str, manifest: &str) -> DeploymentRequest {
     let source = world.upload(&format!("source at {}", world.state.applied())).digest;
-    let content = Deployed {
+    let content = DeployedSource {
         manifest: manifest.to_owned(),
         source,
         package: None,
@@ -54,7 +56,7 @@ pub(super) fn upload(world: &mut World, workspace: &str, manifest: &str) -> Depl
     deployment(workspace, content, CodeSource::Upload)
 }
 
-pub(super) fn deployment(workspace: &str, content: Deployed, source: CodeSource) -> DeploymentRequest {
+pub(super) fn deployment(workspace: &str, content: DeployedSource, source: CodeSource) -> DeploymentRequest {
     DeploymentRequest {
         id: content.source.clone(),
         workspace: stub(workspace),
@@ -78,9 +80,10 @@ pub(super) fn derive_all(world: &World, request: &DeploymentRequest) -> Result<D
             Err(DeploymentError::ImagesNeeded(lookups)) => lookups,
             Err(error) => panic!("{error}"),
         };
+
         for lookup in lookups {
             let image = ResolvedImage {
-                digest: format!("sha256:{}", Digest::of(lookup.0.as_bytes())),
+                digest: format!("sha256:{}", Digest::of(lookup.name.as_bytes())),
                 config: ImageConfig::default(),
             };
             images.insert(lookup, image);
@@ -100,9 +103,12 @@ fn only_command(derived: DerivedDeployment) -> Command {
 
 /// A value of an `.env` file, for `NAME` or `TYPE/NAME`.
 pub(super) fn import(key: &str, value: &str) -> NewSetting {
-    let (of, name) = key.split_once('/').map_or((None, key), |(of, name)| (Some(type_name(of)), name));
+    let (instance_type, name) = match key.split_once('/') {
+        Some((instance_type, name)) => (Some(type_name(instance_type)), name),
+        None => (None, key),
+    };
     NewSetting {
-        instance_type: of,
+        instance_type,
         name: name.parse().unwrap(),
         sealed: Sealed(value.to_owned()),
         plain: Some(value.to_owned()),

@@ -41,8 +41,10 @@ fn preview_follows_its_original_again_after_a_failed_release() {
     run(&mut world, |world| requests::preview(world));
     deploy(&mut world, PREVIEW, &manifest("", "", ""));
     let followed = application(&world, PREVIEW).followed.clone();
+
     let value = Value::Plain("debug".to_owned());
     run(&mut world, |_| Ok(requests::env(DEFAULT, "LEVEL", Some(value.clone()))));
+
     let command = requests::preview(&world).unwrap();
     let job = begin(&mut world, &command, Behaviour::FailsToStart);
     assert_eq!(finish(&mut world, job), JobState::Failed);
@@ -59,8 +61,8 @@ fn undelete_can_be_repeated_after_a_failed_restore() {
     let mut world = world_after(Command::DeleteApplication);
     let command = requests::undelete(&world, DEFAULT).unwrap();
     let job = begin(&mut world, &command, Behaviour::Good);
-    serve_until(&mut world, |world| !world.state.wanted_backups().is_empty());
-    let restore = world.state.wanted_backups().remove(0);
+    serve_until(&mut world, |world| !world.state.pending_orders().is_empty());
+    let restore = world.state.pending_orders().remove(0);
     end_order(&mut world, restore, Some("the disk is full"));
     assert_eq!(finish(&mut world, job), JobState::Failed);
 
@@ -77,9 +79,10 @@ fn undelete_warns_only_of_a_service_without_a_backup() {
         world_after(|delete| Command::DeleteWithoutBackup(DeleteWithoutBackup(delete))),
     ];
 
-    let [with, without] = worlds.map(|mut world| run(&mut world, |world| requests::undelete(world, DEFAULT)));
+    let [with_backup, without_backup] =
+        worlds.map(|mut world| run(&mut world, |world| requests::undelete(world, DEFAULT)));
 
-    let is_warning = |one: &Difference| one.needs_consent() && one.text.contains("has no backup");
-    assert!(!with.iter().any(is_warning), "{with:#?}");
-    assert!(without.iter().any(is_warning), "{without:#?}");
+    let is_warning = |difference: &Difference| difference.needs_consent() && difference.text.contains("has no backup");
+    assert!(!with_backup.iter().any(is_warning), "{with_backup:#?}");
+    assert!(without_backup.iter().any(is_warning), "{without_backup:#?}");
 }

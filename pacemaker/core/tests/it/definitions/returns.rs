@@ -19,7 +19,13 @@ use super::{
 use crate::stories::job_of;
 use crate::world::{Behaviour, World};
 
-type Snapshot = (Definition, BTreeMap<(ApplicationId, ServiceName), Vec<u64>>);
+/// The definition in `DEFAULT`, and the rows of all services.
+#[derive(Debug, PartialEq)]
+struct Snapshot {
+    definition: Definition,
+    rows: BTreeMap<(ApplicationId, ServiceName), Vec<u64>>,
+}
+
 /// Interferes with a job.
 type Disturbance = fn(&mut World, JobId);
 
@@ -29,14 +35,14 @@ const DISTURBANCES: [(&str, Disturbance); 3] = [
         world.apply(&Command::AbortJob(AbortJob { job })).unwrap();
     }),
     ("a failed order", |world, _| {
-        if let Some(due) = world.state.wanted_backups().pop() {
+        if let Some(due) = world.state.pending_orders().pop() {
             end_order(world, due, Some("the disk is full"));
         }
     }),
 ];
 
 fn snapshot(world: &World) -> Snapshot {
-    (definition(world, DEFAULT), world.rows.clone())
+    Snapshot { definition: definition(world, DEFAULT), rows: world.rows.clone() }
 }
 
 /// A shop whose second release has added a cron and changed the data. Returns its state at point 1 too.
@@ -48,11 +54,13 @@ fn damaged_shop() -> (World, Snapshot) {
     (world, good)
 }
 
-/// Deploys the shop to `LIVE`, with the row 7. Returns the command that clones that.
+/// Deploys the shop to `LIVE`, with the row 7. Returns the command that clones that service into `DEFAULT`.
 fn clone_from_live(world: &mut World) -> Command {
     deploy(world, LIVE, &shop_manifest(""));
-    let [source, target] = [LIVE, DEFAULT]
-        .map(|at| ServiceReference { application: application(world, at).id, service: SERVICES[0].parse().unwrap() });
+    let [source, target] = [LIVE, DEFAULT].map(|workspace| ServiceReference {
+        application: application(world, workspace).id,
+        service: SERVICES[0].parse().unwrap(),
+    });
     world.rows.insert((source.application, source.service.clone()), vec![7]);
     requests::by_user(world, Command::RestoreData(RestoreData { target, source, to: None, copy: None }))
 }
@@ -63,17 +71,20 @@ fn assert_runs(world: &mut World) {
     });
 }
 
-/// Disturbs a job after each of the entries that it adds to the log. `begin` returns it with the state that it leads to.
+/// Disturbs a job after each of the entries that it adds to the log. `begin` returns the cluster, the command that
+/// begins the job, and the state that the job leads to.
 fn disturb_everywhere(begin: fn() -> (World, Command, Snapshot)) {
     for (name, disturb) in DISTURBANCES {
         for entries in 0.. {
             let (mut world, command, wanted) = begin();
             let before = snapshot(&world);
             let job = job_of(&submit(&mut world, &command).unwrap().0);
+
             for _ in 0..entries {
                 let applied = world.state.applied();
                 serve_until(&mut world, |world| world.state.applied() > applied || world.job(job).state.is_final());
             }
+
             if world.job(job).state.is_final() {
                 assert!(entries > 2, "{:?}", world.job(job));
                 break;
@@ -108,7 +119,7 @@ fn clone_finishes_or_leaves_the_service_as_it_was() {
         let mut world = shop();
         let command = clone_from_live(&mut world);
         let mut wanted = snapshot(&world);
-        wanted.1.insert((id(&world), SERVICES[0].parse().unwrap()), vec![7]);
+        wanted.rows.insert((id(&world), SERVICES[0].parse().unwrap()), vec![7]);
         (world, command, wanted)
     });
 }
@@ -130,14 +141,16 @@ fn release_that_cannot_start_on_the_present_data_starts_after_the_restore() {
 #[test]
 fn release_that_starts_on_neither_data_gives_way_to_the_one_that_ran_with_its_new_rules() {
     let (mut world, _) = damaged_shop();
-    let (mut before, command) = (snapshot(&world), return_to(&world, 1, false));
+    let mut before = snapshot(&world);
+    let command = return_to(&world, 1, false);
     let job = job_of(&submit(&mut world, &command).unwrap().0);
     let first = world.job(job).version_number.0;
     for number in [first, first + 1] {
         let release = (id(&world), VersionNumber(number));
         world.behaviours.insert(release, Behaviour::FailsToStart);
     }
-    serve_until(&mut world, |world| !world.state.wanted_backups().is_empty());
+
+    serve_until(&mut world, |world| !world.state.pending_orders().is_empty());
     let change = RuleChange::Login { is_on: true };
     let application = id(&world);
     world.apply(&Command::ChangeRule(ChangeRule { application, change })).unwrap();
@@ -145,7 +158,7 @@ fn release_that_starts_on_neither_data_gives_way_to_the_one_that_ran_with_its_ne
     assert_eq!(finish(&mut world, job), JobState::Failed);
 
     assert_runs(&mut world);
-    before.0.access.login = true;
+    before.definition.access.login = true;
     assert_eq!(snapshot(&world), before);
 }
 
@@ -172,7 +185,7 @@ fn return_ends_a_clone_that_would_overwrite_it() {
     let job = job_of(&world.apply(&command).unwrap());
 
     assert_eq!([job, clone].map(|job| finish(&mut world, job)), [JobState::Succeeded, JobState::Aborted]);
-    world.rows.retain(|(application, _), _| good.1.keys().any(|(own, _)| own == application));
+    world.rows.retain(|(application, _), _| good.rows.keys().any(|(owner, _)| owner == application));
     assert_eq!(snapshot(&world), good);
 }
 
@@ -215,15 +228,17 @@ fn rollback_that_backs_up_first_has_only_released_steps_in_the_api() {
 #[test]
 fn abort_does_not_leave_the_newer_release_on_rewound_data() {
     let (mut world, _) = damaged_shop();
-    let (before, command) = (snapshot(&world), return_to(&world, 1, false));
+    let before = snapshot(&world);
+    let command = return_to(&world, 1, false);
     let job = job_of(&submit(&mut world, &command).unwrap().0);
     let first = world.job(job).version_number.0;
     for number in [first, first + 1] {
         let release = (id(&world), VersionNumber(number));
         world.behaviours.insert(release, Behaviour::FailsToStart);
     }
-    serve_until(&mut world, |world| world.rows != before.1 && world.state.wanted_backups().is_empty());
-    serve_until(&mut world, |world| !world.state.wanted_backups().is_empty());
+
+    serve_until(&mut world, |world| world.rows != before.rows && world.state.pending_orders().is_empty());
+    serve_until(&mut world, |world| !world.state.pending_orders().is_empty());
 
     for job in [job, *world.job(job).parts.last().unwrap()] {
         assert!(world.apply(&Command::AbortJob(AbortJob { job })).is_err());

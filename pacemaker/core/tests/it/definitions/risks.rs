@@ -16,8 +16,11 @@ use crate::world::World;
 const LOGIN: &str = "access: {login: people}";
 
 pub(super) fn risks(comparison: &[Difference]) -> Vec<(Risk, Part, &str)> {
-    let risky = comparison.iter().filter(|one| one.needs_consent());
-    risky.map(|one| (one.risk.unwrap(), one.part, one.name.as_str())).collect()
+    comparison
+        .iter()
+        .filter(|difference| difference.needs_consent())
+        .map(|difference| (difference.risk.unwrap(), difference.part, difference.name.as_str()))
+        .collect()
 }
 
 fn with_volume(name: &str) -> String {
@@ -90,7 +93,9 @@ fn automatic_rollback_keeps_the_login() {
     crash_repeatedly(&mut world);
     world.eventually("it is rolled back", 10_000, |world| application(world, DEFAULT).current == first);
 
-    assert!(definition(&world, DEFAULT).types().any(|one| one.is_public() && one.rules.login));
+    assert!(
+        definition(&world, DEFAULT).types().any(|instance_type| instance_type.is_public() && instance_type.rules.login)
+    );
 }
 
 /// A cluster in which the last release has replaced the secret `TOKEN`.

@@ -17,7 +17,7 @@ use crate::world::{Behaviour, World};
 
 /// The number of processes of `web` and of `worker`.
 fn running(world: &World, workspace: &str) -> [usize; 2] {
-    ["web", "worker"].map(|of| processes(world, workspace, of).len())
+    ["web", "worker"].map(|instance_type| processes(world, workspace, instance_type).len())
 }
 
 /// A publication that has stopped the original and waits for its backup, and the original's earlier definition.
@@ -27,9 +27,10 @@ fn publishing() -> (World, JobId, Definition) {
         wanted.domains.extend([domain("shop.example.com")]);
     });
     let original = definition(&world, DEFAULT);
+
     let publish = requests::publish(&world, DEFAULT, LIVE).unwrap();
     let job = begin(&mut world, &publish, Behaviour::Good);
-    serve_until(&mut world, |world| !world.state.wanted_backups().is_empty());
+    serve_until(&mut world, |world| !world.state.pending_orders().is_empty());
     assert_eq!(running(&world, DEFAULT), [0, 0]);
     (world, job, original)
 }
@@ -51,6 +52,7 @@ fn stopped_application_fires_no_crons_until_it_is_started() {
 
     assert_eq!(running(&world, DEFAULT), [0, 0]);
     assert!(world.crons.fired.is_empty());
+
     run(&mut world, |world| Ok(requests::start(world, DEFAULT)));
     world.eventually("a cron fires", 61_000, |world| !world.crons.fired.is_empty());
     assert_eq!(running(&world, DEFAULT), [1, 1]);
@@ -76,7 +78,7 @@ fn original_resumes_with_its_domains_if_the_backup_or_the_restore_fails() {
         let (mut world, job, original) = publishing();
 
         for outcome in outcomes {
-            let due = world.state.wanted_backups().remove(0);
+            let due = world.state.pending_orders().remove(0);
             end_order(&mut world, due, outcome);
         }
 
@@ -123,6 +125,7 @@ fn publication_does_not_stop_the_original_while_a_one_off_command_runs() {
 
     assert_eq!(definition(&world, DEFAULT).stopped, None);
     assert_eq!(running(&world, DEFAULT), [1, 1]);
+
     world.apply(&Command::AbortJob(AbortJob { job: shell })).unwrap();
     assert_eq!(finish(&mut world, job), JobState::Succeeded);
 }
@@ -133,16 +136,18 @@ fn aborting_a_publication_cancels_its_restore_and_keeps_the_targets_workers_stop
     let mut world = world_with(&with_data);
     deploy(&mut world, LIVE, &with_data);
     let original = definition(&world, DEFAULT);
+
     let publish = requests::publish(&world, DEFAULT, LIVE).unwrap();
     let job = begin(&mut world, &publish, Behaviour::Good);
-    serve_until(&mut world, |world| !world.state.wanted_backups().is_empty());
-    let backup = world.state.wanted_backups().remove(0);
+    serve_until(&mut world, |world| !world.state.pending_orders().is_empty());
+
+    let backup = world.state.pending_orders().remove(0);
     end_order(&mut world, backup, None);
-    assert!(world.state.wanted_backups()[0].order.source().is_some());
+    assert!(world.state.pending_orders()[0].order.source().is_some());
 
     world.apply(&Command::AbortJob(AbortJob { job })).unwrap();
 
-    assert!(world.state.wanted_backups().is_empty());
+    assert!(world.state.pending_orders().is_empty());
     assert_eq!(definition(&world, LIVE).stopped, Some(Stopped::Background));
     assert_resumed(&mut world, &original);
 }

@@ -97,13 +97,17 @@ fn undo_brings_back_the_definition_and_the_data_from_before_any_operation() {
         deploy(&mut world, DEFAULT, &shop_manifest(""));
         add_workspaces(&mut world);
         deploy(&mut world, LIVE, &shop_manifest(""));
-        let (application, mut history) = (id(&world), BTreeMap::new());
+        let application = id(&world);
+        let mut history = BTreeMap::new();
         protect(&mut world, application);
-        for in_order in COVERAGE {
-            let (name, _) = if seed == 0 { *in_order } else { choose(&mut world.random, COVERAGE) };
+
+        for scheduled_operation in COVERAGE {
+            let (name, _) = if seed == 0 { *scheduled_operation } else { choose(&mut world.random, COVERAGE) };
             println!("seed {seed}: {name}");
             match step(&mut world, &mut history, name) {
-                Ok(()) => accepted.extend([name]),
+                Ok(()) => {
+                    accepted.insert(name);
+                }
                 Err(refusal) => println!("  refused: {refusal}"),
             }
             if world.random.one_in(2) {
@@ -118,19 +122,23 @@ fn undo_brings_back_the_definition_and_the_data_from_before_any_operation() {
 /// Lets a visitor write, carries out an operation, and notes what its point must bring back.
 fn step(world: &mut World, history: &mut BTreeMap<u64, Before>, name: &str) -> Result<(), Rejection> {
     write(world);
-    let (before, count) = (Before::of(world), points(world).len());
+    let before = Before::of(world);
+    let points_before = points(world).len();
+
     let result = match name {
         "undo" => undo(world, history),
-        // These come from the other workspace.
+        // These operations bring something from `LIVE` into `DEFAULT`.
         "promote" | "publish" => attempt(name)(world, LIVE),
         _ => attempt(name)(world, DEFAULT),
     };
-    if let Some(point) = points(world).get(count) {
+
+    if let Some(point) = points(world).get(points_before) {
         history.insert(point.number, before);
     } else {
         let after = Before::of(world);
         assert_eq!((after.definition, after.rows), (before.definition, before.rows), "{name} has made no point");
     }
+
     result
 }
 
@@ -147,25 +155,27 @@ fn attempt(name: &str) -> Attempt {
             let application = id(world);
             try_run(world, &Command::Restart(Restart { application })).map(drop)
         },
-        _ => OPERATIONS.iter().find(|(other, _)| *other == name).unwrap().1,
+        _ => OPERATIONS.iter().find(|(operation, _)| *operation == name).unwrap().1,
     }
 }
 
 /// Runs the printed undo of a random earlier operation.
 fn undo(world: &mut World, history: &BTreeMap<u64, Before>) -> Result<(), Rejection> {
-    let mut known = points(world);
-    known.retain(|point| history.contains_key(&point.number));
-    let Some(point) = world.random.pick(&known).cloned() else {
+    let mut candidates = points(world);
+    candidates.retain(|point| history.contains_key(&point.number));
+    let Some(point) = world.random.pick(&candidates).cloned() else {
         return Ok(());
     };
+
     println!("  {}", point.undo_command("hello"));
-    let (rows, other) = (world.rows.clone(), definition(world, LIVE));
+    let rows = world.rows.clone();
+    let live_definition = definition(world, LIVE);
 
     try_run(world, &return_to(world, point.number, point.is_setting))?;
 
     let before = &history[&point.number];
     assert_eq!(sorted(definition(world, DEFAULT)), before.definition);
-    assert_eq!(definition(world, LIVE), other);
+    assert_eq!(definition(world, LIVE), live_definition);
     if point.is_setting {
         assert_eq!(world.rows, rows);
     } else {

@@ -12,23 +12,27 @@ fn worlds() -> [World; 2] {
     ["", "exclusive: true"].map(|line| world_with(&manifest("", line, line)))
 }
 
-fn new_command(of: &'static str) -> impl FnOnce(&mut Definition) {
+fn new_command(instance_type: &'static str) -> impl FnOnce(&mut Definition) {
     move |wanted| {
-        wanted.set(&type_name(of), "command", Some("other")).unwrap();
+        wanted.set(&type_name(instance_type), "command", Some("other")).unwrap();
     }
 }
 
-/// The types that have other processes after an action.
+/// The types whose processes an action replaces.
 fn replaced_by<T>(world: &mut World, action: impl FnOnce(&mut World) -> T) -> Vec<&'static str> {
     world.run_for(1_000);
-    let before = ["web", "worker"].map(|of| (of, processes(world, DEFAULT, of)));
+    let before = ["web", "worker"].map(|instance_type| (instance_type, processes(world, DEFAULT, instance_type)));
+
     action(world);
     world.run_for(5_000);
+
     let mut replaced = Vec::new();
-    for (of, before) in before {
-        let after = processes(world, DEFAULT, of);
-        assert_eq!((before.len(), after.len()), (1, 1), "{of}");
-        replaced.extend((before != after).then_some(of));
+    for (instance_type, before) in before {
+        let after = processes(world, DEFAULT, instance_type);
+        assert_eq!((before.len(), after.len()), (1, 1), "{instance_type}");
+        if before != after {
+            replaced.push(instance_type);
+        }
     }
     replaced
 }
@@ -36,12 +40,12 @@ fn replaced_by<T>(world: &mut World, action: impl FnOnce(&mut World) -> T) -> Ve
 #[test]
 fn an_override_and_its_rollback_replace_only_their_type() {
     for mut world in worlds() {
-        for of in ["web", "worker"] {
-            let set = replaced_by(&mut world, |world| edit(world, new_command(of)));
+        for instance_type in ["web", "worker"] {
+            let set = replaced_by(&mut world, |world| edit(world, new_command(instance_type)));
             let undone = replaced_by(&mut world, |world| run(world, |world| Ok(requests::rollback(world, DEFAULT))));
 
-            assert_eq!(set, [of]);
-            assert_eq!(undone, [of]);
+            assert_eq!(set, [instance_type]);
+            assert_eq!(undone, [instance_type]);
         }
     }
 }

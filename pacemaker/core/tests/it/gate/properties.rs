@@ -1,4 +1,4 @@
-//! What holds for every run of things that can happen, one property per function.
+//! Properties of the core that hold for every sequence of events, one property per function.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,10 +21,10 @@ use crate::generators::{Op, instance_type, ops, version_spec};
 use crate::machine::Machine;
 use crate::world::{Behaviour, World};
 
-/// The longest run.
+/// The limit on the number of operations in a run.
 const OPS: usize = 90;
 
-/// Runs operations and shows each accepted or refused command with the machine before and after.
+/// Runs operations. `check` gets the machine before and after each command, the command, and whether it was accepted.
 fn run(ops: &[Op], mut check: impl FnMut(&Machine, &Machine, &Command, bool)) -> Machine {
     let mut machine = Machine::new();
     for op in ops {
@@ -114,12 +114,14 @@ proptest! {
                 let outcome = machine.apply(&command);
                 prop_assert!(outcome.is_ok() || outcome.is_err());
             }
+
             let remembered = planner.plan(&machine.state, &machine.reports, machine.now);
             prop_assert_eq!(&remembered, &machine.plan(), "after {:?}", op);
             if !remembered.is_empty() {
                 continue;
             }
-            // Nothing becomes due before it says so.
+
+            // Nothing becomes due before the planner's next deadline.
             let deadline = planner.next_deadline(machine.now);
             let until = match deadline {
                 Some(deadline) => common::time::Timestamp(deadline.0 - 1),
@@ -152,11 +154,13 @@ proptest! {
             let Command::DecideCrons(DecideCrons { decisions, .. }) = &command else {
                 panic!("decisions");
             };
-            // A request that is given up in the same command may keep a slot of its cron away.
+
+            // A request that is given up in the same command may block a slot of its cron.
             let gives_up = |decision: &CronDecision| matches!(decision, CronDecision::Lose { .. });
             if decisions.iter().any(gives_up) {
                 return;
             }
+
             for (decision, grant) in decisions.iter().zip(grants) {
                 let is_fired = matches!(decision, CronDecision::Fire { .. });
                 assert!(!is_fired || grant.is_some(), "{decision:?} of {decisions:#?}");
@@ -198,7 +202,10 @@ proptest! {
             None => machine.now.after(Span::seconds(3_600)),
         };
         let early = plan(&machine.state, &machine.reports, just_before);
-        prop_assert_eq!(early, vec![], "{:#?} at {:?} before {:?}", machine.state.instances(), machine.now, just_before);
+        prop_assert_eq!(
+            early, vec![],
+            "{:#?} at {:?} before {:?}", machine.state.instances(), machine.now, just_before
+        );
     }
 
     #[test]
@@ -237,13 +244,14 @@ proptest! {
     }
 
     #[test]
-    fn protocol_version_never_decreases(ops in ops(OPS), late in 1..3_u32) {
+    fn protocol_version_never_decreases(ops in ops(OPS), older_protocol in 1..3_u32) {
         run(&ops, |before, after, _, _| {
             assert!(before.state.protocol() <= after.state.protocol());
         });
+
         let mut machine = finish(&ops);
         machine.apply(&Command::AdoptProtocol(AdoptProtocol { protocol: ProtocolVersion::CURRENT })).unwrap();
-        machine.apply(&Command::AdoptProtocol(AdoptProtocol { protocol: ProtocolVersion(late) })).unwrap();
+        machine.apply(&Command::AdoptProtocol(AdoptProtocol { protocol: ProtocolVersion(older_protocol) })).unwrap();
         prop_assert_eq!(machine.state.protocol(), ProtocolVersion::CURRENT);
     }
 
@@ -269,7 +277,7 @@ proptest! {
 }
 
 proptest! {
-    // Each case is a world of its own, so few will do beside the simulation's seeds.
+    // Each case simulates a whole world, and the simulation has its own seeds too, so a few cases are enough.
     #![proptest_config(ProptestConfig::with_cases(rounds(1, 8, 64)))]
 
     #[test]
@@ -284,7 +292,7 @@ proptest! {
 
     #[test]
     fn rollout_never_drops_below_the_requested_number_of_backends(seed in 1_000_000..u64::MAX) {
-        // Without faults the simulation asserts it of every table in every step.
+        // Without faults the simulation asserts this property for every routing table in every step.
         let mut simulation = Simulation::new(seed, false);
         simulation.run_fault_phase();
         simulation.heal();
@@ -296,6 +304,7 @@ proptest! {
         let spec = version_spec("large", vec![instance_type("web", quantity)]);
         world.deploy(&spec, Behaviour::Good, true).unwrap();
         let mut is_full = false;
+
 
         loop {
             let actions = plan(&world.state, &world.reports, world.now);
@@ -313,7 +322,7 @@ proptest! {
     }
 }
 
-/// A backend runs; or it is lost and no other of its version and type runs.
+/// Every backend either runs, or is lost while no other backend of its version and type runs.
 fn check_routes(state: &State) {
     for (name, route) in state.routes().routes {
         for backend in &route.backends {
@@ -321,6 +330,7 @@ fn check_routes(state: &State) {
             assert!(instance.assigned && instance.goal == InstanceGoal::Running, "{name}");
             assert_eq!(instance.seen.port, Some(backend.address.port()), "{name}");
             assert_eq!(instance.application, route.application, "{name}");
+
             let others_run = route.backends.iter().any(|other| {
                 other.version == backend.version
                     && state.instances()[&other.instance].seen.state == InstanceState::Running
@@ -340,15 +350,16 @@ fn check_routes(state: &State) {
     }
 }
 
-/// An exclusive instance is told to run only when no other version's can have a process.
+/// An exclusive instance is told to run only when no instance of another version can have a process.
 fn check_exclusive_starts(before: &State, after: &State, command: &Command) {
     for instance in after.instances().values() {
         let version = &after.applications()[&instance.application].versions[&instance.version];
         let is_exclusive = version.instance_type(&instance.instance_type).is_some_and(|spec| spec.exclusive);
-        let ran = before.instances().get(&instance.id).is_some_and(|earlier| earlier.wants_process());
-        if !is_exclusive || !instance.wants_process() || ran {
+        let wanted_process_before = before.instances().get(&instance.id).is_some_and(|earlier| earlier.wants_process());
+        if !is_exclusive || !instance.wants_process() || wanted_process_before {
             continue;
         }
+
         for other in after.instances().values() {
             let conflicts = other.application == instance.application
                 && other.instance_type == instance.instance_type
@@ -359,6 +370,7 @@ fn check_exclusive_starts(before: &State, after: &State, command: &Command) {
             );
         }
     }
+
     let mut runners: BTreeMap<ApplicationId, BTreeSet<VersionNumber>> = BTreeMap::new();
     for instance in after.instances().values() {
         if instance.instance_type.as_str() == "single" && instance.wants_process() {
@@ -368,7 +380,7 @@ fn check_exclusive_starts(before: &State, after: &State, command: &Command) {
     assert!(runners.values().all(|versions| versions.len() <= 1));
 }
 
-/// Generations are the index of the last entry that changed what they count, and of no other.
+/// Each generation is the index of the last log entry that changed its content.
 fn check_generations(before: &State, after: &State, index: Generation, command: &Command) {
     let expected = |is_changed: bool, earlier: Generation| if is_changed { index } else { earlier };
     let routes = |state: &State| -> BTreeMap<String, Route> { state.routes().routes };
@@ -377,6 +389,7 @@ fn check_generations(before: &State, after: &State, index: Generation, command: 
         expected(routes(before) != routes(after), before.routes_generation()),
         "routes after {command:?}"
     );
+
     for node in after.nodes() {
         let content = |state: &State, node: NodeId| {
             state.assignment(node, 1).map(|assignment| Assignment { generation: Generation(0), ..assignment })
@@ -389,6 +402,7 @@ fn check_generations(before: &State, after: &State, index: Generation, command: 
             node.id
         );
     }
+
     for job in after.jobs(None, None, usize::MAX) {
         let content = |state: &State, job: JobId| -> Option<Job> { state.job(job).cloned() };
         let earlier = before.job_generation(job.id).unwrap_or(index);

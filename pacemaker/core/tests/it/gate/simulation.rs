@@ -1,12 +1,11 @@
 //! The seeded simulation: the core in a world of faults, then the same world without them.
 //!
-//! Safety is checked in every step: the state's invariants after every command; no request lost
-//! to a change by the platform; no address that leads to another's process; an exclusive type's
-//! processes alive in one version only. Then the faults stop, and everything must come to rest as
-//! it is wanted.
+//! Safety is checked in every step: the state's invariants hold after every command, no change by the platform loses a
+//! request, no address leads to another instance's process, and an exclusive type has live processes in only one
+//! version. Then the faults stop, and the cluster must come to rest in the wanted state.
 //!
-//! `PM_TEST_ROUNDS` says how many worlds, `SIMULATION_FIRST_SEED` from where; with
-//! `SIMULATION_TRACE=1` every command and fault is told.
+//! `PM_TEST_ROUNDS` sets the number of worlds, and `SIMULATION_FIRST_SEED` the first seed. `SIMULATION_TRACE=1` prints
+//! every command and fault.
 
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -22,7 +21,7 @@ use pacemaker_core::command::{
     StartVersion, StopVersion, UndrainNode,
 };
 use pacemaker_core::records::applications::{VersionGoal, VersionTarget};
-use pacemaker_core::records::instances::Exposure;
+use pacemaker_core::records::instances::{Exposure, Instance};
 use pacemaker_core::{State, plan};
 use testing::rounds;
 
@@ -33,11 +32,11 @@ use crate::world::{Behaviour, SETTINGS, World};
 
 /// Seeds that once found a fault in the core.
 const REGRESSION_SEEDS: [u64; 5] = [4, 29, 1_072, 2_385, 6_322];
-/// How long users and faults go on.
+/// How long users send commands and faults are injected.
 const FAULT_PHASE_MS: u64 = 8_000;
 /// How long a world may take to come to rest: the longest waits of all kinds, one after another.
 const HEALING_MS: u64 = 40_000;
-/// At rest means so for longer than any message takes.
+/// For how many steps a world must stay at rest, which is longer than any message takes.
 const STABLE_STEPS: u32 = 50;
 
 #[test]
@@ -64,7 +63,8 @@ fn run_seeds(name: &str, run: impl Fn(u64)) {
     for seed in (first..first + count).chain(REGRESSION_SEEDS) {
         if let Err(cause) = catch_unwind(AssertUnwindSafe(|| run(seed))) {
             println!(
-                "seed {seed} failed; again: SIMULATION_FIRST_SEED={seed} PM_TEST_ROUNDS=1 scripts/test -p pacemaker-core {name}"
+                "seed {seed} failed; again: SIMULATION_FIRST_SEED={seed} PM_TEST_ROUNDS=1 scripts/test -p \
+                 pacemaker-core {name}"
             );
             std::panic::resume_unwind(cause);
         }
@@ -88,19 +88,25 @@ enum Repair {
     ConnectRouter(NodeId),
 }
 
+/// A period in which routers cannot connect to the instances of a node.
+#[derive(Clone, Copy, Debug)]
+struct RouteOutage {
+    start: Timestamp,
+    length: Span,
+}
+
 pub(crate) struct Simulation {
     pub(crate) world: World,
     has_faults: bool,
     repairs: Vec<(Timestamp, Repair)>,
-    /// From when on how long a router cannot connect to the instances of a node.
-    route_outage: Option<(Timestamp, Span)>,
+    route_outage: Option<RouteOutage>,
     /// When the last pacemaker is upgraded; in some worlds not before they heal.
     upgraded: Timestamp,
     /// How many backends a type's route had once it had as many as were asked for.
     full_counts: BTreeMap<(ApplicationId, InstanceTypeName), u32>,
 }
 
-/// Slots of every minute, of each way to overlap.
+/// Adds a cron for each overlap policy, with a slot in every minute.
 fn with_crons(spec: InstanceTypeSpec) -> InstanceTypeSpec {
     let crons = [("allow", Overlap::Allow), ("forbid", Overlap::Forbid), ("replace", Overlap::Replace)];
     let crons = crons.map(|(name, overlap)| CronSpec {
@@ -128,12 +134,14 @@ impl Simulation {
         let mut random = Random::new(seed);
         let nodes = random.between(1, 4);
         let mut world = World::with_first_protocol(seed, nodes);
-        // Not by the world's chance, whose course remembered seeds stand for.
+
+        // These times do not use the world's generator, because the regression seeds depend on its sequence.
         let upgraded = world.now.after(Span(seed.wrapping_mul(997) % (2 * FAULT_PHASE_MS)));
         let route_outage = (has_faults && seed % 5 == 3).then(|| {
             let length = seed.wrapping_mul(1_009) % FAULT_PHASE_MS;
-            (world.now.after(Span(FAULT_PHASE_MS / 4)), Span(length))
+            RouteOutage { start: world.now.after(Span(FAULT_PHASE_MS / 4)), length: Span(length) }
         });
+
         world.is_traced = variable("SIMULATION_TRACE").is_some();
         world.commit_delay = *random.pick(&[0, 0, 40, 300]).unwrap();
         world.report_delay = *random.pick(&[0, 40, 200]).unwrap();
@@ -141,6 +149,7 @@ impl Simulation {
             world.duplicates = 10;
             world.stale_plans = 10;
         }
+
         Self { world, has_faults, repairs: Vec::new(), route_outage, upgraded, full_counts: BTreeMap::new() }
     }
 
@@ -179,6 +188,7 @@ impl Simulation {
             self.deploy();
             return;
         };
+
         let version = VersionNumber(random.between(1, 5));
         let target = VersionTarget { application, version };
         let command = match choice {
@@ -219,6 +229,7 @@ impl Simulation {
                 None => Command::DeleteApplication(DeleteApplication { application }),
             },
         };
+
         self.try_command(&command);
     }
 
@@ -239,6 +250,7 @@ impl Simulation {
             ])
             .unwrap();
         let promote = !self.world.random.one_in(5);
+
         let before = self.world.state.clone();
         if self.world.deploy(&spec, behaviour, promote).is_err() {
             // The upload before it was accepted; the deployment itself changed nothing.
@@ -258,48 +270,49 @@ impl Simulation {
         let hearts: Vec<NodeId> = self.world.hearts.keys().copied().collect();
         let node = *self.world.random.pick(&hearts).unwrap();
         let random = &mut self.world.random;
-        let moment = now.after(Span(random.between(100, 600)));
-        let long = now.after(Span(random.between(100, 4_000)));
+        let soon = now.after(Span(random.between(100, 600)));
+        let later = now.after(Span(random.between(100, 4_000)));
         let fault = random.below(10);
         self.world.trace(|| format!("fault {fault} on node {node}"));
+
         match fault {
             0..=2 => self.crash_an_instance(node),
             3 => {
                 // Shorter than the TTL: a heart's absence does not stop exclusive instances.
                 self.world.hearts.get_mut(&node).unwrap().is_up = false;
-                self.repairs.push((moment, Repair::StartHeart(node)));
+                self.repairs.push((soon, Repair::StartHeart(node)));
             }
             4 => {
                 self.world.hearts.get_mut(&node).unwrap().lose_power();
-                self.repairs.push((long, Repair::StartHeart(node)));
+                self.repairs.push((later, Repair::StartHeart(node)));
                 self.world.routers.get_mut(&node).unwrap().lose_power();
-                self.repairs.push((long, Repair::StartRouter(node)));
+                self.repairs.push((later, Repair::StartRouter(node)));
             }
             5 => {
                 self.world.hearts.get_mut(&node).unwrap().is_connected = false;
-                self.repairs.push((long, Repair::ConnectHeart(node)));
+                self.repairs.push((later, Repair::ConnectHeart(node)));
             }
             6 => {
                 self.world.routers.get_mut(&node).unwrap().is_connected = false;
-                self.repairs.push((long, Repair::ConnectRouter(node)));
+                self.repairs.push((later, Repair::ConnectRouter(node)));
             }
             7 => {
                 self.world.routers.get_mut(&node).unwrap().lose_power();
-                self.repairs.push((moment, Repair::StartRouter(node)));
+                self.repairs.push((soon, Repair::StartRouter(node)));
             }
             8 => self.world.elect(),
             _ => {
                 self.world.hearts.get_mut(&node).unwrap().is_connected = false;
-                self.repairs.push((long, Repair::ConnectHeart(node)));
+                self.repairs.push((later, Repair::ConnectHeart(node)));
                 self.world.routers.get_mut(&node).unwrap().is_connected = false;
-                self.repairs.push((long, Repair::ConnectRouter(node)));
+                self.repairs.push((later, Repair::ConnectRouter(node)));
             }
         }
     }
 
-    /// All routers but one lose their way to a node; in some worlds all do.
+    /// During the outage, all routers but one cannot reach the first node. In some worlds, no router can reach it.
     fn block_routers(&mut self) {
-        let Some((start, length)) = self.route_outage else {
+        let Some(RouteOutage { start, length }) = self.route_outage else {
             return;
         };
         let now = self.world.now;
@@ -307,6 +320,7 @@ impl Simulation {
         let Some(node) = self.world.hearts.keys().next().copied() else {
             return;
         };
+
         let spared = usize::from(length.0 % 2 == 0);
         for router in self.world.routers.values_mut().skip(spared) {
             router.unreached = is_blocked.then_some(node).into_iter().collect();
@@ -319,7 +333,6 @@ impl Simulation {
         let heart = self.world.hearts.get_mut(&node).unwrap();
         let instances: Vec<InstanceId> = heart.processes.keys().copied().collect();
         if let Some(instance) = self.world.random.pick(&instances).copied() {
-            let heart = self.world.hearts.get_mut(&node).unwrap();
             heart.crash(instance, now, delay);
         }
     }
@@ -370,6 +383,7 @@ impl Simulation {
                 alive.entry((subject.application_id, name)).or_default().push(subject.version);
             }
         }
+
         for (key, versions) in alive {
             // One instance is asked for, and it is never scaled.
             assert!(versions.len() <= 1, "{key:?} runs twice, in {versions:?}");
@@ -388,19 +402,21 @@ impl Simulation {
                 if spec.standalone || spec.exclusive {
                     continue;
                 }
+
                 let name = format!("{}.{}.default.cluster.test", spec.name, application.name);
-                // Those of a version that is being promoted may be taken back.
+                // Count only the current version: the backends of a version that is being promoted may be taken back.
                 let count = table.routes.get(&name).map_or(0, |route| {
                     let is_current = |backend: &&Backend| backend.version == current;
                     route.backends.iter().filter(is_current).count()
                 });
                 let count = u32::try_from(count).unwrap();
+
                 let requested = version.quantity(&spec.name);
                 let key = (application.id, spec.name.clone());
-                let full_counts = self.full_counts.get(&key).copied().unwrap_or(0);
+                let full_count = self.full_counts.get(&key).copied().unwrap_or(0);
                 assert!(
-                    count >= full_counts.min(requested),
-                    "{name} has {count} backends, had {full_counts}, {requested} are asked for"
+                    count >= full_count.min(requested),
+                    "{name} has {count} backends, had {full_count}, {requested} are asked for"
                 );
                 if count >= requested {
                     self.full_counts.insert(key, requested);
@@ -409,7 +425,7 @@ impl Simulation {
         }
     }
 
-    /// The faults stop; everything must come to rest as it is wanted.
+    /// The faults stop; the cluster must come to rest in the wanted state.
     pub(crate) fn heal(&mut self) {
         for (_, repair) in std::mem::take(&mut self.repairs) {
             self.repair(repair);
@@ -420,8 +436,10 @@ impl Simulation {
         for router in self.world.routers.values_mut() {
             router.unreached.clear();
         }
+
         self.world.duplicates = 0;
         self.world.stale_plans = 0;
+
         let end = self.world.now.after(Span(HEALING_MS));
         let mut stable_steps = 0;
         while stable_steps < STABLE_STEPS {
@@ -440,6 +458,7 @@ impl Simulation {
             );
             self.step();
         }
+
         // At rest nothing happens any more, for longer than any wait.
         let state = self.world.state.clone();
         self.world.run_for(SETTINGS.watch_window.0 + SETTINGS.drain_limit.0);
@@ -460,6 +479,7 @@ fn unsettled_reason(world: &World) -> Option<String> {
     if !plan.is_empty() {
         return Some(format!("the plan is {plan:?}"));
     }
+
     for application in state.applications().values() {
         if application.job.is_some() || application.switch.is_some() || application.warm.is_some() {
             return Some(format!("application {} is busy", application.id));
@@ -471,22 +491,24 @@ fn unsettled_reason(world: &World) -> Option<String> {
             return Some(format!("application {} holds requests", application.id));
         }
     }
+
     unmet_goal(state).or_else(|| heart_mismatch(world)).or_else(|| router_mismatch(world))
 }
 
-/// Where a version does not have what it wants.
+/// Describes the first instance type whose instances do not match the goal of their version.
 fn unmet_goal(state: &State) -> Option<String> {
     for application in state.applications().values() {
         for version in application.versions.values() {
             for spec in &version.spec.instance_types {
-                let is_owner = application.current == Some(version.number);
+                let is_current = application.current == Some(version.number);
                 let goal = match version.goal {
                     VersionGoal::Absent => None,
                     VersionGoal::Registered => Some(InstanceGoal::Registered),
-                    VersionGoal::Running if spec.exclusive && !is_owner => Some(InstanceGoal::Registered),
+                    VersionGoal::Running if spec.exclusive && !is_current => Some(InstanceGoal::Registered),
                     VersionGoal::Running => Some(InstanceGoal::Running),
                 };
-                let wanted = goal.map_or(0, |_| version.quantity(&spec.name) as usize);
+                let wanted = if goal.is_some() { version.quantity(&spec.name) as usize } else { 0 };
+
                 let instances: Vec<_> = version
                     .instances
                     .iter()
@@ -494,17 +516,7 @@ fn unmet_goal(state: &State) -> Option<String> {
                     .filter(|instance| instance.instance_type == spec.name)
                     .collect();
                 let is_met = instances.len() == wanted
-                    && instances.iter().all(|instance| {
-                        Some(instance.goal) == goal
-                            && match instance.goal {
-                                InstanceGoal::Running => {
-                                    instance.seen.state == InstanceState::Running && instance.exposure == Exposure::In
-                                }
-                                InstanceGoal::Registered => {
-                                    matches!(instance.seen.state, InstanceState::Registered | InstanceState::Stopped)
-                                }
-                            }
-                    });
+                    && instances.iter().all(|instance| Some(instance.goal) == goal && has_reached_goal(instance));
                 if !is_met {
                     return Some(format!("{} of release {} wants {wanted} of {goal:?}", spec.name, version.number));
                 }
@@ -514,16 +526,23 @@ fn unmet_goal(state: &State) -> Option<String> {
     None
 }
 
-/// Where a heart has other instances than the state.
+fn has_reached_goal(instance: &Instance) -> bool {
+    match instance.goal {
+        InstanceGoal::Running => instance.seen.state == InstanceState::Running && instance.exposure == Exposure::In,
+        InstanceGoal::Registered => matches!(instance.seen.state, InstanceState::Registered | InstanceState::Stopped),
+    }
+}
+
+/// Describes the instances of the state and of the hearts, if they differ.
 fn heart_mismatch(world: &World) -> Option<String> {
-    let known: BTreeMap<InstanceId, (NodeId, InstanceState)> =
+    let recorded: BTreeMap<InstanceId, (NodeId, InstanceState)> =
         world.state.instances().values().map(|instance| (instance.id, (instance.node, instance.seen.state))).collect();
     let actual: BTreeMap<InstanceId, (NodeId, InstanceState)> = world
         .hearts
         .iter()
         .flat_map(|(node, heart)| heart.processes.iter().map(|(id, process)| (*id, (*node, process.state))))
         .collect();
-    (known != actual).then(|| format!("the state has {known:?}, hearts have {actual:?}"))
+    (recorded != actual).then(|| format!("the state has {recorded:?}, hearts have {actual:?}"))
 }
 
 fn router_mismatch(world: &World) -> Option<String> {

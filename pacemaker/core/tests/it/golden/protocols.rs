@@ -1,6 +1,7 @@
 //! The golden log of each closed protocol: it must give the states that the released programs gave, for ever.
 //!
-//! `scripts/golden-log` has recorded the logs with the code of each release. `README.md` in this folder has their format.
+//! `scripts/golden-log` has recorded the logs with the code of each release. `README.md` in this folder describes their
+//! format.
 
 use std::collections::BTreeSet;
 
@@ -25,7 +26,7 @@ struct Entry {
     /// The command as the release has encoded it.
     encoded: Vec<u8>,
     is_accepted: bool,
-    /// The end of the digest of the state after it.
+    /// The end of the digest of the state after this entry.
     digest: String,
 }
 
@@ -74,7 +75,8 @@ fn replay(protocol: u32) {
             let digest = Digest::of(&rmp_serde::to_vec_named(&state).unwrap());
             assert!(
                 outcome.is_ok() == entry.is_accepted && digest.as_str().ends_with(&entry.digest),
-                "entry {position} of `{name}` has another result than in released programs: {command:?} gave {outcome:?}"
+                "entry {position} of `{name}` has another result than in released programs: \
+                 {command:?} gave {outcome:?}"
             );
             assert!(
                 rmp_serde::to_vec_named(&command).unwrap() == entry.encoded,
@@ -84,7 +86,7 @@ fn replay(protocol: u32) {
     }
 }
 
-/// The name of a command in the log. A command with an idempotency key also counts as the one inside it.
+/// The name of a command in the log. A command with an idempotency key also counts as the command inside it.
 fn names(command: &Command) -> Vec<String> {
     let encoded = serde_json::to_value(command).unwrap();
     let mut names = Vec::from_iter(encoded.as_object().unwrap().keys().cloned());
@@ -114,23 +116,23 @@ mod gate {
 
     #[test]
     fn every_command_is_in_the_log_of_its_first_protocol_and_of_all_later_ones() {
-        let mut earlier = BTreeSet::new();
+        let mut logged = BTreeSet::new();
         for protocol in 1..=LAST_CLOSED {
-            let entries = stories(protocol).into_iter().flat_map(|story| story.entries);
-            let (accepted, refused): (Vec<Entry>, Vec<Entry>) = entries.partition(|entry| entry.is_accepted);
+            let (accepted, refused): (Vec<Entry>, Vec<Entry>) =
+                stories(protocol).into_iter().flat_map(|story| story.entries).partition(|entry| entry.is_accepted);
             let [accepted, refused] = [accepted, refused]
                 .map(|entries| BTreeSet::from_iter(entries.iter().flat_map(|entry| names(&entry.command()))));
 
-            let missing = Vec::from_iter(earlier.difference(&accepted));
+            let missing = Vec::from_iter(logged.difference(&accepted));
             assert!(missing.is_empty(), "the log of protocol {protocol} lacks {missing:?}");
             assert_eq!(refused, accepted, "each command of protocol {protocol} is both refused and accepted");
-            earlier = accepted;
+            logged = accepted;
         }
 
-        earlier.extend(NEW_COMMANDS.map(str::to_owned));
-        let all = all_names();
-        let missing = Vec::from_iter(all.difference(&earlier));
-        assert!(all.len() > 100 && missing.is_empty(), "no golden log has {missing:?}");
+        logged.extend(NEW_COMMANDS.map(str::to_owned));
+        let readable = all_names();
+        let missing = Vec::from_iter(readable.difference(&logged));
+        assert!(readable.len() > 100 && missing.is_empty(), "no golden log has {missing:?}");
     }
 
     #[test]

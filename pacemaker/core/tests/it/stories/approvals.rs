@@ -22,6 +22,7 @@ fn waiting(seed: u64) -> World {
     let mut world = World::new(seed, 1);
     let application = world.deploy_ok(&hello(1)).application;
     protect(&mut world, application);
+
     let request = Box::new(ApprovalRequest {
         fingerprint: repetition().fingerprint,
         scope: Scope::Application(application),

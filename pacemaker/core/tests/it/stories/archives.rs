@@ -84,6 +84,7 @@ fn weeks_of_writes_leave_a_one_week_recovery_window_in_few_files() {
     }
     assert_eq!(archive(&world).files().count(), 1 + 2 + 8);
     assert!(world.state.referenced_packages().contains(&first));
+
     for _ in 0..12 * 24 {
         round(&mut world, Span::seconds(3_600));
     }
@@ -101,11 +102,11 @@ fn log_that_another_task_has_already_archived_is_ignored() {
     let mut world = running(2);
     base(&mut world);
     world.now = world.now.after(MINUTE);
-    let late = log(&mut world);
+    let late_event = log(&mut world);
     round(&mut world, MINUTE);
     let before = archive(&world).clone();
 
-    record_event(&mut world, late);
+    record_event(&mut world, late_event);
 
     assert_eq!(*archive(&world), before);
 }
@@ -115,7 +116,7 @@ fn archive_gap_is_reported_and_recovery_to_a_time_within_it_is_refused() {
     let mut world = running(3);
     base(&mut world);
     round(&mut world, MINUTE);
-    let missing = world.now.after(Span(1));
+    let time_in_gap = world.now.after(Span(1));
     world.now = world.now.after(MINUTE);
 
     record_event(&mut world, ArchiveEvent::Gap);
@@ -124,7 +125,8 @@ fn archive_gap_is_reported_and_recovery_to_a_time_within_it_is_refused() {
     let problems = world.state.problems_of_backups(world.now).join("\n");
     assert!(problems.contains("was not archived"), "{problems}");
     assert_eq!(view(&world).windows.len(), 2);
-    let refusal = world.apply(&Command::OrderRecovery(recovery(missing)));
+
+    let refusal = world.apply(&Command::OrderRecovery(recovery(time_in_gap)));
     assert_eq!(refusal.unwrap_err().code, RejectionCode::Invalid);
 }
 
@@ -138,12 +140,13 @@ fn point_in_time_recovery_works_after_the_machine_is_lost() {
     world.apply(&Command::OrderRecovery(wanted.clone())).unwrap();
     let record = RecordRecovery { order: wanted, outcome: Ok(Box::new(file(&mut world, "dump").0)) };
     world.apply(&Command::RecordRecovery(record)).unwrap();
+
     let number = view(&world).recovery.unwrap().backup;
     order_task(&mut world, BackupTask::Restore(number));
     lead_for(&mut world, 10_000);
 
-    let mut backups = world.state.backups_of(SHOP, &name()).unwrap().kept.iter();
-    assert!(backups.any(|backup| Some(backup.number) == number));
+    let backups = &world.state.backups_of(SHOP, &name()).unwrap().kept;
+    assert!(backups.iter().any(|backup| Some(backup.number) == number));
     let goal = world.state.archive_goal(SHOP, &name(), world.now);
     assert_eq!(goal, Some(ArchiveGoal::Wait), "its new server is empty");
 }
@@ -167,13 +170,15 @@ fn lost_data_is_restored_from_the_archive_if_it_is_newer_than_the_backup() {
     lose_node(&mut world, &spec);
     base(&mut world);
     let mut chains = archive(&world).chains.clone();
+
     let source_with = |world: &mut World, chains: &[Chain]| {
         record_event(world, ArchiveEvent::Found(chains.to_vec()));
         order_task(world, BackupTask::Restore(None));
-        let source = world.state.wanted_backups().remove(0).order.source().cloned().unwrap();
+        let source = world.state.pending_orders().remove(0).order.source().cloned().unwrap();
         super::lost_data::record_outcome(world, Err("only a look".to_owned()));
         (source.place, source.at)
     };
+
     assert_eq!(source_with(&mut world, &[]), (BackupLocation::Archive, chains[0].until()));
 
     chains[0].files[0].at = world.now.after(MINUTE);

@@ -34,12 +34,12 @@ pub(super) fn service() -> ServiceName {
     with_files().services[0].name.clone()
 }
 
-/// Orders something; a person, or a plan when there is none.
+/// Orders a task as the user `by`, or as a backup plan if there is no user. Returns the number of the order.
 pub(super) fn order_task(world: &mut World, task: BackupTask, by: Option<&str>) -> u64 {
     let command =
         Command::OrderBackup(OrderBackup { application: ApplicationId(1), service: service(), task, of: None });
     apply_as(world, command, by).unwrap();
-    world.state.wanted_backups()[0].order.order
+    world.state.pending_orders()[0].order.order
 }
 
 pub(super) fn apply_as(world: &mut World, command: Command, by: Option<&str>) -> Result<Outcome, Rejection> {
@@ -52,6 +52,7 @@ pub(super) fn record_outcome(world: &mut World, order: u64, outcome: Result<Opti
     let content = PackageReference { digest: Digest::of(b"content"), size: 7 };
     let package = content.clone();
     world.apply(&Command::CommitPackage(CommitPackage { package })).unwrap();
+
     let outcome = outcome.map(|location| location.map(|location| (content, location)));
     let command = Command::RecordBackup(RecordBackup {
         reading: None,
@@ -61,6 +62,7 @@ pub(super) fn record_outcome(world: &mut World, order: u64, outcome: Result<Opti
         outcome,
         restored_size: None,
     });
+
     world.apply(&command).unwrap();
     world.run_for(1_000);
 }
@@ -80,9 +82,13 @@ pub(super) fn restore(world: &mut World, number: Option<u64>) -> u64 {
 
 /// The numbers of all backups, as people see them.
 pub(super) fn numbers(world: &World) -> Vec<u64> {
-    let backups = world.state.backups_of(ApplicationId(1), &service());
-    let retained = backups.iter().flat_map(|backups| &backups.kept);
-    retained.map(|backup| backup.number).collect()
+    world
+        .state
+        .backups_of(ApplicationId(1), &service())
+        .iter()
+        .flat_map(|backups| &backups.kept)
+        .map(|backup| backup.number)
+        .collect()
 }
 
 #[test]
@@ -109,6 +115,7 @@ fn replaced_data_is_kept_for_a_week_and_deleted_after_that_is_recorded() {
     back_up(&mut world, None);
     let first = restore(&mut world, None);
     let second = restore(&mut world, None);
+
     assert!(first < second, "no number is used again");
     assert_eq!(numbers(&world), [1, 2, 3]);
     assert_eq!(world.state.expired_backups(world.now), []);
@@ -122,6 +129,7 @@ fn replaced_data_is_kept_for_a_week_and_deleted_after_that_is_recorded() {
     let discarded = world.state.discarded_data();
     assert_eq!(discarded.len(), 1);
     assert_eq!(discarded[0].order.order, first);
+
     let cleanup = Command::RecordCleanup(RecordCleanup {
         application: ApplicationId(1),
         service: service(),
@@ -142,6 +150,7 @@ fn replaced_data_can_be_restored_once_and_is_live_afterwards() {
     let order = order_task(&mut world, BackupTask::Restore(Some(2)), Some("laura"));
     let delete = Command::DeleteBackup(DeleteBackup { application: ApplicationId(1), service: service(), number: 2 });
     assert_eq!(world.apply(&delete).unwrap_err().code, RejectionCode::Busy);
+
     record_outcome(&mut world, order, Err("the server is away".to_owned()));
     assert_eq!(numbers(&world), [1, 2], "a failure changes nothing");
     restore(&mut world, Some(2));
@@ -157,7 +166,7 @@ fn restore_without_a_number_takes_the_last_backup_and_not_replaced_data() {
 
     order_task(&mut world, BackupTask::Restore(None), None);
 
-    let wanted = world.state.wanted_backups().remove(0).order;
+    let wanted = world.state.pending_orders().remove(0).order;
     assert_eq!(wanted.source().unwrap().number, 1);
 }
 
@@ -199,7 +208,7 @@ fn backup_can_be_restored_into_the_same_kind_of_service_of_another_application()
     world.apply(&restore("uploads")).unwrap();
 
     assert_eq!(refused.code, RejectionCode::Invalid);
-    let wanted = world.state.wanted_backups().remove(0);
+    let wanted = world.state.pending_orders().remove(0);
     assert_eq!(wanted.application, ApplicationId(2));
     assert_eq!(wanted.order.source().unwrap().number, 1);
 }

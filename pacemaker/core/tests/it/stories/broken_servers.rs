@@ -3,34 +3,36 @@
 use common::assignment::PackageReference;
 use common::manifest::service::POSTGRES;
 use pacemaker_core::command::{AbortJob, Command, EmptyServer, RecordBackup, RecordDropped};
-use pacemaker_core::data::{BackupTask, DueBackup};
+use pacemaker_core::data::{BackupTask, DueOrder};
 use pacemaker_core::records::backups::BackupLocation;
 
 use super::lost_data::{SHOP, lead_for, name, order_task, record_outcome, shop};
 use crate::world::{Behaviour, World};
 
 /// A restore, and the order that empties its server.
-fn emptying() -> (World, [DueBackup; 2]) {
+fn emptying() -> (World, [DueOrder; 2]) {
     let (mut world, spec) = shop(1, POSTGRES);
     world.deploy(&spec, Behaviour::Good, true).unwrap();
     lead_for(&mut world, 10_000);
+
     order_task(&mut world, BackupTask::Make);
     let package = world.upload("backup");
     record_outcome(&mut world, Ok(Some((package, BackupLocation::Pacemakers))));
+
     order_task(&mut world, BackupTask::Restore(None));
-    let order = world.state.wanted_backups()[0].order.order;
+    let order = world.state.pending_orders()[0].order.order;
     let command = Command::EmptyServer(EmptyServer { application: SHOP, service: name(), order });
     world.apply(&command).unwrap();
     assert!(world.apply(&command).is_err(), "the empty files would be set aside");
-    let orders = world.state.wanted_backups().try_into().unwrap();
+    let orders = world.state.pending_orders().try_into().unwrap();
     (world, orders)
 }
 
-fn replaced_by(due: &DueBackup) -> BackupLocation {
+fn replaced_by(due: &DueOrder) -> BackupLocation {
     BackupLocation::Beside { order: due.order.order, is_part: false }
 }
 
-fn success(due: &DueBackup) -> Command {
+fn success(due: &DueOrder) -> Command {
     Command::RecordBackup(RecordBackup::of(due, Ok(Some((PackageReference::empty(), replaced_by(due))))))
 }
 
@@ -46,23 +48,23 @@ fn files_return_whether_the_restore_is_aborted_during_or_after_their_swap() {
             world.apply(command).unwrap();
         }
 
-        let [back] = world.state.wanted_backups().try_into().unwrap();
-        assert_eq!(back.order.source().unwrap().place, replaced_by(&swap));
-        world.apply(&success(&back)).unwrap();
-        assert_eq!(world.state.wanted_backups(), []);
+        let [swap_back] = world.state.pending_orders().try_into().unwrap();
+        assert_eq!(swap_back.order.source().unwrap().place, replaced_by(&swap));
+        world.apply(&success(&swap_back)).unwrap();
+        assert_eq!(world.state.pending_orders(), []);
     }
 }
 
 #[test]
 fn restored_database_is_not_reported_as_missing_by_an_earlier_check() {
     let (mut world, [restore, swap]) = emptying();
-    let late =
+    let earlier_check =
         RecordDropped { application: SHOP, service: name(), last_order: restore.order.order - 1, is_dropped: true };
 
     world.apply(&success(&swap)).unwrap();
     world.apply(&success(&restore)).unwrap();
 
-    assert!(world.apply(&Command::RecordDropped(late)).is_err());
-    assert_eq!(world.state.wanted_backups(), []);
+    assert!(world.apply(&Command::RecordDropped(earlier_check)).is_err());
+    assert_eq!(world.state.pending_orders(), []);
     assert_eq!(world.state.problems_of_data(), [""; 0]);
 }

@@ -65,8 +65,7 @@ fn back_up(world: &mut World, key: &str) {
 }
 
 fn abandoned(world: &World) -> Vec<String> {
-    let all = world.state.abandoned_objects();
-    all.into_values().flatten().collect()
+    world.state.abandoned_objects().into_values().flatten().collect()
 }
 
 /// An application with a directory, whose backups go to the first bucket.
@@ -91,6 +90,7 @@ fn object_is_deleted_once_no_backup_or_restore_uses_it() {
     record_outcome(&mut world, Ok(None));
 
     assert_eq!(abandoned(&world), ["first"]);
+
     let removed = RecordRemovedObjects { bucket: 1, keys: BTreeSet::from(["first".to_owned()]) };
     world.apply(&Command::RecordRemovedObjects(removed)).unwrap();
     assert_eq!(abandoned(&world), [""; 0]);
@@ -101,8 +101,8 @@ fn object_is_deleted_once_no_backup_or_restore_uses_it() {
 fn duplicate_backup_made_by_a_second_leader_is_deleted() {
     let mut world = world();
     world.apply(&order_task(BackupTask::Make)).unwrap();
-    let order = world.state.wanted_backups()[0].order.order;
-    let mut noted = |key: &str| {
+    let order = world.state.pending_orders()[0].order.order;
+    let mut record_backup = |key: &str| {
         world.apply(&Command::RecordBackup(RecordBackup {
             reading: None,
             application: APPLICATION,
@@ -113,12 +113,12 @@ fn duplicate_backup_made_by_a_second_leader_is_deleted() {
         }))
     };
 
-    noted(&format!("uploads/{order}-a.gz")).unwrap();
+    record_backup(&format!("uploads/{order}-a.gz")).unwrap();
     let second = format!("uploads/{order}-b.gz");
-    noted(&second).unwrap();
+    record_backup(&second).unwrap();
 
     for key in ["uploads/7-adopted.gz", &second] {
-        let refusal = noted(key).unwrap_err();
+        let refusal = record_backup(key).unwrap_err();
         assert_eq!(refusal.code, RejectionCode::Stale);
     }
     assert_eq!(abandoned(&world), [second]);
@@ -162,6 +162,7 @@ fn unknown_backup_is_adopted_in_chronological_order_and_replaces_none() {
     let numbers: Vec<u64> = backups.kept.iter().map(|backup| backup.number).collect();
     assert_eq!(numbers, [1, 3, 2]);
     assert_eq!(abandoned(&world), [""; 0]);
+
     let refusal = world.apply(&adopt).unwrap_err();
     assert_eq!(refusal.code, RejectionCode::Invalid);
 }
@@ -176,8 +177,7 @@ fn known_bucket_at_another_address_keeps_its_number_and_gets_the_new_key() {
     world.apply(&use_bucket("s3://one/", &[1])).unwrap();
 
     let buckets = world.state.buckets();
-    let urls = buckets.known.iter();
-    let urls: BTreeMap<u32, &str> = urls.map(|(number, one)| (*number, &*one.url)).collect();
+    let urls: BTreeMap<u32, &str> = buckets.known.iter().map(|(number, bucket)| (*number, &*bucket.url)).collect();
     assert_eq!(urls, BTreeMap::from([(1, "s3://one/"), (2, "s3://two")]));
     assert_eq!(buckets.current, Some(1));
 }
@@ -212,13 +212,15 @@ fn backup_that_failed_or_is_overdue_is_a_problem_until_one_is_made() {
     let help = "To make one now, run `pm service backup hello uploads`.";
     let failed = "hello: The last backup of `uploads` failed 0ms ago: the disk is full.";
     assert_eq!(problems(&world), [format!("{failed} {help}")]);
+
     back_up(&mut world, "first");
     assert_eq!(problems(&world), [""; 0], "its test is still to come");
 
-    // Whoever restores is told himself.
+    // A failed restore is not listed as a problem: the user who ordered it sees the failure.
     world.apply(&order_task(BackupTask::Restore(None))).unwrap();
     record_outcome(&mut world, Err("the disk is full".to_owned()));
     assert_eq!(problems(&world), [""; 0]);
+
     world.now = world.now.after(Span::seconds(49 * 3_600));
     let overdue = "hello: The last backup of `uploads` was made 2d ago, and the next one is overdue.";
     assert_eq!(problems(&world), [format!("{overdue} {help}")]);
@@ -232,10 +234,13 @@ fn cluster_is_backed_up_on_schedule_and_only_a_new_backup_evicts_the_oldest() {
     let schedule =
         Command::OrderClusterBackup(OrderClusterBackup { with_services: false, key: Some(key), every: Some(DAY) });
     assert!(world.apply(&schedule).is_err(), "there is no bucket");
+
     world.apply(&use_bucket("s3://backups", &[])).unwrap();
     world.apply(&schedule).unwrap();
+
     let record = |world: &mut World, object: Result<String, String>| {
-        let (order, at) = (world.state.cluster_backups().order, world.now);
+        let order = world.state.cluster_backups().order;
+        let at = world.now;
         let result = object.map(|object| ClusterBackup {
             missing: usize::from(object.starts_with("partial")),
             fault: object.starts_with("faulty").then(|| "a dump is damaged".to_owned()),
@@ -259,6 +264,7 @@ fn cluster_is_backed_up_on_schedule_and_only_a_new_backup_evicts_the_oldest() {
     assert!(world.state.problems_of_backups(world.now)[0].contains("is full"));
     assert!(!world.state.is_cluster_backup_due(world.now));
     assert!(world.state.is_cluster_backup_due(world.now.after(Span::seconds(3600))));
+
     record(&mut world, Ok("day-8".to_owned()));
     assert_eq!(abandoned(&world), ["day-1"]);
     assert_eq!(world.state.problems_of_backups(world.now), [""; 0]);

@@ -31,12 +31,13 @@ fn builder(world: &World, job: JobId) -> Option<(u64, bool)> {
     })
 }
 
+/// Deploys, and returns the result of [`builder`] for the job.
 fn deploy(world: &mut World, spec: &VersionSpec) -> (u64, bool) {
     let (job, _) = world.deploy(spec, Behaviour::Good, true).unwrap();
     world.eventually("a node builds", 10_000, |world| builder(world, job).is_some());
-    let found = builder(world, job).unwrap();
+    let assigned_build = builder(world, job).unwrap();
     assert_eq!(world.finish(job).failure, None);
-    found
+    assigned_build
 }
 
 #[test]
@@ -66,11 +67,11 @@ fn reserved_node_builds_everything_and_runs_nothing() {
 #[test]
 fn excluded_node_builds_nothing() {
     let mut world = World::new(3, 2);
-    let none = BuildCapacity { at_once: 0, is_reserved: false };
-    set_builds(&mut world, 1, none);
+    let no_builds = BuildCapacity { at_once: 0, is_reserved: false };
+    set_builds(&mut world, 1, no_builds);
     assert_eq!(deploy(&mut world, &spec_with_build("shop")).0, 2);
 
-    set_builds(&mut world, 2, none);
+    set_builds(&mut world, 2, no_builds);
 
     let refusal = world.deploy(&spec_with_build("shop"), Behaviour::Good, true).unwrap_err();
     assert!(refusal.message.contains("`builds: 0`"), "{refusal}");
@@ -101,18 +102,20 @@ fn missing_version_is_fetched_by_a_node_with_npm_and_runs_on_one_without() {
         description.runtimes.insert(plugin.clone(), versions.iter().map(ToString::to_string).collect());
         describe(&mut world, description);
     }
-    let completed = |world: &World, version: &str| {
+
+    let spec_with_version = |world: &World, version: &str| {
         let mut spec = version_spec("shop", vec![instance_type("web", 2)]);
         spec.instance_types[0].runtime.plugin = plugin.clone();
         version.clone_into(&mut spec.instance_types[0].runtime.version);
         world.state.fetch_missing_languages(&mut spec);
         spec
     };
+
     for version in ["20", "8", "22; reboot"] {
-        assert_eq!(completed(&world, version).prepare, None, "{version}");
+        assert_eq!(spec_with_version(&world, version).prepare, None, "{version}");
     }
 
-    let spec = completed(&world, "22");
+    let spec = spec_with_version(&world, "22");
 
     assert_eq!(spec.prepare.as_ref().unwrap().scripts[0].commands, ["fetch_language node 22"]);
     assert_eq!(deploy(&mut world, &spec).0, 2);

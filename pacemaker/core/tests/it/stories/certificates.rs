@@ -34,7 +34,7 @@ fn set(world: &mut World, authority: Option<Authority>, at: Timestamp) {
     world.apply(&Command::SetAuthority(SetAuthority { authority, at })).unwrap();
 }
 
-/// Has the authority sign for a hostname.
+/// Stores a certificate that the current authority has signed for a hostname.
 fn sign(world: &mut World, name: &str, at: Timestamp, lifetime: Span) {
     let authority = world.state.certificates().authority.as_ref();
     let certificate = KnownCertificate {
@@ -51,13 +51,11 @@ fn sign(world: &mut World, name: &str, at: Timestamp, lifetime: Span) {
 }
 
 fn due(world: &World, now: Timestamp) -> Vec<String> {
-    let due = world.state.due_certificates(now);
-    due.into_iter().map(|one| one.name).collect()
+    world.state.due_certificates(now).into_iter().map(|certificate| certificate.name).collect()
 }
 
 fn missing(world: &World, now: Timestamp) -> Vec<String> {
-    let view = world.state.certificates_view(now);
-    view.missing.into_iter().map(|one| one.name).collect()
+    world.state.certificates_view(now).missing.into_iter().map(|certificate| certificate.name).collect()
 }
 
 #[test]
@@ -67,7 +65,8 @@ fn certificates_follow_the_wall_clock_even_if_log_time_is_ahead() {
     let now = world.now;
     let year = Span(365 * DAY.0);
     set(&mut world, Some(own_authority(now)), now);
-    // Signed while the clock was a year ahead, which is where the log stays.
+
+    // Signed while the clock was a year ahead, and the log's time stays there.
     world.now = now.after(year);
     let ahead = world.now;
     sign(&mut world, MAIN, ahead, Span(90 * DAY.0));
@@ -86,6 +85,7 @@ fn retry_delay_recorded_under_a_fast_clock_is_ignored() {
     let mut world = World::new(2, 1);
     let now = world.now;
     set(&mut world, Some(public()), now);
+
     for (days, expected) in [(300, vec![API]), (0, vec![])] {
         world
             .apply(&Command::RecordCertificateFailure(RecordCertificateFailure {
@@ -118,6 +118,7 @@ fn generated_hostnames_wait_only_for_first_certificates_of_others() {
             }))
             .unwrap();
     }
+
     let now = world.now;
     set(&mut world, Some(own_authority(now)), now);
     for name in due(&world, now) {
@@ -125,19 +126,20 @@ fn generated_hostnames_wait_only_for_first_certificates_of_others() {
     }
     set(&mut world, Some(public()), now);
 
-    // Those of the authority before are new to this one. Chosen names do not count.
+    // The names that the previous authority signed are new to this authority. Names that users chose do not count.
     let first = due(&world, now);
     assert_eq!(first.len(), 1 + 30 + 25, "{first:?}");
     for name in &first {
         sign(&mut world, name, now, DAY);
     }
     assert_eq!(due(&world, now), [""; 0]);
+
     let view = world.state.certificates_view(now);
     assert_eq!(view.missing.len(), 5, "{:?}", view.missing);
     let week = now.after(Span(7 * DAY.0));
-    assert!(view.missing.iter().all(|one| one.again == Some(week)));
+    assert!(view.missing.iter().all(|certificate| certificate.again == Some(week)));
 
-    // Certificates that live for a day are renewed before it ends, and these do not count either.
+    // Certificates that live for a day are renewed before the week ends, and renewals do not count either.
     let mut at = now;
     while at < week {
         at = at.after(Span::seconds(21 * 3600));
@@ -183,6 +185,7 @@ fn removed_domain_is_not_reported_as_missing_a_certificate() {
     let name = HostPattern::parse("shop.example.com").unwrap();
     let add = Command::AddDomain(AddDomain { application, name: name.clone(), instance_type: None, redirect_to: None });
     world.apply(&add).unwrap();
+
     for subject in ["shop.example.com", "https://ca.test"] {
         world
             .apply(&Command::RecordCertificateFailure(RecordCertificateFailure {
@@ -207,6 +210,7 @@ fn unreachable_hostname_stays_due_while_requests_to_the_ca_are_paused() {
     let mut world = World::new(6, 1);
     let now = world.now;
     set(&mut world, Some(public()), now);
+
     let again = now.after(Span::seconds(3600));
     world
         .apply(&Command::RecordCertificateFailure(RecordCertificateFailure {
@@ -256,8 +260,7 @@ fn rate_limit_is_announced_once_it_lasts_an_hour() {
             limited_at: Some(now),
         });
         world.apply(&failure).unwrap();
-        let mut alerts = world.state.alerts(now).into_iter();
-        alerts.any(|alert| alert.notification.cause == "refused-certificates")
+        world.state.alerts(now).into_iter().any(|alert| alert.notification.cause == "refused-certificates")
     });
 
     assert_eq!(announced, [false, false, true]);

@@ -39,7 +39,7 @@ fn back_up_set(world: &mut World, command: BackUpSet) {
 
 /// Records that the pending order at this position has copied its data.
 pub(super) fn record_loaded(world: &mut World, position: usize) {
-    let due = world.state.wanted_backups().remove(position);
+    let due = world.state.pending_orders().remove(position);
     world.apply(&Command::RecordLoaded(RecordLoaded::of(&due))).unwrap();
 }
 
@@ -62,6 +62,7 @@ fn restore_set_replaces_nothing_until_fully_loaded_and_needs_no_free_node() {
     lead_for(&mut world, 2_000);
     assert_eq!(runs_on(&world, SHOP), [node]);
     assert!(world.state.progress_of(job).unwrap().contains("of the set"));
+
     record_loaded(&mut world, 1);
     assert!(world.apply(&Command::AbortJob(AbortJob { job })).is_err());
     record_outcome(&mut world, Ok(None));
@@ -80,13 +81,15 @@ fn aborting_one_restore_ends_its_set_and_discards_what_was_loaded() {
     let (mut world, _) = backed_up();
     restore_set(&mut world);
     record_loaded(&mut world, 1);
-    let (job, other) = (running_job(&world), world.state.wanted_backups().remove(1));
+    let job = running_job(&world);
+    let other_restore = world.state.pending_orders().remove(1);
 
     world.apply(&Command::AbortJob(AbortJob { job })).unwrap();
 
     assert_eq!(world.job(job).state, JobState::Aborted);
     assert_eq!(world.state.data_jobs().count(), 0);
-    assert!(world.state.backups_of(SHOP, &other.service).unwrap().discarded.contains(&other.order.loaded_number()));
+    let discarded = &world.state.backups_of(SHOP, &other_restore.service).unwrap().discarded;
+    assert!(discarded.contains(&other_restore.order.loaded_number()));
 }
 
 #[test]
@@ -96,11 +99,12 @@ fn aborted_move_leaves_the_application_on_its_original_node() {
     world.apply(&Command::MoveFiles(MoveFiles { application: SHOP, service: name(), node: target })).unwrap();
     lead_for(&mut world, 5_000);
     assert_eq!(runs_on(&world, SHOP), [node], "during the first pass");
+
     record_loaded(&mut world, 0);
     lead_for(&mut world, 5_000);
     assert_eq!(runs_on(&world, SHOP), []);
 
-    let again = RecordLoaded { is_undone: true, ..RecordLoaded::of(&world.state.wanted_backups()[0]) };
+    let again = RecordLoaded { is_undone: true, ..RecordLoaded::of(&world.state.pending_orders()[0]) };
     world.apply(&Command::RecordLoaded(again)).unwrap();
     lead_for(&mut world, 5_000);
     assert_eq!(runs_on(&world, SHOP), [node], "during another attempt");
@@ -142,7 +146,7 @@ fn cluster_backups_do_not_evict_other_backups() {
     }
 
     let backups = &world.state.backups_of(SHOP, &name()).unwrap().kept;
-    assert_eq!(backups.iter().map(|one| one.number).collect::<Vec<_>>(), [1, 9, 10]);
+    assert_eq!(backups.iter().map(|backup| backup.number).collect::<Vec<_>>(), [1, 9, 10]);
 }
 
 #[test]
@@ -163,6 +167,7 @@ fn no_command_runs_and_no_version_goes_live_while_files_are_replaced() {
 
     assert!(world.state.applications()[&SHOP].runs.is_empty());
     assert!(world.apply(&run).is_err());
+
     let (job, _) = world.deploy(&current.spec, Behaviour::Good, true).unwrap();
     lead_for(&mut world, 5_000);
     assert_eq!(world.state.applications()[&SHOP].current, Some(current.number));
@@ -182,7 +187,7 @@ fn inconsistent_backups_do_not_evict_the_last_consistent_one() {
         world
             .apply(&Command::RecordBackup(RecordBackup {
                 reading,
-                ..RecordBackup::of(&world.state.wanted_backups()[0], stored)
+                ..RecordBackup::of(&world.state.pending_orders()[0], stored)
             }))
             .unwrap();
     }

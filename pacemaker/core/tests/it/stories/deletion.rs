@@ -32,12 +32,12 @@ fn deleted_application_leaves_nothing_and_its_names_are_free() {
     let other = world.deploy_ok(&hello(1));
     world.deploy_ok(&shop());
     let target = world.deploy_ok(&shop());
-    let others = |world: &World| {
+    let other_routes = |world: &World| {
         let mut routes = world.state.routes().routes;
         routes.retain(|_, route| route.application == other.application);
         routes
     };
-    let before = others(&world);
+    let before = other_routes(&world);
 
     let job = delete(&mut world, target);
     let refusal = world.deploy(&shop(), Behaviour::Good, true).unwrap_err();
@@ -51,11 +51,10 @@ fn deleted_application_leaves_nothing_and_its_names_are_free() {
     let ended = world.finish(job);
     assert_eq!((ended.kind, ended.state), (JobKind::Delete, JobState::Succeeded));
     assert!(!world.state.applications().contains_key(&target.application));
-    assert_eq!(others(&world), before);
+    assert_eq!(other_routes(&world), before);
     assert_eq!(world.state.routes().routes.len(), before.len());
     assert_eq!(world.state.instances().len(), 1);
-    let processes = world.hearts.values().map(|heart| heart.processes.len());
-    assert_eq!(processes.sum::<usize>(), 1);
+    assert_eq!(world.hearts.values().map(|heart| heart.processes.len()).sum::<usize>(), 1);
 
     let again = world.deploy_ok(&shop());
     assert_ne!(again.application, target.application);
@@ -66,16 +65,15 @@ fn deleted_application_leaves_nothing_and_its_names_are_free() {
 fn deletion_does_not_wait_for_a_node_that_is_down() {
     let mut world = World::new(62, 2);
     let target = world.deploy_ok(&version_spec("hello", vec![instance_type("web", 2), exclusive_type("work", 1)]));
-    let instances = world.state.instances();
-    let worker = instances.values().find(|one| one.instance_type.as_str() == "work");
-    let node = worker.unwrap().node;
+    let node =
+        world.state.instances().values().find(|instance| instance.instance_type.as_str() == "work").unwrap().node;
     silence(&mut world, node);
 
     let job = delete(&mut world, target);
     assert_eq!(world.finish(job).state, JobState::Succeeded);
     assert!(world.state.instances().is_empty());
 
-    // What its machine still had is removed when it comes back.
+    // The processes that the node still has are removed when it reconnects.
     reconnect(&mut world, node);
     world.eventually("the node is empty", 10_000, |world| world.hearts[&node].processes.is_empty());
 }

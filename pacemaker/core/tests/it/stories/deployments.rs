@@ -26,6 +26,7 @@ fn first_deployment_becomes_current_and_is_routed() {
         world.state.application_view(target.application, common::public_url::RouterPorts::plain(4253)).unwrap();
     assert_eq!(application.current, Some(target.version));
     assert_eq!(application.urls, ["http://web.hello.default.cluster.test:4253/"]);
+
     let table = world.state.routes();
     let route = table.lookup(MAIN).unwrap();
     assert_eq!(route.backends.len(), 2);
@@ -90,18 +91,14 @@ fn failed_start_leaves_the_current_release_serving_and_no_leftovers() {
         assert!(failure.message.contains("`web`"), "{}", failure.message);
         assert!(failure.instance.is_some());
         assert_eq!(failure.output_tail, "last words");
+
         world.eventually("its instances are gone", 10_000, |world| {
             world.state.applications()[&target.application].versions[&target.version].instances.is_empty()
         });
         assert_eq!(state_of(&world, target), VersionState::Prepared);
         assert_eq!(versions_in(world.state.routes().lookup(MAIN).unwrap()), [first.version.0]);
-        assert!(
-            world.hearts.values().flat_map(|heart| heart.processes.values()).all(|process| process
-                .assigned
-                .subject
-                .version
-                == first.version)
-        );
+        let mut processes = world.hearts.values().flat_map(|heart| heart.processes.values());
+        assert!(processes.all(|process| process.assigned.subject.version == first.version));
     }
 }
 
@@ -160,6 +157,7 @@ fn unavailable_runtime_is_refused_with_a_list_of_available_ones() {
 
     assert_eq!(refusal.code, RejectionCode::NotOffered);
     assert!(refusal.message.ends_with("nodes have 1"), "{refusal}");
+
     spec.instance_types[0].runtime.plugin = PluginName::parse("paasmaker.runtime.cobol").unwrap();
     let refusal = world.deploy(&spec, Behaviour::Good, true).unwrap_err();
     for part in ["nodes offer paasmaker.runtime.shell", "install it on a node"] {
@@ -203,10 +201,10 @@ fn repeated_request_with_the_same_key_has_one_effect() {
     let first = world.apply(&once(1, "a")).unwrap();
     world.finish(job_of(&first));
     let second = world.apply(&once(1, "a")).unwrap();
-    let other = world.apply(&once(2, "a")).unwrap_err();
+    let refusal = world.apply(&once(2, "a")).unwrap_err();
 
     assert_eq!(first, second);
-    assert_eq!(other.code, RejectionCode::Invalid);
+    assert_eq!(refusal.code, RejectionCode::Invalid);
     assert_eq!(world.state.jobs(None, None, 10).len(), 1);
 }
 
@@ -232,13 +230,12 @@ fn application_records_where_it_was_deployed_from() {
         }));
         world.finish(job_of(&outcome.unwrap()));
         let application = world.state.applications().values().next().unwrap();
-        let origins = application.origins.iter().map(ToString::to_string);
-        origins.collect::<Vec<_>>()
+        application.origins.iter().map(ToString::to_string).collect::<Vec<_>>()
     };
 
     assert_eq!(deploy("a.example/shop"), ["a.example/shop"]);
     deploy("b.example/shop");
-    // The newest is last, and each is there once.
+    // The newest origin is last, and each origin is listed once.
     assert_eq!(deploy("a.example/shop"), ["b.example/shop", "a.example/shop"]);
     for number in 0..20 {
         deploy(&number.to_string());

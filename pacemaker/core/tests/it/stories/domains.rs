@@ -49,8 +49,7 @@ fn authority() -> Authority {
 }
 
 fn due(world: &World, now: Timestamp) -> Vec<String> {
-    let due = world.state.due_certificates(now);
-    due.into_iter().map(|one| one.name).collect()
+    world.state.due_certificates(now).into_iter().map(|due| due.name).collect()
 }
 
 #[test]
@@ -73,6 +72,7 @@ fn domain_is_routed_immediately_and_survives_a_rollback() {
     let second = world.deploy_ok(&other).application;
     let refusal = world.apply(&add(second, "shop.example.com")).unwrap_err();
     assert_eq!(refusal.code, RejectionCode::HostnameTaken);
+
     world.apply(&remove(first, "shop.example.com")).unwrap();
     assert!(world.state.routes().lookup("shop.example.com").is_none());
     world.apply(&add(second, "shop.example.com")).unwrap();
@@ -82,15 +82,16 @@ fn domain_is_routed_immediately_and_survives_a_rollback() {
 fn manifest_domains_can_be_removed_only_in_the_manifest() {
     let mut world = World::new(2, 2);
     let web = with_hostname(instance_type("web", 1), "shop.example.com");
-    let one = world.deploy_ok(&version_spec("one", vec![web]));
+    let target = world.deploy_ok(&version_spec("one", vec![web]));
 
-    world.apply(&add(one.application, "shop.example.com")).unwrap();
-    world.apply(&remove(one.application, "shop.example.com")).unwrap();
+    world.apply(&add(target.application, "shop.example.com")).unwrap();
+    world.apply(&remove(target.application, "shop.example.com")).unwrap();
     assert!(world.state.routes().lookup("shop.example.com").is_some());
-    let refusal = world.apply(&remove(one.application, "shop.example.com")).unwrap_err();
+    let refusal = world.apply(&remove(target.application, "shop.example.com")).unwrap_err();
     assert!(refusal.message.contains("manifest"), "{refusal}");
+
     for taken in [API, "*.cluster.test"] {
-        let refusal = world.apply(&add(one.application, taken)).unwrap_err();
+        let refusal = world.apply(&add(target.application, taken)).unwrap_err();
         assert_eq!(refusal.code, RejectionCode::HostnameTaken, "{taken}");
     }
 }
@@ -123,7 +124,7 @@ fn certificates_are_issued_once_and_renewed_before_they_expire() {
     assert_eq!(due(&world, now), [""; 0]);
     assert_eq!(due(&world, again), [API]);
 
-    let other = Some(Authority::Acme(Acme {
+    let acme = Some(Authority::Acme(Acme {
         directory: "https://ca.test".to_owned(),
         email: None,
         roots: None,
@@ -133,10 +134,9 @@ fn certificates_are_issued_once_and_renewed_before_they_expire() {
     }));
     let mut other_state = world.state.clone();
     let ctx = ApplyContext { now, index: Generation(other_state.applied().0 + 1) };
-    let set = SetAuthority { authority: other, at: now };
+    let set = SetAuthority { authority: acme, at: now };
     other_state.apply(&Command::SetAuthority(set), &ctx).unwrap();
-    let other_due = other_state.due_certificates(now).into_iter();
-    let other_due: Vec<String> = other_due.map(|one| one.name).collect();
+    let other_due: Vec<String> = other_state.due_certificates(now).into_iter().map(|due| due.name).collect();
     assert_eq!(other_due, [API, "shop.example.com"], "another is to sign");
 
     let day = |number: u64| now.after(Span::seconds(number * 24 * 3600));
@@ -144,9 +144,10 @@ fn certificates_are_issued_once_and_renewed_before_they_expire() {
     let mut after_removal = world.state.clone();
     after_removal.apply(&remove(application, "shop.example.com"), &ctx).unwrap();
     assert_eq!(after_removal.obsolete_certificates(now), []);
-    let outlived = after_removal.obsolete_certificates(day(61));
-    assert_eq!(outlived, [("shop.example.com".to_owned(), day(90))]);
+    let obsolete = after_removal.obsolete_certificates(day(61));
+    assert_eq!(obsolete, [("shop.example.com".to_owned(), day(90))]);
     assert_eq!(due(&world, day(61)), [API, "shop.example.com"]);
+
     assert_eq!(world.state.problems_of_certificates(day(61)), [""; 0]);
     let problems = world.state.problems_of_certificates(day(77));
     assert!(problems.len() == 2 && problems[0].contains("shop.example.com"), "{problems:?}");
@@ -188,8 +189,7 @@ fn domain_whose_type_is_gone_is_listed_with_the_reason() {
     world.deploy_ok(&version_spec("hello", types(["front", "back"])));
 
     let domains = world.state.domains_view(application).unwrap();
-    let mut domains = domains.iter();
-    let shop = domains.find(|one| one.name == "shop.example.com").unwrap();
+    let shop = domains.iter().find(|domain| domain.name == "shop.example.com").unwrap();
     assert!(shop.is_unanswered, "{shop:?}");
     let reason = shop.failure.as_deref().unwrap();
     assert!(reason.starts_with("no instance type answers"), "{reason}");
@@ -237,6 +237,7 @@ fn uploaded_certificate_is_served_for_its_names_regardless_of_when_others_expire
             },
         })
     };
+
     let three = ["a.test", "b.test", "c.test"];
     let commands = [
         upload(&three, day(300), "leaked"),
@@ -251,17 +252,18 @@ fn uploaded_certificate_is_served_for_its_names_regardless_of_when_others_expire
     let used = world.state.certificates().in_use();
     let used: Vec<(String, &str)> = used
         .iter()
-        .map(|(names, known)| {
+        .map(|(names, certificate)| {
             let names: Vec<&str> = names.iter().map(String::as_str).collect();
-            (names.join(" "), known.chain.as_str())
+            (names.join(" "), certificate.chain.as_str())
         })
         .collect();
     let expected =
         [("c.test", "leaked"), ("a.test b.test", "new"), ("*.shop.test", "wildcard"), ("one.shop.test", "one")];
     assert_eq!(used, expected.map(|(names, chain)| (names.to_owned(), chain)));
-    let outlived = world.state.obsolete_certificates(day(90));
+
+    let obsolete = world.state.obsolete_certificates(day(90));
     let ended = [("one.shop.test".to_owned(), day(90))];
-    assert_eq!(outlived, ended, "what covers its name takes its place");
+    assert_eq!(obsolete, ended, "what covers its name takes its place");
 }
 
 #[test]
@@ -272,6 +274,7 @@ fn names_under_a_former_hostname_work_and_stay_reserved_until_it_is_forgotten() 
     let other = world.deploy_ok(&other).application;
     let name = |text| HostPattern::parse(text).unwrap();
     let rename = |text| Command::SetHostname(SetHostname { hostname: name(text) });
+
     world.apply(&add(other, "*.taken.test")).unwrap();
     let refusal = world.apply(&rename("apps.taken.test")).unwrap_err();
     assert_eq!(refusal.code, RejectionCode::HostnameTaken);
@@ -287,17 +290,19 @@ fn names_under_a_former_hostname_work_and_stay_reserved_until_it_is_forgotten() 
     for reserved in [API, "web.later.default.cluster.test", "web.later.default.new.test"] {
         assert!(world.apply(&add(other, reserved)).is_err(), "{reserved}");
     }
-    let checked = |world: &World| {
+
+    let newest_hostname = |world: &World| {
         let assignments = world.state.nodes().into_iter().filter_map(|node| world.state.assignment(node.id, 1));
         let instances = assignments.flat_map(|assignment| assignment.instances);
         instances
-            .filter(|one| one.subject.application_id == hello)
-            .max_by_key(|one| one.id)
-            .and_then(|one| one.hostname)
+            .filter(|instance| instance.subject.application_id == hello)
+            .max_by_key(|instance| instance.id)
+            .and_then(|instance| instance.hostname)
     };
-    assert_eq!(checked(&world).unwrap(), MAIN, "the running version may accept no other");
+    assert_eq!(newest_hostname(&world).unwrap(), MAIN, "the running version may accept no other");
     world.deploy_ok(&super::hello(2));
-    assert_eq!(checked(&world).unwrap(), moved);
+    assert_eq!(newest_hostname(&world).unwrap(), moved);
+
     let hostname = name("cluster.test");
     world.apply(&Command::ForgetHostname(ForgetHostname { hostname })).unwrap();
     assert!(world.state.routes().lookup(MAIN).is_none());

@@ -60,7 +60,8 @@ fn lose_primary(world: &mut World) {
     world.run_for(2_000);
 }
 
-/// Its router comes first: a takeover cuts the requests that it still sends to the old instances.
+/// Reconnects the primary, its router first: a takeover cuts the requests that the router still sends to the old
+/// instances.
 fn bring_back(world: &mut World) {
     world.routers.get_mut(&PRIMARY).unwrap().is_connected = true;
     world.run_for(5_000);
@@ -73,16 +74,21 @@ fn take_over(world: &mut World) -> Result<(), Rejection> {
 }
 
 fn end_step(world: &mut World, outcome: Result<(), &str>) {
-    let due = world.state.wanted_backups().pop().unwrap();
+    let due = world.state.pending_orders().pop().unwrap();
     let result = RecordBackup::of(&due, outcome.map(|()| None).map_err(str::to_owned));
     world.apply(&Command::RecordBackup(result)).unwrap();
 }
 
 fn await_running_on(world: &mut World, node: NodeId) {
     world.eventually("both types run", 30_000, |world| {
-        let all = world.state.instances().values();
-        let running = all.filter(|one| one.node == node && one.seen.state == InstanceState::Running);
-        running.filter(|one| one.assigned).count() == 2
+        world
+            .state
+            .instances()
+            .values()
+            .filter(|instance| instance.node == node && instance.seen.state == InstanceState::Running)
+            .filter(|instance| instance.assigned)
+            .count()
+            == 2
     });
 }
 
@@ -96,6 +102,7 @@ fn only_a_user_lets_a_standby_take_over_and_the_old_files_become_a_backup() {
     let mut world = with_standby(1);
     let refusal = take_over(&mut world).unwrap_err().message;
     assert!(refusal.contains("pm service move hello uploads"), "{refusal}");
+
     lose_primary(&mut world);
     world.run_for(20_000);
     let alerts = world.state.alerts(world.now);
@@ -115,11 +122,12 @@ fn only_a_user_lets_a_standby_take_over_and_the_old_files_become_a_backup() {
     world.eventually("its old instances are gone", 30_000, |world| world.state.due_rescue(HELLO, PRIMARY).is_some());
     assert!(move_to(&mut world, PRIMARY).is_err());
     assert!(step(&mut world, FileStandbyStep::Place(PRIMARY)).is_err());
+
     let rescue =
         RecordRescue { application: HELLO, from: PRIMARY, to: STANDBY, sizes: BTreeMap::from([(uploads(), 7)]) };
     world.apply(&Command::RecordRescue(rescue)).unwrap();
-    let kept = &world.state.applications()[&HELLO].backups[&uploads()].kept;
-    assert!(kept[0].expires.is_some() && kept[0].copy.is_some(), "{kept:?}");
+    let backups = &world.state.applications()[&HELLO].backups[&uploads()].kept;
+    assert!(backups[0].expires.is_some() && backups[0].copy.is_some(), "{backups:?}");
     copy_to(&mut world, PRIMARY);
 }
 
@@ -141,13 +149,16 @@ fn failed_takeover_keeps_the_copy_and_the_old_machine_continues_when_it_is_back(
 fn after_the_removal_of_its_machine_a_restore_does_not_discard_the_standby() {
     let mut world = with_standby(3);
     let order = |task| {
-        let (application, service) = (HELLO, uploads());
+        let application = HELLO;
+        let service = uploads();
         Command::OrderBackup(OrderBackup { application, service, task, of: None })
     };
     world.apply(&order(BackupTask::Make)).unwrap();
-    let (due, content) = (world.state.wanted_backups().pop().unwrap(), world.upload("backup"));
+    let due = world.state.pending_orders().pop().unwrap();
+    let content = world.upload("backup");
     let made = RecordBackup::of(&due, Ok(Some((content, BackupLocation::Pacemakers))));
     world.apply(&Command::RecordBackup(made)).unwrap();
+
     lose_primary(&mut world);
     let removal = RemoveNode { node: PRIMARY, loses_data: true };
     world.apply(&Command::RemoveNode(removal)).unwrap();
@@ -168,16 +179,16 @@ fn after_the_removal_of_its_machine_a_restore_does_not_discard_the_standby() {
 #[test]
 fn complete_copy_stays_until_another_node_has_one() {
     let mut world = with_standby(4);
-    let deleted = |world: &World| world.state.assignment(STANDBY, 1).unwrap().deleted_directories.len();
+    let deleted_directories = |world: &World| world.state.assignment(STANDBY, 1).unwrap().deleted_directories.len();
 
     world.apply(&Command::DrainNode(DrainNode { node: STANDBY })).unwrap();
     step(&mut world, FileStandbyStep::Place(NodeId(3))).unwrap();
     assert!(world.state.is_moving_data_from(STANDBY));
     assert_eq!(record(&world).complete.unwrap().0.node, STANDBY);
-    assert_eq!(deleted(&world), 0);
+    assert_eq!(deleted_directories(&world), 0);
     copy_to(&mut world, NodeId(3));
 
-    assert_eq!(deleted(&world), 1);
+    assert_eq!(deleted_directories(&world), 1);
     assert!(!world.state.is_moving_data_from(STANDBY));
 }
 
@@ -220,7 +231,7 @@ fn drain_moves_the_files_to_their_standby_and_uses_up_its_copy() {
     let node = world.state.nodes_for_files(HELLO)[0];
     move_to(&mut world, node).unwrap();
 
-    let moves = world.state.wanted_backups()[0].order.moves().unwrap();
+    let moves = world.state.pending_orders()[0].order.moves().unwrap();
     assert_eq!((moves.to, moves.standby), (NodeId(3), Some(number)));
     assert!(world.state.active_standby(HELLO).is_none());
     end_step(&mut world, Ok(()));
@@ -232,7 +243,7 @@ fn application_runs_on_the_drained_node_again_if_its_move_fails() {
     let mut world = with_standby(8);
     world.apply(&Command::DrainNode(DrainNode { node: PRIMARY })).unwrap();
     move_to(&mut world, STANDBY).unwrap();
-    let due = world.state.wanted_backups().pop().unwrap();
+    let due = world.state.pending_orders().pop().unwrap();
     world.apply(&Command::RecordLoaded(RecordLoaded::of(&due))).unwrap();
     world.eventually("it stops", 30_000, |world| world.state.is_stopped(HELLO));
     end_step(&mut world, Ok(()));

@@ -39,7 +39,7 @@ pub(super) fn with_files() -> VersionSpec {
     }
 }
 
-/// Deploys, with the leader's part in making services.
+/// Deploys the application with files, and plays the leader's part in creating its services.
 pub(super) fn deploy(world: &mut World) -> JobId {
     deploy_spec(world, &with_files())
 }
@@ -52,10 +52,9 @@ pub(super) fn deploy_spec(world: &mut World, spec: &VersionSpec) -> JobId {
     job
 }
 
-/// Where instances of the only application are.
+/// The nodes that have instances of the only application.
 fn placements(world: &World) -> BTreeSet<NodeId> {
-    let instances = world.state.instances().values();
-    instances.filter(|one| one.assigned).map(|one| one.node).collect()
+    world.state.instances().values().filter(|instance| instance.assigned).map(|instance| instance.node).collect()
 }
 
 #[test]
@@ -71,9 +70,9 @@ fn all_versions_of_an_application_run_where_its_files_are() {
     world.run_for(5_000);
 
     assert_eq!(placements(&world), BTreeSet::from([NodeId(1)]), "they cannot move");
-    let reason = world.state.explain_application(ApplicationId(1), &world.reports);
-    let reason = reason.unwrap().lines.join("\n");
+    let reason = world.state.explain_application(ApplicationId(1), &world.reports).unwrap().lines.join("\n");
     assert!(reason.contains("its data is on node 1") && reason.contains("pm service move hello uploads"), "{reason}");
+
     let refusal = world.deploy(&with_files(), Behaviour::Good, true).unwrap_err();
     assert_eq!(refusal.code, RejectionCode::NotOffered);
     assert!(refusal.to_string().contains("files are on node 1"), "{refusal}");
@@ -81,14 +80,13 @@ fn all_versions_of_an_application_run_where_its_files_are() {
 
 /// The type and the version of each process that is alive.
 fn live_processes(world: &World) -> Vec<(String, VersionNumber)> {
-    let hearts = world.hearts.values();
-    let processes = hearts.flat_map(|heart| heart.processes.values());
-    let alive = processes.filter(|process| process.is_alive);
-    let entries = alive.map(|process| {
-        let assigned = &process.assigned;
-        (assigned.instance_type.to_string(), assigned.subject.version)
-    });
-    let mut entries: Vec<_> = entries.collect();
+    let mut entries: Vec<_> = world
+        .hearts
+        .values()
+        .flat_map(|heart| heart.processes.values())
+        .filter(|process| process.is_alive)
+        .map(|process| (process.assigned.instance_type.to_string(), process.assigned.subject.version))
+        .collect();
     entries.sort();
     entries
 }
@@ -112,7 +110,7 @@ fn instance_with_files_runs_without_pacemakers_and_its_successor_waits_for_it() 
         let alive = live_processes(world);
         let types: BTreeSet<&String> = alive.iter().map(|(name, _)| name).collect();
         assert_eq!(types.len(), alive.len(), "two of a type: {alive:?}");
-        alive.len() == first.len() && alive.iter().all(|one| !first.contains(one))
+        alive.len() == first.len() && alive.iter().all(|process| !first.contains(process))
     });
 }
 
@@ -128,15 +126,18 @@ fn exclusive_application_with_files_stops_when_pacemakers_are_lost() {
     world.hearts.get_mut(&node).unwrap().is_connected = false;
     world.run_for(20_000);
 
-    let processes = world.hearts[&node].processes.values();
-    let alive = processes.filter(|process| process.is_alive);
-    let alive: Vec<&str> = alive.map(|one| one.assigned.instance_type.as_str()).collect();
+    let alive: Vec<&str> = world.hearts[&node]
+        .processes
+        .values()
+        .filter(|process| process.is_alive)
+        .map(|process| process.assigned.instance_type.as_str())
+        .collect();
     assert_eq!(alive, ["worker"]);
 }
 
-/// Notes what came of the order that stands.
+/// Records the outcome of the first pending order.
 pub(super) fn record_outcome(world: &mut World, outcome: Result<Option<(PackageReference, BackupLocation)>, String>) {
-    let due = world.state.wanted_backups().remove(0);
+    let due = world.state.pending_orders().remove(0);
     let command = Command::RecordBackup(RecordBackup {
         reading: None,
         application: due.application,
@@ -156,7 +157,7 @@ fn move_to(node: NodeId) -> Command {
     })
 }
 
-/// Orders a move, and waits until the application stands still.
+/// Orders a move, and waits until the application has stopped.
 fn begin_move(world: &mut World, to: NodeId) {
     world.apply(&move_to(to)).unwrap();
     super::data_jobs::record_loaded(world, 0);
@@ -165,9 +166,14 @@ fn begin_move(world: &mut World, to: NodeId) {
 
 fn runs_on(world: &mut World, node: NodeId) {
     world.eventually("both types run there", 20_000, |world| {
-        let instances = world.state.instances().values();
-        let running = instances.filter(|one| one.seen.state == InstanceState::Running);
-        running.filter(|one| one.node == node).count() == 2
+        world
+            .state
+            .instances()
+            .values()
+            .filter(|instance| instance.seen.state == InstanceState::Running)
+            .filter(|instance| instance.node == node)
+            .count()
+            == 2
     });
 }
 
@@ -206,7 +212,7 @@ fn files_move_to_another_node_and_move_back_on_failure() {
     runs_on(&mut world, NodeId(2));
     assert_eq!(world.state.arrival_progress(ApplicationId(1)), MoveProgress::Running);
     record_outcome(&mut world, Ok(None));
-    assert_eq!(world.state.wanted_backups(), []);
+    assert_eq!(world.state.pending_orders(), []);
 
     begin_move(&mut world, NodeId(3));
     record_outcome(&mut world, packed());
@@ -222,9 +228,11 @@ fn application_that_fails_to_start_after_a_move_returns_to_its_old_node() {
     world.finish(job);
     let application = ApplicationId(1);
     keep_backups_in_a_bucket(&mut world);
+
     begin_move(&mut world, NodeId(2));
     record_outcome(&mut world, packed());
     record_outcome(&mut world, Ok(None));
+
     let version = world.state.applications()[&application].current.unwrap();
     let behaviour = world.behaviours.insert((application, version), Behaviour::FailsToStart);
 
@@ -252,6 +260,7 @@ fn no_backup_is_ordered_while_the_files_of_an_application_move() {
     spec.services.push(ServiceSpec { name: service.clone(), ..spec.services[0].clone() });
     let job = deploy_spec(&mut world, &spec);
     world.finish(job);
+
     let application = ApplicationId(1);
     let plan = Command::PlanBackups(PlanBackups {
         application,
@@ -290,10 +299,13 @@ fn recreated_service_inherits_neither_files_nor_password() {
     let mut world = World::new(76, 1);
     let job = deploy(&mut world);
     world.finish(job);
-    let (application, service) = (ApplicationId(1), with_files().services[0].name.clone());
+
+    let application = ApplicationId(1);
+    let service = with_files().services[0].name.clone();
     let delete = Command::DeleteService(DeleteService { application, service: service.clone() });
     let refusal = world.apply(&delete).unwrap_err();
     assert_eq!(refusal.code, RejectionCode::Busy, "it is in use");
+
     world.deploy_ok(&VersionSpec { services: Vec::new(), ..with_files() });
     world.run_for(10_000);
     world.apply(&delete).unwrap();
@@ -301,12 +313,13 @@ fn recreated_service_inherits_neither_files_nor_password() {
     let assignment = world.state.assignment(NodeId(1), 1).unwrap();
     let removed = [(application, "uploads".to_owned())];
     assert_eq!(assignment.deleted_directories, removed);
+
     let job = deploy(&mut world);
     world.finish(job);
     let assignment = world.state.assignment(NodeId(1), 1).unwrap();
-    let mut directories = assignment.instances.iter().map(|one| &one.directories);
-    assert!(directories.any(|one| *one == ["uploads@1"]));
-    assert!(directories.all(|one| !one.contains(&removed[0].1)));
+    let mut directories = assignment.instances.iter().map(|instance| &instance.directories);
+    assert!(directories.any(|names| *names == ["uploads@1"]));
+    assert!(directories.all(|names| !names.contains(&removed[0].1)));
     let passwords = world.state.applications()[&application].passwords();
     assert_eq!(passwords.get(&service), Some(&1));
 }
@@ -338,11 +351,11 @@ fn client_finds_a_service_that_the_current_version_has_left_out() {
     world.deploy_ok(&VersionSpec { services: Vec::new(), ..with_files() });
     let data_node = world.state.applications()[&application].data_node.unwrap();
 
-    let client = world.state.one_off_client(application, ClientPurpose::Files, InstanceId(99), &[]);
-    let (node, client) = client.unwrap();
+    let (node, client) = world.state.one_off_client(application, ClientPurpose::Files, InstanceId(99), &[]).unwrap();
 
     assert_eq!((node, client.directories), (data_node, vec!["uploads".to_owned()]));
     assert!(client.services.contains_key("uploads"));
+
     let elsewhere = world.state.one_off_client(application, ClientPurpose::Files, InstanceId(99), &[data_node]);
     assert_eq!(elsewhere.unwrap_err().code, RejectionCode::NotOffered);
     let command = world.state.one_off((application, None), None, InstanceId(99), &[]);

@@ -22,7 +22,7 @@ const HELLO: DeleteApplication = DeleteApplication { application: ApplicationId(
 /// Begins to delete the application, and returns the job and the order of its backup.
 fn delete(world: &mut World) -> (JobId, u64) {
     let outcome = apply_as(world, Command::DeleteApplication(HELLO), Some("laura"));
-    let order = world.state.wanted_backups()[0].order.order;
+    let order = world.state.pending_orders()[0].order.order;
     (job_of(&outcome.unwrap()), order)
 }
 
@@ -45,8 +45,8 @@ fn deploy_again(world: &mut World, name: &str) -> (ApplicationId, usize) {
     spec.application = ApplicationName::parse(name).unwrap();
     let job = deploy_spec(world, &spec);
     let application = world.finish(job).application;
-    let backups = world.state.backups_of(application, &service());
-    (application, backups.map_or(0, |backups| backups.kept.len()))
+    let backups = world.state.backups_of(application, &service()).map_or(0, |backups| backups.kept.len());
+    (application, backups)
 }
 
 #[test]
@@ -123,10 +123,10 @@ fn final_backup_replaces_a_scheduled_backup_but_not_a_manual_one() {
     record_outcome(&mut world, requested, Ok(Some(BackupLocation::Pacemakers)));
     let scheduled = order_task(&mut world, BackupTask::Make, None);
 
-    let (_, last) = delete(&mut world);
+    let (_, final_order) = delete(&mut world);
 
     assert_eq!(refused.unwrap_err().code, RejectionCode::Busy);
-    assert!(last > scheduled);
+    assert!(final_order > scheduled);
 }
 
 #[test]

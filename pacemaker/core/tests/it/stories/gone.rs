@@ -21,8 +21,7 @@ fn failed_deployment_says_where_its_log_is() {
     let view = world.state.application_view(first.application, common::public_url::RouterPorts::plain(80)).unwrap();
     let gone = view.gone.last().unwrap();
     assert_eq!((gone.id, gone.version), (failed, target.version));
-    let reason = world.state.explain_application(first.application, &world.reports).unwrap();
-    let text = reason.lines.join("\n");
+    let text = world.state.explain_application(first.application, &world.reports).unwrap().lines.join("\n");
     let command = format!("| last words\n`pm logs hello --instance {failed}` shows the complete output");
     assert!(text.contains(&command), "{text}");
 }
@@ -38,10 +37,11 @@ fn only_the_last_instances_are_remembered() {
         world.apply(&command).unwrap();
         world.eventually("it is scaled", 60_000, |world| {
             let instances = world.state.instances();
-            let running = instances.values().filter(|one| one.seen.pid.is_some());
-            running.count() == quantity as usize && instances.len() == quantity as usize
+            let running = instances.values().filter(|instance| instance.seen.pid.is_some()).count();
+            running == quantity as usize && instances.len() == quantity as usize
         });
     };
+
     scale(&mut world, 0);
     let gone = |world: &World| world.state.applications()[&target.application].gone.clone();
     assert_eq!(gone(&world).len(), 1);
@@ -60,7 +60,8 @@ fn nodes_that_hold_logs_are_notified_of_a_deletion() {
     let mut world = World::new(73, 2);
     let target = world.deploy_ok(&hello(1));
     let (_, instance) = world.state.instances().first_key_value().unwrap();
-    let (id, node) = (instance.id, instance.node);
+    let id = instance.id;
+    let node = instance.node;
     let before = world.state.assignment(node, 1).unwrap();
     assert_eq!(before.deleted_applications, []);
 

@@ -74,8 +74,7 @@ fn scaling_adds_and_removes_instances_of_the_current_version() {
 fn lost_node_moves_its_instances_and_gets_none_back() {
     let mut world = World::new(22, 2);
     let target = world.deploy_ok(&hello(2));
-    let (lost, _) = world.hearts.first_key_value().unwrap();
-    let lost = *lost;
+    let lost = *world.hearts.first_key_value().unwrap().0;
 
     world.hearts.get_mut(&lost).unwrap().is_connected = false;
     world.routers.get_mut(&lost).unwrap().is_connected = false;
@@ -98,8 +97,7 @@ fn unresponsive_only_node_keeps_its_routes_and_instances() {
     let mut world = World::new(23, 1);
     world.deploy_ok(&hello(2));
     let routes = world.state.routes().routes;
-    let (node, _) = world.hearts.first_key_value().unwrap();
-    let node = *node;
+    let node = *world.hearts.first_key_value().unwrap().0;
 
     world.hearts.get_mut(&node).unwrap().is_connected = false;
     world.eventually("the instances are lost", 10_000, |world| {

@@ -20,7 +20,7 @@ use crate::world::SETTINGS;
 
 const START: Timestamp = Timestamp(1_000_000);
 
-/// A cluster with its founder, and what is said to it.
+/// A cluster that starts with only its founder, with the time and the log index for applying commands.
 struct Cluster {
     state: State,
     now: Timestamp,
@@ -104,6 +104,7 @@ fn token_that_is_unknown_expired_or_grants_less_is_refused() {
         let refusal = cluster.join(secret, 2, roles);
         assert_eq!(code(refusal), RejectionCode::TokenRefused, "{secret}");
     }
+
     cluster.now = START.after(Span(1_000));
     let late = cluster.join("first", 2, &[Role::Heart]);
     assert_eq!(code(late), RejectionCode::TokenRefused);
@@ -115,7 +116,7 @@ fn token_lifetime_is_correct_even_if_log_time_is_ahead() {
     let mut cluster = Cluster::new();
     let protocol = ProtocolVersion::CURRENT;
     cluster.apply(&Command::AdoptProtocol(AdoptProtocol { protocol })).unwrap();
-    // By the clocks on the wall it is an hour earlier.
+    // The time of the log is an hour ahead of the wall clocks.
     cluster.now = START.after(Span::seconds(3_600));
     let token = Command::CreateJoinToken(CreateJoinToken {
         hash: hash("second"),
@@ -125,7 +126,7 @@ fn token_lifetime_is_correct_even_if_log_time_is_ahead() {
     });
     cluster.apply(&token).unwrap();
 
-    // Asked for again, because the answer was lost.
+    // The request is repeated, because its response was lost.
     cluster.now = cluster.now.after(Span::seconds(59));
     assert_eq!(cluster.apply(&token), Ok(Outcome::Done));
     let joined = cluster.join("second", 2, &[Role::Heart]);
@@ -184,7 +185,7 @@ fn joining_with_the_key_of_another_node_is_refused() {
     let thief = cluster.join("second", 1, &[Role::Heart]);
 
     assert_eq!(code(thief), RejectionCode::Invalid);
-    // The token is not used up by that.
+    // The refused join has not used up the token.
     assert_eq!(cluster.join("second", 2, &[Role::Heart]), Ok(Outcome::Node(NodeId(2))));
 }
 
@@ -224,6 +225,7 @@ fn firewalls_admit_a_node_from_its_join_until_its_removal() {
         assert_eq!(assignment.generation, Generation(cluster.index));
         assignment.admitted.contains(&address)
     };
+
     assert!(!admits(&cluster));
     cluster.join("first", 2, &[Role::Heart]).unwrap();
     assert!(admits(&cluster));
@@ -241,6 +243,7 @@ fn address_records_follow_the_routers_but_the_last_one_stays() {
         cluster.join(&number.to_string(), number, &[Role::Router]).unwrap();
         cluster.send(json!({ "SetPublicAddresses": { "node": number, "addresses": [format!("203.0.113.{number}")] } }));
     }
+
     let zone = json!({ "provider": { "hetzner": {} }, "secret": "" });
     cluster.send(json!({ "SetDnsZone": { "name": "cluster.test", "zone": zone } }));
     cluster.send(json!({ "ChangeNetwork": { "change": { "manages_records": true } } }));
@@ -249,6 +252,7 @@ fn address_records_follow_the_routers_but_the_last_one_stays() {
         cluster.send(json!({ "RecordAddressChange": { "change": change, "failure": failure } }));
         Some(format!("{} {}", change.address, change.is_wanted))
     };
+
     attempt(&mut cluster, Some("the token has expired"));
     assert!(cluster.state.alerts(START)[0].notification.text.contains("has expired"));
     assert_eq!(attempt(&mut cluster, None).unwrap(), "203.0.113.2 true");

@@ -33,24 +33,30 @@ fn make_service(world: &mut World, job: JobId) {
 
 /// The node, version and process ID of each live process.
 fn live_processes(world: &World) -> BTreeSet<(NodeId, VersionNumber, u32)> {
-    let processes = world.hearts.iter().flat_map(|(node, heart)| {
-        let alive = heart.processes.values().filter(|one| one.is_alive);
-        alive.map(|one| (*node, one.assigned.subject.version, one.pid))
-    });
-    processes.collect()
+    world
+        .hearts
+        .iter()
+        .flat_map(|(node, heart)| {
+            heart
+                .processes
+                .values()
+                .filter(|process| process.is_alive)
+                .map(|process| (*node, process.assigned.subject.version, process.pid))
+        })
+        .collect()
 }
 
 /// Checks that new processes of a version replace those from `before`, all on one node and with the kept path.
 fn assert_replaced(world: &mut World, before: &BTreeSet<(NodeId, VersionNumber, u32)>, version: u64) {
     world.run_for(120_000);
-    let now = live_processes(world);
-    assert_eq!(now.len(), before.len(), "{now:?}");
-    assert!(now.is_disjoint(before), "{now:?}");
+    let after = live_processes(world);
+    assert_eq!(after.len(), before.len(), "{after:?}");
+    assert!(after.is_disjoint(before), "{after:?}");
+
     let node = world.state.applications()[&APPLICATION].data_node.unwrap();
-    assert!(before.iter().any(|one| one.0 == node));
-    assert!(now.iter().all(|one| (one.0, one.1.0) == (node, version)), "{now:?}");
-    let processes = world.hearts[&node].processes.values();
-    for process in processes.filter(|one| one.is_alive) {
+    assert!(before.iter().any(|(old_node, ..)| *old_node == node));
+    assert!(after.iter().all(|(new_node, number, _)| (*new_node, number.0) == (node, version)), "{after:?}");
+    for process in world.hearts[&node].processes.values().filter(|process| process.is_alive) {
         let keep = process.assigned.keep.as_ref().unwrap();
         assert_eq!((&keep.paths, &keep.carried), (&data(), &data()));
         assert_eq!(keep.writers.len(), before.len());
@@ -83,8 +89,7 @@ fn the_previous_version_keeps_the_path_after_a_rollback() {
     let mut world = World::new(412, 3);
     world.deploy_ok(&hello(2));
     let before = live_processes(&world);
-    let deployed = world.deploy(&with_kept_path(hello(2)), Behaviour::Good, true);
-    let (job, _) = deployed.unwrap();
+    let (job, _) = world.deploy(&with_kept_path(hello(2)), Behaviour::Good, true).unwrap();
     make_service(&mut world, job);
     world.finish(job);
 

@@ -26,8 +26,12 @@ fn add(world: &mut World, application: ApplicationId, url: &str) -> Result<Outco
 /// The number of drains that each heart has received, in ascending order.
 fn drains_of_hearts(world: &mut World) -> Vec<usize> {
     world.run_for(2_000);
-    let assignments = world.hearts.values().flat_map(|heart| &heart.assignment);
-    let mut counts: Vec<usize> = assignments.map(|one| one.log_drains.len()).collect();
+    let mut counts: Vec<usize> = world
+        .hearts
+        .values()
+        .flat_map(|heart| &heart.assignment)
+        .map(|assignment| assignment.log_drains.len())
+        .collect();
     counts.sort_unstable();
     counts
 }
@@ -47,6 +51,7 @@ fn a_drain_reaches_the_nodes_of_its_application_until_either_is_removed() {
     let remove = Command::RemoveLogDrain(RemoveLogDrain { application, drain: FIRST });
     world.apply(&remove).unwrap();
     assert_eq!(drains_of_hearts(&mut world), [1, 1]);
+
     let delete = Command::DeleteApplication(DeleteApplication { application });
     let job = job_of(&world.apply(&delete).unwrap());
     world.finish(job);
@@ -92,6 +97,7 @@ fn reports_add_up_and_a_drain_that_keeps_failing_on_one_node_is_an_alert() {
     let message = &alerts[0].notification;
     assert!(message.text.contains("error of 1"), "{message:?}");
     assert!(!world.state.is_undecided(&message.cause, &BTreeSet::new()));
+
     world.hearts.get_mut(&NodeId(1)).unwrap().is_connected = false;
     world.run_for(5_000);
     assert!(world.state.is_undecided(&message.cause, &BTreeSet::new()));

@@ -28,7 +28,7 @@ use crate::world::{Behaviour, World};
 
 pub(super) const SHOP: ApplicationId = ApplicationId(1);
 
-/// An application with one service, on its way to three nodes that can run it and its server.
+/// Three nodes that can run an application and its server, and that application's spec, with one service.
 pub(super) fn shop(seed: u64, plugin: &str) -> (World, VersionSpec) {
     let mut world = World::new(seed, 3);
     let runtime = PluginName::parse("paasmaker.server.postgres").unwrap();
@@ -39,6 +39,7 @@ pub(super) fn shop(seed: u64, plugin: &str) -> (World, VersionSpec) {
         let register = Command::RegisterNode(RegisterNode { description });
         world.apply(&register).unwrap();
     }
+
     let spec = VersionSpec {
         services: vec![ServiceSpec {
             name: name(),
@@ -58,13 +59,13 @@ pub(super) fn name() -> ServiceName {
     ServiceName::parse("db").unwrap()
 }
 
-/// Does what a leader does for services, until nothing is left to do or this long has passed.
+/// Does what a leader does for services, for the given time.
 pub(super) fn lead_for(world: &mut World, milliseconds: u64) {
     let end = world.now.after(common::time::Span(milliseconds));
     while world.now < end {
-        for application in world.state.maybe_outdated(Generation(0)) {
+        for application in world.state.outdated_since(Generation(0)) {
             let renew = Command::RenewServices(RenewServices { application, rotate: None });
-            // Busy while a job is under way.
+            // This is refused as busy while a job runs; the next round tries again.
             drop(world.apply(&renew));
         }
         for work in world.state.service_work(Generation(0)) {
@@ -84,6 +85,7 @@ fn provide(world: &mut World, work: &ServiceWork) -> Option<ServiceCredentials> 
     let Source::Own(_) = world.state.source_of(work.application, service) else {
         return Some(service_credentials(&work.services));
     };
+
     match world.state.server_state(work.application, &service.name) {
         ServerState::Running { address, port } => {
             let address = ("hostname".to_owned(), Value::from(address.to_string()));
@@ -107,16 +109,18 @@ fn provide(world: &mut World, work: &ServiceWork) -> Option<ServiceCredentials> 
     }
 }
 
-/// Deploys, makes a backup, and loses the machine with the data. Answers which one that is.
+/// Deploys, makes a backup, and loses the machine with the data. Returns that machine's node.
 pub(super) fn lose_node(world: &mut World, spec: &VersionSpec) -> NodeId {
     let (job, _) = world.deploy(spec, Behaviour::Good, true).unwrap();
     lead_for(world, 10_000);
     assert_eq!(world.job(job).state, JobState::Succeeded);
+
     order_task(world, BackupTask::Make);
     let package = world.upload("backup");
     record_outcome(world, Ok(Some((package, BackupLocation::Pacemakers))));
     let owner = world.state.applications().values().last().unwrap();
     let node = owner.data_node.unwrap();
+
     silence(world, node);
     lead_for(world, 10_000);
     let drain = Command::DrainNode(DrainNode { node });
@@ -140,9 +144,9 @@ pub(super) fn order_task(world: &mut World, task: BackupTask) {
 
 pub(super) type Outcome = Result<Option<(common::assignment::PackageReference, BackupLocation)>, String>;
 
-/// Notes what came of the order that stands.
+/// Records the outcome of the first pending order.
 pub(super) fn record_outcome(world: &mut World, outcome: Outcome) {
-    let due = world.state.wanted_backups().remove(0);
+    let due = world.state.pending_orders().remove(0);
     let command = Command::RecordBackup(RecordBackup {
         reading: None,
         application: due.application,
@@ -154,14 +158,19 @@ pub(super) fn record_outcome(world: &mut World, outcome: Outcome) {
     world.apply(&command).unwrap();
 }
 
-/// Where instances of an application run.
+/// The nodes on which instances of an application run.
 pub(super) fn runs_on(world: &World, application: ApplicationId) -> Vec<NodeId> {
-    let instances = world.state.instances().values();
-    let running = instances.filter(|one| one.seen.state == InstanceState::Running);
-    running.filter(|one| one.application == application).map(|one| one.node).collect()
+    world
+        .state
+        .instances()
+        .values()
+        .filter(|instance| instance.seen.state == InstanceState::Running)
+        .filter(|instance| instance.application == application)
+        .map(|instance| instance.node)
+        .collect()
 }
 
-/// The data is missing, and whoever looks is told so with the ways out.
+/// Checks that the missing data is reported with its remedies, and that deployments are refused.
 fn assert_data_missing(world: &mut World, spec: &VersionSpec) {
     let [problem] = &world.state.problems_of_data()[..] else {
         panic!("one service is missing: {:?}", world.state.problems_of_data());
@@ -169,8 +178,7 @@ fn assert_data_missing(world: &mut World, spec: &VersionSpec) {
     for remedy in ["pm service restore hello db", "--empty", "pm node readmit"] {
         assert!(problem.contains(remedy), "{problem}");
     }
-    let reason = world.state.explain_application(SHOP, &world.reports);
-    let reason = reason.unwrap().lines.join("\n");
+    let reason = world.state.explain_application(SHOP, &world.reports).unwrap().lines.join("\n");
     assert!(reason.contains("the data of `db` is missing"), "{reason}");
     let refusal = world.deploy(spec, Behaviour::Good, true).unwrap_err();
     assert_eq!(refusal.code, RejectionCode::DataLost);
@@ -183,6 +191,7 @@ fn application_that_lost_its_directory_waits_until_a_user_starts_it_empty() {
     assert_eq!(runs_on(&world, SHOP), []);
     assert!(world.state.routes().lookup(MAIN).unwrap().lacks_data);
     assert_data_missing(&mut world, &spec);
+
     world.add_node(4, &[Role::Heart]);
     lead_for(&mut world, 5_000);
     assert_eq!(runs_on(&world, SHOP), [], "a new node changes nothing");
@@ -199,7 +208,8 @@ fn application_that_lost_its_directory_waits_until_a_user_starts_it_empty() {
     assert_eq!(world.state.problems_of_data(), [] as [&str; 0]);
     let refusal = world.apply(&empty).unwrap_err();
     assert_eq!(refusal.code, RejectionCode::Invalid, "it has data again");
-    // Its machine may still be used.
+
+    // The lost machine can still be readmitted.
     let readmit = Command::ReadmitNode(ReadmitNode { node: lost_node });
     world.apply(&readmit).unwrap();
     assert_ne!(runs_on(&world, SHOP), [lost_node]);
@@ -217,6 +227,7 @@ fn directory_is_restored_before_anything_runs_with_it() {
     lead_for(&mut world, 5_000);
     assert_eq!(runs_on(&world, SHOP), []);
     assert_data_missing(&mut world, &spec);
+
     order_task(&mut world, BackupTask::Restore(None));
     record_outcome(&mut world, Ok(None));
     lead_for(&mut world, 5_000);
@@ -240,7 +251,7 @@ fn machine_that_comes_back_brings_its_data_back() {
 
         assert_eq!(runs_on(&world, owner), [node], "{plugin}");
         let assignment = world.state.assignment(node, 1).unwrap();
-        let mut directories = assignment.instances.iter().flat_map(|one| &one.directories);
+        let mut directories = assignment.instances.iter().flat_map(|instance| &instance.directories);
         assert!(directories.all(|name| !name.contains('@')), "{plugin}");
         assert_eq!(world.state.problems_of_data(), [] as [&str; 0]);
         world.apply(&readmit).unwrap();
@@ -256,13 +267,14 @@ fn lost_database_is_restored_first_and_the_application_then_gets_its_address() {
     assert_data_missing(&mut world, &spec);
 
     order_task(&mut world, BackupTask::Restore(None));
-    let due = world.state.wanted_backups().remove(0);
+    let due = world.state.pending_orders().remove(0);
     assert!(world.state.blocker_of(&due).unwrap().contains("is starting"));
     lead_for(&mut world, 10_000);
     assert_ne!(runs_on(&world, server), [lost_node]);
     assert_eq!(world.state.blocker_of(&due), None);
     assert_eq!(world.state.applications()[&SHOP].versions.len(), 1);
     assert!(world.state.problems_of_data()[0].contains("pm job follow"));
+
     let client = world.state.one_off_client(SHOP, ClientPurpose::Database, InstanceId(99), &[]);
     let address = client.unwrap().1.services["db"].reveal()["forwarded"].clone();
 

@@ -26,6 +26,7 @@ fn hostname_belongs_to_one_application() {
         assert_eq!(refusal.code, code, "{taken}");
         assert!(!refusal.message.contains("`one`"), "{refusal}");
     }
+
     world.deploy_ok(&version_spec("two", vec![type_with("*.example.com")]));
     let table = world.state.routes();
     assert_eq!(table.lookup("example.com").unwrap().application_name, "one");
@@ -50,10 +51,12 @@ fn generated_hostnames_are_reserved_before_their_application_is_deployed() {
         let refusal = world.deploy(&spec, Behaviour::Good, true).unwrap_err();
         assert_eq!(refusal.code, RejectionCode::HostnameTaken, "{taken}");
     }
+
     for free in ["one.cluster.test", "www.one.cluster.test", "m.one.default.cluster.test"] {
         world.deploy_ok(&version_spec("one", vec![type_with(free)]));
     }
-    // What was claimed before there was this rule stays.
+
+    // A hostname that was claimed before this rule existed stays allowed.
     world.deploy_ok(&early);
 }
 
@@ -62,12 +65,14 @@ fn manifest_may_not_name_a_hostname_below_a_wildcard_of_another_workspace() {
     let deploy_below = |mut world: World| {
         let wildcard = with_hostname(instance_type("web", 1), "*.example.com");
         world.deploy_ok(&version_spec("one", vec![wildcard]));
+
         let workspace = Command::CreateWorkspace(CreateWorkspace {
             name: "Other".to_owned(),
             stub: "other".parse().unwrap(),
             tags: BTreeMap::new(),
         });
         world.apply(&workspace).unwrap();
+
         let below = with_hostname(instance_type("web", 1), "login.example.com");
         let source = world.upload("below").digest;
         world.apply(&Command::Deploy(Deploy {
@@ -108,8 +113,7 @@ fn generated_names_of_dotted_applications_do_not_collide() {
 fn explanation_names_the_router_that_is_waited_for() {
     let mut world = World::new(27, 2);
     let target = world.deploy_ok(&hello(1));
-    let (router, _) = world.routers.first_key_value().unwrap();
-    let router = *router;
+    let router = *world.routers.first_key_value().unwrap().0;
     world.routers.get_mut(&router).unwrap().is_stuck = true;
     let (job, _) = world.deploy(&hello(1), Behaviour::Good, true).unwrap();
     world.run_for(5_000);
@@ -119,7 +123,7 @@ fn explanation_names_the_router_that_is_waited_for() {
 
     let line = format!("waiting for the router of node {router} (node1) to acknowledge");
     for explanation in [by_job, by_application] {
-        assert!(explanation.lines.iter().any(|other| other.starts_with(&line)), "{explanation:#?}");
+        assert!(explanation.lines.iter().any(|actual| actual.starts_with(&line)), "{explanation:#?}");
     }
 }
 
@@ -127,8 +131,7 @@ fn explanation_names_the_router_that_is_waited_for() {
 fn explanation_of_a_missing_instance_goes_node_by_node() {
     let mut world = World::new(28, 1);
     let target = world.deploy_ok(&hello(1));
-    let (node, _) = world.hearts.first_key_value().unwrap();
-    let node = *node;
+    let node = *world.hearts.first_key_value().unwrap().0;
     world.hearts.get_mut(&node).unwrap().is_connected = false;
     world.run_for(3_000);
 

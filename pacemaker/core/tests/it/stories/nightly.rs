@@ -20,11 +20,9 @@ const DAY: u64 = 24 * HOUR;
 
 /// The first minute from now at which a nightly backup of an application is due.
 fn next_due(world: &World, application: ApplicationId, utc_offset: i32) -> Option<Timestamp> {
-    let mut minutes = (0..3 * DAY / MINUTE).map(|minute| world.now.after(Span(minute * MINUTE)));
-    minutes.find(|now| {
-        let due = world.state.due_nightly(*now, utc_offset);
-        due.contains(&(application, service()))
-    })
+    (0..3 * DAY / MINUTE)
+        .map(|minute| world.now.after(Span(minute * MINUTE)))
+        .find(|now| world.state.due_nightly(*now, utc_offset).contains(&(application, service())))
 }
 
 fn advance(world: &mut World, milliseconds: u64) {
@@ -82,6 +80,7 @@ fn services_are_backed_up_after_ten_minutes_and_then_at_night_at_different_times
     let first = next_due(&world, ApplicationId(4), 0).unwrap();
     assert_eq!(first.since(world.now), Span(10 * MINUTE));
     assert_eq!(world.state.problems_of_backups(first), [""; 0]);
+
     world.now = first;
     for (application, service) in world.state.due_nightly(first, 0) {
         world
@@ -90,8 +89,7 @@ fn services_are_backed_up_after_ten_minutes_and_then_at_night_at_different_times
         let package = world.upload("first");
         super::lost_data::record_outcome(&mut world, Ok(Some((package, BackupLocation::Pacemakers))));
     }
-    let times = (1..=4).map(|id| next_due(&world, ApplicationId(id), 7_200).unwrap());
-    let times: BTreeSet<Timestamp> = times.collect();
+    let times: BTreeSet<Timestamp> = (1..=4).map(|id| next_due(&world, ApplicationId(id), 7_200).unwrap()).collect();
 
     assert_eq!(times.len(), 4);
     for time in times {
@@ -127,12 +125,12 @@ fn failed_backup_is_retried_in_an_hour_or_the_next_night_if_it_did_not_fit() {
         back_up(&mut world, None);
         world.now = next_due(&world, ApplicationId(1), 0).unwrap();
         let order = order_task(&mut world, BackupTask::Make, None);
-        let failed = world.now;
+        let failed_at = world.now;
 
         record_outcome(&mut world, order, Err(reason.to_owned()));
 
         let next = next_due(&world, ApplicationId(1), 0).unwrap();
-        assert!(next.since(failed).0.abs_diff(delay) <= 2 * MINUTE, "{reason}");
+        assert!(next.since(failed_at).0.abs_diff(delay) <= 2 * MINUTE, "{reason}");
     }
 }
 
@@ -142,10 +140,8 @@ fn freeing_space_deletes_old_nightly_backups_but_not_the_newest_or_manual_ones()
     for by in [None, Some("laura"), None, None] {
         back_up(&mut world, by);
     }
-    let surplus = |bytes| -> Vec<u64> {
-        let commands = world.state.surplus_backups(bytes);
-        commands.iter().map(|command| command.number).collect()
-    };
+    let surplus =
+        |bytes| -> Vec<u64> { world.state.surplus_backups(bytes).iter().map(|command| command.number).collect() };
 
     let usage = world.state.nightly_usage(ApplicationId(1), &service()).unwrap();
 
@@ -185,6 +181,7 @@ fn failed_test_is_a_problem_and_keeps_the_last_good_backup_until_one_succeeds() 
     let problems = world.state.problems_of_backups(world.now);
     assert!(problems[0].contains("could not be restored in a test: a table is missing"), "{problems:?}");
     assert_eq!(due_test(&world), None);
+
     advance(&mut world, 6 * HOUR);
     record_test(&mut world, None);
     assert_eq!(world.state.problems_of_backups(world.now), [""; 0]);

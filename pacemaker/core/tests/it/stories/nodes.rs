@@ -74,12 +74,11 @@ fn impossible_drain_keeps_the_instances_and_reports_why() {
     world.run_for(5_000);
 
     assert_eq!(world.state.routes(), before);
-    let reason = world.state.explain_application(target.application, &world.reports).unwrap();
-    let text = reason.lines.join("\n");
+    let text = world.state.explain_application(target.application, &world.reports).unwrap().lines.join("\n");
     assert!(text.contains("is being drained"), "{text}");
     assert!(text.contains("no other node can run"), "{text}");
 
-    // A second node comes: the drain goes on by itself.
+    // Once a second node has joined, the drain continues by itself.
     world.add_node(2, &[Role::Heart, Role::Router]);
     world.eventually("the node is empty", 20_000, |world| world.state.instances_on(node) == 0);
 }
@@ -93,7 +92,7 @@ fn exclusive_type_is_prepared_elsewhere_before_it_stops_on_a_drained_node() {
     world.apply(&Command::DrainNode(DrainNode { node: old.node })).unwrap();
     world.eventually("the old one stops", 10_000, |world| {
         let replacement = world.state.instances().values().find(|instance| instance.id != old.id);
-        let is_ready = replacement.is_some_and(|other| other.seen.state == InstanceState::Registered);
+        let is_ready = replacement.is_some_and(|instance| instance.seen.state == InstanceState::Registered);
         let is_stopping = world.state.instances().get(&old.id).is_none_or(|old| !old.wants_process());
         assert!(is_ready || !is_stopping, "it stops before the other is ready");
         let alive =
@@ -101,6 +100,7 @@ fn exclusive_type_is_prepared_elsewhere_before_it_stops_on_a_drained_node() {
         assert!(alive <= 1, "it runs twice");
         is_stopping
     });
+
     world.eventually("the new one runs", 10_000, |world| {
         let instances: Vec<_> = world.state.instances().values().collect();
         instances.len() == 1 && instances[0].node != old.node && instances[0].seen.state == InstanceState::Running
@@ -123,6 +123,7 @@ fn node_with_instances_is_removed_only_when_it_is_down() {
     world.eventually("both run elsewhere", 10_000, |world| {
         backends(world).len() == 2 && world.state.instances().len() == 2
     });
+
     let refusal = world.apply(&Command::RemoveNode(RemoveNode { node, loses_data: false })).unwrap_err();
     assert_eq!(refusal.code, RejectionCode::NodeNotFound);
 }
@@ -140,7 +141,7 @@ fn node_is_not_removed_while_an_exclusive_instance_may_still_run_there() {
     assert_eq!(refusal.code, RejectionCode::Busy, "{refusal}");
     assert!(refusal.message.contains("exclusive"), "{refusal}");
 
-    // The wait begins anew when it is told to go, which is after its requests have drained.
+    // The wait restarts when the instance is told to stop, which is after its requests have drained.
     world.run_for(SETTINGS.drain_limit.0 + 2 * SETTINGS.node_ttl.0 + 300);
     world.apply(&Command::RemoveNode(RemoveNode { node, loses_data: false })).unwrap();
 }
@@ -152,7 +153,7 @@ fn replacement_that_runs_stays_when_the_silent_node_comes_back() {
     let old = world.state.instances().values().next().unwrap().clone();
     silence(&mut world, old.node);
     world.eventually("the replacement runs", 10_000, |world| {
-        let new = world.state.instances().values().find(|one| one.id != old.id);
+        let new = world.state.instances().values().find(|instance| instance.id != old.id);
         new.is_some_and(|new| new.seen.state == InstanceState::Running)
     });
     reconnect(&mut world, old.node);
@@ -169,7 +170,7 @@ fn returned_instance_stays_when_its_replacement_does_not_run_yet() {
     silence(&mut world, old.node);
     world.eventually("a replacement is placed", 10_000, |world| world.state.instances().len() == 2);
     reconnect(&mut world, old.node);
-    // Its heart hears of it and no more: it takes long to lay out.
+    // The replacement's heart makes no progress, as if the instance took long to prepare.
     for heart in world.hearts.values_mut().filter(|heart| heart.node != old.node) {
         heart.is_up = false;
     }
@@ -222,6 +223,7 @@ fn successful_probes_keep_a_node_alive_only_for_a_limited_time() {
         world.step();
     }
     let with_probes = world.now.since(since);
+
     assert!(without_probes < Span(2_000), "{without_probes:?}");
     assert!(Span(9_000) < with_probes && with_probes < Span(11_000), "{with_probes:?}");
 }

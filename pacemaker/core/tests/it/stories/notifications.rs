@@ -30,17 +30,27 @@ pub(super) fn subscribe(world: &mut World, scope: Scope) -> ChannelId {
 /// Records the present problems as the leader does, without its delays.
 pub(super) fn record_alerts(world: &mut World) {
     let active = world.state.alerts(world.now);
-    let known = world.state.notifications().incidents.keys();
-    let resolved = known.filter(|cause| active.iter().all(|one| one.notification.cause != **cause));
-    let resolved = resolved.filter(|cause| !world.state.is_undecided(cause, &BTreeSet::new()));
-    let resolved = resolved.cloned().collect();
+    let resolved = world
+        .state
+        .notifications()
+        .incidents
+        .keys()
+        .filter(|cause| active.iter().all(|alert| alert.notification.cause != **cause))
+        .filter(|cause| !world.state.is_undecided(cause, &BTreeSet::new()))
+        .cloned()
+        .collect();
     world.apply(&Command::RecordIncidents(RecordIncidents { present: active, over: resolved })).unwrap();
 }
 
 pub(super) fn titles(world: &World, channel: ChannelId) -> Vec<String> {
-    let outbox = world.state.channel(channel).unwrap().outbox.iter();
-    let titles = outbox.map(|one| one.notification.title.replace("default/hello: ", ""));
-    titles.collect()
+    world
+        .state
+        .channel(channel)
+        .unwrap()
+        .outbox
+        .iter()
+        .map(|message| message.notification.title.replace("default/hello: ", ""))
+        .collect()
 }
 
 pub(super) fn fail_to_deploy(world: &mut World) {
@@ -65,13 +75,13 @@ fn failed_deployment_is_reported_once_and_only_to_existing_channels() {
     world.deploy_ok(&hello(1));
     record_alerts(&mut world);
 
-    let all = [
+    let expected = [
         "the deployment of release 2 failed",
         "the deployment of release 3 failed",
         "Resolved: the deployment of release 3 failed",
     ];
-    assert_eq!(titles(&world, early), all);
-    assert_eq!(titles(&world, late), all[1..]);
+    assert_eq!(titles(&world, early), expected);
+    assert_eq!(titles(&world, late), expected[1..]);
 }
 
 #[test]
@@ -81,7 +91,9 @@ fn an_application_on_a_lost_machine_is_down_until_it_runs_again() {
     let channel = subscribe(&mut world, Scope::Cluster);
 
     for is_connected in [false, true] {
-        world.hearts.values_mut().for_each(|heart| heart.is_connected = is_connected);
+        for heart in world.hearts.values_mut() {
+            heart.is_connected = is_connected;
+        }
         world.run_for(5_000);
         record_alerts(&mut world);
     }

@@ -85,7 +85,8 @@ fn new_leader_does_not_announce_a_force_push_again() {
 fn failed_push_is_not_also_announced_as_held() {
     let mut scenario = Scenario::new();
     scenario.find("aaa", Verdict::Deploy);
-    let (world, application) = (&mut scenario.world, scenario.application);
+    let world = &mut scenario.world;
+    let application = scenario.application;
     let revision =
         Revision { commit: "aaa".to_owned(), author: String::new(), subject: String::new(), is_changed: false };
     let failed = RecordFetch {

@@ -60,7 +60,8 @@ fn the_silence_of_a_dead_router_does_not_resolve_failing_requests() {
     let application = world.deploy_ok(&hello(1)).application;
     let traffic = Traffic { requests: 100, errors: 100, median_us: 1 };
     let alert = world.state.traffic_alert(application, traffic).unwrap();
-    let (cause, nothing) = (&alert.notification.cause, BTreeSet::new());
+    let cause = &alert.notification.cause;
+    let nothing = BTreeSet::new();
     assert!(!world.state.is_undecided(cause, &nothing));
 
     world.routers.get_mut(&NodeId(1)).unwrap().is_connected = false;

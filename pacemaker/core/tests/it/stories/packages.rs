@@ -19,7 +19,8 @@ use super::hello;
 #[test]
 fn only_unused_packages_are_removed_after_their_grace_period() {
     let mut machine = Machine::new();
-    let (source, built) = (package("source"), package("built"));
+    let source = package("source");
+    let built = package("built");
     let forget = Command::ForgetPackages(ForgetPackages {
         digests: BTreeSet::from([source.digest.clone(), built.digest.clone()]),
     });
@@ -69,18 +70,18 @@ fn packages_are_accessible_only_to_uploaders_and_readers_of_their_application() 
             Command::CreateToken(CreateToken { name: name.to_owned(), hash, role, scope, expires: None, owner: None });
         world.apply(&token).unwrap();
     }
+
     let new = package("new");
     let commit = Command::CommitPackage(CommitPackage { package: new.clone() });
     let author = Author { name: "looks".to_owned(), address: None };
     world.apply(&commit.clone().with_key("1").with_author(Some(author))).unwrap();
-    // Its age begins anew, and who uploaded it is still known.
+    // A second commit resets the package's age, but the first uploader is still remembered.
     world.apply(&commit).unwrap();
 
     for (name, may_use_deployed, may_use_new) in
         [("reads", true, false), ("looks", false, true), ("everywhere", true, true)]
     {
-        let holder = world.state.holder(Digest::of(name.as_bytes()).as_str());
-        let holder = holder.unwrap();
+        let holder = world.state.holder(Digest::of(name.as_bytes()).as_str()).unwrap();
         let may_use = |digest| world.state.may_use_package(&holder, digest);
         assert_eq!(may_use(&deployed), may_use_deployed, "{name}");
         assert_eq!(may_use(&new.digest), may_use_new, "{name}");

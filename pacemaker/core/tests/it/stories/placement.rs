@@ -88,12 +88,13 @@ fn free_memory_outranks_free_cpu_and_unknown_counts_as_half() {
             disk_available: 1 << 40,
         };
     }
-    let first = |world: &mut World, quantity: u32| {
+
+    let place = |world: &mut World, quantity: u32| {
         let spec = with_placement(quantity, PlacementSpec::default());
         placements(world, spec)
     };
-    // The fourth has said nothing: it comes after those with more than half free.
-    assert_eq!(first(&mut world, 3), [2, 3, 4]);
+    // The fourth node has reported no load, so it ranks after the nodes with more than half of their memory free.
+    assert_eq!(place(&mut world, 3), [2, 3, 4]);
 }
 
 #[test]
@@ -102,6 +103,7 @@ fn a_node_without_room_on_its_disk_is_the_last_choice() {
     world.run_for(500);
     let spec = version_spec("hello", vec![with_placement(3, PlacementSpec::default())]);
     world.deploy(&spec, Behaviour::Good, true).unwrap();
+
     let mut placements = |gigabytes_free: [u64; 3]| {
         for (number, gigabytes) in (1..).zip(gigabytes_free) {
             let report = world.reports.hearts.get_mut(&NodeId(number)).unwrap();
@@ -113,6 +115,7 @@ fn a_node_without_room_on_its_disk_is_the_last_choice() {
                 ..Load::default()
             };
         }
+
         let mut nodes: Vec<u64> = plan(&world.state, &world.reports, world.now)
             .into_iter()
             .filter_map(|action| match action {
@@ -126,7 +129,7 @@ fn a_node_without_room_on_its_disk_is_the_last_choice() {
 
     assert_eq!(placements([9, 9, 9]), [1, 2, 3]);
     assert_eq!(placements([9, 0, 9]), [1, 1, 3]);
-    // Where all are full, the hearts say so.
+    // If all disks are full, instances are placed as usual, and it is left to the hearts to report the problem.
     assert_eq!(placements([0, 0, 0]), [1, 2, 3]);
 }
 
@@ -144,12 +147,14 @@ fn instances_placed_together_do_not_pile_up_on_the_emptiest_node() {
             ..Load::default()
         };
     }
+
     let types = (0..20).map(|number| instance_type(&format!("web{number}"), 1));
     let spec = version_spec("hello", types.collect());
     world.deploy(&spec, Behaviour::Good, true).unwrap();
+
     let plan = plan(&world.state, &world.reports, world.now);
     let on_first = plan.iter().filter(|action| matches!(action, Action::Place { node: NodeId(1), .. })).count();
-    // What is placed counts as 128 MiB until it runs, so the second node's turn comes.
+    // A placed instance counts as 128 MiB until it runs, so the second node gets instances too.
     assert!((10..20).contains(&on_first), "{on_first} of 20 on the first");
 }
 

@@ -68,7 +68,7 @@ fn usage_counts_once_and_outlives_its_application_for_a_year() {
         world.apply(&Command::RecordUsage(RecordUsage { from, amounts })).unwrap();
     };
     let start = Timestamp::parse("2027-01-10T00:00:00Z").unwrap();
-    let used = |world: &World| {
+    let cpu_ms = |world: &World| {
         world.state.usage_in(&month_of(start), &[].into()).iter().map(|(_, row)| row.used.cpu_ms).sum::<u64>()
     };
 
@@ -81,7 +81,7 @@ fn usage_counts_once_and_outlives_its_application_for_a_year() {
         record(&mut world, start.after(Span(month * 31 * DAY)));
     }
 
-    assert_eq!(used(&world), 10);
+    assert_eq!(cpu_ms(&world), 10);
     record(&mut world, start.after(Span(13 * 31 * DAY)));
-    assert_eq!(used(&world), 0);
+    assert_eq!(cpu_ms(&world), 0);
 }

@@ -48,7 +48,7 @@ fn failed_backup_makes_a_point_impossible_until_it_can_be_tried_again() {
     protect(&mut world, SHOP);
     let order_backups = MarkPoint { application: SHOP, before: None };
     world.apply(&Command::MarkPoint(order_backups)).unwrap();
-    let order = world.state.wanted_backups()[0].order.order;
+    let order = world.state.pending_orders()[0].order.order;
 
     record_outcome(&mut world, order, Err("the disk is full".to_owned()));
 

@@ -16,8 +16,8 @@ fn placements(world: &World) -> Vec<NodeId> {
     backends.iter().map(|backend| node(backend.instance)).collect()
 }
 
-/// These routers cannot connect to the instances of these nodes from here on.
-fn part(world: &mut World, routers: &[NodeId], nodes: &[NodeId]) {
+/// From now on, the given routers cannot connect to instances on the given nodes, except on their own node.
+fn partition(world: &mut World, routers: &[NodeId], nodes: &[NodeId]) {
     for router in routers {
         let router = world.routers.get_mut(router).unwrap();
         router.unreached = nodes.iter().copied().filter(|node| *node != router.node).collect();
@@ -28,13 +28,14 @@ fn nodes(world: &World) -> Vec<NodeId> {
     world.routers.keys().copied().collect()
 }
 
-/// What `pm status` says of instances that cannot be reached.
+/// For each instance that `pm status` shows as unreachable, its node and the routers that cannot reach it.
 fn unreachable(world: &World) -> Vec<(NodeId, Vec<NodeId>)> {
     let views = world.state.application_views(common::public_url::RouterPorts::plain(80));
-    let versions = views.iter().flat_map(|view| &view.versions);
-    let types = versions.flat_map(|version| &version.instance_types);
-    types
-        .flat_map(|one| &one.instances)
+    views
+        .iter()
+        .flat_map(|view| &view.versions)
+        .flat_map(|version| &version.instance_types)
+        .flat_map(|instance_type| &instance_type.instances)
         .filter(|instance| !instance.unreachable_from.is_empty())
         .map(|instance| (instance.node, instance.unreachable_from.clone()))
         .collect()
@@ -44,17 +45,17 @@ fn unreachable(world: &World) -> Vec<(NodeId, Vec<NodeId>)> {
 fn instance_that_most_routers_cannot_reach_is_replaced_where_they_can() {
     let mut world = World::new(41, 3);
     world.deploy_ok(&hello(1));
-    let all = nodes(&world);
+    let all_nodes = nodes(&world);
     let lost = placements(&world)[0];
 
-    part(&mut world, &all, &[lost]);
+    partition(&mut world, &all_nodes, &[lost]);
 
     world.eventually("it is said", 2_000, |world| !unreachable(world).is_empty());
-    let others: Vec<NodeId> = all.iter().copied().filter(|node| *node != lost).collect();
+    let others: Vec<NodeId> = all_nodes.iter().copied().filter(|node| *node != lost).collect();
     assert_eq!(unreachable(&world), [(lost, others)]);
     world.eventually("another serves in its place", 10_000, |world| {
         let places = placements(world);
-        // Until then the one that few reach stays.
+        // The barely reachable instance stays routed until its replacement serves.
         assert!(!places.is_empty());
         places.len() == 1 && places[0] != lost
     });
@@ -62,7 +63,7 @@ fn instance_that_most_routers_cannot_reach_is_replaced_where_they_can() {
         world.state.instances().len() == 1 && unreachable(world).is_empty()
     });
 
-    // The emptiest node is not the best while requests do not get there.
+    // New instances avoid the emptiest node while requests cannot reach it.
     world.deploy_ok(&hello(1));
     assert_ne!(placements(&world)[0], lost);
 }
@@ -71,10 +72,10 @@ fn instance_that_most_routers_cannot_reach_is_replaced_where_they_can() {
 fn isolated_router_does_not_cause_instances_to_move() {
     let mut world = World::new(42, 3);
     world.deploy_ok(&hello(3));
-    let all = nodes(&world);
+    let all_nodes = nodes(&world);
     let before: BTreeSet<InstanceId> = world.state.instances().keys().copied().collect();
 
-    part(&mut world, &all[..1], &all);
+    partition(&mut world, &all_nodes[..1], &all_nodes);
     world.run_for(5_000);
 
     let after: BTreeSet<InstanceId> = world.state.instances().keys().copied().collect();
@@ -89,10 +90,10 @@ fn isolated_router_does_not_cause_instances_to_move() {
 fn no_instance_is_stopped_if_no_other_node_is_more_reachable() {
     let mut world = World::new(43, 2);
     world.deploy_ok(&hello(2));
-    let all = nodes(&world);
+    let all_nodes = nodes(&world);
     let before: BTreeSet<InstanceId> = world.state.instances().keys().copied().collect();
 
-    part(&mut world, &all, &all);
+    partition(&mut world, &all_nodes, &all_nodes);
     world.run_for(10_000);
 
     let after: BTreeSet<InstanceId> = world.state.instances().keys().copied().collect();

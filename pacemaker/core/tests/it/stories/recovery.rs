@@ -1,4 +1,4 @@
-//! Every pacemaker is lost for good, and an older copy of the state goes on.
+//! Every pacemaker is lost for good, and the cluster continues from an older copy of the state.
 
 use common::id::InstanceId;
 
@@ -15,27 +15,31 @@ fn restoring_the_cluster_state_undoes_later_changes() {
     world.deploy_ok(&hello(3));
     let other = version_spec("other", vec![instance_type("web", 2)]);
     world.deploy_ok(&other);
-    // What the copy takes for running has ended by then.
+    // After this time, the instances that are running according to the copy have stopped.
     world.run_for(SETTINGS.watch_window.0 + 2 * SETTINGS.drain_limit.0);
     let newest = *world.state.instances().keys().next_back().unwrap();
 
     world.recover_from(copy);
 
     world.eventually("routers and hearts obey the copy", 60_000, |world| {
-        let tables = world.routers.values().map(|router| &router.table);
-        let mut routes = tables.map(|table| table.lookup(MAIN).map(versions_in));
         let wanted = [first.version.0];
-        let hearts = world.hearts.values();
-        let processes = hearts.flat_map(|heart| &heart.processes);
-        let alive = processes.filter(|(_, process)| process.is_alive);
-        let alive: Vec<InstanceId> = alive.map(|(id, _)| *id).collect();
-        routes.all(|versions| versions.is_some_and(|versions| versions == wanted))
-            && alive.len() == 2
-            && alive.iter().all(|id| world.state.instances().contains_key(id))
+        let routes_first_version = world
+            .routers
+            .values()
+            .map(|router| router.table.lookup(MAIN).map(versions_in))
+            .all(|versions| versions.is_some_and(|versions| versions == wanted));
+        let alive: Vec<InstanceId> = world
+            .hearts
+            .values()
+            .flat_map(|heart| &heart.processes)
+            .filter(|(_, process)| process.is_alive)
+            .map(|(id, _)| *id)
+            .collect();
+        routes_first_version && alive.len() == 2 && alive.iter().all(|id| world.state.instances().contains_key(id))
     });
+
     let third = world.deploy_ok(&hello(1));
     assert_eq!(current(&world, first.application), Some(third.version));
-    let mut created = world.state.instances().values();
-    let created = created.find(|instance| instance.version == third.version);
+    let created = world.state.instances().values().find(|instance| instance.version == third.version);
     assert!(created.unwrap().id > newest, "no number is given twice");
 }

@@ -1,4 +1,4 @@
-//! Pacemakers of two releases: what is refused, and what stays the same.
+//! Pacemakers with two protocol versions: what is refused, and what stays the same.
 
 use common::protocol::Feature;
 use common::time::Span;
@@ -18,15 +18,15 @@ fn create(stub: &str) -> Command {
 #[test]
 fn new_features_are_refused_until_every_pacemaker_supports_them() {
     let mut world = World::with_first_protocol(71, 1);
-    let novel = create("one").with_key("key").with_fingerprint().unwrap();
-    assert_eq!(novel.needs(), Some(Feature::Fingerprints));
+    let new_command = create("one").with_key("key").with_fingerprint().unwrap();
+    assert_eq!(new_command.needs(), Some(Feature::Fingerprints));
 
-    let refusal = world.apply(&novel).unwrap_err();
+    let refusal = world.apply(&new_command).unwrap_err();
 
-    assert_eq!(refusal.code, RejectionCode::ReleaseNotInForce);
+    assert_eq!(refusal.code, RejectionCode::ProtocolNotActive);
     assert!(refusal.message.contains("install the new pm"), "{refusal}");
     world.adopt_protocol();
-    world.apply(&novel).unwrap();
+    world.apply(&new_command).unwrap();
 }
 
 #[test]
@@ -37,7 +37,7 @@ fn timeouts_are_refused_while_a_pacemaker_would_drop_them() {
 
     let refusal = world.deploy(&spec, Behaviour::Good, true).unwrap_err();
 
-    assert_eq!(refusal.code, RejectionCode::ReleaseNotInForce);
+    assert_eq!(refusal.code, RejectionCode::ProtocolNotActive);
     assert!(refusal.message.contains("`timeouts`"), "{refusal}");
     world.adopt_protocol();
     world.deploy_ok(&spec);
@@ -55,6 +55,6 @@ fn request_repeated_after_an_upgrade_stays_idempotent() {
     let other = create("two").with_key("key").with_fingerprint().unwrap();
     let Rejection { code, .. } = world.apply(&other).unwrap_err();
     assert_eq!(code, RejectionCode::Invalid);
-    // A follower that had not heard of the release yet named nothing.
+    // A follower that did not know of the new protocol version yet has sent no fingerprint.
     assert_eq!(world.apply(&create("one").with_key("key")).unwrap(), created);
 }

@@ -1,4 +1,4 @@
-//! Commands as jobs beside the changes of an application, whatever becomes of its nodes.
+//! One-off commands run as jobs beside the changes of an application, and may lose their nodes.
 
 use common::id::{JobId, NodeId};
 use common::job::{JobKind, JobState, StepName};

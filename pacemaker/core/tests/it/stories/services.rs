@@ -38,7 +38,7 @@ fn with_database(size: &str) -> VersionSpec {
     }
 }
 
-/// What a leader that was just elected has done for this job.
+/// The work on services that a newly elected leader finds for this job.
 fn work_for(world: &World, job: JobId) -> ServiceWork {
     let mut work = world.state.service_work(Generation(0));
     work.retain(|work| work.job == job);
@@ -76,7 +76,8 @@ fn release_starts_once_its_services_exist_and_gets_their_credentials() {
     let node = *world.hearts.keys().next().unwrap();
     let assignment = world.state.assignment(node, 1).unwrap();
     assert_eq!(assignment.instances[0].services, created);
-    // A leader that was deposed comes late.
+
+    // The result of a deposed leader arrives late.
     let late = Command::RecordServices(RecordServices { job, credentials: ServiceCredentials::new() });
     assert_eq!(world.apply(&late).unwrap_err().code, RejectionCode::Stale);
 }
@@ -90,7 +91,8 @@ fn services_are_deleted_with_their_application_and_not_before() {
         record(&mut world, job, service_credentials(&spec.services));
         world.finish(job);
     }
-    // Of this one nobody knows how far it has come.
+
+    // This deployment is aborted, so it is unknown whether its service was created.
     let mut aborted = with_database("other");
     aborted.services[0].name = ServiceName::parse("other").unwrap();
     let (job, _) = deploy(&mut world, &aborted);
@@ -106,8 +108,8 @@ fn services_are_deleted_with_their_application_and_not_before() {
 
     let work = work_for(&world, job);
     assert_eq!(work.goal, ServiceGoal::Absent);
-    let all = [with_database("large").services, aborted.services].concat();
-    assert_eq!(work.services, all);
+    let expected = [with_database("large").services, aborted.services].concat();
+    assert_eq!(work.services, expected);
     record(&mut world, job, ServiceCredentials::new());
     assert_eq!(world.finish(job).state, JobState::Succeeded);
 }
@@ -127,10 +129,10 @@ fn aborted_release_gets_its_missing_services_when_it_is_started() {
     assert_eq!(world.finish(job).state, JobState::Succeeded);
 }
 
-/// Offers PostgreSQL to these workspaces; to all when there are none.
+/// Offers PostgreSQL to these workspaces; to all workspaces if the list is empty.
 fn offer_to(workspaces: &[&str]) -> Command {
     let plugin = PluginName::parse(POSTGRES).unwrap();
-    let workspaces = workspaces.iter().map(|stub| stub.parse().unwrap());
+    let workspaces: BTreeSet<_> = workspaces.iter().map(|stub| stub.parse().unwrap()).collect();
     Command::ChangeOffer(ChangeOffer {
         name: plugin.clone(),
         offer: Some(Offer {
@@ -141,7 +143,7 @@ fn offer_to(workspaces: &[&str]) -> Command {
             password: Sealed("00".to_owned()),
             storage: None,
             connections: None,
-            workspaces: workspaces.collect::<BTreeSet<_>>(),
+            workspaces,
         }),
         is_moved: false,
     })
@@ -178,7 +180,8 @@ fn offer_is_limited_to_its_workspace_but_existing_services_keep_it() {
 #[test]
 fn service_that_is_added_before_the_first_deployment_waits_for_it() {
     let mut world = World::new(75, 1);
-    let (workspace, name) = ("default".parse().unwrap(), hello(1).application);
+    let workspace = "default".parse().unwrap();
+    let name = hello(1).application;
     let mut service = with_database("small").services[0].clone();
     service.plugin = PluginName::parse(POSTGRES).unwrap();
     let add = Command::AddService(AddService {
@@ -186,6 +189,7 @@ fn service_that_is_added_before_the_first_deployment_waits_for_it() {
         application: name.clone(),
         service: service.clone(),
     });
+
     let refusal = world.apply(&add).unwrap_err();
     assert_eq!(refusal.code, RejectionCode::NotOffered);
     assert!(world.state.applications().is_empty());
@@ -200,6 +204,7 @@ fn service_that_is_added_before_the_first_deployment_waits_for_it() {
     let waiting = &world.state.applications()[&application];
     let overrides = world.state.overrides(waiting, None, &names);
     assert_eq!(overrides, [(names[0].clone(), service.name.clone())].into());
+
     let delete = Command::DeleteService(DeleteService { application, service: service.name });
     world.apply(&delete).unwrap();
     assert!(world.state.applications().is_empty(), "nothing is left");
@@ -211,6 +216,7 @@ fn extension_whose_release_does_not_go_live_is_forgotten() {
     let (job, _) = world.deploy(&hello(1), Behaviour::Good, true).unwrap();
     world.finish(job);
     world.apply(&offer_to(&[])).unwrap();
+
     let database = ServiceSpec::new("db".parse().unwrap(), POSTGRES.parse().unwrap());
     let mut add = AddService {
         workspace: "default".parse().unwrap(),
@@ -268,10 +274,12 @@ fn service_can_be_detached_again_when_the_release_without_it_has_failed() {
             of: None,
         })
     };
+
     let attach = change(Some(spec.services[0].clone()));
     let job = job_of(&world.apply(&attach).unwrap());
     record(&mut world, job, service_credentials(&spec.services));
     assert_eq!(world.finish(job).state, JobState::Succeeded);
+
     let job = job_of(&world.apply(&change(None)).unwrap());
     world.apply(&Command::AbortJob(AbortJob { job })).unwrap();
 
@@ -285,15 +293,16 @@ fn service_can_be_detached_again_when_the_release_without_it_has_failed() {
 #[test]
 fn version_that_cannot_apply_is_refused() {
     let mut world = World::new(75, 1);
-    let (workspace, name) = ("default".parse().unwrap(), hello(1).application);
+    let workspace = "default".parse().unwrap();
+    let name = hello(1).application;
     let mut service = with_database("small").services[0].clone();
     service.plugin = PluginName::parse(POSTGRES).unwrap();
     world.apply(&offer_to(&[])).unwrap();
 
-    let unnamed = world.state.version_obstacle(&workspace, &name, &service);
+    let without_version = world.state.version_obstacle(&workspace, &name, &service);
     service.version = Some(16);
-    let named = world.state.version_obstacle(&workspace, &name, &service);
+    let with_version = world.state.version_obstacle(&workspace, &name, &service);
 
-    assert_eq!(unnamed, None);
-    assert!(named.unwrap().contains("shared server"));
+    assert_eq!(without_version, None);
+    assert!(with_version.unwrap().contains("shared server"));
 }

@@ -30,8 +30,7 @@ fn set(name: &str, value: Option<&str>) -> Command {
 }
 
 fn has_release(world: &World, job: JobId) -> bool {
-    let mut steps = world.state.job(job).unwrap().steps.iter();
-    steps.any(|step| step.name == StepName::Release)
+    world.state.job(job).unwrap().steps.iter().any(|step| step.name == StepName::Release)
 }
 
 #[test]
@@ -74,12 +73,12 @@ fn failed_migration_changes_nothing() {
 fn migration_survives_a_node_that_is_silent_for_a_few_seconds() {
     let mut world = World::new(3, 3);
     let (job, _) = world.deploy(&with_release(hello(1)), Behaviour::Good, true).unwrap();
-    let migrating = |world: &World| {
+    let migration_node = |world: &World| {
         let (node, _) = world.hearts.iter().find(|(_, heart)| heart.builds.contains_key(&(job, true)))?;
         Some(*node)
     };
-    world.eventually("the commands run", 60_000, |world| migrating(world).is_some());
-    let node = migrating(&world).unwrap();
+    world.eventually("the commands run", 60_000, |world| migration_node(world).is_some());
+    let node = migration_node(&world).unwrap();
 
     world.hearts.get_mut(&node).unwrap().is_connected = false;
     world.run_for(10_000);
@@ -94,13 +93,17 @@ fn commands_whose_node_is_lost_are_not_run_again() {
     let first = world.deploy_ok(&hello(1));
     let spec = with_release(hello(1));
     let (job, _) = world.deploy(&spec, Behaviour::Good, true).unwrap();
-    let runs = |world: &World| {
-        let hearts = world.hearts.iter();
-        let busy = hearts.filter(|(_, heart)| heart.builds.contains_key(&(job, true)));
-        busy.map(|(node, _)| *node).collect::<Vec<_>>()
+
+    let migration_nodes = |world: &World| {
+        world
+            .hearts
+            .iter()
+            .filter(|(_, heart)| heart.builds.contains_key(&(job, true)))
+            .map(|(node, _)| *node)
+            .collect::<Vec<_>>()
     };
-    world.eventually("the commands run", 60_000, |world| !runs(world).is_empty());
-    let node = runs(&world)[0];
+    world.eventually("the commands run", 60_000, |world| !migration_nodes(world).is_empty());
+    let node = migration_nodes(&world)[0];
     world.hearts.get_mut(&node).unwrap().is_connected = false;
 
     let job = world.finish(job);
@@ -108,7 +111,7 @@ fn commands_whose_node_is_lost_are_not_run_again() {
     assert_eq!(job.state, JobState::Failed);
     let failure = job.failure.unwrap();
     assert!(failure.message.contains("not run again"), "{failure:?}");
-    assert_eq!(runs(&world), [node]);
+    assert_eq!(migration_nodes(&world), [node]);
     assert_eq!(current(&world, first.application), Some(first.version));
 }
 
@@ -117,7 +120,8 @@ fn settings_can_be_stored_before_the_first_deployment() {
     let mut world = World::new(4, 1);
     assert_eq!(world.apply(&set("LEVEL", Some("1"))).unwrap(), Outcome::Done);
     assert_eq!(world.state.applications().len(), 1);
-    // With the last of them it goes.
+
+    // The application is removed together with its last setting.
     world.apply(&set("LEVEL", None)).unwrap();
     assert!(world.state.applications().is_empty());
     world.apply(&set("LEVEL", Some("2"))).unwrap();
@@ -128,6 +132,7 @@ fn settings_can_be_stored_before_the_first_deployment() {
     let values: Vec<_> = version.settings.all.values().collect();
     assert_eq!(values, [&Value::Plain("2".to_owned())]);
     assert_eq!(world.apply(&set("LEVEL", Some("2"))).unwrap(), Outcome::Done);
+
     let long = "x".repeat(600_000);
     let refused = world.apply(&set("LEVEL", Some(&long))).unwrap_err();
     assert_eq!(refused.code, RejectionCode::LimitExceeded);

@@ -38,7 +38,8 @@ fn planned_moves_spread_a_type_and_never_leave_it_with_fewer_backends() {
     assert_eq!(world.state.crowded_types().len(), 1);
 
     for planned in world.state.rebalancing(&world.reports) {
-        let (instance, to) = (planned.instance, planned.to);
+        let instance = planned.instance;
+        let to = planned.to;
         world.apply(&Command::MoveInstance(MoveInstance { instance, to })).unwrap();
         world.eventually("it has moved", 20_000, |world| {
             assert!(world.state.routes().lookup(MAIN).unwrap().backends.len() >= 5);
@@ -58,7 +59,8 @@ fn an_instance_stays_if_its_replacement_does_not_start() {
     add_nodes(&mut world, &[2]);
     let before: Vec<_> = world.state.instances().keys().copied().collect();
     let planned = world.state.rebalancing(&world.reports).remove(0);
-    let (instance, to) = (planned.instance, planned.to);
+    let instance = planned.instance;
+    let to = planned.to;
     world.behaviours.insert((target.application, target.version), Behaviour::FailsToStart);
 
     world.apply(&Command::MoveInstance(MoveInstance { instance, to })).unwrap();
@@ -94,16 +96,15 @@ fn simulated_node_loss_accounts_for_memory_and_changes_nothing() {
     spec.instance_types[0].limits.memory = Some(300_000_000);
     world.deploy_ok(&spec);
     let voters = BTreeSet::from([7, 8, 9].map(NodeId));
-    let lose = |world: &World| {
-        let loss = world.state.consequences_of_losing(NodeId(1), &world.reports, 3, &voters);
-        loss.unwrap()
-    };
+    let lose = |world: &World| world.state.consequences_of_losing(NodeId(1), &world.reports, 3, &voters).unwrap();
     let alone = lose(&world);
     assert!(alone.stops[0].contains("the only router"), "{alone:?}");
     assert!(alone.stops[1].contains("no other node can run it"), "{alone:?}");
+
     add_nodes(&mut world, &[2]);
     let load = &mut world.reports.hearts.get_mut(&NodeId(2)).unwrap().report.load;
-    (load.memory_total, load.memory_available) = (1_000_000_000, 250_000_000);
+    load.memory_total = 1_000_000_000;
+    load.memory_available = 250_000_000;
 
     let loss = lose(&world);
 
@@ -133,18 +134,19 @@ fn an_instance_keeps_its_requests_while_routers_cannot_reach_its_replacement() {
     let mut world = World::new(76, 3);
     world.deploy_ok(&hello(1));
     let old = world.state.instances().values().next().unwrap().clone();
-    let closed = *world.routers.keys().find(|node| **node != old.node).unwrap();
-    for router in world.routers.values_mut().filter(|one| one.node != closed) {
-        router.unreached = [closed].into();
+    let unreachable = *world.routers.keys().find(|node| **node != old.node).unwrap();
+    for router in world.routers.values_mut().filter(|router| router.node != unreachable) {
+        router.unreached = [unreachable].into();
     }
 
-    let (instance, to) = (old.id, closed);
+    let instance = old.id;
+    let to = unreachable;
     world.apply(&Command::MoveInstance(MoveInstance { instance, to })).unwrap();
 
     world.eventually("it is replaced on a node that can be reached", 20_000, |world| {
         let table = world.state.routes();
-        let mut backends = table.lookup(MAIN).unwrap().backends.iter();
-        assert!(backends.any(|one| world.state.instances()[&one.instance].node != closed));
+        let backends = &table.lookup(MAIN).unwrap().backends;
+        assert!(backends.iter().any(|backend| world.state.instances()[&backend.instance].node != unreachable));
         world.state.instances().len() == 1 && world.state.move_progress(instance) == MoveProgress::Moved
     });
 }
@@ -173,13 +175,17 @@ fn rebalance(world: &mut World) {
 fn rebalancing_ends_whenever_it_is_aborted_or_its_leader_changes() {
     for (is_aborted, steps) in (0..280).step_by(40).flat_map(|steps| [(false, steps), (true, steps)]) {
         let (mut world, job) = rebalancing();
-        (0..steps).for_each(|_| rebalance(&mut world));
+        for _ in 0..steps {
+            rebalance(&mut world);
+        }
         if is_aborted && !world.job(job).state.is_final() {
             world.apply(&Command::AbortJob(AbortJob { job })).unwrap();
         }
 
         world.elect();
-        (0..500).for_each(|_| rebalance(&mut world));
+        for _ in 0..500 {
+            rebalance(&mut world);
+        }
 
         let state = world.job(job).state;
         assert!(state == JobState::Succeeded || is_aborted && state == JobState::Aborted, "{:?}", world.job(job));

@@ -36,6 +36,7 @@ impl Fixture {
         lead_for(&mut world, 10_000);
         let wanted = SetStandby { application: SHOP, service: name(), is_wanted: true };
         world.apply(&Command::SetStandby(wanted)).unwrap();
+
         let primary = world.state.applications()[&SERVER].data_node.unwrap();
         let others = (1..=3).map(NodeId).filter(|node| *node != primary).collect();
         let mut fixture = Self { world, seen: ServerNodeReports::default(), primary, others };
@@ -45,7 +46,7 @@ impl Fixture {
         fixture
     }
 
-    /// The same with a standby that is in sync, which is returned too.
+    /// A fixture with a standby that is in sync, and that standby's node.
     fn paired() -> (Self, NodeId) {
         let mut fixture = Self::new();
         let primary = fixture.primary;
@@ -95,17 +96,24 @@ impl Fixture {
             change(&mut status);
             Some(status)
         };
-        let instructions = self.world.state.instructions(SERVER, &self.seen).into_iter();
-        let responses = instructions.map(|one| (one.node, status(one.node))).collect();
+
+        let responses = self
+            .world
+            .state
+            .instructions(SERVER, &self.seen)
+            .into_iter()
+            .map(|instruction| (instruction.node, status(instruction.node)))
+            .collect();
         self.seen.record(self.world.now, responses);
+
         let command = self.world.state.replication_step(SERVER, &self.seen)?;
         self.world.apply(&Command::StepReplication(command.clone())).unwrap();
         Some(command.step)
     }
 
     fn duty_of(&self, node: NodeId) -> Option<ServerDuty> {
-        let all = self.world.state.instructions(SERVER, &self.seen);
-        match all.into_iter().find(|one| one.node == node)?.request {
+        let instructions = self.world.state.instructions(SERVER, &self.seen);
+        match instructions.into_iter().find(|instruction| instruction.node == node)?.request {
             SupervisorRequest::Instruct { role, .. } => role.map(|role| role.duty),
             SupervisorRequest::Renew { .. } | SupervisorRequest::Describe => None,
         }
@@ -120,7 +128,8 @@ impl Fixture {
 fn standby_goes_to_another_zone_but_only_with_the_same_postgresql_and_icu() {
     let placed = |versions| {
         let mut fixture = Fixture::new();
-        let (near, far) = (fixture.others[0], fixture.others[1]);
+        let near = fixture.others[0];
+        let far = fixture.others[1];
         fixture.describe(far, "b", versions);
         let step = fixture.round(&[(fixture.primary, ServerStage::Serving)]);
         [near, far].map(|node| step == Some(ReplicationStep::Place(node)))
@@ -168,11 +177,12 @@ fn failed_standby_is_replaced_and_keeps_its_data_until_its_successor_is_in_sync(
     let primary = fixture.primary;
     fixture.round(&[(primary, ServerStage::Fenced)]);
 
-    let placed = (0..40).find_map(|_| match fixture.round(&[(primary, ServerStage::Serving)])? {
-        ReplicationStep::Place(node) => Some(node),
-        _ => None,
-    });
-    let standby = placed.unwrap();
+    let standby = (0..40)
+        .find_map(|_| match fixture.round(&[(primary, ServerStage::Serving)])? {
+            ReplicationStep::Place(node) => Some(node),
+            _ => None,
+        })
+        .unwrap();
     fixture.round(&[(primary, ServerStage::Joinable), (standby, ServerStage::Streaming)]);
     assert_eq!(fixture.duty_of(failed), None);
     fixture.round(&[(primary, ServerStage::InSync), (standby, ServerStage::Streaming)]);
@@ -216,9 +226,11 @@ fn major_upgrade_is_refused_until_the_standby_is_gone() {
     let upgrade = Command::UpgradeServer(upgrade);
 
     assert!(fixture.world.apply(&upgrade).unwrap_err().message.contains("--off"));
+
     let unwanted = SetStandby { application: SHOP, service: name(), is_wanted: false };
     fixture.world.apply(&Command::SetStandby(unwanted)).unwrap();
     assert!(fixture.world.apply(&upgrade).unwrap_err().message.contains("being removed"));
+
     for _ in 0..2 {
         fixture.round(&[(fixture.primary, ServerStage::Serving), (standby, ServerStage::Deleted)]);
     }

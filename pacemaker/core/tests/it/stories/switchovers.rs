@@ -40,7 +40,7 @@ fn second_version_takes_over_and_the_first_stays_warm_for_the_watch_window() {
     });
 }
 
-/// An instance that has a long request of a cron is left alone until it has ended, or its time is over.
+/// An instance that serves a long cron request keeps running until that request ends or times out.
 #[test]
 fn retired_version_is_stopped_only_when_its_cron_has_ended() {
     let (mut world, first, run) = world_with_running_cron();
@@ -49,8 +49,11 @@ fn retired_version_is_stopped_only_when_its_cron_has_ended() {
     world.run_for(SETTINGS.watch_window.0 + 3 * SETTINGS.drain_limit.0);
 
     let is_stopped = |world: &World| {
-        let mut instances = world.state.instances().values();
-        instances.all(|instance| instance.version != first.version || instance.seen.state == InstanceState::Stopped)
+        world
+            .state
+            .instances()
+            .values()
+            .all(|instance| instance.version != first.version || instance.seen.state == InstanceState::Stopped)
     };
     assert_eq!(state_of(&world, first), VersionState::Ready);
     assert!(!is_stopped(&world));
@@ -72,8 +75,7 @@ fn retired_version_is_stopped_only_when_its_cron_has_ended() {
 #[test]
 fn drain_waits_for_a_cron_only_for_a_limited_time() {
     let (mut world, target, _) = world_with_running_cron();
-    let instances = world.state.instances().values();
-    let node = instances.map(|instance| instance.node).next().unwrap();
+    let node = world.state.instances().values().map(|instance| instance.node).next().unwrap();
     let old: Vec<_> = world.state.instances().keys().copied().collect();
 
     world.apply(&Command::DrainNode(DrainNode { node })).unwrap();
@@ -97,6 +99,7 @@ fn world_with_running_cron() -> (World, VersionTarget, RunId) {
     let mut web = instance_type("web", 1);
     web.crons = vec![cron("long", "@yearly")];
     let first = world.deploy_ok(&version_spec("hello", vec![web]));
+
     let started = world.apply(&Command::StartCronRun(StartCronRun {
         application: first.application,
         cron: "web/long".parse().unwrap(),
@@ -104,6 +107,7 @@ fn world_with_running_cron() -> (World, VersionTarget, RunId) {
     let Ok(Outcome::CronRun(run)) = started else {
         panic!("a run, not {started:?}");
     };
+
     world
         .apply(&Command::DecideCrons(DecideCrons {
             runner: NodeId(9),
@@ -119,7 +123,7 @@ fn rollback_within_the_window_starts_nothing() {
     let mut world = World::new(3, 1);
     let first = world.deploy_ok(&hello(1));
     world.deploy_ok(&hello(1));
-    let placed = world.state.instances().len();
+    let instance_count = world.state.instances().len();
     let before = world.now;
 
     let application = first.application;
@@ -128,7 +132,7 @@ fn rollback_within_the_window_starts_nothing() {
 
     assert_eq!(job.state, JobState::Succeeded);
     assert_eq!(current(&world, application), Some(first.version));
-    assert_eq!(world.state.instances().len(), placed);
+    assert_eq!(world.state.instances().len(), instance_count);
     assert!(world.now.since(before) < Span(1_000));
 }
 
@@ -217,9 +221,8 @@ fn alive_versions(world: &World, instance_type: &str) -> Vec<u64> {
 fn switch_waits_for_every_live_router_and_for_no_dead_one() {
     let mut world = World::new(24, 2);
     let first = world.deploy_ok(&hello(1));
-    let (router, _) = world.routers.first_key_value().unwrap();
-    let router = *router;
-    // It reports, but never takes a newer table.
+    let router = *world.routers.first_key_value().unwrap().0;
+    // This router still reports, but never accepts a newer table.
     world.routers.get_mut(&router).unwrap().is_stuck = true;
 
     let (job, _) = world.deploy(&hello(1), Behaviour::Good, true).unwrap();
@@ -244,7 +247,7 @@ fn new_version_that_loses_a_node_while_it_is_routed_is_not_promoted_yet() {
     let (job, second) = world.deploy(&hello(2), Behaviour::Good, true).unwrap();
     world.run_for(4_000);
     world.hearts.get_mut(&nodes[1]).unwrap().is_connected = false;
-    // Nothing fits elsewhere while its only other heart cannot be reached either.
+    // The only other heart is unreachable too, so the lost instance cannot be replaced.
     world.hearts.get_mut(&nodes[0]).unwrap().is_connected = false;
     world.run_for(2_000);
 
@@ -283,13 +286,13 @@ fn started_version_is_promoted_without_another_start() {
     world.deploy_ok(&hello(1));
     let (job, second) = world.deploy(&hello(1), Behaviour::Good, false).unwrap();
     world.finish(job);
-    let instances = world.state.instances().len();
+    let instance_count = world.state.instances().len();
 
     let outcome = world.apply(&Command::PromoteVersion(PromoteVersion(second))).unwrap();
     let job = world.finish(job_of(&outcome));
 
     assert_eq!(job.state, JobState::Succeeded);
-    assert_eq!(world.state.instances().len(), instances);
+    assert_eq!(world.state.instances().len(), instance_count);
     assert_eq!(current(&world, second.application), Some(second.version));
 }
 
@@ -322,23 +325,31 @@ fn restart_redeploys_the_current_release_and_rollback_skips_restarts() {
 
         assert_eq!(job.state, JobState::Succeeded);
         assert!(job.steps.iter().all(|step| step.name != StepName::Prepare));
-        let now = current(&world, application).unwrap();
-        assert!(now > before);
-        let backends = &world.state.routes().lookup(MAIN).unwrap().backends.len();
-        assert_eq!(*backends, 3, "it stays as it was scaled");
+        let after = current(&world, application).unwrap();
+        assert!(after > before);
+        let backends = world.state.routes().lookup(MAIN).unwrap().backends.len();
+        assert_eq!(backends, 3, "it stays as it was scaled");
+
         let record = &world.state.applications()[&application];
         assert_eq!(record.previous, Some(first.version));
         let deployed = record.versions[&second.version].id;
-        let assigned = [1, 2].map(|node| world.state.assignment(NodeId(node), 1).unwrap());
-        let assigned = assigned.iter().flat_map(|one| &one.instances);
-        let subjects = assigned.map(|one| &one.subject);
-        let mut restarted = subjects.filter(|one| one.version == now).peekable();
+        let assignments = [1, 2].map(|node| world.state.assignment(NodeId(node), 1).unwrap());
+        let mut restarted = assignments
+            .iter()
+            .flat_map(|assignment| &assignment.instances)
+            .map(|instance| &instance.subject)
+            .filter(|subject| subject.version == after)
+            .peekable();
         assert!(restarted.peek().is_some(), "some run");
-        assert!(restarted.all(|one| one.files_of == Some(deployed)));
+        assert!(restarted.all(|subject| subject.files_of == Some(deployed)));
+
         assert_ne!(record.warm.map(|warm| warm.version), Some(before));
         world.eventually("the old processes are gone", 20_000, |world| {
-            let mut instances = world.state.instances().values();
-            instances.all(|one| one.version != before || one.seen.state == InstanceState::Stopped)
+            world
+                .state
+                .instances()
+                .values()
+                .all(|instance| instance.version != before || instance.seen.state == InstanceState::Stopped)
         });
     }
     assert!(current(&world, application) > Some(second.version));
@@ -391,8 +402,7 @@ fn crashing_release_is_rolled_back_unless_the_previous_one_crashed_too() {
 
 /// Ends the process of a version's only instance, if it runs.
 fn crash(world: &mut World, target: VersionTarget) {
-    let mut instances = world.state.instances().values();
-    let instance = instances.find(|one| one.version == target.version).unwrap();
+    let instance = world.state.instances().values().find(|instance| instance.version == target.version).unwrap();
     let heart = world.hearts.get_mut(&instance.node).unwrap();
     heart.crash(instance.id, world.now, 40);
 }

@@ -1,4 +1,4 @@
-//! Tests of the nodes that run a toolchain, and of the time for which the cluster stores it.
+//! Which nodes can run a toolchain, and how long the cluster stores it.
 
 use common::application::VersionSpec;
 use common::assignment::{HeartReport, NewerTool, SystemUpdates};
@@ -17,7 +17,7 @@ use super::notifications::{record_alerts, subscribe, titles};
 use crate::generators::{instance_type, node, version_spec};
 use crate::world::World;
 
-/// A cluster whose first node has ARM processors, and a release with a toolchain for those of the second.
+/// A cluster whose first node has ARM processors, and a release with a toolchain for the x86 node.
 fn arrange() -> (World, VersionSpec, Toolchain) {
     let mut world = World::new(1, 2);
     for (number, architecture) in [(1, "aarch64"), (2, "x86_64")] {
@@ -26,6 +26,7 @@ fn arrange() -> (World, VersionSpec, Toolchain) {
         description.runtimes.insert(abilities, vec![architecture.to_owned()]);
         world.apply(&Command::RegisterNode(RegisterNode { description })).unwrap();
     }
+
     let toolchain = Toolchain {
         name: "node".to_owned(),
         version: "24.1.0".to_owned(),

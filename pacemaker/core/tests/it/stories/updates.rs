@@ -35,13 +35,15 @@ fn stopped_for_update(behaviour: Behaviour) -> (World, JobId) {
 }
 
 /// The release and the type of each instance that should have a process.
-fn wanted(world: &World) -> Vec<String> {
-    let nodes = (1..=3).filter_map(|node| world.state.assignment(NodeId(node), 0));
-    let instances = nodes.flat_map(|assignment| assignment.instances);
-    let running = instances.filter(|one| one.goal == common::instance::InstanceGoal::Running);
-    let mut all: Vec<String> = running.map(|one| format!("{} {}", one.subject.version, one.instance_type)).collect();
-    all.sort();
-    all
+fn wanted_instances(world: &World) -> Vec<String> {
+    let mut instances: Vec<String> = (1..=3)
+        .filter_map(|node| world.state.assignment(NodeId(node), 0))
+        .flat_map(|assignment| assignment.instances)
+        .filter(|instance| instance.goal == common::instance::InstanceGoal::Running)
+        .map(|instance| format!("{} {}", instance.subject.version, instance.instance_type))
+        .collect();
+    instances.sort();
+    instances
 }
 
 fn holds_requests(world: &World) -> bool {
@@ -58,7 +60,7 @@ fn complete_backup(world: &mut World) {
 #[test]
 fn update_backs_up_while_nothing_runs_and_nothing_reaches_the_release_until_it_is_current() {
     let (mut world, job) = stopped_for_update(Behaviour::Good);
-    assert_eq!((wanted(&world), holds_requests(&world)), (vec![], true));
+    assert_eq!((wanted_instances(&world), holds_requests(&world)), (vec![], true));
 
     complete_backup(&mut world);
 
@@ -67,12 +69,13 @@ fn update_backs_up_while_nothing_runs_and_nothing_reaches_the_release_until_it_i
             break;
         }
         assert!(holds_requests(&world));
-        assert!(wanted(&world).iter().all(|one| one == "2 web"));
+        assert!(wanted_instances(&world).iter().all(|instance| instance == "2 web"));
         world.step();
     }
+
     assert_eq!(world.finish(job).state, JobState::Succeeded);
     lead_for(&mut world, 5_000);
-    assert_eq!(wanted(&world), ["2 web", "2 worker"]);
+    assert_eq!(wanted_instances(&world), ["2 web", "2 worker"]);
     assert!(!holds_requests(&world));
 }
 
@@ -99,14 +102,15 @@ fn failed_update_restores_the_set_before_the_old_release_runs() {
 
     let failure = world.job(job).failure.clone().unwrap();
     assert!(failure.message.contains("goes back to set 1"), "{failure:?}");
-    assert!(world.state.wanted_backups()[0].order.source().is_some());
-    assert_eq!((wanted(&world), holds_requests(&world)), (vec![], true));
+    assert!(world.state.pending_orders()[0].order.source().is_some());
+    assert_eq!((wanted_instances(&world), holds_requests(&world)), (vec![], true));
     let versions = &world.state.applications()[&SHOP].versions;
     assert!(!versions.values().last().unwrap().is_released);
+
     record_loaded(&mut world, 0);
     record_outcome(&mut world, Ok(None));
     lead_for(&mut world, 5_000);
-    assert_eq!(wanted(&world), ["1 web", "1 worker"]);
+    assert_eq!(wanted_instances(&world), ["1 web", "1 worker"]);
     assert!(!holds_requests(&world));
 }
 
@@ -121,7 +125,7 @@ fn application_stays_stopped_if_its_data_cannot_go_back() {
 
     let failure = world.job(job).failure.clone().unwrap();
     assert!(failure.message.contains("--all=1"), "{failure:?}");
-    assert_eq!(wanted(&world), [""; 0]);
+    assert_eq!(wanted_instances(&world), [""; 0]);
 }
 
 #[test]
@@ -130,6 +134,7 @@ fn data_that_another_application_uses_does_not_go_back() {
     spec.backs_up = true;
     world.deploy(&spec, Behaviour::Good, true).unwrap();
     lead_for(&mut world, 10_000);
+
     let other = world.deploy_ok(&version_spec("other", vec![instance_type("web", 1)]));
     let attach = Command::AttachService(AttachService {
         application: other.application,
@@ -139,6 +144,7 @@ fn data_that_another_application_uses_does_not_go_back() {
     });
     world.apply(&attach).unwrap();
     lead_for(&mut world, 10_000);
+
     let (job, _) = world.deploy(&spec, Behaviour::FailsToStart, true).unwrap();
     lead_for(&mut world, 10_000);
 
@@ -148,7 +154,7 @@ fn data_that_another_application_uses_does_not_go_back() {
     let failure = world.job(job).failure.clone().unwrap();
     assert!(failure.message.contains("stays stopped"), "{failure:?}");
     assert!(world.state.applications()[&SHOP].stopped.is_some());
-    let orders = world.state.wanted_backups();
+    let orders = world.state.pending_orders();
     assert!(orders.iter().all(|due| due.order.source().is_none()));
 }
 
@@ -161,6 +167,7 @@ fn release_commands_of_an_update_reach_the_image_of_a_database() {
     description.runtimes.insert(plugin, abilities);
     let register = Command::RegisterNode(RegisterNode { description });
     world.apply(&register).unwrap();
+
     let runtime = format!("plugin: {IMAGE}, version: 1");
     let text = format!(
         "manifest: {{format: 1}}
@@ -172,25 +179,26 @@ instances:
     );
     let mut spec = common::manifest::parse(&text).unwrap().spec;
     assert!(spec.store_volumes());
+
     for _ in 0..2 {
         world.deploy(&spec, Behaviour::Good, true).unwrap();
         lead_for(&mut world, 10_000);
     }
-    assert_eq!(wanted(&world), [""; 0]);
+    assert_eq!(wanted_instances(&world), [""; 0]);
 
     complete_backup(&mut world);
 
     let mut during_release = Vec::new();
     for _ in 0..1000 {
         let assignment = world.state.assignment(NodeId(1), 0).unwrap();
-        if assignment.builds.iter().any(|build| build.is_release) {
-            during_release.push(wanted(&world));
+        if assignment.builds.iter().any(|build| build.is_release_command) {
+            during_release.push(wanted_instances(&world));
         }
         world.step();
     }
     during_release.dedup();
     assert_eq!(during_release, [["1 db"]]);
-    assert_eq!(wanted(&world), ["2 db", "2 web"]);
+    assert_eq!(wanted_instances(&world), ["2 db", "2 web"]);
 }
 
 #[test]
@@ -206,8 +214,8 @@ fn update_without_a_backup_changes_nothing() {
         lead_for(&mut world, 5_000);
 
         assert_ne!(world.job(job).state, JobState::Succeeded);
-        assert_eq!(wanted(&world), ["1 web", "1 worker"]);
-        let orders = world.state.wanted_backups();
+        assert_eq!(wanted_instances(&world), ["1 web", "1 worker"]);
+        let orders = world.state.pending_orders();
         assert!(orders.iter().all(|due| due.order.source().is_none()));
     }
 }
@@ -235,6 +243,7 @@ fn generated_secret_outlives_a_failed_deployment_and_a_restart() {
         });
         job_of(&world.apply(&command).unwrap())
     };
+
     let job = deploy(&mut world, "01");
     world.apply(&Command::AbortJob(AbortJob { job })).unwrap();
     let restart = world.apply(&Command::Restart(Restart { application }));

@@ -1,4 +1,4 @@
-//! Who may do what, and who did it.
+//! Users, their rights, and the audit log.
 
 use std::collections::BTreeSet;
 
@@ -44,7 +44,7 @@ fn last_administrator_token_cannot_be_revoked() {
         let create = token(name, UserRole::Admin, Scope::Cluster);
         world.apply(&create).unwrap();
     }
-    let (tokens, _) = world.state.access_tokens();
+    let tokens = world.state.access_tokens().tokens;
 
     world.apply(&revoke(tokens[1].id)).unwrap();
     let refused = world.apply(&revoke(tokens[0].id)).unwrap_err();
@@ -66,8 +66,9 @@ fn workspace_keeps_the_audit_log_of_a_deleted_application() {
     let workspace = Scope::Workspace(world.state.applications()[&application].workspace);
     let scale = Command::Scale(Scale { application, quantities: [(instance_type("web", 1).name, 3)].into() });
     world.apply(&authored_by("laura", "1", scale.clone())).unwrap();
-    // Repeated, it is done once, and told once.
+    // A repeated request is applied once and logged once.
     world.apply(&authored_by("laura", "1", scale)).unwrap();
+
     let delete = Command::DeleteApplication(DeleteApplication { application });
     world.apply(&authored_by("omar", "2", delete)).unwrap();
     world.eventually("it is gone", 60_000, |world| !world.state.applications().contains_key(&application));
@@ -75,12 +76,15 @@ fn workspace_keeps_the_audit_log_of_a_deleted_application() {
 
     let audit_lines = |role: UserRole, scope: Scope| {
         let can_see = |state: &pacemaker_core::State, needed, location| role >= needed && state.covers(scope, location);
-        let changes = world.state.changes(ChangeFilter::default(), 10, can_see);
-        let lines = changes.into_iter().map(|change| {
-            let name = change.application.unwrap_or_default();
-            format!("{} {} {name}", change.by, change.text)
-        });
-        lines.collect::<Vec<String>>()
+        world
+            .state
+            .changes(ChangeFilter::default(), 10, can_see)
+            .into_iter()
+            .map(|change| {
+                let name = change.application.unwrap_or_default();
+                format!("{} {} {name}", change.by, change.text)
+            })
+            .collect::<Vec<String>>()
     };
     let both = ["omar deleted; release 1 was current hello", "laura scaled `web` from 1 to 3 hello"];
     assert_eq!(audit_lines(UserRole::Viewer, workspace), both);
@@ -103,8 +107,8 @@ fn audit_entry_names_the_application_that_it_created() {
     let application = *world.state.applications().keys().next().unwrap();
     let filter = ChangeFilter { application: Some(application), ..ChangeFilter::default() };
     let changes = world.state.changes(filter, 10, |_, _, _| true);
-    let names = changes.iter().map(|change| change.application.as_deref());
-    assert_eq!(names.collect::<Vec<_>>(), [Some("shpo")]);
+    let names: Vec<_> = changes.iter().map(|change| change.application.as_deref()).collect();
+    assert_eq!(names, [Some("shpo")]);
 }
 
 pub(super) fn log_in(user: &str, secret: &str, proof: Proof, password: Option<&str>) -> Command {
@@ -146,19 +150,21 @@ fn removing_a_user_revokes_all_their_sessions_and_tokens() {
     let again = log_in("ada", "two", invited("ada"), Some("other hash"));
     assert_eq!(world.apply(&again).unwrap_err().code, RejectionCode::LoginRefused);
     world.apply(&log_in("ada", "two", password("hash"), None)).unwrap();
+
     let Command::CreateToken(mut own_token) = token("ci", UserRole::Admin, Scope::Cluster) else {
         panic!("it makes a token");
     };
     own_token.owner = Some("ada".parse().unwrap());
     world.apply(&Command::CreateToken(own_token)).unwrap();
 
-    // A token allows no more than who made it, now and later.
+    // A token never has more rights than its owner, even if the owner loses rights later.
     let ci = Digest::of(b"ci");
     let allows = |world: &World, role| {
         let rights = world.state.holder(ci.as_str()).unwrap().rights;
         world.state.allows(&rights, role, Scope::Cluster)
     };
     assert!(allows(&world, UserRole::Developer) && !allows(&world, UserRole::Operator));
+
     let demote = Command::SetRole(SetRole {
         of: Grantee::Person("ada".parse().unwrap()),
         role: Some(UserRole::Viewer),
@@ -189,6 +195,7 @@ fn with_second_factor() -> World {
     let second = log_in("ada", "two", password("hash"), None);
     world.apply(&second).unwrap();
     world.apply(&invite("ada", None)).unwrap();
+
     let holder = world.state.holder(Digest::of(b"one").as_str()).unwrap();
     let set = Command::SetSecondFactor(SetSecondFactor {
         person: "ada".parse().unwrap(),
@@ -225,8 +232,8 @@ fn second_factor_ends_earlier_access_and_only_a_new_invitation_removes_it() {
     let mut world = with_second_factor();
     let accept = log_in("ada", "three", invited("ada"), Some("new hash"));
 
-    let counts = |secret: &[u8]| world.state.holder(Digest::of(secret).as_str()).is_some();
-    assert!(counts(b"one") && !counts(b"two"));
+    let is_valid = |secret: &[u8]| world.state.holder(Digest::of(secret).as_str()).is_some();
+    assert!(is_valid(b"one") && !is_valid(b"two"));
     assert!(world.apply(&accept).is_err());
 
     world.apply(&invite("ada", None)).unwrap();
@@ -245,8 +252,8 @@ fn changing_the_password_ends_existing_sessions() {
     let second = log_in("ada", "two", password("hash"), Some("new hash"));
     world.apply(&second).unwrap();
 
-    let counts = |secret: &[u8]| world.state.holder(Digest::of(secret).as_str()).is_some();
-    assert!(!counts(b"one") && counts(b"two"));
+    let is_valid = |secret: &[u8]| world.state.holder(Digest::of(secret).as_str()).is_some();
+    assert!(!is_valid(b"one") && is_valid(b"two"));
     let old = log_in("ada", "three", password("hash"), None);
     assert_eq!(world.apply(&old).unwrap_err().code, RejectionCode::LoginRefused);
 }
@@ -262,6 +269,7 @@ fn provider_login_admits_known_users_and_cannot_be_replayed() {
             said: Digest::of(output.as_bytes()),
         })
     };
+
     let group = Command::SetRole(SetRole {
         of: Grantee::Group("developers".to_owned()),
         role: Some(UserRole::Developer),
@@ -278,7 +286,7 @@ fn provider_login_admits_known_users_and_cannot_be_replayed() {
         // Somebody else with the same address.
         ("ada@example.com", "4", claims("2", true, &["developers"], "c"), false),
         ("eve@example.com", "5", claims("3", true, &["guests"], "d"), false),
-        // An address that the provider has not made sure of is nobody's.
+        // An address that the provider has not verified identifies no user.
         ("omar@example.com", "6", claims("4", false, &["developers"], "e"), false),
         ("omar@example.com", "7", claims("5", true, &[], "f"), true),
     ] {
@@ -293,9 +301,9 @@ fn last_administrator_cannot_be_removed() {
     let mut world = World::new(1, 1);
     world.apply(&token("first", UserRole::Admin, Scope::Cluster)).unwrap();
     world.apply(&invite("ada", Some(Grant::ALL))).unwrap();
-    let (tokens, _) = world.state.access_tokens();
+    let tokens = world.state.access_tokens().tokens;
     let revoke = Command::RevokeToken(RevokeToken { token: tokens[0].id });
-    // Whoever was only invited may never come.
+    // An invited administrator does not count, because they may never log in.
     assert_eq!(world.apply(&revoke).unwrap_err().code, RejectionCode::Busy);
     world.apply(&log_in("ada", "one", invited("ada"), Some("hash"))).unwrap();
     world.apply(&revoke).unwrap();
@@ -331,10 +339,12 @@ fn workspace_cannot_exceed_its_limits() {
     let refused = world.apply(&scale(4)).unwrap_err();
     assert_eq!(refused.code, RejectionCode::LimitExceeded);
     assert!(refused.message.contains("may have 3 instances"), "{refused}");
-    // What is there goes on, and may become less.
+
+    // Existing instances may exceed a lowered limit, and can be scaled down.
     world.apply(&limit(Some(1), None)).unwrap();
     world.apply(&scale(2)).unwrap();
-    // A new version takes the place of the one before.
+
+    // A new version replaces its predecessor, so its instances are not counted on top.
     world.deploy_ok(&version_spec("hello", vec![instance_type("web", 2)]));
     assert_eq!(world.state.used_in(&workspace).unwrap().instances, Some(2));
 }

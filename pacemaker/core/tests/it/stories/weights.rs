@@ -7,7 +7,7 @@ use common::time::Span;
 use pacemaker_core::command::{AbortJob, Command, PromoteVersion, Scale, WeighVersion};
 use pacemaker_core::records::applications::VersionTarget;
 
-use super::workers::{with_worker, work_only};
+use super::workers::{wait_for_only_workers_of, with_worker};
 use super::{job_of, state_of};
 use crate::generators::{exclusive_type, version_spec};
 use crate::world::{Behaviour, World};
@@ -39,11 +39,11 @@ fn workers_of_a_release_with_a_weight_wait_for_its_promotion() {
     let (mut world, first, second) = two_releases(&with_worker());
 
     complete(&mut world, &set_weight(second));
-    work_only(&mut world, first.version);
+    wait_for_only_workers_of(&mut world, first.version);
     assert!(has_weight(&world));
 
     complete(&mut world, &Command::PromoteVersion(PromoteVersion(second)));
-    work_only(&mut world, second.version);
+    wait_for_only_workers_of(&mut world, second.version);
     assert!(!has_weight(&world));
 }
 
@@ -91,7 +91,12 @@ fn a_release_with_a_weight_is_scaled_with_the_current_one() {
     world.apply(&Command::Scale(Scale { application: second.application, quantities })).unwrap();
 
     world.eventually("the release has three backends", 5_000, |world| {
-        let mut weighted = world.state.routes().routes.into_values().filter_map(|route| route.weighted);
-        weighted.any(|one| one.route.backends.len() == 3)
+        world
+            .state
+            .routes()
+            .routes
+            .into_values()
+            .filter_map(|route| route.weighted)
+            .any(|weighted| weighted.route.backends.len() == 3)
     });
 }

@@ -1,4 +1,4 @@
-//! Standalone types: the current version's work, and no other's unless somebody started it.
+//! Standalone types: only the current version's workers run, unless a user starts another version.
 
 use common::application::VersionSpec;
 use common::id::VersionNumber;
@@ -20,8 +20,10 @@ pub(super) fn with_worker() -> VersionSpec {
 
 /// The versions of which a worker is alive.
 fn worker_versions(world: &World) -> Vec<VersionNumber> {
-    let processes = world.hearts.values().flat_map(|heart| heart.processes.values());
-    let mut versions: Vec<VersionNumber> = processes
+    let mut versions: Vec<VersionNumber> = world
+        .hearts
+        .values()
+        .flat_map(|heart| heart.processes.values())
         .filter(|process| process.is_alive && process.assigned.standalone)
         .map(|process| process.assigned.subject.version)
         .collect();
@@ -29,7 +31,7 @@ fn worker_versions(world: &World) -> Vec<VersionNumber> {
     versions
 }
 
-pub(super) fn work_only(world: &mut World, version: VersionNumber) {
+pub(super) fn wait_for_only_workers_of(world: &mut World, version: VersionNumber) {
     world.eventually("one version works", 5_000, |world| worker_versions(world) == [version]);
 }
 
@@ -44,14 +46,17 @@ fn old_workers_run_until_the_new_release_becomes_current() {
         world.step();
     }
 
-    // Long before the watch window ends, in which the rest of the version stays warm.
+    // The old workers stop long before the end of the watch window, in which the rest of their version stays warm.
     let switched = world.now;
-    work_only(&mut world, second.version);
+    wait_for_only_workers_of(&mut world, second.version);
     assert!(world.now.since(switched) < Span(SETTINGS.watch_window.0 / 2));
     assert_eq!(world.finish(job).state, JobState::Succeeded);
     let is_warm = |world: &World| {
-        let mut instances = world.state.instances().values();
-        instances.any(|one| one.version == first.version && one.seen.state == InstanceState::Running)
+        world
+            .state
+            .instances()
+            .values()
+            .any(|instance| instance.version == first.version && instance.seen.state == InstanceState::Running)
     };
     assert!(is_warm(&world), "its web instance is kept for a rollback");
 }
@@ -61,18 +66,19 @@ fn rollback_waits_for_no_worker_and_starts_the_old_ones_again() {
     let mut world = World::new(81, 1);
     let first = world.deploy_ok(&with_worker());
     let second = world.deploy_ok(&with_worker());
-    work_only(&mut world, second.version);
-    let (before, placed) = (world.now, world.state.instances().len());
+    wait_for_only_workers_of(&mut world, second.version);
+    let before = world.now;
+    let instance_count = world.state.instances().len();
 
     let application = first.application;
     let outcome = world.apply(&Command::Rollback(Rollback { application })).unwrap();
     assert_eq!(world.finish(job_of(&outcome)).state, JobState::Succeeded);
 
     assert!(world.now.since(before) < Span(1_000));
-    work_only(&mut world, first.version);
-    assert_eq!(world.state.instances().len(), placed);
+    wait_for_only_workers_of(&mut world, first.version);
+    assert_eq!(world.state.instances().len(), instance_count);
 
-    // Past the window it is a start like the first: they are up before the switch.
+    // After the watch window, a rollback starts the version from scratch: its workers are up before the switch.
     world.run_for(SETTINGS.watch_window.0 + 3_000);
     let outcome = world.apply(&Command::Rollback(Rollback { application })).unwrap();
     let job = job_of(&outcome);
@@ -81,7 +87,7 @@ fn rollback_waits_for_no_worker_and_starts_the_old_ones_again() {
     }
     assert!(worker_versions(&world).contains(&second.version));
     assert_eq!(world.finish(job).state, JobState::Succeeded);
-    work_only(&mut world, second.version);
+    wait_for_only_workers_of(&mut world, second.version);
 }
 
 #[test]
@@ -97,7 +103,7 @@ fn failed_deployment_leaves_the_old_workers_alone() {
         }
 
         assert_eq!(world.job(job).state, JobState::Failed);
-        work_only(&mut world, first.version);
+        wait_for_only_workers_of(&mut world, first.version);
     }
 }
 
@@ -127,8 +133,8 @@ fn restart_replaces_workers_at_the_switch() {
     let outcome = world.apply(&Command::Restart(Restart { application })).unwrap();
     assert_eq!(world.finish(job_of(&outcome)).state, JobState::Succeeded);
 
-    let now = current(&world, application).unwrap();
-    work_only(&mut world, now);
+    let version = current(&world, application).unwrap();
+    wait_for_only_workers_of(&mut world, version);
 }
 
 #[test]
@@ -141,6 +147,6 @@ fn old_workers_stay_for_the_watch_window_under_protocol_version_1() {
 
     world.adopt_protocol();
 
-    work_only(&mut world, second.version);
+    wait_for_only_workers_of(&mut world, second.version);
     assert!(world.state.applications()[&first.application].warm.is_some());
 }

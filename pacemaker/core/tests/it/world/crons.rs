@@ -11,15 +11,15 @@ use super::World;
 use crate::random::Random;
 use pacemaker_core::records::crons::{CronGrant, CronReport, CronResult};
 
-/// How far the wall clock is ahead of the world's: a slot of every minute comes in the time of
-/// trouble, five seconds after the beginning, and none in the time of healing.
+/// How far the wall clock is ahead of the world's clock. With this offset, a cron that runs every minute has a slot
+/// five seconds after the start, while faults are injected, and no slot while the cluster heals.
 const AHEAD: Span = Span::seconds(15);
 
 pub(crate) struct Crons {
-    /// Of its own, so that a seed means what it meant before there were crons.
+    /// A separate generator, so that crons do not change what a seed means for the rest of the world.
     random: Random,
     planner: CronPlanner,
-    /// As of which change of crons there was nothing to decide.
+    /// The generation of the crons at which the planner last had nothing to decide.
     rested: Option<Generation>,
     in_flight: BTreeSet<(Timestamp, RunId, u32)>,
     /// How many first attempts each slot of each cron had.
@@ -37,7 +37,7 @@ impl Crons {
         }
     }
 
-    /// True when no request is under way, also none of an application that was deleted.
+    /// True when no request is under way, not even one for a deleted application.
     pub(crate) fn is_idle(&self) -> bool {
         self.in_flight.is_empty()
     }
@@ -48,7 +48,7 @@ impl World {
         self.now.after(AHEAD)
     }
 
-    /// The leader of the day; the one before it may die with what it waits for.
+    /// Elects a new leader of crons. The previous leader may die, which abandons its requests in flight.
     fn elect_for_crons(&mut self) {
         self.crons.planner = CronPlanner::default();
         self.crons.rested = None;
@@ -64,17 +64,20 @@ impl World {
             self.elect_for_crons();
         }
         self.report_crons();
+
         let at = self.wall();
         let deadline = self.crons.planner.next_deadline();
         let is_due = deadline.is_some_and(|deadline| deadline <= at);
-        let has_rest = !is_due && self.crons.rested == Some(self.state.crons_generation());
+        let is_resting = !is_due && self.crons.rested == Some(self.state.crons_generation());
+
         for _ in 0..100 {
             let decisions = self.crons.planner.plan(&self.state, at, NodeId(1), &BTreeSet::new());
             if decisions.is_empty() {
                 self.crons.rested = Some(self.state.crons_generation());
                 return;
             }
-            assert!(!has_rest, "nobody would have looked: {decisions:?}");
+
+            assert!(!is_resting, "nobody would have looked: {decisions:?}");
             let outcome = self.apply(&Command::DecideCrons(DecideCrons { runner: NodeId(1), at, decisions }));
             let Ok(Outcome::CronsDecided { grants }) = outcome else {
                 panic!("decisions are never refused as a whole");
@@ -94,12 +97,14 @@ impl World {
             *count += 1;
             assert_eq!(*count, 1, "{call:?}");
         }
+
         for target in self.state.cron_targets(call.application, &call.cron) {
             let instance = &self.state.instances()[&target.instance];
             let application = &self.state.applications()[&call.application];
             assert_eq!(Some(instance.version), application.current);
             assert!(instance.wants_process(), "{target:?}");
         }
+
         let ends = self.now.after(Span(self.crons.random.below(3_000)));
         self.crons.in_flight.insert((ends, call.run, call.attempt));
     }
@@ -111,10 +116,7 @@ impl World {
         {
             self.crons.in_flight.pop_first();
             let call = self.state.cron_call(CronGrant { run, attempt }, NodeId(1));
-            let is_served = call.is_some_and(|call| {
-                let targets = self.state.cron_targets(call.application, &call.cron);
-                !targets.is_empty()
-            });
+            let is_served = call.is_some_and(|call| !self.state.cron_targets(call.application, &call.cron).is_empty());
             reports.push(CronReport {
                 run,
                 attempt,
@@ -126,6 +128,7 @@ impl World {
                 words: String::new(),
             });
         }
+
         if !reports.is_empty() {
             let runner = NodeId(1);
             self.apply(&Command::ReportCronRuns(ReportCronRuns { runner, reports })).unwrap();

@@ -52,14 +52,14 @@ pub(crate) struct Process {
 
 pub(crate) struct Heart {
     pub(crate) node: NodeId,
-    /// The heart's own process.
+    /// True while the heart's own process runs.
     pub(crate) is_up: bool,
     pub(crate) is_connected: bool,
     pub(crate) incarnation: u64,
     sequence: u64,
     pub(crate) assignment: Option<Assignment>,
     pub(crate) processes: BTreeMap<InstanceId, Process>,
-    /// By job, and whether it is for the release commands.
+    /// The end time and state of each build. The key is the job, and whether the build runs the release commands.
     pub(crate) builds: BTreeMap<(JobId, bool), (Timestamp, BuildState)>,
     /// The last time that a pacemaker answered.
     last_contact: Timestamp,
@@ -83,14 +83,14 @@ impl Heart {
             builds: BTreeMap::new(),
             last_contact: now,
             may_run_exclusive: false,
-            // Few, so that they are used again soon.
+            // There are few ports, so that they are reused soon.
             ports: (20_000..20_040).collect(),
             next_pid: 100,
             last_report: None,
         }
     }
 
-    /// The heart's process ends and starts again; the instances go on without it.
+    /// The heart's process ends and starts again; the instances keep running.
     pub(crate) fn restart(&mut self) {
         self.incarnation += 1;
         self.sequence = 0;
@@ -153,8 +153,8 @@ impl Heart {
             builds: self
                 .builds
                 .iter()
-                .map(|((job, is_release), (_, state))| BuildReport {
-                    is_release: *is_release,
+                .map(|((job, is_release_command), (_, state))| BuildReport {
+                    is_release_command: *is_release_command,
                     job: *job,
                     state: state.clone(),
                     tools: Vec::new(),
@@ -197,7 +197,7 @@ impl World {
         }
     }
 
-    /// The watch of the assignment: newer ones only.
+    /// Watches the assignment, and applies it only if it is newer than the heart's.
     fn fetch(&mut self, heart: &mut Heart) {
         if !heart.is_connected || self.random.one_in(3) {
             return;
@@ -206,12 +206,14 @@ impl World {
             // A node that was removed is refused.
             return;
         };
+
         heart.last_contact = self.now;
         heart.may_run_exclusive = true;
         let applied = heart.assignment.as_ref().map_or(Generation(0), |applied| applied.generation);
         if newest <= applied {
             return;
         }
+
         let assignment = self.state.assignment(heart.node, 1).unwrap();
         let wanted: BTreeMap<InstanceId, &AssignedInstance> =
             assignment.instances.iter().map(|assigned| (assigned.id, assigned)).collect();
@@ -221,6 +223,7 @@ impl World {
                 None => process.is_unassigned = true,
             }
         }
+
         for (id, assigned) in wanted {
             let due = self.now.after(Span(self.random.below(100)));
             heart.processes.entry(id).or_insert_with(|| Process {
@@ -236,10 +239,10 @@ impl World {
                 due,
             });
         }
-        heart.builds.retain(|key, _| {
-            let mut builds = assignment.builds.iter();
-            builds.any(|build| (build.job, build.is_release) == *key)
-        });
+
+        heart
+            .builds
+            .retain(|key, _| assignment.builds.iter().any(|build| (build.job, build.is_release_command) == *key));
         heart.assignment = Some(assignment);
     }
 
@@ -248,13 +251,14 @@ impl World {
         if self.now.since(heart.last_contact) < SETTINGS.node_ttl {
             return;
         }
+
         heart.may_run_exclusive = false;
         for process in heart.processes.values_mut() {
             let is_stopping = process.state == InstanceState::Stopping;
             if process.assigned.exclusive && process.is_alive && !is_stopping {
                 process.state = InstanceState::Stopping;
                 process.is_fenced = true;
-                // By its shim, whatever the manifest says.
+                // The shim limits the grace period, whatever the manifest says.
                 let grace = process.assigned.stop.grace.min(FENCE_GRACE).0;
                 process.due = self.now.after(Span(self.random.below(grace.max(1))));
             }
@@ -263,34 +267,32 @@ impl World {
 
     fn run_builds(&mut self, heart: &mut Heart) {
         // A build that a crash interrupted begins again.
-        let assigned = heart.assignment.iter().flat_map(|applied| &applied.builds);
-        for build in assigned {
+        for build in heart.assignment.iter().flat_map(|applied| &applied.builds) {
             let due = self.now.after(Span(self.random.between(50, 300)));
-            heart.builds.entry((build.job, build.is_release)).or_insert((due, BuildState::Running));
+            heart.builds.entry((build.job, build.is_release_command)).or_insert((due, BuildState::Running));
         }
-        for ((job, is_release), (due, state)) in &mut heart.builds {
+
+        for ((job, is_release_command), (due, state)) in &mut heart.builds {
             if *due > self.now || *state != BuildState::Running || !heart.is_connected {
                 continue;
             }
+
             let record = self.state.job(*job).unwrap();
             let key = (record.application, record.version_number);
             *state = if self.behaviours.get(&key) == Some(&Behaviour::FailsToBuild) {
                 BuildState::Failed {
                     failure: Failure {
-                        code: match is_release {
-                            true => FailureCode::ReleaseFailed,
-                            false => FailureCode::PrepareFailed,
-                        },
+                        code: if *is_release_command { FailureCode::ReleaseFailed } else { FailureCode::PrepareFailed },
                         message: "make ended with status 2".to_owned(),
                         output_tail: "make: *** no rule".to_owned(),
                         fields: common::instance::FailureFields::default(),
                     },
                 }
-            } else if *is_release && self.behaviours.get(&key) == Some(&Behaviour::MigratesUnkeptDatabase) {
+            } else if *is_release_command && self.behaviours.get(&key) == Some(&Behaviour::MigratesUnkeptDatabase) {
                 let mut failure = Failure::new(FailureCode::ReleaseFailed, "the database is not kept");
                 failure.fields.new_databases = vec!["db.sqlite3".to_owned()];
                 BuildState::Failed { failure }
-            } else if *is_release {
+            } else if *is_release_command {
                 let version = &self.state.applications()[&key.0].versions[&key.1];
                 let package = version.package.clone().unwrap();
                 BuildState::Succeeded { package }
@@ -313,12 +315,12 @@ impl World {
         }
     }
 
-    /// One step of an instance; false when nothing of it is left.
+    /// Takes one step of an instance. Returns false once the instance has been removed.
     fn run_process(&mut self, heart: &mut Heart, id: InstanceId, process: &mut Process) -> bool {
-        let wants_process = !process.is_unassigned
-            && process.assigned.goal == InstanceGoal::Running
-            && (!process.assigned.exclusive || heart.may_run_exclusive);
+        let may_run = !process.assigned.exclusive || heart.may_run_exclusive;
+        let wants_process = !process.is_unassigned && process.assigned.goal == InstanceGoal::Running && may_run;
         let is_due = process.due <= self.now;
+
         match process.state {
             InstanceState::Allocated if process.is_unassigned => return false,
             InstanceState::Allocated if is_due => {
@@ -358,14 +360,14 @@ impl World {
             | InstanceState::Stopping
             | InstanceState::Lost => {}
         }
+
         true
     }
 
     fn behaviour(&self, process: &Process) -> Behaviour {
         let subject = &process.assigned.subject;
         let key = (subject.application_id, subject.version);
-        let behaviour = self.behaviours.get(&key).copied();
-        match behaviour.unwrap_or(Behaviour::Good) {
+        match self.behaviours.get(&key).copied().unwrap_or(Behaviour::Good) {
             Behaviour::FailsExclusively if process.assigned.exclusive => Behaviour::FailsToStart,
             Behaviour::FailsExclusively => Behaviour::Good,
             other => other,
@@ -376,11 +378,13 @@ impl World {
         if process.state == InstanceState::Failed {
             process.restarts += 1;
         }
+
         let runtime = process.assigned.runtime.plugin.as_str();
         let has_port = !process.assigned.standalone || runtime.starts_with("paasmaker.server.");
         if process.port.is_none() && has_port {
             process.port = heart.ports.pop_front();
         }
+
         heart.next_pid += 1;
         process.pid = heart.next_pid;
         process.is_alive = true;
@@ -400,6 +404,7 @@ impl World {
             }
             return;
         }
+
         process.state = InstanceState::Running;
         if self.behaviour(process) == Behaviour::CrashesOnce && process.restarts == 0 && id.0.is_multiple_of(2) {
             process.is_alive = false;
@@ -414,6 +419,7 @@ impl World {
         if !is_news || !heart.is_connected {
             return;
         }
+
         heart.last_report = Some((self.now, report.clone()));
         heart.sequence += 1;
         let report = HeartReport { sequence: heart.sequence, ..report };

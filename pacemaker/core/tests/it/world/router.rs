@@ -20,7 +20,7 @@ pub(crate) struct Request {
     pub(crate) ends: Timestamp,
     /// Longer than the platform promises to wait.
     pub(crate) is_endless: bool,
-    /// Sent by a router that nobody waited for.
+    /// Sent by a router that the leader did not wait for, so the request may be lost.
     pub(crate) is_excused: bool,
 }
 
@@ -28,7 +28,7 @@ pub(crate) struct Router {
     pub(crate) node: NodeId,
     pub(crate) is_up: bool,
     pub(crate) is_connected: bool,
-    /// It goes on with the table that it has.
+    /// True if the router keeps its table and accepts no newer one.
     pub(crate) is_stuck: bool,
     pub(crate) incarnation: u64,
     sequence: u64,
@@ -36,7 +36,7 @@ pub(crate) struct Router {
     pub(crate) requests: Vec<Request>,
     /// Nodes to whose instances it cannot connect.
     pub(crate) unreached: BTreeSet<NodeId>,
-    /// Silent for so long that nobody waits for it; until it holds the newest table again.
+    /// True from when the leader stops waiting for this silent router, until the router has the newest table again.
     pub(crate) is_excused: bool,
     last_report: Option<(Timestamp, RouterReport)>,
 }
@@ -58,7 +58,7 @@ impl Router {
         }
     }
 
-    /// The router's process ends, and the requests that it carries.
+    /// The router's process ends, and so do the requests that it carries.
     pub(crate) fn lose_power(&mut self) {
         self.is_up = false;
         self.requests.clear();
@@ -80,6 +80,7 @@ impl Router {
                 *in_flight.entry(request.backend.instance).or_default() += 1;
             }
         }
+
         RouterReport {
             incarnation: self.incarnation,
             sequence: 0,
@@ -98,6 +99,7 @@ impl World {
             let Some(mut router) = self.routers.remove(&node) else {
                 continue;
             };
+
             let is_silent = self.state.silent_roles(node).is_some_and(|silent| silent.contains(&Role::Router));
             if is_silent {
                 router.is_excused = true;
@@ -105,6 +107,7 @@ impl World {
                     request.is_excused = true;
                 }
             }
+
             if router.is_up {
                 self.sync_table(&mut router, is_silent);
                 self.send_requests(&mut router);
@@ -118,6 +121,7 @@ impl World {
         if !router.is_connected || router.is_stuck || self.random.one_in(3) {
             return;
         }
+
         if self.state.routes_generation() > router.table.generation {
             router.table = self.state.routes();
         }
@@ -140,6 +144,7 @@ impl World {
                 router.requests.push(request);
             }
         }
+
         let routes: Vec<_> = router.table.routes.values().collect();
         for _ in 0..2 {
             let Some(route) = self.random.pick(&routes) else {
@@ -148,6 +153,7 @@ impl World {
             let Some(backend) = self.random.pick(&route.backends).cloned() else {
                 continue;
             };
+
             self.check_address(&backend);
             let node = self.node_of(&backend);
             if node.is_some_and(|node| router.unreached.contains(&node)) {
@@ -162,6 +168,7 @@ impl World {
                 );
                 continue;
             }
+
             let is_endless = self.random.one_in(40);
             let duration = if is_endless {
                 self.random.between(2_000, 4_000)
@@ -174,7 +181,7 @@ impl World {
         }
     }
 
-    /// True when the process that a router means is there, and is the same one.
+    /// True if the backend's process is alive on the backend's port, and has the process ID `pid` if one is given.
     fn answers(&self, backend: &Backend, pid: Option<u32>) -> bool {
         let Some(process) = self.hearts.values().find_map(|heart| heart.processes.get(&backend.instance)) else {
             return false;
@@ -193,13 +200,14 @@ impl World {
     /// An address that a router holds never belongs to another instance's living process.
     fn check_address(&self, backend: &Backend) {
         let address = backend.address;
-        let node = self.hearts.values().find(|heart| format!("10.0.0.{}", heart.node.0) == address.ip().to_string());
-        let other_process = node.into_iter().flat_map(|heart| &heart.processes).find(|(id, process)| {
+        let owner = self.hearts.values().find(|heart| format!("10.0.0.{}", heart.node.0) == address.ip().to_string());
+        let other_process = owner.into_iter().flat_map(|heart| &heart.processes).find(|(id, process)| {
             **id != backend.instance
                 && process.port == Some(address.port())
                 && process.is_alive
                 && process.state == InstanceState::Running
         });
+
         let is_excused = self.routers.values().any(|router| router.is_excused);
         assert!(
             other_process.is_none() || is_excused,
@@ -213,15 +221,19 @@ impl World {
         Some(instance.node)
     }
 
-    /// The backends that a router can reach. All are asked while any router misses one, or an instance is moving.
+    /// The backends that a router can reach. All are probed while any router cannot reach a node, or an instance moves.
     fn reached(&self, router: &Router) -> BTreeMap<InstanceId, bool> {
         let reaches_all = |router: &Router| router.unreached.is_empty();
-        let is_moving = self.state.instances().values().any(|one| one.is_moving);
+        let is_moving = self.state.instances().values().any(|instance| instance.is_moving);
         if reaches_all(router) && self.routers.values().all(reaches_all) && !is_moving {
             return BTreeMap::new();
         }
-        let backends = router.table.routes.values().flat_map(|route| &route.backends);
-        backends
+
+        router
+            .table
+            .routes
+            .values()
+            .flat_map(|route| &route.backends)
             .filter_map(|backend| {
                 let node = self.node_of(backend)?;
                 Some((backend.instance, !router.unreached.contains(&node)))
@@ -236,6 +248,7 @@ impl World {
         if !is_news || !router.is_connected {
             return;
         }
+
         router.last_report = Some((self.now, report.clone()));
         router.sequence += 1;
         let report = RouterReport { sequence: router.sequence, ..report };

@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::{Connection, Event, Lane, Shared, State};
-use crate::peer::connect::{self, ConnectError, Credentials, Hello, MEMBER_REMOVED, RELEASE_TOO_OLD, is_expiry};
+use crate::peer::connect::{self, ConnectError, Credentials, Hello, MEMBER_REMOVED, PROTOCOL_TOO_OLD, is_expiry};
 use crate::peer::frame;
 use crate::peer::group::PeerAddress;
 use crate::peer::message::Request;
@@ -48,7 +48,7 @@ pub(super) struct Dialer {
     pub(super) lost_at: Option<Instant>,
     /// True if the peer has just said that this pacemaker can no longer take part.
     pub(super) is_rejected: bool,
-    /// True once the log says that the clocks differ, until the next connection.
+    /// True after logging that the clocks differ, until the next connection.
     pub(super) warned_of_clocks: bool,
 }
 
@@ -63,8 +63,8 @@ impl Dialer {
         let mut address = self.shared.address.subscribe();
         let mut backoff = Backoff::new(INITIAL_DELAY, MAX_DELAY);
         loop {
-            let at = address.borrow_and_update().clone();
-            match self.attempt(&at).await {
+            let current_address = address.borrow_and_update().clone();
+            match self.attempt(&current_address).await {
                 Ok((stream, hello)) => {
                     backoff.reset();
                     self.warned_of_clocks = false;
@@ -74,7 +74,12 @@ impl Dialer {
                         reason = self.drive(stream, hello) => reason,
                         _ = address.changed() => "the peer has a new address".into(),
                     };
-                    tracing::info!(peer = self.shared.target, lane = ?self.shared.lane, reason = &*reason, "the connection to a pacemaker ended");
+                    tracing::info!(
+                        peer = self.shared.target,
+                        lane = ?self.shared.lane,
+                        reason = &*reason,
+                        "the connection to a pacemaker ended"
+                    );
                     self.lost_at = Some(Instant::now());
                     self.shared.state.send_replace(State::Connecting);
                     continue;
@@ -86,6 +91,7 @@ impl Dialer {
                     self.shared.state.send_replace(State::Down(reason.into()));
                 }
             }
+
             let is_fast_retry = self.lost_at.is_some_and(|lost_at| lost_at.elapsed() < FAST_RETRY_FOR);
             let is_backing_off = !backoff.is_fresh();
             let wait = if self.is_rejected {
@@ -113,14 +119,16 @@ impl Dialer {
             .await
             .map_err(|_| ConnectError::Io(io::ErrorKind::TimedOut.into()))?
             .inspect_err(|error| {
-                if let ConnectError::OldRelease { found, .. } = error {
+                if let ConnectError::OldProtocol { found, .. } = error {
                     self.set_protocol(*found);
                 }
             })?;
+
         self.set_protocol(hello.protocol);
         if !address.incarnation.is_empty() && hello.incarnation != address.incarnation {
             return Err(ConnectError::WrongPeer(format!(
-                "member {} has another log than the one that was added: it has lost its disk, and must join again as a new node",
+                "member {} has another log than the one that was added: \
+                 it has lost its disk, and must join again as a new node",
                 hello.member
             )));
         }
@@ -134,12 +142,15 @@ impl Dialer {
     /// Notes what a failed attempt says about the peer, and about this pacemaker.
     fn record_failure(&mut self, error: &ConnectError) {
         self.is_rejected = false;
-        if is_expiry(&error_chain(error)) && !std::mem::replace(&mut self.warned_of_clocks, true) {
+        if is_expiry(&error_chain(error)) && !self.warned_of_clocks {
+            self.warned_of_clocks = true;
             tracing::error!(
                 peer = self.shared.target,
-                "could not connect to a pacemaker, because a certificate counts as expired: compare the clocks of both machines with `date`"
+                "could not connect to a pacemaker, because a certificate counts as expired: \
+                 compare the clocks of both machines with `date`"
             );
         }
+
         match error {
             ConnectError::NobodyListens => {
                 // The peer's process has ended, not just a connection.
@@ -151,18 +162,19 @@ impl Dialer {
                 self.is_rejected = true;
                 self.emit(Event::Removed);
             }
-            ConnectError::Refused { code, .. } if code == RELEASE_TOO_OLD => {
+            ConnectError::Refused { code, .. } if code == PROTOCOL_TOO_OLD => {
                 self.is_rejected = true;
                 tracing::error!(
                     peer = self.shared.target,
                     protocol = %self.credentials.protocol,
-                    "this pm does not know the protocol version of the cluster, so this pacemaker takes no part: install a newer pm, and restart the agent"
+                    "this pm does not know the protocol version of the cluster, so this pacemaker takes no part: \
+                     install a newer pm, and restart the agent"
                 );
             }
             ConnectError::Refused { .. }
             | ConnectError::Io(_)
             | ConnectError::Handshake(_)
-            | ConnectError::OldRelease { .. }
+            | ConnectError::OldProtocol { .. }
             | ConnectError::WrongPeer(_) => {}
         }
     }
@@ -180,8 +192,9 @@ impl Dialer {
         let protocol = hello.protocol;
         let connection = Arc::new(Connection { hello, queue, pending: Mutex::default() });
         self.shared.state.send_replace(State::Up(Arc::clone(&connection)));
-        // This also runs if the peer moves or the link ends, which drops this future halfway.
+        // The guard also closes the connection if the peer moves or the link ends, which drops this future halfway.
         let _closing = CloseGuard(&connection);
+
         let received = AtomicU64::new(0);
         let (reader, writer) = tokio::io::split(stream);
         tokio::select! {
@@ -194,7 +207,9 @@ impl Dialer {
                 Err(error) => error.to_string().into(),
             },
             () = self.watch(&received) => "the peer was silent for too long".into(),
-            () = self.credentials.replica.protocol_after(protocol) => "the peer's pm is too old for the new protocol version".into(),
+            () = self.credentials.replica.protocol_after(protocol) => {
+                "the peer's pm is too old for the new protocol version".into()
+            }
         }
     }
 
@@ -202,21 +217,24 @@ impl Dialer {
     /// notices a silent peer.
     async fn watch(&self, received: &AtomicU64) {
         let mut interval = host::ticker(PING_INTERVAL);
-        let mut last = (0, Instant::now());
+        let mut last_count = 0;
+        let mut last_heard = Instant::now();
         loop {
             interval.tick().await;
             let count = received.load(Ordering::Relaxed);
-            if count != last.0 {
-                last = (count, Instant::now());
-                self.shared.answered.send_replace(last.1);
-            } else if self.shared.lane == Lane::Quick && last.1.elapsed() > IDLE_TIMEOUT {
+            if count != last_count {
+                last_count = count;
+                last_heard = Instant::now();
+                self.shared.answered.send_replace(last_heard);
+            } else if self.shared.lane == Lane::Quick && last_heard.elapsed() > IDLE_TIMEOUT {
                 return;
             }
+
             if let State::Up(connection) = &*self.shared.state.borrow() {
                 let number = self.shared.numbers.fetch_add(1, Ordering::Relaxed);
                 let mut ping = BytesMut::new();
                 if frame::put(number, &Request::Ping, &mut ping).is_ok() {
-                    connection.pending().queued += ping.len();
+                    connection.pending().queued_bytes += ping.len();
                     if connection.queue.send(ping.freeze()).is_err() {
                         return;
                     }
@@ -226,17 +244,17 @@ impl Dialer {
     }
 }
 
-/// Fails all requests that wait for an answer on a connection, once it is dropped.
+/// Fails all requests that wait for an answer on a connection, when the guard is dropped.
 struct CloseGuard<'a>(&'a Connection);
 
 impl Drop for CloseGuard<'_> {
     fn drop(&mut self) {
-        let queued = {
+        let senders = {
             let mut pending = self.0.pending();
             pending.is_closed = true;
-            std::mem::take(&mut pending.pending)
+            std::mem::take(&mut pending.senders)
         };
-        drop(queued);
+        drop(senders);
     }
 }
 
@@ -244,10 +262,10 @@ async fn read(mut reader: impl AsyncRead + Unpin, connection: &Connection, recei
     let mut buffer = BytesMut::new();
     while let Some((number, bytes)) = frame::next(&mut reader, &mut buffer).await? {
         received.fetch_add(1, Ordering::Relaxed);
-        let queued = connection.pending().pending.remove(&number);
-        if let Some(queued) = queued {
+        let sender = connection.pending().senders.remove(&number);
+        if let Some(sender) = sender {
             let answer = frame::body(&bytes)?;
-            if queued.send(answer).is_err() {
+            if sender.send(answer).is_err() {
                 tracing::trace!(number, "dropped an answer: the request was cancelled");
             }
         }
@@ -265,7 +283,7 @@ async fn write(
         writer.write_all(&bytes).await?;
         writer.flush().await?;
         let mut pending = connection.pending();
-        pending.queued = pending.queued.saturating_sub(bytes.len());
+        pending.queued_bytes = pending.queued_bytes.saturating_sub(bytes.len());
     }
     Ok(())
 }

@@ -20,7 +20,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 #[tokio::test]
 async fn active_link_follows_a_moved_peer_that_was_briefly_missing_from_the_group() {
-    let (old, new) = (listen().await, listen().await);
+    let old = listen().await;
+    let new = listen().await;
     let peers = peers();
     let link = peers.link(MEMBER, &address_of(&old), Lane::Large);
     // The task that follows the group may be a step behind openraft, which has just begun to replicate.
@@ -49,7 +50,8 @@ async fn active_link_follows_a_moved_peer_that_was_briefly_missing_from_the_grou
 
 #[tokio::test]
 async fn pending_request_fails_when_the_peer_moves() {
-    let (old, new) = (listen().await, listen().await);
+    let old = listen().await;
+    let new = listen().await;
     let peers = peers();
     let link = peers.link(MEMBER, &address_of(&old), Lane::Quick);
     let _silent = accept(&old, "former").await;
@@ -89,16 +91,14 @@ async fn outdated_peer_is_disconnected_when_a_newer_protocol_version_is_adopted(
     let replica = &peers.credentials().replica;
     let adoption = Command::AdoptProtocol(AdoptProtocol { protocol: ProtocolVersion::CURRENT });
     for (index, command) in (1..).zip([initialize(), adoption]) {
-        let applied = replica.apply(&command, Timestamp(index), Generation(index));
-        applied.unwrap().unwrap();
+        replica.apply(&command, Timestamp(index), Generation(index)).unwrap().unwrap();
         replica.notify(Generation(index));
     }
 
     let ended = timeout(TIMEOUT, connection.read_to_end(&mut Vec::new())).await;
     assert!(ended.is_ok(), "the connection stays open");
     let _again = accept(&listener, "old").await;
-    let refused = link.wait_connected(Instant::now() + TIMEOUT).await;
-    let refused = refused.unwrap_err().to_string();
+    let refused = link.wait_connected(Instant::now() + TIMEOUT).await.unwrap_err().to_string();
     assert!(refused.contains("its pm has protocol version 1"), "{refused}");
     assert_eq!(link.protocol(), Some(ProtocolVersion::FIRST));
 }
@@ -131,8 +131,10 @@ async fn accept(listener: &TcpListener, incarnation: &str) -> TcpStream {
     while !head.ends_with(b"\r\n\r\n") {
         head.push(stream.read_u8().await.unwrap());
     }
+
     let answer = format!(
-        "HTTP/1.1 101 Switching Protocols\r\nconnection: upgrade\r\nupgrade: {}\r\n{}: {MEMBER}\r\n{}: {incarnation}\r\n\r\n",
+        "HTTP/1.1 101 Switching Protocols\r\nconnection: upgrade\r\nupgrade: {}\r\n{}: {MEMBER}\r\n\
+         {}: {incarnation}\r\n\r\n",
         crate::peer::PROTOCOL,
         headers::MEMBER,
         headers::INCARNATION,

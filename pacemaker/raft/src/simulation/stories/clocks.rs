@@ -12,13 +12,14 @@ const RATE: i64 = 100;
 /// Writes must not take longer than this: a wrong clock affects nothing but the time in the log.
 const SKEWED_WRITE_TIMEOUT: Duration = Duration::from_millis(1_500);
 
-/// Moves the leader's clock and then another one forward and back, and makes them too fast and too slow.
+/// Moves the leader's clock and then a follower's forward and back, and makes them too fast and too slow.
 pub(super) async fn set_clocks(world: &World) {
     for (offset, rate) in [(DAY, 0), (-DAY, 0), (-DAY, RATE), (DAY, -RATE), (0, 0)] {
         let leader = world.some_leader().await;
-        let other = world.random.pick(&world.others(&[leader]));
-        let before = world.checker.leaders();
-        for id in [leader, other] {
+        let follower = world.random.pick(&world.others(&[leader]));
+        let leaders_before = world.checker.leaders();
+
+        for id in [leader, follower] {
             world.machine(id).set_clock(offset, rate);
             for _ in 0..2 {
                 let earlier = world.log_time();
@@ -29,12 +30,14 @@ pub(super) async fn set_clocks(world: &World) {
                 }
             }
         }
-        let changes = world.checker.leaders() - before;
+
+        let changes = world.checker.leaders() - leaders_before;
         if changes > 0 {
             world
                 .checker
                 .violation(format_args!("the leader changed {changes} times because clocks were moved by {offset} ms"));
         }
+
         // The time in the log must continue under another leader, whose clock may be a day behind.
         world.restart(leader, Stop::Process, 50..800).await;
         world.advance(200..1_500).await;

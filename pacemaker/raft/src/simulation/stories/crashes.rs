@@ -34,6 +34,7 @@ pub(super) async fn power_loss(world: &World) {
             ids.reverse();
         }
         ids.truncate(count);
+
         let first = world.machine(ids[0]);
         first.disk.fail(world.random.within(1..20), Failure::Power);
         for _ in 0..100 {
@@ -42,10 +43,12 @@ pub(super) async fn power_loss(world: &World) {
                 break;
             }
         }
+
         for &id in &ids {
             let mode = world.random.pick(&[Stop::Power, Stop::PowerTorn]);
             world.machine(id).stop(mode);
         }
+
         world.advance(0..800).await;
         for &id in &ids {
             world.machine(id).start().await;

@@ -16,6 +16,7 @@ pub(super) async fn flush_fails(world: &World) {
         let machine = world.machine(id);
         let mode = world.random.pick(&[Failure::Error, Failure::Kept]);
         machine.disk.fail(world.random.within(1..10), mode);
+
         let mut is_running = true;
         for _ in 0..200 {
             world.advance(5..15).await;
@@ -27,12 +28,14 @@ pub(super) async fn flush_fails(world: &World) {
         if is_running {
             world.checker.violation(format_args!("{id} continues after a failed flush"));
         }
+
         world.advance(100..1_500).await;
         machine.stop(Stop::Process);
         machine.start().await;
         world.advance(200..1_500).await;
+
         if world.random.chance(50) {
-            // Everything that it has read and acknowledged since then must be on disk.
+            // Everything that the machine has read and acknowledged since then must be on disk.
             machine.stop(Stop::Power);
             machine.start().await;
             world.advance(200..1_500).await;
@@ -40,19 +43,21 @@ pub(super) async fn flush_fails(world: &World) {
     }
 }
 
-/// Damages fewer than half of the machines. A damaged one must stay out, or do no harm.
+/// Damages fewer than half of the machines. A damaged machine must stay out, or do no harm.
 pub(super) async fn bit_flip(world: &World) {
     let leader = world.some_leader().await;
     let victim = world.random.pick(&[leader, world.others(&[leader])[0]]);
     let machine = world.machine(victim);
-    let mode = [Stop::Process, Stop::Power, Stop::PowerTorn];
-    machine.stop(world.random.pick(&mode));
+
+    let modes = [Stop::Process, Stop::Power, Stop::PowerTorn];
+    machine.stop(world.random.pick(&modes));
     if world.random.chance(70) {
         machine.disk.damage();
     } else {
         machine.snapshots.damage(world.random.number());
     }
     world.advance(0..2_000).await;
+
     // If the damage was harmless, the victim starts, and may be elected again.
     let writers = if machine.start().await {
         world.ids()
@@ -60,6 +65,7 @@ pub(super) async fn bit_flip(world: &World) {
         world.exclude(victim);
         world.others(&[victim])
     };
+
     world.advance(500..2_000).await;
     world.majority_writes(&writers, Duration::from_secs(5)).await;
 }
@@ -68,9 +74,10 @@ pub(super) async fn slow_disk(world: &World) {
     for is_leader in [false, true] {
         let leader = world.some_leader().await;
         let id = if is_leader { leader } else { world.random.pick(&world.others(&[leader])) };
-        let before = world.checker.leaders();
+        let leaders_before = world.checker.leaders();
         let flush = world.random.milliseconds(100..2_000);
         world.machine(id).slow_down(flush);
+
         for _ in 0..6 {
             let limit = if is_leader {
                 // One flush may be in progress, and another one follows.
@@ -81,12 +88,14 @@ pub(super) async fn slow_disk(world: &World) {
             world.majority_writes(&world.ids(), limit).await;
             world.advance(100..600).await;
         }
-        let changes = world.checker.leaders() - before;
+
+        let changes = world.checker.leaders() - leaders_before;
         if changes > 1 {
             world
                 .checker
                 .violation(format_args!("the leader changed {changes} times because {id} flushes in {flush:?}"));
         }
+
         world.machine(id).slow_down(Duration::from_millis(1));
         world.advance(2_000..4_000).await;
     }
@@ -101,12 +110,12 @@ pub(super) async fn full_disk(world: &World) {
         machine.snapshots.set_full(true);
         world.advance(600..4_000).await;
         world.majority_writes(&world.ids(), Duration::from_secs(5)).await;
+
         machine.disk.repair();
         machine.snapshots.set_full(false);
         world.advance(300..1_000).await;
         if machine.running().is_none() {
-            let reason = format_args!("{id} has ended because its disk was full");
-            world.checker.violation(reason);
+            world.checker.violation(format_args!("{id} has ended because its disk was full"));
         }
     }
 }

@@ -7,7 +7,7 @@ use crate::simulation::world::World;
 /// A majority whose members can reach each other finds a leader within this time, whatever the minority does.
 const MAJORITY_WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Writes must not take longer than this: a follower that does not answer affects no other.
+/// Writes must not take longer than this: a follower that does not answer affects no other machine.
 const HUNG_PEER_WRITE_TIMEOUT: Duration = Duration::from_millis(500);
 /// If the pacemaker that should take over does not, this costs one election.
 const LOST_HANDOVER_WRITE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -36,6 +36,7 @@ pub(super) async fn one_way(world: &World) {
                 world.network.cut(leader, other);
             }
         }
+
         world.majority_writes(&others, MAJORITY_WRITE_TIMEOUT).await;
         world.advance(1_000..4_000).await;
         world.network.clear();
@@ -43,25 +44,29 @@ pub(super) async fn one_way(world: &World) {
     }
 }
 
-/// Each cut may change the leader at most once. In an outage at Cloudflare, it kept changing.
+/// Each cut may change the leader at most once. In an outage at Cloudflare, the leader kept changing.
 pub(super) async fn bridge(world: &World) {
     for _ in 0..2 {
         let leader = world.some_leader().await;
         let others = world.others(&[leader]);
         let is_leader_bridge = world.random.chance(34);
-        let (one, other) = if is_leader_bridge { (others[0], others[1]) } else { (leader, world.random.pick(&others)) };
-        let before = world.checker.leaders();
-        world.network.partition(&[one], &[other]);
+        let (left, right) =
+            if is_leader_bridge { (others[0], others[1]) } else { (leader, world.random.pick(&others)) };
+
+        let leaders_before = world.checker.leaders();
+        world.network.partition(&[left], &[right]);
         for _ in 0..4 {
             world.advance(800..1_600).await;
             world.majority_writes(&world.ids(), MAJORITY_WRITE_TIMEOUT).await;
         }
-        let changes = world.checker.leaders() - before;
+
+        let changes = world.checker.leaders() - leaders_before;
         if changes > 1 {
             world.checker.violation(format_args!(
-                "the leader changed {changes} times while {one} and {other} could not reach each other"
+                "the leader changed {changes} times while {left} and {right} could not reach each other"
             ));
         }
+
         world.network.clear();
         world.advance(100..1_000).await;
     }
@@ -72,19 +77,22 @@ pub(super) async fn swizzle(world: &World) {
         let mut links = Vec::new();
         let ids = world.ids();
         for _ in 0..ids.len() * 2 {
-            let (from, to) = (world.random.pick(&ids), world.random.pick(&ids));
+            let from = world.random.pick(&ids);
+            let to = world.random.pick(&ids);
             if from != to {
                 world.network.cut(from, to);
                 links.push((from, to));
                 world.advance(0..500).await;
             }
         }
+
         while !links.is_empty() {
             let at = world.random.within(0..links.len() as u64);
             let (from, to) = links.swap_remove(usize::try_from(at).expect("an index fits"));
             world.network.reconnect(from, to);
             world.advance(0..500).await;
         }
+
         world.check_writable().await;
     }
 }
@@ -100,12 +108,14 @@ pub(super) async fn hung_peer(world: &World) {
         if is_handed_over {
             world.hand_over(leader, hung).await;
         }
+
         let others = world.others(&[hung]);
         for _ in 0..4 {
             let limit = if is_handed_over { LOST_HANDOVER_WRITE_TIMEOUT } else { HUNG_PEER_WRITE_TIMEOUT };
             world.majority_writes(&others, limit).await;
             world.advance(100..500).await;
         }
+
         world.machine(hung).resume();
         world.advance(300..2_000).await;
     }

@@ -24,9 +24,11 @@ async fn inject_fault(world: &World) {
         1 => machine.stop(Stop::Power),
         2 => machine.stop(Stop::PowerTorn),
         3 => machine.disk.fail(world.random.within(1..30), Failure::Power),
-        4 => machine
-            .disk
-            .fail(world.random.within(1..30), if world.random.chance(50) { Failure::Error } else { Failure::Kept }),
+        4 => {
+            let after = world.random.within(1..30);
+            let mode = if world.random.chance(50) { Failure::Error } else { Failure::Kept };
+            machine.disk.fail(after, mode);
+        }
         5 => machine.pause(),
         6 => machine.resume(),
         7 => {

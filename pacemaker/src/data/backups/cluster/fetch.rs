@@ -18,7 +18,7 @@ use super::write::{head, package_file, tail};
 use super::{BackupIndex, WHOLE_FORMAT, archive_object, folder, is_archive, package_object};
 use crate::auth::authority::Authority;
 use crate::auth::sealing::Sealer;
-use crate::data::bucket::{Store, is_lost};
+use crate::data::bucket::{BucketStore, is_lost};
 use crate::services::Content;
 use crate::storage::s3_endpoint::parse_endpoint;
 
@@ -28,7 +28,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 /// The backups of one cluster in a bucket.
 #[derive(Debug)]
 pub struct ClusterFolder {
-    store: Store,
+    store: BucketStore,
     cluster: String,
 }
 
@@ -39,7 +39,7 @@ impl ClusterFolder {
     /// If the bucket's address or key is malformed.
     pub fn open(bucket: &Bucket, cluster: &str) -> io::Result<Self> {
         bucket.check().map_err(io::Error::other)?;
-        Ok(Self { store: Store::connect(bucket, TIMEOUT)?, cluster: cluster.to_owned() })
+        Ok(Self { store: BucketStore::connect(bucket, TIMEOUT)?, cluster: cluster.to_owned() })
     }
 
     /// The names of the archives, newest first.
@@ -47,8 +47,9 @@ impl ClusterFolder {
     /// # Errors
     /// If the bucket cannot be listed.
     pub async fn archives(&self) -> io::Result<Vec<String>> {
-        let objects = self.store.list(&folder(&self.cluster)).await?.into_iter();
-        let names: BTreeSet<String> = objects.map(|object| object.object).filter(|name| is_archive(name)).collect();
+        let objects = self.store.list(&folder(&self.cluster)).await?;
+        let names: BTreeSet<String> =
+            objects.into_iter().map(|object| object.object).filter(|name| is_archive(name)).collect();
         Ok(names.into_iter().rev().collect())
     }
 
@@ -73,13 +74,13 @@ pub struct OpenedBackup<'a> {
     pub backup: &'a mut ClusterBackup,
     /// Its authority.
     pub authority: &'a Authority,
-    /// An address and a key that replace those in its state for the same bucket.
+    /// An address and a key that replace the address and key in the backup's state for the same bucket.
     pub bucket: Option<&'a Bucket>,
 }
 
 impl OpenedBackup<'_> {
-    /// Returns a file of the backup with its packages: its `archive`, or else one from `create`. Those that the bucket
-    /// has lost count as missing from then on.
+    /// Returns a file with the backup and its packages: `archive` if that has them, or else a new file from `create`.
+    /// Packages that the bucket has lost count as missing from then on.
     ///
     /// # Errors
     /// If the bucket or the disk fails.
@@ -87,15 +88,18 @@ impl OpenedBackup<'_> {
         if self.backup.index.format == WHOLE_FORMAT {
             return Ok(archive);
         }
+
         let mut file = create()?;
         let store = self.current_store()?;
         let index = BackupIndex { format: WHOLE_FORMAT, packages: BTreeSet::new(), ..self.backup.index.clone() };
         append(head(&index, self.backup.encoded.clone())?, &mut file).await?;
+
         for (object, package) in self.package_objects() {
             let start = file.stream_position()?;
             let copy = async { append(package_file(&package, store.read(&object, &package).await?)?, &mut file).await };
             match copy.await {
                 Err(error) if is_lost(&error) => {
+                    // Remove the part of the package that was already written.
                     file.set_len(start)?;
                     file.seek(SeekFrom::Start(start))?;
                     self.backup.missing.insert(package.digest);
@@ -103,14 +107,17 @@ impl OpenedBackup<'_> {
                 copied => copied?,
             }
         }
+
         append(tail(&self.backup.missing)?, &mut file).await?;
         self.backup.index = index;
         Ok(file)
     }
 
-    /// Reads the packages next to the archive, and returns the objects of those that are lost.
+    /// Reads the packages next to the archive, and returns the objects of the packages that are lost.
     pub(super) async fn verify_packages(&mut self) -> io::Result<BTreeSet<String>> {
-        let (store, mut lost) = (self.current_store()?, BTreeSet::new());
+        let store = self.current_store()?;
+        let mut lost = BTreeSet::new();
+
         for (object, package) in self.package_objects() {
             match store.verify(&object, &package).await {
                 Err(error) if is_lost(&error) => {
@@ -120,16 +127,22 @@ impl OpenedBackup<'_> {
                 verified => verified?,
             }
         }
+
         Ok(lost)
     }
 
     fn package_objects(&self) -> Vec<(String, PackageReference)> {
-        let (cluster, records) = (self.backup.cluster(), self.backup.state.state().packages());
-        let packages = self.backup.index.packages.iter().filter_map(|digest| {
-            let package = PackageReference { digest: digest.clone(), size: records.get(digest)?.size };
-            Some((package_object(&cluster, digest), package))
-        });
-        packages.collect()
+        let cluster = self.backup.cluster();
+        let records = self.backup.state.state().packages();
+        self.backup
+            .index
+            .packages
+            .iter()
+            .filter_map(|digest| {
+                let package = PackageReference { digest: digest.clone(), size: records.get(digest)?.size };
+                Some((package_object(&cluster, digest), package))
+            })
+            .collect()
     }
 
     pub(super) fn sealer(&self) -> Sealer {
@@ -137,24 +150,26 @@ impl OpenedBackup<'_> {
     }
 
     /// The bucket that has the archive.
-    fn current_store(&self) -> io::Result<Store> {
+    fn current_store(&self) -> io::Result<BucketStore> {
         match self.bucket {
-            Some(bucket) => Store::connect(bucket, TIMEOUT),
+            Some(bucket) => BucketStore::connect(bucket, TIMEOUT),
             None => self.store(self.backup.state.state().buckets().current.unwrap_or_default()),
         }
     }
 
     /// A bucket of the backup's state.
-    pub(super) fn store(&self, number: u32) -> io::Result<Store> {
-        let known = self.backup.state.state().buckets().known.get(&number);
-        let known = known.ok_or_else(|| io::Error::other("its bucket was removed from the cluster"))?;
-        match self.bucket.filter(|given| {
-            given.url == known.url
-                && given.endpoint.as_deref().map(parse_endpoint) == known.endpoint.as_deref().map(parse_endpoint)
-        }) {
-            Some(given) => Store::connect(given, TIMEOUT),
-            None => Store::open(known, &self.sealer(), TIMEOUT),
+    pub(super) fn store(&self, number: u32) -> io::Result<BucketStore> {
+        let buckets = self.backup.state.state().buckets();
+        let recorded =
+            buckets.known.get(&number).ok_or_else(|| io::Error::other("its bucket was removed from the cluster"))?;
+
+        if let Some(replacement) = self.bucket
+            && replacement.url == recorded.url
+            && replacement.endpoint.as_deref().map(parse_endpoint) == recorded.endpoint.as_deref().map(parse_endpoint)
+        {
+            return BucketStore::connect(replacement, TIMEOUT);
         }
+        BucketStore::open(recorded, &self.sealer(), TIMEOUT)
     }
 }
 
@@ -166,13 +181,13 @@ async fn append(mut bytes: Content, file: &mut File) -> io::Result<()> {
 }
 
 /// Reads and checks an archive in a bucket.
-pub(super) async fn read_archive(store: &Store, object: &str) -> Result<ClusterBackup, BackupError> {
+pub(super) async fn read_archive(store: &BucketStore, object: &str) -> Result<ClusterBackup, BackupError> {
     let input = SyncIoBridge::new(StreamReader::new(store.bytes(object).await?));
     spawn_blocking(|| ClusterBackup::read(input, None)).await.map_err(io::Error::other)?
 }
 
 /// The packages that an archive needs next to it. Only its beginning is read.
-pub(super) async fn packages_of(store: &Store, object: &str) -> Result<BTreeSet<Digest>, BackupError> {
+pub(super) async fn packages_of(store: &BucketStore, object: &str) -> Result<BTreeSet<Digest>, BackupError> {
     let input = SyncIoBridge::new(StreamReader::new(store.bytes(object).await?));
     let index = spawn_blocking(|| read_index(tar::Archive::new(input).entries()?.next()));
     Ok(index.await.map_err(io::Error::other)??.packages)

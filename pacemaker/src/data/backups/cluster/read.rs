@@ -42,13 +42,13 @@ impl fmt::Debug for ClusterBackup {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum BackupError {
-    /// It is some other file.
+    /// The file is not a backup.
     #[error("the file is not a backup from `pm cluster backup`; if you have compressed it, unpack it first")]
     NotABackup,
-    /// A newer `pm` wrote it.
+    /// A newer `pm` wrote the backup.
     #[error("the backup has format {0}, but this version of pm reads format {FORMAT}: use a newer pm")]
     Format(u64),
-    /// It ends too early.
+    /// The file ends too early.
     #[error("the backup is incomplete")]
     Incomplete,
     /// A package has other bytes than it should.
@@ -57,7 +57,7 @@ pub enum BackupError {
     /// The passphrase does not open the authority's key.
     #[error("the passphrase is wrong")]
     Passphrase,
-    /// The state is not the one that the cluster signed.
+    /// The state differs from the state that the cluster signed.
     #[error("the backup was changed after it was made")]
     Changed,
     /// The authority's certificate or key is damaged.
@@ -79,23 +79,27 @@ impl ClusterBackup {
         let index = read_index(files.next())?;
         let encoded = Bytes::from(small_file(files.next(), STATE)?);
         let state = StateCopy::decode(&encoded)?;
-        let mut expected: BTreeSet<Digest> = state.state().packages().keys().cloned().collect();
-        let last = loop {
-            let file = files.next().ok_or(BackupError::Incomplete)?;
-            let mut file = file.map_err(|_| BackupError::Incomplete)?;
+
+        let mut unread_packages: BTreeSet<Digest> = state.state().packages().keys().cloned().collect();
+        let last_file = loop {
+            let mut file = files.next().ok_or(BackupError::Incomplete)?.map_err(|_| BackupError::Incomplete)?;
             let name = String::from_utf8_lossy(&file.path_bytes()).into_owned();
             let Some(package) = name.strip_prefix(PACKAGES) else {
                 break file;
             };
-            let package = package.parse().ok().and_then(|digest: Digest| expected.take(&digest));
+
+            let package = package.parse().ok().and_then(|digest: Digest| unread_packages.take(&digest));
             let size = file.size();
             copy_package(&mut file, package.ok_or(BackupError::Changed)?, size, directory)?;
         };
-        let missing = serde_json::from_slice(&small_file(Some(Ok(last)), MISSING)?);
-        let missing: BTreeSet<Digest> = missing.map_err(|_| BackupError::Incomplete)?;
-        if &missing | &index.packages != expected {
+
+        let missing: BTreeSet<Digest> =
+            serde_json::from_slice(&small_file(Some(Ok(last_file)), MISSING)?).map_err(|_| BackupError::Incomplete)?;
+        // Each package of the state that is not in the archive must be listed as missing, or as next to the archive.
+        if &missing | &index.packages != unread_packages {
             return Err(BackupError::Incomplete);
         }
+
         Ok(Self { index, state, encoded, missing })
     }
 
@@ -109,7 +113,7 @@ impl ClusterBackup {
         self.index.at
     }
 
-    /// The nodes at that time.
+    /// The nodes at the time of the backup.
     pub fn nodes(&self) -> Vec<Node> {
         self.state.state().nodes()
     }
@@ -124,7 +128,7 @@ impl ClusterBackup {
         self.missing.len()
     }
 
-    /// True if restoring it needs a passphrase.
+    /// True if restoring the backup needs a passphrase.
     pub fn is_locked(&self) -> bool {
         matches!(self.index.key, AuthorityKey::Locked(_))
     }
@@ -141,6 +145,7 @@ impl ClusterBackup {
             }
             (AuthorityKey::Locked(_), None) => return Err(BackupError::Passphrase),
         };
+
         let authority = Authority::from_pem(&self.index.certificate, &key)?;
         self.check_signature(&authority)?;
         Ok(authority)
@@ -148,11 +153,14 @@ impl ClusterBackup {
 
     pub(super) fn check_signature(&self, authority: &Authority) -> Result<(), BackupError> {
         let is_signed = signature(authority, &Digest::of(&self.encoded)) == self.index.signature;
-        is_signed.then_some(()).ok_or(BackupError::Changed)
+        if !is_signed {
+            return Err(BackupError::Changed);
+        }
+        Ok(())
     }
 
     /// Completes the `directory` that [`read`](Self::read) has filled, for a machine that becomes a new node and the
-    /// only pacemaker. Returns its number. Blocks.
+    /// only pacemaker. Returns the node's number. Blocks.
     ///
     /// # Errors
     /// If the directory cannot be written.
@@ -173,9 +181,13 @@ pub(super) fn read_index<R: Read>(file: NextFile<'_, R>) -> Result<BackupIndex, 
 }
 
 fn small_file<R: Read>(file: NextFile<'_, R>, name: &str) -> Result<Vec<u8>, BackupError> {
-    let file = file.and_then(Result::ok).filter(|file| *file.path_bytes() == *name.as_bytes());
-    let file = file.ok_or(BackupError::Incomplete)?;
-    let (size, mut bytes) = (file.size(), Vec::new());
+    let file = file
+        .and_then(Result::ok)
+        .filter(|file| *file.path_bytes() == *name.as_bytes())
+        .ok_or(BackupError::Incomplete)?;
+    let size = file.size();
+
+    let mut bytes = Vec::new();
     file.take(SMALL_FILE_MAX_BYTES).read_to_end(&mut bytes)?;
     if bytes.len() as u64 != size {
         return Err(BackupError::Incomplete);
@@ -186,9 +198,14 @@ fn small_file<R: Read>(file: NextFile<'_, R>, name: &str) -> Result<Vec<u8>, Bac
 fn copy_package(input: &mut impl Read, digest: Digest, size: u64, directory: Option<&Path>) -> Result<(), BackupError> {
     let path = directory.map(|directory| package_path(directory, &digest));
     let folder = path.as_deref().and_then(Path::parent);
-    folder.map(host::create_private_directory).transpose()?;
+    if let Some(folder) = folder {
+        host::create_private_directory(folder)?;
+    }
     let mut output = path.as_deref().map(host::create_private).transpose()?;
-    let (mut hasher, mut chunk, mut length) = (Hasher::default(), vec![0; CHUNK_BYTES], 0);
+
+    let mut hasher = Hasher::default();
+    let mut chunk = vec![0; CHUNK_BYTES];
+    let mut length = 0;
     while let count @ 1.. = input.read(&mut chunk)? {
         hasher.update(&chunk[..count]);
         length += count as u64;
@@ -196,12 +213,14 @@ fn copy_package(input: &mut impl Read, digest: Digest, size: u64, directory: Opt
             output.write_all(&chunk[..count])?;
         }
     }
+
     if length != size {
         return Err(BackupError::Incomplete);
     }
     if hasher.finish() != digest {
         return Err(BackupError::Damaged(digest));
     }
+
     if let Some((output, folder)) = output.zip(folder) {
         output.sync_all()?;
         host::sync_directory(folder)?;

@@ -12,10 +12,11 @@ use crate::duties::runner::{AttemptOutcome, Duty};
 
 /// The wait before each attempt, so that a deployment causes one or two backups, and not one for each step.
 const DELAY: Duration = Duration::from_secs(15);
-/// The most traffic on average. It only matters if the key may not list the bucket, because each backup then has all code.
+/// The most traffic on average. It only matters if the key may not list the bucket, because each backup then includes
+/// all code.
 const BYTES_PER_SECOND: u64 = 1 << 20;
 
-/// Makes these backups, even while a scheduled one is waiting for its services.
+/// Makes a backup after changes, even while a scheduled backup is waiting for its services.
 #[derive(Clone, Debug)]
 pub(crate) struct BackupsAfterChanges(pub(crate) ScheduledBackups);
 
@@ -27,7 +28,7 @@ impl Duty for BackupsAfterChanges {
     const POLL_DELAY: Duration = Duration::from_secs(1);
 
     fn due(&mut self, state: &State) -> Vec<((), u32)> {
-        Vec::from_iter(state.unsaved_change(wall_clock()).map(|_| ((), 0)))
+        if state.unsaved_change(wall_clock()).is_some() { vec![((), 0)] } else { Vec::new() }
     }
 
     async fn attempt(&self, failures: &mut u32) -> AttemptOutcome {
@@ -36,13 +37,14 @@ impl Duty for BackupsAfterChanges {
         let Some(change) = runner.context.read(|state| state.unsaved_change(wall_clock())) else {
             return AttemptOutcome::Done;
         };
-        let record = |result| runner.note(Command::RecordRecentBackup(RecordRecentBackup { change, result }));
+
+        let record = |result| runner.propose_or_log(Command::RecordRecentBackup(RecordRecentBackup { change, result }));
         match self.0.upload(BackupCheck::State).await {
             Ok(backup) => {
-                let rest = Duration::from_secs(backup.size / BYTES_PER_SECOND);
+                let delay = Duration::from_secs(backup.size / BYTES_PER_SECOND);
                 record(Ok(backup)).await;
                 runner.clone().sweep().await;
-                host::delay(rest).await;
+                host::delay(delay).await;
                 AttemptOutcome::Done
             }
             Err(error) => {

@@ -33,7 +33,7 @@ pub struct ApplicationOutcome {
 pub struct ServiceOutcome {
     /// The service.
     pub name: ServiceName,
-    /// Its copy: `backup 3`, `the archive`. None if it has no readable one.
+    /// The chosen copy, such as `backup 3` or `the archive`. None if the service has no readable copy.
     pub source: Option<String>,
     /// The time of that copy's data.
     pub at: Option<Timestamp>,
@@ -52,15 +52,22 @@ struct Source {
 
 enum SourceData {
     Files(Vec<Backup>),
-    /// An object that was written after the state, which has no checksum for it.
-    Later(u32, String),
+    /// An object that was written after the state, so the state has no checksum for it.
+    Later {
+        bucket: u32,
+        object: String,
+    },
 }
 
 impl ApplicationOutcome {
     /// One phrase for each part that would not come back as it should.
     pub fn faults(&self) -> Vec<String> {
         let name = &self.name;
-        let mut faults = Vec::from_iter((!self.has_code).then(|| format!("the code of `{name}` is missing")));
+        let mut faults = Vec::new();
+        if !self.has_code {
+            faults.push(format!("the code of `{name}` is missing"));
+        }
+
         for service in &self.services {
             let subject = format!("`{}` of `{name}`", service.name);
             faults.extend(service.lost.iter().map(|copy| format!("{copy} of {subject} is missing or damaged")));
@@ -68,43 +75,50 @@ impl ApplicationOutcome {
                 faults.push(format!("{subject} has no backup"));
             }
         }
+
         faults
     }
 }
 
 impl OpenedBackup<'_> {
-    /// Reads the newest copy of each service, and older ones if that is lost.
+    /// Reads the newest copy of each service, and older copies if the newest is lost.
     ///
     /// # Errors
     /// If a bucket cannot be reached.
     pub async fn rehearse(&self) -> io::Result<Vec<ApplicationOutcome>> {
-        let (state, mut outcomes) = (self.backup.state.state(), Vec::new());
-        let mut later = Vec::new();
-        // A restore does without them too if its key may not list the bucket.
+        let state = self.backup.state.state();
+
+        let mut later_backups = Vec::new();
+        // A failed listing is ignored: a restore also does without later backups if its key may not list the bucket.
         if let Some(bucket) = state.buckets().current {
-            let listed = self.store(bucket)?.unknown(&state.cluster_id(), || state.known_objects()).await;
-            later.extend(listed.into_iter().flatten());
+            let listed = self.store(bucket)?.unknown_objects(&state.cluster_id(), || state.known_objects()).await;
+            later_backups.extend(listed.into_iter().flatten());
         }
-        later.retain(|object| object.may_follow(self.backup.created_at()));
+        later_backups.retain(|object| object.may_follow(self.backup.created_at()));
+
+        let mut outcomes = Vec::new();
         for application in state.applications().values().filter(|application| application.serves.is_none()) {
             let mut services = Vec::new();
             for service in &application.services {
-                if ![ATTACHED, PARAMETERS].contains(&service.plugin.as_str()) {
-                    let mut outcome = self.outcome(application, &service.name, &later).await?;
-                    // A running cluster merges the files of an archive, and deletes the parts.
-                    if !outcome.lost.is_empty() {
-                        outcome = self.outcome(application, &service.name, &later).await?;
-                    }
-                    services.push(outcome);
+                if [ATTACHED, PARAMETERS].contains(&service.plugin.as_str()) {
+                    continue;
                 }
+                let mut outcome = self.outcome(application, &service.name, &later_backups).await?;
+                // A running cluster merges the files of an archive and deletes the parts, so a loss is checked twice.
+                if !outcome.lost.is_empty() {
+                    outcome = self.outcome(application, &service.name, &later_backups).await?;
+                }
+                services.push(outcome);
             }
+
             let package = application.current_version().and_then(|version| version.package.as_ref());
             outcomes.push(ApplicationOutcome {
-                name: state.typed(application.id),
+                name: state.application_argument(application.id),
                 has_code: package.is_none_or(|package| !self.backup.missing.contains(&package.digest)),
                 services,
             });
         }
+
         Ok(outcomes)
     }
 
@@ -113,42 +127,47 @@ impl OpenedBackup<'_> {
         &self,
         application: &Application,
         service: &ServiceName,
-        later: &[UnknownBackup],
+        later_backups: &[UnknownBackup],
     ) -> io::Result<Vec<Source>> {
-        let (state, backups) = (self.backup.state.state(), application.backups.get(service));
+        let state = self.backup.state.state();
+        let backups = application.backups.get(service);
+
         let numbers: Vec<u64> = state
             .copies_of(application, service)
             .iter()
             .filter(|copy| copy.is_proven != Some(false))
             .filter_map(|copy| copy.backup)
             .collect();
-        let known = backups.iter().flat_map(|backups| &backups.kept).filter(|backup| numbers.contains(&backup.number));
-        let mut sources = Vec::from_iter(known.map(|backup| Source {
+        let usable_backups =
+            backups.iter().flat_map(|backups| &backups.kept).filter(|backup| numbers.contains(&backup.number));
+        let mut sources = Vec::from_iter(usable_backups.map(|backup| Source {
             name: format!("backup {}", backup.number),
             at: backup.data_time(),
             data: SourceData::Files(vec![backup.clone()]),
         }));
+
         let mut chain = backups.and_then(|backups| backups.archive.chains.last().cloned());
         if let Some((bucket, object)) = index_object(state, &(application.id, service.clone())) {
             chain = read_chains(&self.store(bucket)?, &self.sealer(), &object).await?.pop().or(chain);
         }
-        sources.extend(chain.and_then(|chain| {
-            Some(Source {
-                name: "the archive".to_owned(),
-                at: chain.files.last()?.data_time(),
-                data: SourceData::Files(chain.files),
-            })
-        }));
-        if let ((Some(workspace), Some(name)), Some(bucket)) =
-            (state.scope_names(Scope::Application(application.id)), state.buckets().current)
+        if let Some(chain) = chain
+            && let Some(at) = chain.files.last().map(Backup::data_time)
         {
-            let own = later.iter().filter(|object| object.is_backup_of(workspace.as_str(), name.as_str(), service));
-            sources.extend(own.map(|object| Source {
+            sources.push(Source { name: "the archive".to_owned(), at, data: SourceData::Files(chain.files) });
+        }
+
+        if let (Some(workspace), Some(name)) = state.scope_names(Scope::Application(application.id))
+            && let Some(bucket) = state.buckets().current
+        {
+            let objects =
+                later_backups.iter().filter(|object| object.is_backup_of(workspace.as_str(), name.as_str(), service));
+            sources.extend(objects.map(|object| Source {
                 name: "a later backup".to_owned(),
                 at: object.at,
-                data: SourceData::Later(bucket, object.object.clone()),
+                data: SourceData::Later { bucket, object: object.object.clone() },
             }));
         }
+
         sources.sort_by_key(|source| Reverse(source.at));
         Ok(sources)
     }
@@ -157,7 +176,7 @@ impl OpenedBackup<'_> {
         &self,
         application: &Application,
         service: &ServiceName,
-        later: &[UnknownBackup],
+        later_backups: &[UnknownBackup],
     ) -> io::Result<ServiceOutcome> {
         let mut outcome = ServiceOutcome {
             name: service.clone(),
@@ -166,26 +185,30 @@ impl OpenedBackup<'_> {
             can_have_backups: self.backup.state.state().can_back_up(application.id, service),
             lost: Vec::new(),
         };
-        for source in self.sources(application, service, later).await? {
+
+        for source in self.sources(application, service, later_backups).await? {
             match self.verify(&source.data).await {
                 Ok(()) => {
-                    (outcome.source, outcome.at) = (Some(source.name), Some(source.at));
+                    outcome.source = Some(source.name);
+                    outcome.at = Some(source.at);
                     break;
                 }
                 Err(error) if is_lost(&error) => outcome.lost.push(source.name),
                 Err(error) => return Err(error),
             }
         }
+
         Ok(outcome)
     }
 
     async fn verify(&self, data: &SourceData) -> io::Result<()> {
         let files = match data {
             SourceData::Files(files) => files,
-            SourceData::Later(bucket, object) => {
+            SourceData::Later { bucket, object } => {
                 return self.store(*bucket)?.bytes(object).await?.try_for_each(async |_| Ok(())).await;
             }
         };
+
         let packages = self.backup.state.state().packages();
         for Backup { place, content, .. } in files {
             if let BackupLocation::Bucket { number, key } = place {

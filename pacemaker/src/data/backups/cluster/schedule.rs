@@ -1,7 +1,7 @@
 //! The leader's duty to put backups of the cluster into the bucket.
 //!
 //! ```text
-//! back up the services ─► upload the new packages ─► upload the archive ─► read it all back ─► record ─► delete the old
+//! back up the services ─► upload the new packages ─► upload the archive ─► read it all back ─► record ─► clean up
 //! ```
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,11 +22,11 @@ use super::read::BackupError;
 use super::write::{BackupWriter, Snapshot, head, tail};
 use super::{ApplicationOutcome, AuthorityKey, FORMAT, PACKAGES, archive_object, folder, is_archive, package_object};
 use crate::data::BackupRunner;
-use crate::data::bucket::Store;
+use crate::data::bucket::BucketStore;
 use crate::duties::runner::{AttemptOutcome, Duty};
 use crate::services::Content;
 
-/// The longest wait for the services, because a stuck backup must not prevent the cluster's.
+/// The longest wait for the services, because a stuck backup must not prevent the cluster's backup.
 const SERVICES_TIMEOUT: Duration = Duration::from_secs(3_600);
 /// The age at which a package that no archive needs is deleted. A former leader may still be writing its archive.
 const UNUSED_AGE_MIN: Span = Span::seconds(24 * 3_600);
@@ -53,8 +53,7 @@ impl Duty for ScheduledBackups {
     type Task = ();
 
     fn due(&mut self, state: &State) -> Vec<((), ())> {
-        let is_due = state.is_cluster_backup_due(wall_clock());
-        is_due.then_some(((), ())).into_iter().collect()
+        if state.is_cluster_backup_due(wall_clock()) { vec![((), ())] } else { Vec::new() }
     }
 
     async fn attempt(&self, (): &mut ()) -> AttemptOutcome {
@@ -62,43 +61,51 @@ impl Duty for ScheduledBackups {
             let backups = state.cluster_backups();
             (backups.order, BTreeSet::from_iter(backups.kept.iter().map(|backup| backup.bucket)))
         });
-        // The cluster forgets an old bucket with its last archive.
+        // Open the buckets now, because the cluster forgets an old bucket together with its last archive.
         let stores: Vec<_> = buckets.into_iter().map(|bucket| self.runner.open(bucket)).collect();
+
         self.back_up_services().await;
         let result = self.upload(BackupCheck::Everything).await.map_err(|error| error.to_string());
         match &result {
             Ok(backup) => tracing::info!(object = backup.object, fault = backup.fault, "made a backup of the cluster"),
             Err(error) => tracing::warn!(error, "could not make a backup of the cluster"),
         }
+
         let command = Command::RecordClusterBackup(RecordClusterBackup { order, result });
         if let Err(error) = self.writer.proposer.propose(command).await {
             tracing::warn!(%error, "could not record a backup of the cluster: trying again in a minute");
             return AttemptOutcome::RetryAfter(RETRY_DELAY);
         }
+
         self.runner.clone().sweep().await;
         for store in stores {
             if let Err(error) = async { self.delete_unused_packages(&store?).await }.await {
-                tracing::warn!(%error, "could not delete old packages from a bucket: trying again after the next backup");
+                tracing::warn!(
+                    %error,
+                    "could not delete old packages from a bucket: trying again after the next backup"
+                );
             }
         }
+
         AttemptOutcome::Done
     }
 }
 
 impl ScheduledBackups {
-    /// Backs up the services that need it. The check afterwards reports those that have no backup.
+    /// Backs up the services that are due. The check afterwards reports the services that have no backup.
     async fn back_up_services(&self) {
         let replica = &self.writer.replica;
         let due = replica.read(|state| state.due_before_cluster_backup(replica.now()));
         for application in &due {
             let set = BackUpSet { application: *application, is_for_cluster: true };
-            self.runner.note(Command::BackUpSet(set)).await;
+            self.runner.propose_or_log(Command::BackUpSet(set)).await;
         }
+
         let have_ended = |state: &State| {
-            let mut orders = state.wanted_backups().into_iter();
-            orders
-                .all(|order| order.order.set.is_none_or(|set| !set.is_for_cluster) || !due.contains(&order.application))
-                .then_some(())
+            let is_waiting = state.pending_orders().into_iter().any(|wanted| {
+                wanted.order.set.is_some_and(|set| set.is_for_cluster) && due.contains(&wanted.application)
+            });
+            (!is_waiting).then_some(())
         };
         if tokio::time::timeout(SERVICES_TIMEOUT, replica.wait_for(have_ended)).await.is_err() {
             tracing::warn!("the backups of some services take more than an hour: backing up the cluster without them");
@@ -114,8 +121,12 @@ impl ScheduledBackups {
         });
         let (bucket, cluster, key, shares_packages) =
             target.ok_or_else(|| io::Error::other("the cluster no longer has a bucket for backups"))?;
-        let (store, snapshot) = (self.runner.open(bucket)?, self.writer.snapshot(AuthorityKey::Locked(key)).await?);
-        let (at, object) = (snapshot.index.at, archive_object(&cluster, snapshot.index.at));
+
+        let store = self.runner.open(bucket)?;
+        let snapshot = self.writer.snapshot(AuthorityKey::Locked(key)).await?;
+        let at = snapshot.index.at;
+        let object = archive_object(&cluster, at);
+
         let bytes = match store.list(&folder(&cluster)).await {
             Ok(objects) if shares_packages => {
                 let sizes = objects.into_iter().map(|object| (object.object, object.size)).collect();
@@ -125,6 +136,7 @@ impl ScheduledBackups {
             Ok(_) | Err(_) => self.writer.archive_of(snapshot)?,
         };
         let size = store.write(&object, bytes).await?.size;
+
         let mut backup = match read_archive(&store, &object).await {
             Ok(backup) => backup,
             Err(error) => {
@@ -132,6 +144,7 @@ impl ScheduledBackups {
                 return Err(io::Error::other(format!("it could not be read again: {}", host::error_chain(&error))));
             }
         };
+
         let missing = backup.missing_packages();
         let checked = if shares_packages && check == BackupCheck::Everything {
             self.check(&store, &mut backup).await
@@ -145,12 +158,13 @@ impl ScheduledBackups {
     /// Uploads the packages that are not among the `stored` objects, and returns the archive without them.
     async fn upload_packages(
         &self,
-        store: &Store,
+        store: &BucketStore,
         cluster: &str,
         snapshot: Snapshot,
         stored: &BTreeMap<String, u64>,
     ) -> io::Result<Content> {
         let Snapshot { mut index, state, packages } = snapshot;
+
         let mut missing = BTreeSet::new();
         for (_pin, package) in packages {
             let object = package_object(cluster, &package.digest);
@@ -163,13 +177,15 @@ impl ScheduledBackups {
             }
             index.packages.insert(package.digest);
         }
+
         index.format = FORMAT;
         Ok(head(&index, state)?.chain(tail(&missing)?).boxed())
     }
 
     /// Reads a backup as a restore would, except that it needs no passphrase.
-    async fn check(&self, store: &Store, backup: &mut super::ClusterBackup) -> Result<(), BackupError> {
+    async fn check(&self, store: &BucketStore, backup: &mut super::ClusterBackup) -> Result<(), BackupError> {
         backup.check_signature(&self.writer.authority)?;
+
         let mut opened = OpenedBackup { backup, authority: &self.writer.authority, bucket: None };
         let lost = opened.verify_packages().await?;
         if !lost.is_empty() {
@@ -177,25 +193,36 @@ impl ScheduledBackups {
             store.delete(&lost).await?;
             return Err(io::Error::other(format!("{} of its packages were damaged in the bucket", lost.len())).into());
         }
-        let has_services = self.writer.replica.read(|state| state.cluster_backups().includes_services());
-        let outcomes = if has_services { opened.rehearse().await? } else { Vec::new() };
+
+        let includes_services = self.writer.replica.read(|state| state.cluster_backups().includes_services());
+        let outcomes = if includes_services { opened.rehearse().await? } else { Vec::new() };
         let faults: Vec<String> = outcomes.iter().flat_map(ApplicationOutcome::faults).collect();
-        if faults.is_empty() { Ok(()) } else { Err(io::Error::other(faults.join(", and ")).into()) }
+        if !faults.is_empty() {
+            return Err(io::Error::other(faults.join(", and ")).into());
+        }
+        Ok(())
     }
 
     /// Deletes the packages that no archive in the bucket needs, including archives that this cluster does not know.
-    async fn delete_unused_packages(&self, store: &Store) -> Result<(), BackupError> {
+    async fn delete_unused_packages(&self, store: &BucketStore) -> Result<(), BackupError> {
         let cluster = self.writer.replica.read(State::cluster_id);
         let objects = store.list(&folder(&cluster)).await?;
+
         let is_old = |object: &&UnknownBackup| wall_clock().since(object.at) > UNUSED_AGE_MIN;
-        let old = objects.iter().filter(is_old).map(|object| object.object.clone());
-        let packages = format!("{}/{PACKAGES}", folder(&cluster));
-        let mut unused: BTreeSet<String> = old.filter(|name| name.starts_with(&packages)).collect();
+        let prefix = format!("{}/{PACKAGES}", folder(&cluster));
+        let mut unused: BTreeSet<String> = objects
+            .iter()
+            .filter(is_old)
+            .map(|object| object.object.clone())
+            .filter(|name| name.starts_with(&prefix))
+            .collect();
+
         for archive in objects.iter().filter(|object| is_archive(&object.object)) {
             for digest in packages_of(store, &archive.object).await? {
                 unused.remove(&package_object(&cluster, &digest));
             }
         }
+
         Ok(store.delete(&unused).await?)
     }
 }

@@ -39,18 +39,25 @@ pub(super) struct Snapshot {
 impl BackupWriter {
     /// Copies the state as it is now.
     pub(super) async fn snapshot(&self, key: AuthorityKey) -> io::Result<Snapshot> {
-        let (proposer, store, at) = (self.proposer.clone(), self.packages.store.clone(), wall_clock());
+        let proposer = self.proposer.clone();
+        let store = self.packages.store.clone();
+        let at = wall_clock();
+
         let copying = pacemaker_raft::thread::spawn_blocking(move || {
             let copy = proposer.copy_state();
-            // The cluster may forget a package before its turn comes.
-            let packages = copy.state().packages().iter().map(|(digest, record)| {
-                let (digest, size) = (digest.clone(), record.size);
-                (store.pin(&digest), PackageReference { digest, size })
-            });
-            let packages: Vec<_> = packages.collect();
+            // Pin the packages, because the cluster may forget a package before its turn comes.
+            let packages: Vec<_> = copy
+                .state()
+                .packages()
+                .iter()
+                .map(|(digest, record)| {
+                    (store.pin(digest), PackageReference { digest: digest.clone(), size: record.size })
+                })
+                .collect();
             copy.encode().map(|state| (state, packages))
         });
         let (state, packages) = copying.await.map_err(io::Error::other)??;
+
         let index = BackupIndex {
             format: WHOLE_FORMAT,
             at,
@@ -69,20 +76,24 @@ impl BackupWriter {
 
     pub(super) fn archive_of(&self, snapshot: Snapshot) -> io::Result<Content> {
         let missing: Arc<Mutex<BTreeSet<Digest>>> = Arc::default();
-        let (writer, recorded) = (self.clone(), Arc::clone(&missing));
+        let writer = self.clone();
+        let shared_missing = Arc::clone(&missing);
         let packages = stream::iter(snapshot.packages).then(move |(pin, package)| {
-            let (writer, recorded) = (writer.clone(), Arc::clone(&recorded));
+            let writer = writer.clone();
+            let shared_missing = Arc::clone(&shared_missing);
             async move {
                 let bytes = writer.package_bytes(&package).await;
                 // An open file can be read even if it is deleted.
                 drop(pin);
+
                 if let Some(bytes) = bytes? {
                     return package_file(&package, bytes);
                 }
-                recorded.lock().insert(package.digest);
+                shared_missing.lock().insert(package.digest);
                 Ok(stream::empty().boxed())
             }
         });
+
         let end = stream::once(async move { tail(&missing.lock()) });
         let parts = stream::iter([Ok(head(&snapshot.index, snapshot.state)?)]).chain(packages).chain(end);
         Ok(parts.try_flatten().boxed())
@@ -107,7 +118,7 @@ pub(super) fn head(index: &BackupIndex, state: Bytes) -> io::Result<Content> {
     Ok(index.chain(small_file(STATE, state)?).boxed())
 }
 
-/// The part after them.
+/// The part of an archive after its packages.
 pub(super) fn tail(missing: &BTreeSet<Digest>) -> io::Result<Content> {
     let list = small_file(MISSING, serde_json::to_vec(missing)?.into())?;
     Ok(list.chain(zeros(2 * BLOCK_BYTES)).boxed())
@@ -130,6 +141,7 @@ fn file(name: &str, size: u64, bytes: Content) -> io::Result<Content> {
     header.set_mode(0o600);
     header.set_mtime(wall_clock().0 / 1000);
     header.set_cksum();
+
     let header = stream::iter([Ok(Bytes::copy_from_slice(header.as_bytes()))]);
     let padding = zeros(size.next_multiple_of(BLOCK_BYTES) - size);
     Ok(header.chain(bytes).chain(padding).boxed())

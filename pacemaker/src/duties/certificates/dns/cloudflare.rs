@@ -14,23 +14,30 @@ pub(super) async fn change(zone: &Zone, change: Change, record: &Record) -> io::
     let id = zones[0]["id"]
         .as_str()
         .ok_or_else(|| io::Error::other(format!("the token has no access to a zone `{}`", zone.name)))?;
-    let records = format!("/zones/{id}/dns_records");
-    let query = format!("{records}?type={}&name={}", record.kind(), record.name);
-    let found = call_api(zone, Method::GET, &query, None).await?;
-    // An address next to one behind Cloudflare's proxy must not expose the server.
-    let is_proxied = found[0]["proxied"] == true;
-    let mut found = found.as_array().into_iter().flatten();
-    let existing = found.find(|one| {
-        let content = one["content"].as_str().unwrap_or_default();
+
+    let records_path = format!("/zones/{id}/dns_records");
+    let query = format!("{records_path}?type={}&name={}", record.kind(), record.name);
+    let listed_records = call_api(zone, Method::GET, &query, None).await?;
+    // If the name's other addresses are behind Cloudflare's proxy, a new address must not expose the server.
+    let is_proxied = listed_records[0]["proxied"] == true;
+    let existing = listed_records.as_array().into_iter().flatten().find(|listed| {
+        let content = listed["content"].as_str().unwrap_or_default();
         content.trim_matches('"') == record.value
     });
-    match (change, existing.and_then(|one| one["id"].as_str())) {
+
+    match (change, existing.and_then(|listed| listed["id"].as_str())) {
         (Change::Add, None) => {
-            let new = json!({ "type": record.kind(), "name": record.name, "content": record.content(), "ttl": TTL, "proxied": is_proxied });
-            call_api(zone, Method::POST, &records, Some(new)).await?;
+            let new_record = json!({
+                "type": record.kind(),
+                "name": record.name,
+                "content": record.content(),
+                "ttl": TTL,
+                "proxied": is_proxied,
+            });
+            call_api(zone, Method::POST, &records_path, Some(new_record)).await?;
         }
         (Change::Remove, Some(id)) => {
-            call_api(zone, Method::DELETE, &format!("{records}/{id}"), None).await?;
+            call_api(zone, Method::DELETE, &format!("{records_path}/{id}"), None).await?;
         }
         (Change::Add, Some(_)) | (Change::Remove, None) => {}
     }

@@ -19,25 +19,28 @@ pub(super) async fn change(zone: &Zone, change: Change, record: &Record) -> io::
         Change::Add => "add_records",
         Change::Remove => "remove_records",
     };
-    let relative = record.name.strip_suffix(&format!(".{}", zone.name));
-    let name = relative.unwrap_or(&record.name);
+    let name = record.name.strip_suffix(&format!(".{}", zone.name)).unwrap_or(&record.name);
     let set = format!("/zones/{}/rrsets/{name}/{}", zone.name, record.kind());
+
     // An administrator may have made the same change by hand.
-    let (status, found) = zone.request(Method::GET, zone.url(API, &set), None).await?;
-    let mut values = found["rrset"]["records"].as_array().into_iter().flatten();
+    let (status, response) = zone.request(Method::GET, zone.url(API, &set), None).await?;
     let is_new_set = status == http::StatusCode::NOT_FOUND;
-    if (status.is_success() || is_new_set)
-        && values.any(|one| one["value"] == record.content()) == matches!(change, Change::Add)
-    {
+    let knows_values = status.is_success() || is_new_set;
+    let has_value =
+        response["rrset"]["records"].as_array().into_iter().flatten().any(|listed| listed["value"] == record.content());
+    let wants_value = change == Change::Add;
+    if knows_values && has_value == wants_value {
         return Ok(());
     }
+
     let path = format!("{set}/actions/{verb}");
     let mut body = json!({ "records": [{ "value": record.content() }] });
-    // A TTL that differs from that of existing values is refused.
+    // A TTL that differs from the TTL of existing values is refused.
     if is_new_set {
         body["ttl"] = super::TTL.into();
     }
     let mut action = call_api(zone, Method::POST, &path, Some(body)).await?;
+
     let mut polls = tokio::time::interval(POLL_INTERVAL);
     for _ in 0..POLLS_MAX {
         match action["status"].as_str() {

@@ -40,13 +40,14 @@ pub(super) async fn change(
         Change::Add => append(set, name(&zone.name)?, false, false),
         Change::Remove => delete_by_rdata(set, name(&zone.name)?, false),
     };
+
     let signer = signer(zone, key_id, algorithm)?;
-    let verifier = update.finalize(&signer, wall_clock().0 / 1000);
-    let verifier = verifier.map_err(io::Error::other)?;
+    let verifier = update.finalize(&signer, wall_clock().0 / 1000).map_err(io::Error::other)?;
     let response = exchange(address_of(server).await?, &update).await?;
+
     let message = Message::from_vec(&response).map_err(io::Error::other)?;
     let reason = match message.metadata.response_code {
-        ResponseCode::NoError => match verifier.map(|mut one| one.verify(&response)) {
+        ResponseCode::NoError => match verifier.map(|mut verifier| verifier.verify(&response)) {
             Some(Ok(_)) => return Ok(()),
             Some(Err(_)) | None => "its response is not signed with the key".to_owned(),
         },
@@ -69,7 +70,7 @@ fn signer(zone: &Zone, key_id: &str, algorithm: &str) -> io::Result<TSigner> {
             return Err(io::Error::other(reason));
         }
     };
-    let key = STANDARD.decode(zone.secret.reveal());
-    let key = key.map_err(|_| io::Error::other("the key is not valid base64"))?;
+
+    let key = STANDARD.decode(zone.secret.reveal()).map_err(|_| io::Error::other("the key is not valid base64"))?;
     TSigner::new(key, algorithm, name(key_id)?, FUDGE).map_err(io::Error::other)
 }

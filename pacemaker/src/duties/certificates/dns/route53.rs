@@ -26,10 +26,12 @@ pub(super) async fn change(zone: &Zone, key_id: &str, change: Change, record: &R
         };
         request.send(&zone.client, key_id, &zone.secret).await
     };
+
     let by_name = format!("/hostedzonesbyname?dnsname={}", zone.name);
     let zones = call_api(Method::GET, by_name, String::new()).await?;
     let id = public_zone(&zones, &zone.name)
         .ok_or_else(|| io::Error::other(format!("the account has no public zone `{}`", zone.name)))?;
+
     let record_query = format!("{id}/rrset?maxitems=1&name={}&type={}", record.name.replace('*', "%2A"), record.kind());
     let existing = call_api(Method::GET, record_query, String::new()).await?;
     match change_request(&existing, change, record) {
@@ -38,10 +40,9 @@ pub(super) async fn change(zone: &Zone, key_id: &str, change: Change, record: &R
     }
 }
 
-/// The path of a zone in a list, which continues with other zones, and may have a private one with the same name.
+/// The path of a public zone in a list. The list also has other zones, and may have a private zone with the same name.
 fn public_zone(list: &str, name: &str) -> Option<String> {
-    let mut zones = list.split("<HostedZone>").skip(1);
-    let zone = zones.find(|zone| {
+    let zone = list.split("<HostedZone>").skip(1).find(|zone| {
         let is_private = texts(zone, "PrivateZone").concat().eq_ignore_ascii_case("true");
         texts(zone, "Name") == [format!("{name}.")] && !is_private
     })?;
@@ -53,15 +54,17 @@ fn change_request(list: &str, change: Change, record: &Record) -> Option<String>
     // Responses have an escape code in place of `*`.
     let name = texts(list, "Name").concat().replace("\\052", "*");
     let exists = name == format!("{}.", record.name) && texts(list, "Type") == [record.kind()];
-    let old = if exists { texts(list, "Value") } else { Vec::new() };
-    let ttl = texts(list, "TTL").pop().filter(|_| exists);
+    let old_values = if exists { texts(list, "Value") } else { Vec::new() };
+    let ttl = if exists { texts(list, "TTL").pop() } else { None };
+
     let content = record.content();
-    let (action, values) = match (change, old.contains(&content)) {
+    let (action, values) = match (change, old_values.contains(&content)) {
         (Change::Add, true) | (Change::Remove, false) => return None,
-        (Change::Add, false) => ("UPSERT", [old, vec![content]].concat()),
-        (Change::Remove, true) if old.len() == 1 => ("DELETE", old),
-        (Change::Remove, true) => ("UPSERT", old.into_iter().filter(|one| *one != content).collect()),
+        (Change::Add, false) => ("UPSERT", [old_values, vec![content]].concat()),
+        (Change::Remove, true) if old_values.len() == 1 => ("DELETE", old_values),
+        (Change::Remove, true) => ("UPSERT", old_values.into_iter().filter(|value| *value != content).collect()),
     };
+
     let value = |value| format!("<ResourceRecord><Value>{}</Value></ResourceRecord>", escape(value));
     Some(format!(
         "<ChangeResourceRecordSetsRequest xmlns=\"{API}/doc/{VERSION}/\"><ChangeBatch><Changes><Change>\

@@ -20,20 +20,24 @@ const STARTTLS_PORT: u16 = 587;
 const TLS_PORT: u16 = 465;
 
 pub(super) async fn send(sender: &Sender, to: &str, message: &Notification, id: &str) -> Result<(), String> {
-    let server = sender.replica.read(|state| state.notifications().mail_server.clone());
-    let server = server.ok_or("the cluster has no mail server")?;
+    let server = sender
+        .replica
+        .read(|state| state.notifications().mail_server.clone())
+        .ok_or("the cluster has no mail server")?;
     let (mut transport, from) = check_mail_server(&server)?;
-    let name = sender.replica.read(|state| {
-        let hostname = state.cluster().map(|(_, hostname)| hostname);
+
+    let greeting_name = sender.replica.read(|state| {
+        let hostname = state.cluster().map(|cluster| cluster.hostname);
         // Relays such as Google's refuse a greeting that is not a fully qualified name.
-        let qualified = hostname.filter(|name| name.contains('.') && !name.ends_with(".localhost"));
+        let qualified = hostname.filter(|host| host.contains('.') && !host.ends_with(".localhost"));
         qualified.unwrap_or_else(|| from.email.domain()).to_owned()
     });
-    transport = transport.hello_name(ClientId::Domain(name));
+    transport = transport.hello_name(ClientId::Domain(greeting_name));
     if let Some((user, password)) = &server.login {
         let password = sender.sealer.open(MAIL_PASSWORD, &password.0).map_err(|error| error.to_string())?;
         transport = transport.credentials(Credentials::new(user.clone(), password));
     }
+
     let mail = Message::builder()
         .message_id(Some(format!("<{id}@{}>", from.email.domain())))
         .from(from)
@@ -42,6 +46,7 @@ pub(super) async fn send(sender: &Sender, to: &str, message: &Notification, id: 
         .header(ContentType::TEXT_PLAIN)
         .body(details(message))
         .map_err(|error| error.to_string())?;
+
     let sent = transport.build::<Tokio1Executor>().send(mail).await;
     // Any user can add a channel, and a server's reply may name accounts and internal hosts.
     sent.map(drop).map_err(|error| {
@@ -57,12 +62,15 @@ pub(super) async fn send(sender: &Sender, to: &str, message: &Notification, id: 
 
 /// Checks the settings of a mail server, and returns how to connect to it, and the sender.
 ///
-/// A password is sent only over TLS. A relay that needs none may also work without.
+/// A password is sent only over TLS. A relay that needs no password may also work without TLS.
 pub(crate) fn check_mail_server(server: &MailServer) -> Result<(AsyncSmtpTransportBuilder, Mailbox), String> {
     let invalid = "the URL must be smtp://HOST[:PORT] or smtps://HOST[:PORT], without a name or password";
     let url = Url::parse(&server.url).map_err(|_| invalid)?;
-    let host = url.host_str().filter(|_| url.username().is_empty() && url.password().is_none());
-    let host = host.ok_or(invalid)?.trim_matches(['[', ']']);
+    if !url.username().is_empty() || url.password().is_some() {
+        return Err(invalid.to_owned());
+    }
+    let host = url.host_str().ok_or(invalid)?.trim_matches(['[', ']']);
+
     let parameters = TlsParameters::new(host.to_owned()).map_err(|error| error.to_string())?;
     let (port, tls) = match url.scheme() {
         "smtps" => (TLS_PORT, Tls::Wrapper(parameters)),
@@ -72,6 +80,7 @@ pub(crate) fn check_mail_server(server: &MailServer) -> Result<(AsyncSmtpTranspo
         "smtp" => (STARTTLS_PORT, Tls::Opportunistic(parameters)),
         _ => return Err(invalid.to_owned()),
     };
+
     let from = server.from.parse().map_err(|_| "the sender is not an email address")?;
     let transport = AsyncSmtpTransport::<Tokio1Executor>::builder_dangerous(host);
     Ok((transport.port(url.port().unwrap_or(port)).tls(tls), from))

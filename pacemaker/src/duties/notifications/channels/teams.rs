@@ -8,7 +8,10 @@ use super::details;
 
 pub(super) fn request(request: RequestBuilder, _: &Url, message: &Notification) -> RequestBuilder {
     // Unlike a `TextBlock`, a `TextRun` is not Markdown.
-    let block = |text: &str, weight: &str| json!({ "type": "RichTextBlock", "inlines": [{ "type": "TextRun", "text": text, "weight": weight }] });
+    let block = |text: &str, weight: &str| {
+        let run = json!({ "type": "TextRun", "text": text, "weight": weight });
+        json!({ "type": "RichTextBlock", "inlines": [run] })
+    };
     let card = json!({
         "type": "AdaptiveCard",
         "version": "1.2",

@@ -13,6 +13,5 @@ pub(super) fn request(request: RequestBuilder, url: &Url, message: &Notification
 
 /// The chat that the URL's query names.
 pub(super) fn chat(url: &Url) -> Option<String> {
-    let found = url.query_pairs().find(|(name, _)| name == "chat_id");
-    found.map(|(_, chat)| chat.into_owned())
+    url.query_pairs().find(|(name, _)| name == "chat_id").map(|(_, chat)| chat.into_owned())
 }

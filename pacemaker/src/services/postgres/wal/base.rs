@@ -25,17 +25,18 @@ WITH RECURSIVE files (path, size, isdir) AS (
 SELECT path, CASE WHEN isdir THEN 0 ELSE size END FROM files WHERE path <> ''";
 
 impl WalReader {
-    /// A base backup in the format of the archive. When all of it was read, the receiver gets the state that it ends
-    /// with. If the session ends earlier, the server cancels the backup.
+    /// A base backup in the format of the archive. When the whole backup was read, the receiver gets the state that it
+    /// ends with. If the session ends earlier, the server cancels the backup.
     pub(crate) async fn base(&self) -> io::Result<(Content, oneshot::Receiver<LogState>)> {
-        let (start, stop) = match self.major {
+        let (start_call, stop_call) = match self.major {
             ..15 => ("pg_start_backup('paasmaker', true, false)", "pg_stop_backup(false, false)"),
             _ => ("pg_backup_start('paasmaker', true)", "pg_backup_stop(false)"),
         };
-        let start = format!("SELECT ({start} - '0/0')::bigint");
-        let start = number(&self.row(&start).await?, 0) / self.segment_bytes * self.segment_bytes;
-        let files = query(&self.client, FILES, &[]).await?.into_iter();
-        let parts = files.flat_map(|file| parts(file.get(0), number(&file, 1)));
+        let start_query = format!("SELECT ({start_call} - '0/0')::bigint");
+        let start = number(&self.row(&start_query).await?, 0) / self.segment_bytes * self.segment_bytes;
+
+        let parts =
+            query(&self.client, FILES, &[]).await?.into_iter().flat_map(|file| parts(file.get(0), number(&file, 1)));
         let reader = self.clone();
         let files = stream::iter(parts).map(move |part| {
             let reader = reader.clone();
@@ -43,15 +44,19 @@ impl WalReader {
                 if part.size == 0 {
                     return encode(part, &[]);
                 }
-                // If the file has become shorter or is gone, the log says so too.
-                let bytes = reader.read(&part).await?;
-                bytes.map_or_else(|| Ok(bytes::Bytes::new()), |bytes| encode(part, &bytes))
+                // If the file has become shorter or is gone, the log records that too.
+                match reader.read(&part).await? {
+                    Some(bytes) => encode(part, &bytes),
+                    None => Ok(bytes::Bytes::new()),
+                }
             }
         });
-        let (reader, (sender, receiver)) = (self.clone(), oneshot::channel());
+
+        let reader = self.clone();
+        let (sender, receiver) = oneshot::channel();
         let end = stream::once(async move {
-            let label = reader.row(&format!("SELECT labelfile FROM {stop}")).await?;
-            let label: String = label.get(0);
+            let row = reader.row(&format!("SELECT labelfile FROM {stop_call}")).await?;
+            let label: String = row.get(0);
             let part = FilePart { path: "backup_label".to_owned(), size: label.len() as u64, offset: 0, length: 0 };
             let label = stream::iter([encode(part, label.as_bytes())]);
             let state = reader.commit_marker().await?;
@@ -59,18 +64,14 @@ impl WalReader {
             sender.send(state).unwrap_or_default();
             Ok::<_, io::Error>(label.chain(reader.log(start..state.position)))
         });
-        let files = files.buffered(PARTS_IN_FLIGHT);
-        Ok((files.chain(end.try_flatten()).boxed(), receiver))
+
+        Ok((files.buffered(PARTS_IN_FLIGHT).chain(end.try_flatten()).boxed(), receiver))
     }
 }
 
-/// The parts of a file. An empty file or a directory has one too.
+/// The parts of a file. An empty file or a directory has one part too.
 fn parts(path: String, size: u64) -> Vec<FilePart> {
-    let parts = ranges(0..size.max(1)).map(move |range| FilePart {
-        path: path.clone(),
-        size,
-        offset: range.start,
-        length: range.end - range.start,
-    });
-    parts.collect()
+    ranges(0..size.max(1))
+        .map(move |range| FilePart { path: path.clone(), size, offset: range.start, length: range.end - range.start })
+        .collect()
 }

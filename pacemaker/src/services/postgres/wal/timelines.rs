@@ -1,7 +1,7 @@
 //! Continues an archive on a standby that has become the primary.
 //!
-//! Its log goes on at the same position, in a new timeline. That timeline has its own copy of the segment in which it
-//! began, and a history file without which a recovery would not follow it.
+//! The standby's log continues at the same position, in a new timeline. That timeline has its own copy of the segment
+//! in which it began, and a history file without which a recovery would not follow it.
 
 use common::wal_archive::{FilePart, position};
 use futures_util::{StreamExt as _, stream};
@@ -10,13 +10,13 @@ use super::{WalReader, encode};
 use crate::services::Content;
 
 impl WalReader {
-    /// The position at which this server left another lineage; none if it does not descend from that.
+    /// The position at which this server left another lineage; none if it does not descend from that lineage.
     pub(crate) fn fork_from(&self, lineage: &str) -> Option<u64> {
         let (system, _) = self.lineage.split_once('/')?;
         self.forks().find_map(|(timeline, end)| (lineage == format!("{system}/{timeline}")).then_some(end))
     }
 
-    /// What an archive that ends at this position in an earlier timeline needs to continue in this one.
+    /// What an archive that ends at this position in an earlier timeline needs to continue in this timeline.
     pub(crate) fn timeline_switch(&self, position: u64) -> Content {
         let history = FilePart {
             path: format!("pg_wal/{}.history", self.timeline),
@@ -30,8 +30,8 @@ impl WalReader {
 
     /// The timeline whose file a recovery reads for a position: the newest that had begun by the end of its segment.
     pub(super) fn timeline_at(&self, position: u64) -> String {
-        let earlier = self.forks().find(|(_, end)| position / self.segment_bytes < end / self.segment_bytes);
-        earlier.map_or_else(|| self.timeline.clone(), |(timeline, _)| timeline)
+        let earlier_fork = self.forks().find(|(_, end)| position / self.segment_bytes < end / self.segment_bytes);
+        earlier_fork.map_or_else(|| self.timeline.clone(), |(timeline, _)| timeline)
     }
 
     /// The earlier timelines with their ends, oldest first.

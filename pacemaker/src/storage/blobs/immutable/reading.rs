@@ -48,6 +48,7 @@ impl Store {
             self.discard_damaged(digest).await?;
             return Ok(None);
         }
+
         file.seek(io::SeekFrom::Start(offset)).await?;
         let reader = VerifyingReader {
             store: self.clone(),
@@ -74,11 +75,13 @@ impl Store {
         let Ok(Some(mut bytes)) = self.read(digest, size, 0).await else {
             return false;
         };
+
         while let Some(chunk) = bytes.next().await {
             if let Err(error) = chunk {
-                // A file that cannot be read is as useless as a damaged one, but has not been deleted yet.
+                // A file that cannot be read is as useless as a damaged file, but has not been deleted yet.
                 if error.kind() != io::ErrorKind::InvalidData {
                     tracing::error!(%digest, %error, "could not read a file on the disk");
+                    // The file is not intact, whether or not it can be deleted.
                     self.discard_damaged(digest).await.unwrap_or_default();
                 }
                 return false;
@@ -87,22 +90,24 @@ impl Store {
                 host::delay(delay).await;
             }
         }
+
         true
     }
 
     /// Reads all files slowly, again and again, to find damage before they are needed.
     pub(in crate::storage::blobs) async fn scrub(&self) {
         loop {
-            let next = Instant::now() + PASS_INTERVAL;
+            let next_pass = Instant::now() + PASS_INTERVAL;
             for digest in self.stored() {
                 self.is_intact(&digest, CHUNK_INTERVAL).await;
             }
-            tokio::time::sleep_until(next).await;
+            tokio::time::sleep_until(next_pass).await;
         }
     }
 
     async fn discard_damaged(&self, digest: &Digest) -> io::Result<()> {
-        let (store, digest) = (self.clone(), digest.clone());
+        let store = self.clone();
+        let digest = digest.clone();
         blocking(move || {
             store.remove_damaged(&digest);
             Ok(())
@@ -120,13 +125,15 @@ impl VerifyingReader {
         if let Some(hasher) = &mut self.hasher {
             hasher.update(&chunk);
         }
+
         let is_truncated = chunk.is_empty() && self.remaining > 0;
-        let hasher = self.hasher.take_if(|_| self.remaining == 0);
-        if is_truncated || hasher.is_some_and(|hasher| hasher.finish() != self.digest) {
+        let final_hasher = if self.remaining == 0 { self.hasher.take() } else { None };
+        if is_truncated || final_hasher.is_some_and(|hasher| hasher.finish() != self.digest) {
             self.store.discard_damaged(&self.digest).await?;
             let reason = format!("the {} is damaged", self.store.kind().name);
             return Err(io::Error::new(io::ErrorKind::InvalidData, reason));
         }
+
         Ok((!chunk.is_empty()).then(|| (chunk.freeze(), self)))
     }
 }

@@ -22,7 +22,7 @@ async fn upload_in_parts_becomes_one_package() {
 
     store.make_durable(&digest).await.unwrap();
     assert_eq!(store.size(&digest).await.unwrap(), Some(12));
-    assert_eq!(put(&store, &digest, 0, 12, &[b"hello, world"]).await.unwrap(), UploadProgress::Already);
+    assert_eq!(put(&store, &digest, 0, 12, &[b"hello, world"]).await.unwrap(), UploadProgress::AlreadyStored);
     assert_eq!(names(&directory, PARTIAL), Vec::<String>::new());
     assert!(store.contains(&digest));
 }
@@ -63,6 +63,7 @@ async fn abandoned_uploads_and_unreferenced_packages_expire() {
     let leftover = directory.path().join("packages/partial/abc.removed");
     fs::write(&leftover, "of an earlier release").unwrap();
     age(&leftover, PARTIAL_MAX_AGE);
+
     let contents = ["named", "recent", "counted on", "needless"];
     let [referenced, recent, pinned, unused] = contents.map(|name| Digest::of(name.as_bytes()));
     for (digest, content) in [&referenced, &recent, &pinned, &unused].into_iter().zip(contents) {
@@ -80,6 +81,7 @@ async fn abandoned_uploads_and_unreferenced_packages_expire() {
     let retained = BTreeSet::from([referenced.clone(), recent.clone(), pinned]);
     assert_eq!(store.stored(), retained);
     assert_eq!(store.size(&unused).await.unwrap(), None);
+
     drop(guard);
     store.collect(|digest| *digest == referenced).unwrap();
     assert_eq!(store.stored(), BTreeSet::from([referenced, recent]));
@@ -91,10 +93,10 @@ async fn corrupt_package_fails_before_the_end_of_the_read_and_is_deleted() {
     let content = vec![7; 3 * READ_BYTES];
     let digest = Digest::of(&content);
     let size = content.len() as u64;
-    for (at, is_read) in [(0, true), (size - 1, true), (READ_BYTES as u64, false)] {
+    for (position, is_read) in [(0, true), (size - 1, true), (READ_BYTES as u64, false)] {
         let body = stream::iter([Ok::<_, Infallible>(Bytes::from(content.clone()))]);
         store.receive(&digest, 0, size, body).await.unwrap();
-        flip_a_bit(&store.final_path(&digest), at);
+        flip_a_bit(&store.final_path(&digest), position);
 
         if is_read {
             let bytes = store.read(&digest, size, 0).await.unwrap().unwrap();
@@ -126,7 +128,8 @@ async fn package_that_was_cut_short_is_not_read() {
 #[tokio::test]
 async fn package_deleted_from_the_disk_is_detected_as_missing() {
     let (directory, store) = store();
-    let (missing, present) = (Digest::of(b"gone"), Digest::of(b"there"));
+    let missing = Digest::of(b"gone");
+    let present = Digest::of(b"there");
     put(&store, &missing, 0, 4, &[b"gone"]).await.unwrap();
     put(&store, &present, 0, 5, &[b"there"]).await.unwrap();
     fs::remove_file(store.final_path(&missing)).unwrap();
@@ -134,17 +137,17 @@ async fn package_deleted_from_the_disk_is_detected_as_missing() {
     store.rescan().unwrap();
 
     assert_eq!(store.stored(), BTreeSet::from([present.clone()]));
-    let again = Store::open(store.kind(), directory.path()).unwrap();
-    assert_eq!(again.stored(), BTreeSet::from([present]));
+    let reopened = Store::open(store.kind(), directory.path()).unwrap();
+    assert_eq!(reopened.stored(), BTreeSet::from([present]));
 }
 
-fn flip_a_bit(path: &Path, at: u64) {
+fn flip_a_bit(path: &Path, position: u64) {
     use std::os::unix::fs::FileExt as _;
 
     let file = fs::File::options().read(true).write(true).open(path).unwrap();
     let mut byte = [0];
-    file.read_exact_at(&mut byte, at).unwrap();
-    file.write_all_at(&[byte[0] ^ 1], at).unwrap();
+    file.read_exact_at(&mut byte, position).unwrap();
+    file.write_all_at(&[byte[0] ^ 1], position).unwrap();
 }
 
 /// Sets the age of a file.
@@ -164,9 +167,9 @@ async fn put(
     store.receive(digest, offset, total, stream::iter(chunks)).await
 }
 
-fn names(directory: &TempDir, inner: &str) -> Vec<String> {
-    fs::read_dir(directory.path().join("packages").join(inner))
+fn names(directory: &TempDir, subdirectory: &str) -> Vec<String> {
+    fs::read_dir(directory.path().join("packages").join(subdirectory))
         .unwrap()
-        .map(|item| item.unwrap().file_name().to_string_lossy().into_owned())
+        .map(|entry| entry.unwrap().file_name().to_string_lossy().into_owned())
         .collect()
 }

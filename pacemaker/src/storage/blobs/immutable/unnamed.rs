@@ -30,8 +30,8 @@ struct UnnamedFile {
 }
 
 impl Store {
-    /// Stores a stream of up to `max_bytes` bytes, and returns its digest and length. Before the state names the file, the
-    /// caller must [keep](Store::pin) it.
+    /// Stores a stream of up to `max_bytes` bytes, and returns its digest and length. Before the state names the file,
+    /// the caller must [keep](Store::pin) it.
     pub(crate) async fn receive_unnamed<E: Into<io::Error>>(
         &self,
         max_bytes: u64,
@@ -46,9 +46,12 @@ impl Store {
             }
             unnamed = blocking(move || unnamed.write(&chunk)).await?;
         }
-        let (digest, size) = (std::mem::take(&mut unnamed.hasher).finish(), unnamed.length);
+
+        let digest = std::mem::take(&mut unnamed.hasher).finish();
+        let size = unnamed.length;
         let target = self.partial(&digest);
         blocking(move || -> io::Result<()> { rename(&unnamed.path, target) }).await?;
+
         // The rest is the same as for an upload that has arrived completely.
         self.receive(&digest, size, size, stream::empty::<io::Result<Bytes>>()).await?;
         Ok(PackageReference { digest, size })
@@ -65,10 +68,10 @@ impl UnnamedFile {
     fn write(mut self, chunk: &[u8]) -> Result<Self, ReceiveError> {
         self.length += chunk.len() as u64;
         if self.length > self.checked {
-            let inner = &self.store.inner;
-            disk_space::check(&inner.directory, "backup", SPACE_CHECK_BYTES)?;
+            disk_space::check(&self.store.inner.directory, "backup", SPACE_CHECK_BYTES)?;
             self.checked = self.length + SPACE_CHECK_BYTES;
         }
+
         self.file.write_all(chunk)?;
         self.hasher.update(chunk);
         Ok(self)
@@ -80,7 +83,11 @@ impl Drop for UnnamedFile {
         if let Err(error) = remove_file(&self.path)
             && error.kind() != io::ErrorKind::NotFound
         {
-            tracing::warn!(path = %self.path.display(), %error, "could not delete a part of a backup: it will be deleted after a day");
+            tracing::warn!(
+                path = %self.path.display(),
+                %error,
+                "could not delete a part of a backup: it will be deleted after a day"
+            );
         }
     }
 }

@@ -27,7 +27,7 @@ pub(super) struct Upload {
 }
 
 impl Upload {
-    /// Starts an upload, or continues one.
+    /// Starts an upload, or continues an interrupted upload.
     pub(super) fn begin(
         store: Store,
         incoming: Incoming,
@@ -40,12 +40,13 @@ impl Upload {
         if length != offset {
             return Err(ReceiveError::Offset(length));
         }
+
         let hasher = (length == 0).then(Hasher::default);
         let upload = Self { store, incoming, total, file, length, hasher, _guard: guard };
         let inner = &upload.store.inner;
         let needed = total.saturating_sub(length);
-        let checked = disk_space::check(&inner.directory, inner.kind.name, needed);
-        upload.or_remove(checked.map_err(ReceiveError::from))?;
+        let room = disk_space::check(&inner.directory, inner.kind.name, needed);
+        upload.or_remove(room.map_err(ReceiveError::from))?;
         Ok(upload)
     }
 
@@ -57,12 +58,13 @@ impl Upload {
     /// Appends a piece.
     pub(super) fn write(mut self, chunk: &[u8]) -> Result<Self, ReceiveError> {
         self.length += chunk.len() as u64;
-        let written = if self.length > self.total {
+        let result = if self.length > self.total {
             Err(ReceiveError::TooLong(self.total))
         } else {
             self.file.write_all(chunk).map_err(ReceiveError::from)
         };
-        self.or_remove(written)?;
+        self.or_remove(result)?;
+
         if let Some(hasher) = &mut self.hasher {
             hasher.update(chunk);
         }
@@ -74,38 +76,49 @@ impl Upload {
     /// A file that could not be flushed must be deleted, because the kernel reports this only once. A second flush
     /// would succeed without writing anything, and reads would return what is only in memory.
     pub(super) fn publish(mut self) -> Result<(), ReceiveError> {
-        let hasher = self.hasher.take();
-        let found = hasher.map_or_else(|| hash_of(&mut self.file), Ok)?.finish();
-        let published = if found == self.incoming.digest {
+        let hasher = match self.hasher.take() {
+            Some(hasher) => hasher,
+            None => hash_of(&mut self.file)?,
+        };
+        let digest = hasher.finish();
+
+        let result = if digest == self.incoming.digest {
             self.flush().map_err(|error| match error.into() {
                 ReceiveError::Io(error) => ReceiveError::Unflushed(error),
                 full => full,
             })
         } else {
-            Err(ReceiveError::Mismatch { found })
+            Err(ReceiveError::Mismatch { found: digest })
         };
-        self.or_remove(published)?;
+        self.or_remove(result)?;
+
         self.store.inner.stored.write().insert(self.incoming.digest);
         Ok(())
     }
 
     fn flush(&self) -> io::Result<()> {
         self.file.sync_all()?;
+
         let final_path = self.store.final_path(&self.incoming.digest);
         let shard = final_path.parent().expect("a file is in its shard's directory");
         if !shard.try_exists()? {
             fs::create_dir_all(shard)?;
             sync_directory(&self.store.inner.directory)?;
         }
+
         fs::rename(self.store.partial(&self.incoming.parts), &final_path)?;
         sync_directory(shard).inspect_err(|_| {
             if let Err(error) = disk::remove(&final_path) {
-                tracing::error!(path = %final_path.display(), %error, "could not delete a file that could not be flushed");
+                tracing::error!(
+                    path = %final_path.display(),
+                    %error,
+                    "could not delete a file that could not be flushed"
+                );
             }
         })
     }
 
-    /// Returns a result. After an error that makes it impossible to continue, the file is deleted.
+    /// Passes a result on. After an error that makes it impossible to continue, the file is deleted.
     fn or_remove<T>(&self, result: Result<T, ReceiveError>) -> Result<T, ReceiveError> {
         let is_fatal = result.as_ref().is_err_and(|error| !matches!(error, ReceiveError::Io(_)));
         if is_fatal && let Err(error) = disk::remove(&self.store.partial(&self.incoming.parts)) {

@@ -10,7 +10,7 @@ use http::{HeaderMap, Method, StatusCode};
 use reqwest::{RequestBuilder, Response};
 use tokio::time::Instant;
 
-use super::{CHUNK_MAX_BYTES, JOB_LOG_MAX_BYTES, JobLogs, ShareError};
+use super::{CHUNK_MAX_BYTES, CompleteLogs, JOB_LOG_MAX_BYTES, JobLogs, ShareError};
 use crate::consensus::peer_requests::{FORWARDED, Group, LOG_LENGTH, Peer, job_log_path};
 use crate::storage::blobs::growing::AppendError;
 use crate::storage::blobs::majority::majority;
@@ -45,12 +45,12 @@ pub(crate) struct ForwardOutcome {
 }
 
 impl JobLogs {
-    /// Forwards an append to the leader; none if it does not answer.
+    /// Forwards an append to the leader; none if the leader does not answer.
     pub(crate) async fn forward(&self, leader: &Peer, job: JobId, offset: u64, chunk: Bytes) -> Option<ForwardOutcome> {
         let path = jobs::APPEND_LOG.path_to(&job);
         let peers = &self.inner.peers;
         let request = peers.request(leader, Method::POST, &path).ok()?;
-        let answer = request
+        let response = request
             .query(&[("offset", offset)])
             .header(FORWARDED, "true")
             .timeout(FORWARD_TIMEOUT)
@@ -58,8 +58,10 @@ impl JobLogs {
             .send()
             .await
             .ok()?;
-        let (status, headers) = (answer.status(), answer.headers().clone());
-        let body = answer.bytes().await.ok()?;
+
+        let status = response.status();
+        let headers = response.headers().clone();
+        let body = response.bytes().await.ok()?;
         Some(ForwardOutcome { status, headers, body })
     }
 
@@ -67,22 +69,24 @@ impl JobLogs {
     pub(super) async fn catch_up(&self, job: JobId, group: &Group) -> Result<(), ShareError> {
         let is_complete = {
             let complete = self.inner.complete.lock();
-            complete.0 == group.term && complete.1.contains(&job)
+            complete.term == group.term && complete.jobs.contains(&job)
         };
         if is_complete {
             return Ok(());
         }
+
         let others = group.others();
         let fetches = others.iter().map(|peer| async move {
             let fetched = self.fetch(peer, Extent::AsItIs, job, group.term).await;
             (peer.member, fetched)
         });
         self.by_majority(job, group, fetches).await?;
+
         let mut complete = self.inner.complete.lock();
-        if complete.0 != group.term || complete.1.len() >= COMPLETE_MAX {
-            *complete = (group.term, BTreeSet::new());
+        if complete.term != group.term || complete.jobs.len() >= COMPLETE_MAX {
+            *complete = CompleteLogs { term: group.term, jobs: BTreeSet::new() };
         }
-        complete.1.insert(job);
+        complete.jobs.insert(job);
         Ok(())
     }
 
@@ -94,13 +98,13 @@ impl JobLogs {
             (peer.member, sent)
         });
         let done = self.by_majority(job, group, sends).await?;
-        let late = others.iter().filter(|peer| !done.contains(&peer.member));
-        let late = late.map(|peer| (peer.member, Instant::now()));
+
+        let late = others.iter().filter(|peer| !done.contains(&peer.member)).map(|peer| (peer.member, Instant::now()));
         self.inner.lagging.lock().extend(late);
         Ok(())
     }
 
-    /// The followers, except for those that were late a moment ago if the rest is a majority.
+    /// The followers. Followers that were late a moment ago are left out if the rest is a majority.
     fn responsive_peers(&self, group: &Group) -> Vec<Peer> {
         let mut lagging = self.inner.lagging.lock();
         lagging.retain(|_, since| since.elapsed() < LAGGING_TIME);
@@ -110,14 +114,14 @@ impl JobLogs {
         if late.is_empty() || group.has_majority(&members.collect()) { responsive } else { group.others() }
     }
 
-    /// Waits until a majority has succeeded, and returns its members. Fails if one of them knows a newer leader.
+    /// Waits until a majority has succeeded, and returns its members. Fails if a peer knows a newer leader.
     async fn by_majority(
         &self,
         job: JobId,
         group: &Group,
-        action: impl Iterator<Item = impl Future<Output = (u64, Result<(), ShareError>)>>,
+        requests: impl Iterator<Item = impl Future<Output = (u64, Result<(), ShareError>)>>,
     ) -> Result<BTreeSet<u64>, ShareError> {
-        let (done, failures) = majority(&self.inner.peers, action).await;
+        let (done, failures) = majority(&self.inner.peers, requests).await;
         for error in failures {
             if matches!(error, ShareError::Deposed) {
                 return Err(error);
@@ -132,7 +136,7 @@ impl JobLogs {
         let silent = |_| ShareError::Silent(peer.member);
         for _ in 0..EXCHANGES_MAX {
             let length = self.length(job).await?;
-            let answer = self
+            let response = self
                 .request(peer, Method::GET, job)?
                 .query(&[("after", length)])
                 .query(&[("completed", extent == Extent::Completed)])
@@ -140,8 +144,9 @@ impl JobLogs {
                 .await
                 .and_then(Response::error_for_status)
                 .map_err(silent)?;
-            let peer_length = number(answer.headers(), LOG_LENGTH).unwrap_or(0);
-            let bytes = answer.bytes().await.map_err(silent)?;
+            let peer_length = number(response.headers(), LOG_LENGTH).unwrap_or(0);
+            let bytes = response.bytes().await.map_err(silent)?;
+
             if !bytes.is_empty() {
                 match self.put(job, length, term, bytes).await {
                     // The leader's own piece arrived in the meantime.
@@ -158,20 +163,21 @@ impl JobLogs {
 
     /// Extends a peer's copy to `length`.
     async fn send(&self, peer: &Peer, job: JobId, from: u64, length: u64, term: u64) -> Result<(), ShareError> {
-        let mut at = from;
+        let mut offset = from;
         for _ in 0..EXCHANGES_MAX {
-            let (chunk, _) = self.read(job, at).await.map_err(AppendError::Io)?;
-            let answer = self
+            let chunk = self.read(job, offset).await.map_err(AppendError::Io)?;
+            let response = self
                 .request(peer, Method::POST, job)?
-                .query(&[("offset", at), ("term", term)])
+                .query(&[("offset", offset), ("term", term)])
                 .body(chunk.bytes)
                 .send()
                 .await
                 .map_err(|_| ShareError::Silent(peer.member))?;
-            match (answer.status(), number(answer.headers(), LOG_OFFSET)) {
+
+            match (response.status(), number(response.headers(), LOG_OFFSET)) {
                 (StatusCode::NO_CONTENT, _) if chunk.next >= length => return Ok(()),
-                (StatusCode::NO_CONTENT, _) => at = chunk.next,
-                (StatusCode::CONFLICT, Some(peer_length)) if peer_length < at => at = peer_length,
+                (StatusCode::NO_CONTENT, _) => offset = chunk.next,
+                (StatusCode::CONFLICT, Some(peer_length)) if peer_length < offset => offset = peer_length,
                 (StatusCode::CONFLICT, None) => return Err(ShareError::Deposed),
                 _ => break,
             }
@@ -180,8 +186,8 @@ impl JobLogs {
     }
 
     fn request(&self, peer: &Peer, method: Method, job: JobId) -> Result<RequestBuilder, ShareError> {
-        let request = self.inner.peers.request(peer, method, &job_log_path(job));
-        let request = request.map_err(|_| ShareError::Silent(peer.member))?;
+        let request =
+            self.inner.peers.request(peer, method, &job_log_path(job)).map_err(|_| ShareError::Silent(peer.member))?;
         Ok(request.timeout(CHUNK_TIMEOUT))
     }
 }

@@ -14,16 +14,16 @@ const TIME_LIMIT: Duration = Duration::from_secs(15);
 async fn majority_is_enough_whatever_the_others_do() {
     let (_directory, store) = store();
     let package = put(&store).await;
-    let one = FakePeer::start(PeerBehavior::Well).await;
-    let other = FakePeer::start(PeerBehavior::BreaksOff(1)).await;
+    let healthy = FakePeer::start(PeerBehavior::Well).await;
+    let flaky = FakePeer::start(PeerBehavior::BreaksOff(1)).await;
     let (_listener, unresponsive) = silent_listener().await;
-    let voters = [unresponsive, one.address, unused_address().await, other.address];
+    let voters = [unresponsive, healthy.address, unused_address().await, flaky.address];
     let pushes = Pushes::new(store, group(&voters));
 
     let pushed = timeout(TIME_LIMIT, pushes.to_majority(&package)).await;
 
     pushed.expect("the deaf one is not waited for").unwrap();
-    for peer in [one, other] {
+    for peer in [healthy, flaky] {
         assert_eq!(peer.store.size(&package.digest).await.unwrap(), Some(package.size));
     }
 }
@@ -45,9 +45,9 @@ async fn interrupted_push_to_a_peer_is_resumed() {
 async fn push_without_a_majority_reports_the_number_of_copies() {
     let (_directory, store) = store();
     let package = put(&store).await;
-    let one = FakePeer::start(PeerBehavior::Well).await;
+    let healthy = FakePeer::start(PeerBehavior::Well).await;
     let full = FakePeer::start(PeerBehavior::Full).await;
-    let voters = [one.address, full.address, unused_address().await, unused_address().await];
+    let voters = [healthy.address, full.address, unused_address().await, unused_address().await];
     let pushes = Pushes::new(store.clone(), group(&voters));
 
     let pushed = timeout(TIME_LIMIT, pushes.to_majority(&package)).await.unwrap();

@@ -8,7 +8,7 @@ const LINES: &str = "host: one.test\r\naccept: */*\r\n\r\n";
 
 fn check(line: &[u8], expected: Result<(&str, Option<&[u8]>), Refusal>) {
     let stream = [line, b"\r\n", LINES.as_bytes(), b"next"].concat();
-    let found = match parse(&stream) {
+    let parsed = match parse(&stream) {
         ParseOutcome::Plain(length) => {
             assert_eq!(length, stream.len() - 4);
             Ok((line.escape_ascii().to_string(), None))
@@ -27,8 +27,9 @@ fn check(line: &[u8], expected: Result<(&str, Option<&[u8]>), Refusal>) {
         }
         ParseOutcome::Partial => panic!("{}", line.escape_ascii()),
     };
+
     let expected = expected.map(|(line, target)| (line.to_owned(), target.map(<[u8]>::to_vec)));
-    assert_eq!(found, expected, "{}", line.escape_ascii());
+    assert_eq!(parsed, expected, "{}", line.escape_ascii());
 }
 
 #[test]
@@ -65,16 +66,17 @@ fn ambiguous_framing_is_rejected() {
     let check = |lines: &str, expected: Option<Refusal>| {
         for target in ["/", "/\""] {
             let head = format!("POST {target} HTTP/1.1\r\n{lines}\r\n\r\n");
-            let found = match parse(head.as_bytes()) {
+            let actual = match parse(head.as_bytes()) {
                 ParseOutcome::Other(SubstituteHead { original: Some(OriginalHead::Refused(refusal)), .. }) => {
                     Some(refusal)
                 }
                 ParseOutcome::Plain(_) | ParseOutcome::Other(_) => None,
                 ParseOutcome::Partial => panic!("{head}"),
             };
-            assert_eq!(found, expected, "{head}");
+            assert_eq!(actual, expected, "{head}");
         }
     };
+
     let length = Some(Refusal::BadLength);
     let coding = Some(Refusal::BadTransferCoding);
     check("content-length: 5", None);
@@ -84,6 +86,7 @@ fn ambiguous_framing_is_rejected() {
         check(&format!("content-length: {bad}"), length);
     }
     check("content-length: 5\r\ncontent-length: 05", length);
+
     for bad in ["", "gzip", "gzip, chunked", "chunked, chunked", "xchunked"] {
         check(&format!("transfer-encoding: {bad}"), coding);
     }
@@ -103,6 +106,7 @@ fn partial_head_is_buffered_up_to_the_size_limit() {
     ] {
         assert_eq!(parse(prefix), ParseOutcome::Partial, "{}", prefix.escape_ascii());
     }
+
     let refusal = |bytes: Vec<u8>| match parse(&bytes) {
         ParseOutcome::Other(SubstituteHead { original: Some(OriginalHead::Refused(refusal)), .. }) => refusal,
         other => panic!("{other:?}"),
@@ -136,7 +140,7 @@ proptest! {
         let head = match parse(&stream) {
             ParseOutcome::Partial => return Ok(()),
             ParseOutcome::Plain(length) => stream[..length].to_vec(),
-            ParseOutcome::Other(stand_in) => stand_in.head,
+            ParseOutcome::Other(replacement) => replacement.head,
         };
         let mut lines = [EMPTY_HEADER; 8];
         let mut request = Request::new(&mut lines);

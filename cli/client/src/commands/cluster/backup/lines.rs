@@ -9,7 +9,7 @@ use node::dotenv;
 use crate::commands::login::Secrets;
 use crate::error::{CommandError, CommandResult, code};
 
-/// The most that a file with the lines may have. They take a few hundred bytes, and people add notes.
+/// The size limit of a file with the lines. The lines take a few hundred bytes, and people add notes.
 pub const LINES_MAX_BYTES: u64 = 64 * 1024;
 const NAMES: [&str; 7] = ["BUCKET", "ENDPOINT", "REGION", "ACCESS_KEY", "SECRET_KEY", "CLUSTER", "PASSPHRASE"];
 
@@ -25,7 +25,7 @@ pub struct RestoreLines {
 }
 
 impl RestoreLines {
-    /// Reads the lines as people save them. Asks for the bucket's secret key if it is left out.
+    /// Reads the lines in the forms in which people save them. Asks for the bucket's secret key if it is left out.
     pub fn parse(bytes: &[u8], action: &str) -> CommandResult<Self> {
         let refuse = |reason: String| {
             CommandError::new(
@@ -35,18 +35,22 @@ impl RestoreLines {
             )
             .next("if you have compressed a backup, unpack it first")
         };
+
         let text = common::text::decode(bytes).map_err(|error| refuse(error.to_string()))?;
-        let parsed =
-            dotenv::parse(&without_notes(&text)).map_err(|error| refuse(error.to_string()))?.variables.into_iter();
+        let parsed = dotenv::parse(&without_notes(&text)).map_err(|error| refuse(error.to_string()))?;
         let values: BTreeMap<String, String> =
-            parsed.map(|(name, value)| (name.as_str().to_ascii_uppercase(), value)).collect();
+            parsed.variables.into_iter().map(|(name, value)| (name.as_str().to_ascii_uppercase(), value)).collect();
+
         let optional = |name: &str| values.get(name).filter(|value| !value.is_empty()).cloned();
         let required = |name: &str| optional(name).ok_or_else(|| refuse(format!("`{name}` is missing")));
-        let (url, access_key, cluster) = (required("BUCKET")?, required("ACCESS_KEY")?, required("CLUSTER")?);
+        let url = required("BUCKET")?;
+        let access_key = required("ACCESS_KEY")?;
+        let cluster = required("CLUSTER")?;
         let secret = match optional("SECRET_KEY") {
             Some(secret) => Secret::new(secret),
             None => Secrets::new(action).ask(&format!("Secret key of {access_key}"))?,
         };
+
         Ok(Self {
             bucket: Bucket { url, endpoint: optional("ENDPOINT"), region: optional("REGION"), access_key, secret },
             cluster,
@@ -79,9 +83,10 @@ fn without_notes(text: &str) -> String {
     if dotenv::parse(text).is_ok() {
         return text.to_owned();
     }
+
     let is_setting = |line: &str| {
         let name = line.split_once('=').map_or("", |(name, _)| name.trim().trim_start_matches("export "));
-        NAMES.iter().any(|known| known.eq_ignore_ascii_case(name))
+        NAMES.iter().any(|expected| expected.eq_ignore_ascii_case(name))
     };
     let text = text.replace("\r\n", "\n");
     let lines = text.split(['\n', '\r']).map(|line| if is_setting(line) { line } else { "" });

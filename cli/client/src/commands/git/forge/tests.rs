@@ -21,8 +21,10 @@ async fn changes(forge: Forge, old: Value, status: u16) -> Vec<(String, Value)> 
     let url = format!("http://{}", listener.local_addr().unwrap());
     let client = node::http::builder().no_proxy().build().unwrap();
     let api = ForgeApi { client, forge, url, token: None };
+
     let (sender, mut received) = unbounded_channel();
-    let (sender, old) = (&sender, &old);
+    let sender = &sender;
+    let old = &old;
     let respond = move |request: hyper::Request<Incoming>| async move {
         let line = format!("{} {}", request.method(), request.uri());
         let body = request.into_body().collect().await.unwrap().to_bytes();
@@ -38,12 +40,13 @@ async fn changes(forge: Forge, old: Value, status: u16) -> Vec<(String, Value)> 
         };
         response.body(Full::new(Bytes::from(page.to_string())))
     };
+
     let serve = async {
         while let Ok((stream, _)) = listener.accept().await {
-            let connection = http1::Builder::new().serve_connection(TokioIo::new(stream), service_fn(respond));
-            connection.await.unwrap();
+            http1::Builder::new().serve_connection(TokioIo::new(stream), service_fn(respond)).await.unwrap();
         }
     };
+
     let secret = Secret::new("new".to_owned());
     tokio::select! {
         outcome = api.set_hook(HOOK, Some(&secret)) => assert_eq!(outcome.is_ok(), status == 200),

@@ -1,7 +1,7 @@
 //! Restores the services of a restored cluster, each from the newest data that works.
 //!
-//! The old cluster went on after its backup. So the bucket may have newer backups than the state knows, and may have
-//! lost the ones that it knows.
+//! The old cluster kept running after its backup was made. So the bucket may have backups of services that are newer
+//! than the restored state knows, and may no longer have the backups that the state lists.
 
 use common::api::applications::ServiceView;
 use common::api::buckets::{ADOPT, AdoptRequest, UNKNOWN, UnknownBackup};
@@ -16,7 +16,7 @@ use crate::commands::service::{describe_restore, follow_order, order_restore};
 use crate::connection::{Connection, idempotency_key};
 use crate::error::{CommandError, CommandResult, code};
 use crate::terminal::output::{ago, local};
-use crate::terminal::suggestion::typed_application;
+use crate::terminal::suggestion::application_argument;
 
 /// The restores that are followed at once. The cluster decides how many of them run.
 const CONCURRENCY: usize = 16;
@@ -28,12 +28,17 @@ struct LostService<'a> {
     service: &'a ServiceView,
 }
 
-/// Waits for the restores of an interrupted run. Another order would be refused, or replace their data with older data.
+/// True for a service of the application itself whose data is missing.
+fn is_lost(service: &ServiceView) -> bool {
+    service.of.is_none() && service.missing.is_some()
+}
+
+/// Waits for the restores that an interrupted run has ordered. A second order would be refused, or would replace the
+/// restored data with older data.
 async fn wait_for_earlier_run(connection: &Connection) -> CommandResult {
-    let applications = connection.client.applications(None, None).await;
-    for application in applications.map_err(connection.failed(ACTION))? {
-        let own = application.services.iter().filter(|service| service.of.is_none());
-        for service in own.filter(|service| service.missing.is_some() && service.under_way.is_some()) {
+    let applications = connection.client.applications(None, None).await.map_err(connection.failed(ACTION))?;
+    for application in applications {
+        for service in application.services.iter().filter(|service| is_lost(service) && service.under_way.is_some()) {
             let service = ServiceRef::new(application.id, &service.name);
             wait_until(connection, service, ACTION, |service| service.under_way.is_none()).await?;
         }
@@ -41,8 +46,8 @@ async fn wait_for_earlier_run(connection: &Connection) -> CommandResult {
     Ok(())
 }
 
-/// Restores every service whose data is missing, in a cluster whose backup was `backup_time` then. Returns false if one could
-/// not be restored.
+/// Restores every service whose data is missing, in a cluster whose backup was made at `backup_time`. Returns false if
+/// a service could not be restored.
 pub(super) async fn restore_missing(connection: &Connection, backup_time: Timestamp) -> CommandResult<bool> {
     connection.inform(&format!(
         "The code, settings and secrets are from {} ({}).",
@@ -50,33 +55,26 @@ pub(super) async fn restore_missing(connection: &Connection, backup_time: Timest
         ago(backup_time)
     ));
     wait_for_earlier_run(connection).await?;
+
     let client = &connection.client;
-    let found = tokio::try_join!(client.applications(None, None), client.get(&UNKNOWN, (), &NoQuery {}));
-    let (applications, mut newer) = found.map_err(connection.failed(ACTION))?;
-    newer.unknown.retain(|backup| backup.may_follow(backup_time));
-    for failure in &newer.failures {
+    let (applications, mut newer_backups) =
+        tokio::try_join!(client.applications(None, None), client.get(&UNKNOWN, (), &NoQuery {}))
+            .map_err(connection.failed(ACTION))?;
+    newer_backups.unknown.retain(|backup| backup.may_follow(backup_time));
+    for failure in &newer_backups.failures {
         connection.inform(&format!("notice: {failure}"));
     }
-    let lost = applications.iter().flat_map(|application| {
-        let services = application.services.iter().filter(|service| service.of.is_none() && service.missing.is_some());
-        services.map(move |service| LostService { connection, application, service })
+
+    let lost_services = applications.iter().flat_map(|application| {
+        application.services.iter().filter(|service| is_lost(service)).map(move |service| LostService {
+            connection,
+            application,
+            service,
+        })
     });
-    let restores = stream::iter(lost).map(async |lost| {
-        let restored = lost.restore(&newer.unknown).await?;
-        let (typed, name) = (typed_application(lost.application), &lost.service.name);
-        connection.inform(&match &restored {
-            Some(service) => describe_restore(lost.application, service),
-            None => format!(
-                "could not restore `{name}`: `pm service show {typed} {name}` says what you can do"
-            ),
-        });
-        let data = restored.as_ref().and_then(|service| service.ended.as_ref()?.restored);
-        if let Some(data) = data.filter(|data| data.at > backup_time) {
-            connection.inform(&format!(
-                "notice: `{name}` of `{}` is {} newer than its code and secrets: repeat any deployment or setting from after {}",
-                lost.application.name, data.at.since(backup_time).rounded(), local(backup_time)
-            ));
-        }
+    let restores = stream::iter(lost_services).map(async |lost| {
+        let restored = lost.restore(&newer_backups.unknown).await?;
+        lost.print_result(restored.as_ref(), backup_time);
         Ok::<_, CommandError>(restored.is_some())
     });
     let outcomes: Vec<bool> = restores.buffer_unordered(CONCURRENCY).try_collect().await?;
@@ -84,47 +82,59 @@ pub(super) async fn restore_missing(connection: &Connection, backup_time: Timest
 }
 
 impl LostService<'_> {
-    /// Adopts the newest of the `unknown` backups, and lets the cluster choose. If that fails, tries each backup.
+    /// Adopts the newest of the `unknown` backups, and lets the cluster choose the source. If that source is unusable,
+    /// tries each backup in turn. Returns the restored service, or none if it could not be restored.
     async fn restore(&self, unknown: &[UnknownBackup]) -> CommandResult<Option<ServiceView>> {
-        let (connection, application, name) = (self.connection, self.application, &self.service.name);
+        let connection = self.connection;
+        let application = self.application;
+        let name = &self.service.name;
         let action = format!("restore `{name}` of `{}`", application.name);
+
         let newest = unknown
             .iter()
             .find(|backup| backup.is_backup_of(application.workspace.as_str(), application.name.as_str(), name));
         let adopted = match newest {
             Some(backup) => match self.adopt(backup, &action).await {
-                Err(error) if !is_unusable(&error) => return self.report(Err(error)),
-                outcome => self.report(outcome)?,
+                // The backup may be good, so do not fall back to older data.
+                Err(error) if !is_unusable(&error) => return self.report_failure(Err(error)),
+                outcome => self.report_failure(outcome)?,
             },
             None => None,
         };
+
         let numbers = adopted.as_ref().unwrap_or(self.service).sources().filter_map(|copy| copy.backup);
+        // Without a number, the cluster chooses the source.
         for backup in [None].into_iter().chain(numbers.map(Some)) {
             let request = RestoreRequest { backup, ..RestoreRequest::default() };
             let target = RestoreTarget { application, service: name };
             let outcome = order_restore(connection, target, &request, &action).await;
-            let is_unusable = outcome.as_ref().is_err_and(is_unusable);
-            let restored = self.report(outcome)?;
-            if !is_unusable {
+            let may_try_next = outcome.as_ref().is_err_and(is_unusable);
+            let restored = self.report_failure(outcome)?;
+            if !may_try_next {
                 return Ok(restored);
             }
         }
         Ok(None)
     }
 
+    /// Adds a backup from the bucket to the backups of the service, and returns the service with it.
     async fn adopt(&self, backup: &UnknownBackup, action: &str) -> CommandResult<ServiceView> {
         let request = AdoptRequest {
             application: self.application.id,
             service: self.service.name.clone(),
             object: backup.object.clone(),
         };
-        let accepted = self.connection.client.change(&ADOPT, (), &request, Some(&idempotency_key()?)).await;
-        let accepted = accepted.map_err(self.connection.failed(action))?;
+        let accepted = self
+            .connection
+            .client
+            .change(&ADOPT, (), &request, Some(&idempotency_key()?))
+            .await
+            .map_err(self.connection.failed(action))?;
         follow_order(self.connection, ServiceRef::new(request.application, &request.service), accepted, action).await
     }
 
     /// Prints a failure, so that the next source can be tried. Only Ctrl-C ends the whole restore.
-    fn report(&self, outcome: CommandResult<ServiceView>) -> CommandResult<Option<ServiceView>> {
+    fn report_failure(&self, outcome: CommandResult<ServiceView>) -> CommandResult<Option<ServiceView>> {
         match outcome {
             Err(error) if error.code != code::INTERRUPTED => {
                 self.connection.inform(&format!("notice: could not {}: {}", error.action, error.reason));
@@ -133,9 +143,35 @@ impl LostService<'_> {
             outcome => outcome.map(Some),
         }
     }
+
+    /// Prints how the restore has ended, and a notice if the data is newer than the backup of the cluster.
+    fn print_result(&self, restored: Option<&ServiceView>, backup_time: Timestamp) {
+        let name = &self.service.name;
+        let Some(service) = restored else {
+            let application = application_argument(self.application);
+            self.connection.inform(&format!(
+                "could not restore `{name}`: `pm service show {application} {name}` says what you can do"
+            ));
+            return;
+        };
+        self.connection.inform(&describe_restore(self.application, service));
+
+        if let Some(data) = service.ended.as_ref().and_then(|ended| ended.restored)
+            && data.at > backup_time
+        {
+            self.connection.inform(&format!(
+                "notice: `{name}` of `{}` is {} newer than its code and secrets: \
+                 repeat any deployment or setting from after {}",
+                self.application.name,
+                data.at.since(backup_time).rounded(),
+                local(backup_time)
+            ));
+        }
+    }
 }
 
-/// True if the cluster has tried a source in vain. Only that justifies older data; after other errors, users try again.
+/// True if the cluster has tried a source, and the source did not work. Only that justifies restoring older data. After
+/// any other error, the user runs the command again.
 fn is_unusable(error: &CommandError) -> bool {
     error.code == code::FAILED
 }

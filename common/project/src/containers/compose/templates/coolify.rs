@@ -51,29 +51,31 @@ impl<'a> Address<'a> {
 
 fn format_of(name: &str) -> Option<SecretFormat> {
     let rest = name.strip_prefix("SERVICE_")?;
-    let found = FORMATS.iter().find(|(prefix, _)| rest.starts_with(prefix));
-    found.map(|(_, format)| *format)
+    FORMATS.iter().find(|(prefix, _)| rest.starts_with(prefix)).map(|(_, format)| *format)
 }
 
 /// Reads a compose file that may be one of Coolify's.
 pub(super) fn read(text: &str, source: &Source<'_>, services: &mut [Service], scope: &mut Scope) -> Template {
-    let all = pattern!(r"\bSERVICE_[A-Z0-9]+_\w+").find_iter(text).map(|found| found.as_str());
-    let magic: BTreeSet<&str> = all.collect();
+    let special_names: BTreeSet<&str> =
+        pattern!(r"\bSERVICE_[A-Z0-9]+_\w+").find_iter(text).map(|name| name.as_str()).collect();
     let is_declared = |service: &Service| {
-        let mut variables = service.environment.iter();
-        variables.any(|(name, template)| Address::parse(name).is_some() && template.strip_prefix('$') == Some(name))
+        service
+            .environment
+            .iter()
+            .any(|(name, template)| Address::parse(name).is_some() && template.strip_prefix('$') == Some(name))
     };
     let is_missing = |template: &String| {
         scope.fill(template).missing.iter().any(|name| format_of(name).is_some() || Address::parse(name).is_some())
     };
     let is_template = text.contains("# slogan:")
-        || services.iter().any(|one| is_declared(one) || one.environment.values().any(is_missing));
+        || services.iter().any(|service| is_declared(service) || service.environment.values().any(is_missing));
     if !is_template {
         return Template::default();
     }
+
     let port = pattern!(r"(?m)^# *port: *(\d+)").captures(text);
-    let domains = domains(services, port.and_then(|found| found.get(1)?.as_str().parse().ok()));
-    for name in &magic {
+    let domains = domains(services, port.and_then(|captures| captures.get(1)?.as_str().parse().ok()));
+    for name in &special_names {
         let service = name.strip_prefix("SERVICE_NAME_").and_then(|name| named(services, name));
         if let Some(format) = format_of(name) {
             scope.generated.insert((*name).to_owned(), format);
@@ -83,11 +85,13 @@ pub(super) fn read(text: &str, source: &Source<'_>, services: &mut [Service], sc
             scope.shared.insert((*name).to_owned(), service.name.clone());
         }
     }
+
     for service in services.iter_mut() {
         add_implied(service, scope);
     }
+
     // The first default of a variable is its value everywhere.
-    for template in services.iter().flat_map(|one| one.environment.values()) {
+    for template in services.iter().flat_map(|service| service.environment.values()) {
         if let [Part::Reference { name, modifier }] = parts(template).collect::<Vec<_>>()[..]
             && let Some(default) = modifier.trim_start_matches(':').strip_prefix(['-', '?'])
             && !default.is_empty()
@@ -98,16 +102,18 @@ pub(super) fn read(text: &str, source: &Source<'_>, services: &mut [Service], sc
             scope.shared.insert(name.to_owned(), scope.expand(default));
         }
     }
+
     Template { sites: Some(sites(&domains)).filter(|sites| !sites.is_empty()), ..Template::default() }
 }
 
 /// The service that a part of a variable's name stands for.
 fn named<'a>(services: &'a [Service], name: &str) -> Option<&'a Service> {
     let plain = |text: &str| text.to_ascii_uppercase().replace(['-', '_', '.'], "");
-    services.iter().find(|one| plain(&one.name) == plain(name))
+    services.iter().find(|service| plain(&service.name) == plain(name))
 }
 
-/// The domains that services declare. One that is only used belongs to the service with its name, or to its first user.
+/// The domains that services declare. A domain that is only used belongs to the service with its name, or to its first
+/// user.
 fn domains(services: &[Service], default_port: Option<u16>) -> Vec<Domain> {
     let mut domains = Vec::new();
     let domain = |service: &Service, address: &Address<'_>, path: &str| Domain {
@@ -116,26 +122,35 @@ fn domains(services: &[Service], default_port: Option<u16>) -> Vec<Domain> {
         service: service.name.clone(),
         port: address.port,
     };
+
     for service in services {
         for (name, template) in &service.environment {
             let path = if template.starts_with('/') { template } else { "" };
-            if !path.is_empty() || template.strip_prefix('$') == Some(name) {
-                domains.extend(Address::parse(name).map(|address| domain(service, &address, path)));
+            if path.is_empty() && template.strip_prefix('$') != Some(name) {
+                continue;
+            }
+            if let Some(address) = Address::parse(name) {
+                domains.push(domain(service, &address, path));
             }
         }
     }
+
     for service in services {
         for name in service.environment.values().flat_map(|template| names(template)) {
-            if let Some(address) = Address::parse(&name).filter(|one| owner(&domains, one.host).is_none()) {
+            if let Some(address) = Address::parse(&name)
+                && owner(&domains, address.host).is_none()
+            {
                 let is_first = domains.is_empty();
-                let found = named(services, address.host).or_else(|| is_first.then_some(service));
-                domains.extend(found.map(|service| domain(service, &address, "")));
+                if let Some(service) = named(services, address.host).or_else(|| is_first.then_some(service)) {
+                    domains.push(domain(service, &address, ""));
+                }
             }
         }
     }
+
     // A service has one hostname, on which the port that the header names is the most likely.
-    domains.sort_by_key(|one| (one.port.is_none(), one.port != default_port));
-    if domains.iter().all(|one| one.port.is_none())
+    domains.sort_by_key(|domain| (domain.port.is_none(), domain.port != default_port));
+    if domains.iter().all(|domain| domain.port.is_none())
         && let Some(first) = domains.first_mut()
     {
         first.port = default_port;
@@ -146,17 +161,17 @@ fn domains(services: &[Service], default_port: Option<u16>) -> Vec<Domain> {
 /// Adds the variables that Coolify passes on without an entry, and that scripts of the service read.
 fn add_implied(service: &mut Service, scope: &Scope) {
     let contents = service.items("volumes").filter_map(|(_, node)| node.get("content")?.text());
-    let commands = service.commands().into_iter().map(|one| scope.fill(one).text);
-    let read: Vec<String> = commands
+    let commands = service.commands().into_iter().map(|command| scope.fill(command).text);
+    let used_names: Vec<String> = commands
         .chain(contents.map(str::to_owned))
-        .flat_map(|one| {
-            let found = pattern!(r"\bSERVICE_\w+").find_iter(&one);
-            found.map(|name| name.as_str().to_owned()).collect::<Vec<_>>()
+        .flat_map(|script| {
+            pattern!(r"\bSERVICE_\w+").find_iter(&script).map(|name| name.as_str().to_owned()).collect::<Vec<_>>()
         })
         .collect();
-    for name in read.into_iter().filter(|name| scope.is_set(name)) {
+    for name in used_names.into_iter().filter(|name| scope.is_set(name)) {
         service.environment.entry(name.clone()).or_insert_with(|| format!("${{{name}}}"));
     }
+
     for (name, template) in &mut service.environment {
         if Address::parse(name).is_some() && template.starts_with('/') {
             *template = format!("${{{name}}}{}", template.trim_end_matches('/'));

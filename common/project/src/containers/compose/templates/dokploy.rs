@@ -9,7 +9,7 @@ use super::super::scope::{ENV_FILE, Scope, VALUE_MAX_BYTES, escape, required};
 use super::super::service::Service;
 use super::{Domain, Template, address, owner, sites};
 use crate::pattern::pattern;
-use crate::{Source, Unknown};
+use crate::{DetectionError, Source};
 
 pub(super) const FILE: &str = "template.toml";
 
@@ -22,13 +22,14 @@ pub(super) fn read(
     source: &Source<'_>,
     services: &mut [Service],
     scope: &mut Scope,
-) -> Result<Template, Unknown> {
+) -> Result<Template, DetectionError> {
     let root = DeTable::parse(text).map_err(|error| {
         let before = text.get(..error.span().map_or(0, |span| span.start));
         let line = before.unwrap_or_default().split('\n').count();
-        Unknown(format!("{FILE}:{line}: {}", error.message()))
+        DetectionError(format!("{FILE}:{line}: {}", error.message()))
     })?;
     let root = DeValue::Table(root.into_inner());
+
     let config = get(&root, "config");
     let list = |key| {
         let items = config.and_then(|config| get(config, key)?.as_array());
@@ -42,6 +43,7 @@ pub(super) fn read(
             port: get(domain, "port").and_then(|port| scalar(port)?.parse().ok()),
         })
     });
+
     let mut resolver = Resolver {
         variables: get(&root, "variables").map(pairs).unwrap_or_default().into_iter().collect(),
         resolved: BTreeMap::new(),
@@ -51,16 +53,20 @@ pub(super) fn read(
     };
     let env = config.and_then(|config| get(config, "env")).map(pairs).unwrap_or_default();
     if env.len().max(resolver.variables.len()) > VARIABLES_MAX {
-        return Err(Unknown(format!("{FILE}:1: there are more than {VARIABLES_MAX} variables")));
+        return Err(DetectionError(format!("{FILE}:1: there are more than {VARIABLES_MAX} variables")));
     }
+
     let mut files = BTreeMap::new();
     for mount in list("mounts") {
         let [path, content] = ["filePath", "content"].map(|key| get(mount, key).and_then(scalar));
-        if let Some((path, content)) = path.zip(content) {
+        if let Some(path) = path
+            && let Some(content) = content
+        {
             let path = format!("../files/{}", path.trim_start_matches("./").trim_start_matches('/'));
             files.insert(path, resolver.resolve(&content, "FILE", &escape));
         }
     }
+
     for (name, value) in &env {
         resolver.add_variable(name, value);
     }
@@ -68,6 +74,7 @@ pub(super) fn read(
     for service in services {
         add_env_file(service, &env, scope);
     }
+
     Ok(Template { sites: Some(sites), files, has_env_file: true })
 }
 
@@ -77,7 +84,11 @@ fn add_env_file(service: &mut Service, env: &[(String, String)], scope: &Scope) 
         .items("env_file")
         .filter_map(|(layer, node)| layer.path(node.get("path").unwrap_or(node).text()?))
         .any(|path| path == ENV_FILE);
-    for (name, _) in env.iter().filter(|_| has_file) {
+    if !has_file {
+        return;
+    }
+
+    for (name, _) in env {
         let value = if pattern!(r"^[A-Za-z_]\w*$").is_match(name) {
             format!("${{{name}}}")
         } else {
@@ -115,14 +126,19 @@ impl Resolver<'_> {
 
     /// Replaces variables and helpers. `owner` names the secrets of helpers, and `literal` converts the other text.
     fn resolve(&mut self, text: &str, owner: &str, literal: &dyn Fn(&str) -> String) -> String {
-        let (mut result, mut end) = (String::new(), 0);
-        for found in pattern!(r"(?:https?://)?\$\{([^${}]+)\}").captures_iter(text) {
-            let (Some(whole), Some(name)) = (found.get(0), found.get(1)) else {
+        let mut result = String::new();
+        let mut end = 0;
+        for captures in pattern!(r"(?:https?://)?\$\{([^${}]+)\}").captures_iter(text) {
+            let (Some(whole), Some(name)) = (captures.get(0), captures.get(1)) else {
                 continue;
             };
-            let Some(value) = self.value(name.as_str(), owner).filter(|_| result.len() < VALUE_MAX_BYTES) else {
+            let Some(value) = self.value(name.as_str(), owner) else {
                 continue;
             };
+            if result.len() >= VALUE_MAX_BYTES {
+                continue;
+            }
+
             let scheme = whole.as_str().split('$').next().unwrap_or_default();
             result.push_str(&literal(text.get(end..whole.start()).unwrap_or_default()));
             // The cluster knows the scheme and the port of its addresses.
@@ -135,21 +151,23 @@ impl Resolver<'_> {
             }
             end = whole.end();
         }
+
         result + &literal(text.get(end..).unwrap_or_default())
     }
 
     /// The template for a variable or a helper; none for other names.
     fn value(&mut self, name: &str, owner_name: &str) -> Option<String> {
-        if let Some(known) = self.resolved.get(name) {
-            return Some(known.clone());
+        if let Some(value) = self.resolved.get(name) {
+            return Some(value.clone());
         }
-        // Taking it out ends a cycle, and lets a variable have the name of its helper.
+
+        // Removing the variable ends a cycle, and lets a variable have the name of its helper.
         if let Some(text) = self.variables.remove(name) {
             let domain = owner(&self.domains, &format!("${{{name}}}"));
             let value = match domain {
                 Some(_) => address(domain, "hostname", self.source),
                 None => {
-                    // Compose replaces these once the value is in `.env`.
+                    // Compose replaces references with defaults once the value is in `.env`.
                     let text = pattern!(r"\$\{[A-Z0-9_]+:-([^${}]*)\}").replace_all(&text, "$1");
                     self.resolve(&text, name, &escape)
                 }
@@ -157,6 +175,7 @@ impl Resolver<'_> {
             self.resolved.insert(name.to_owned(), value.clone());
             return Some(value);
         }
+
         let (helper, argument) = name.split_once(':').unwrap_or((name, ""));
         let length = |default: usize| argument.parse().unwrap_or(default).clamp(1, 1024);
         let format = match helper {
@@ -170,14 +189,17 @@ impl Resolver<'_> {
             "jwt" if argument.is_empty() || argument.parse::<usize>().is_ok() => {
                 Some(SecretFormat::Hex(length(256).saturating_mul(2).min(1024)))
             }
-            // The user must answer for these.
+            // The user must supply the values of these helpers.
             "jwt" | "randomPort" | "timestamp" | "timestamps" | "timestampms" => None,
             _ => return None,
         };
-        let base = owner_name.to_ascii_uppercase().replace(|one: char| !one.is_ascii_alphanumeric(), "_");
-        let mut names = std::iter::successors(Some(format!("TEMPLATE_{base}")), |name| Some(format!("{name}_")));
-        let setting = names.find(|name| !self.scope.generated.contains_key(name))?;
-        self.scope.generated.extend(format.map(|format| (setting.clone(), format)));
+
+        let base = owner_name.to_ascii_uppercase().replace(|character: char| !character.is_ascii_alphanumeric(), "_");
+        let setting = std::iter::successors(Some(format!("TEMPLATE_{base}")), |name| Some(format!("{name}_")))
+            .find(|name| !self.scope.generated.contains_key(name))?;
+        if let Some(format) = format {
+            self.scope.generated.insert(setting.clone(), format);
+        }
         Some(required(&setting))
     }
 }
@@ -187,8 +209,8 @@ fn get<'a, 'b>(table: &'a DeValue<'b>, key: &str) -> Option<&'a DeValue<'b>> {
 }
 
 fn scalar(value: &DeValue<'_>) -> Option<String> {
-    let number = || value.as_integer().map(|one| one.as_str().to_owned());
-    let float = || value.as_float().map(|one| one.as_str().to_owned());
+    let number = || value.as_integer().map(|integer| integer.as_str().to_owned());
+    let float = || value.as_float().map(|decimal| decimal.as_str().to_owned());
     let text = value.as_str().map(str::to_owned);
     text.or_else(number).or_else(float).or_else(|| Some(value.as_bool()?.to_string()))
 }

@@ -24,13 +24,13 @@ const ALTERNATIVES: &str =
 /// Flags that cannot be rewritten, and the minor version of buildah that first supports each.
 const NEWER_FLAGS: [(&str, u32); 4] = [("--network", 30), ("--checksum", 33), ("--exclude", 38), ("--parents", 40)];
 
-/// The same for `RUN --mount=type=secret,env=NAME`.
+/// The minor version of buildah that first supports `RUN --mount=type=secret,env=NAME`.
 const SECRET_VARIABLES_VERSION: u32 = 44;
 
-/// The same for changes that `RUN` makes to a volume.
+/// The minor version of buildah that first keeps the changes that `RUN` makes to a volume.
 const VOLUME_CHANGES_VERSION: u32 = 37;
 
-/// The version of buildah in Debian 12. It lacks more, which came in versions that are not known here.
+/// The version of buildah in Debian 12. It lacks further features, whose first versions are not known here.
 const OLDEST_VERSION: u32 = 28;
 
 /// The entry for the working directory among the variables. No variable has this name.
@@ -69,10 +69,10 @@ pub(super) struct Rewritten {
 #[derive(Debug, Default)]
 struct Stage {
     variables: Variables,
-    /// Its base image, if the variables of that are unknown.
+    /// The stage's base image, if that image's variables are unknown.
     unknown_image: Option<String>,
-    /// True once it has used a variable that the Dockerfile does not set.
-    has_missed: bool,
+    /// True once the stage has used a variable that the Dockerfile does not set.
+    has_unknown_variable: bool,
     /// True if a here-document may depend on such a variable.
     needs_image: bool,
     /// True if a variable has a pattern, so that its value is not known here.
@@ -92,7 +92,7 @@ struct Rewriter<'a> {
     output: Rewritten,
     /// The finished stages. The first has the arguments before any `FROM`.
     earlier: Vec<Stage>,
-    /// Their indexes, by name and by number.
+    /// The indexes of the stages, by name and by number.
     indexes: BTreeMap<String, usize>,
     stage: Stage,
     expanded_bytes: usize,
@@ -108,41 +108,52 @@ pub(super) fn rewrite(file: &str, inputs: &BuildInputs) -> Result<Rewritten, Ref
         stage: Stage::default(),
         expanded_bytes: 0,
     };
-    let (architecture, platform) = (&inputs.architecture, format!("linux/{}", inputs.architecture));
+
+    let architecture = &inputs.architecture;
+    let platform = format!("linux/{}", inputs.architecture);
     for (name, value) in [("OS", "linux"), ("ARCH", architecture), ("PLATFORM", &platform)] {
         let pairs = ["TARGET", "BUILD"].map(|side| (format!("{side}{name}"), value.to_owned()));
         rewriter.stage.variables.extend(pairs);
     }
+
     for instruction in parse(file) {
         rewriter.add(&instruction)?;
     }
-    let (mut stages, mut output) = (rewriter.earlier, rewriter.output);
+
+    let mut stages = rewriter.earlier;
+    let mut output = rewriter.output;
     let target = rewriter.indexes.get(&inputs.target.to_lowercase());
-    let mut needed = vec![target.copied().unwrap_or(stages.len())];
+    let mut needed_stages = vec![target.copied().unwrap_or(stages.len())];
     stages.push(rewriter.stage);
-    while let Some(stage) = needed.pop().map(|index| std::mem::take(&mut stages[index])) {
+
+    while let Some(stage) = needed_stages.pop().map(|index| std::mem::take(&mut stages[index])) {
         if let Some(refusal) = stage.refusal {
             return Err(refusal);
         }
-        output.needed_images.extend(stage.unknown_image.filter(|_| stage.needs_image));
-        needed.extend(stage.uses);
+        if stage.needs_image {
+            output.needed_images.extend(stage.unknown_image);
+        }
+        needed_stages.extend(stage.uses);
     }
     Ok(output)
 }
 
 impl Rewriter<'_> {
     fn add(&mut self, instruction: &Instruction) -> Result<(), Refusal> {
-        let (name, arguments, line) = (instruction.name.as_str(), &instruction.arguments, instruction.line);
+        let name = instruction.name.as_str();
+        let arguments = &instruction.arguments;
+        let line = instruction.line;
         let refusal = |reason| Refusal { line, reason };
-        if let Some(open) = instruction.documents.iter().find(|one| one.text.is_none()) {
-            let reason = format!("the here-document has no closing line `{}`", open.delimiter);
+        if let Some(unclosed) = instruction.documents.iter().find(|document| document.text.is_none()) {
+            let reason = format!("the here-document has no closing line `{}`", unclosed.delimiter);
             return Err(refusal(reason));
         }
+
         self.refuse_wrong_results(instruction);
-        let mut resolved = None;
+        let mut resolved_arguments = None;
         match name {
             _ if !instruction.prefix.is_empty() => {}
-            "FROM" => resolved = self.begin_stage(arguments),
+            "FROM" => resolved_arguments = self.begin_stage(arguments),
             "ARG" | "ENV" => {
                 if has_pattern(&template(arguments, QUOTES)) {
                     self.stage.has_pattern = true;
@@ -158,20 +169,23 @@ impl Rewriter<'_> {
             }
             _ => {}
         }
+
         let flags = self.kept_flags(instruction);
-        let arguments = resolved.as_deref().unwrap_or(arguments);
+        let arguments = resolved_arguments.as_deref().unwrap_or(arguments);
         let lines = match name {
             _ if instruction.documents.is_empty() => vec![format!("{name}{flags} {arguments}")],
             "RUN" => vec![format!("RUN{flags} {}", self.run(instruction))],
             _ => self.copy(instruction, &flags),
         };
+
         self.output.text.push_str(&instruction.comments);
-        if resolved.is_none() && instruction.documents.is_empty() && words(&flags).eq(&instruction.flags) {
+        if resolved_arguments.is_none() && instruction.documents.is_empty() && words(&flags).eq(&instruction.flags) {
             self.output.text.push_str(&instruction.original);
         } else {
             let lines = lines.iter().flat_map(|line| [instruction.prefix, line, "\n"]);
             self.output.text.extend(lines);
         }
+
         if self.expanded_bytes > EXPANDED_MAX_BYTES {
             let limit = common::size::ByteSize(EXPANDED_MAX_BYTES as u64);
             return Err(refusal(format!("the variables expand to more than {limit}")));
@@ -181,20 +195,25 @@ impl Rewriter<'_> {
 
     /// Refuses what buildah would build without an error, but not as Docker does.
     fn refuse_wrong_results(&mut self, instruction: &Instruction) {
-        let (stage, name) = (&mut self.stage, instruction.name.as_str());
+        let stage = &mut self.stage;
+        let name = instruction.name.as_str();
         // We expand the here-documents of COPY ourselves.
         let scripts = if name == "RUN" { &instruction.documents[..] } else { &[] };
         let documents = scripts.iter().filter_map(|document| document.text.as_deref());
         let text = documents.fold(instruction.arguments.clone(), |text, document| text + "\n" + document);
+
         let mut paths = text
-            .split(|sign: char| sign.is_whitespace() || "[]\"',;>".contains(sign))
+            .split(|character: char| character.is_whitespace() || "[]\"',;>".contains(character))
             .filter(|word| word.starts_with('/'));
         let mut variables = text.split('$').skip(1).filter_map(|rest| {
-            rest.trim_start_matches('{').split(|sign: char| !sign.is_alphanumeric() && sign != '_').next()
+            rest.trim_start_matches('{')
+                .split(|character: char| !character.is_alphanumeric() && character != '_')
+                .next()
         });
         let is_writable = |flag: &String| {
             !flag.contains("type=cache") && flag.split([',', '=']).any(|word| ["rw", "readwrite"].contains(&word))
         };
+
         let fault = match name {
             "VOLUME" => return stage.volumes.extend(paths.map(str::to_owned)),
             "FROM" | "CMD" | "ENTRYPOINT" | "HEALTHCHECK" => return,
@@ -225,25 +244,26 @@ impl Rewriter<'_> {
         }
     }
 
-    /// A path in the working directory; none if that is the one of a base image that is not known yet.
+    /// A path in the working directory; none if that directory comes from a base image that is not known yet.
     fn absolute(&mut self, path: &str) -> Option<String> {
         let directory = self.stage.variables.get(WORKING_DIRECTORY);
         if directory.is_none() && self.stage.unknown_image.is_some() && !path.starts_with('/') {
             return None;
         }
+
         let path = Path::new("/").join(directory.map_or("", String::as_str)).join(path);
         self.expanded_bytes += path.as_os_str().len();
         Some(path.components().collect::<PathBuf>().display().to_string())
     }
 
-    /// The options of a `--mount`. Buildah wants an absolute target, and hangs on locks, which its single step at a time
-    /// does not need.
+    /// The options of a `--mount`. Buildah wants an absolute target. It also hangs on locks, which it does not need,
+    /// because it runs one step at a time.
     fn mount(&mut self, options: &str) -> String {
         let options = options.split(',').map(|option| match option.split_once('=') {
             Some(("sharing", _)) => "sharing=shared".to_owned(),
             Some((key @ ("target" | "dst" | "destination"), path)) if !path.starts_with(['/', '$', '"', '\'']) => {
                 let absolute = self.absolute(path);
-                self.stage.needs_image |= absolute.is_none() || self.stage.has_missed;
+                self.stage.needs_image |= absolute.is_none() || self.stage.has_unknown_variable;
                 format!("{key}={}", absolute.as_deref().unwrap_or(path))
             }
             _ => option.to_owned(),
@@ -255,15 +275,17 @@ impl Rewriter<'_> {
     fn begin_stage(&mut self, arguments: &str) -> Option<String> {
         self.earlier.push(std::mem::take(&mut self.stage));
         let mut words = words(arguments);
-        let written = words.next().unwrap_or_default();
-        let (base, mut resolved) = (self.with_global_arguments(written), None);
+        let written_base = words.next().unwrap_or_default();
+        let base = self.with_global_arguments(written_base);
+
+        let mut resolved_arguments = None;
         if let Some(&index) = self.indexes.get(&base.to_lowercase()) {
-            resolved = written.contains('$').then(|| arguments.replacen(written, &base, 1));
+            resolved_arguments = written_base.contains('$').then(|| arguments.replacen(written_base, &base, 1));
             let parent = &self.earlier[index];
             self.stage = Stage {
                 variables: parent.variables.clone(),
                 unknown_image: parent.unknown_image.clone(),
-                has_missed: parent.has_missed,
+                has_unknown_variable: parent.has_unknown_variable,
                 has_pattern: parent.has_pattern,
                 uses: vec![index],
                 lost_arguments: &parent.arguments | &parent.lost_arguments,
@@ -275,12 +297,13 @@ impl Rewriter<'_> {
         } else if base != "scratch" {
             self.stage.unknown_image = Some(base);
         }
+
         let sizes = self.stage.variables.iter().map(|(name, value)| name.len() + value.len() + VARIABLE_BYTES);
         self.expanded_bytes += sizes.sum::<usize>();
         let index = self.earlier.len();
         let names = words.nth(1).map(str::to_lowercase).into_iter().chain([(index - 1).to_string()]);
         self.indexes.extend(names.map(|name| (name, index)));
-        resolved
+        resolved_arguments
     }
 
     fn with_global_arguments(&mut self, word: &str) -> String {
@@ -301,15 +324,20 @@ impl Rewriter<'_> {
             let split = |word| str::split_once(word, '=').map_or((word, None), |(name, value)| (name, Some(value)));
             words(arguments).map(split).collect()
         };
+
         // All values see the variables as they were before the instruction.
+        let is_argument = instruction == "ARG";
         let mut values = Vec::new();
         for (name, written) in pairs {
             self.stage.lost_arguments.remove(name);
             self.stage.arguments.remove(name);
-            self.stage.arguments.extend((instruction == "ARG").then(|| name.to_owned()));
-            let given = self.inputs.arguments.get(name).filter(|_| instruction == "ARG");
-            let global = self.earlier.first().and_then(|first| first.variables.get(name));
-            let global = global.filter(|_| written.is_none());
+            if is_argument {
+                self.stage.arguments.insert(name.to_owned());
+            }
+
+            let given = if is_argument { self.inputs.arguments.get(name) } else { None };
+            let global =
+                if written.is_none() { self.earlier.first().and_then(|first| first.variables.get(name)) } else { None };
             let value = match (given.or(global), written) {
                 (Some(value), _) => {
                     self.expanded_bytes += value.len();
@@ -326,46 +354,58 @@ impl Rewriter<'_> {
         if self.expanded_bytes > EXPANDED_MAX_BYTES {
             return String::new();
         }
-        let has_missed = Cell::new(false);
+
+        let has_unknown_variable = Cell::new(false);
         let value_of = |name: &str| {
             let value = self.stage.variables.get(name).cloned();
-            has_missed.set(has_missed.get() || value.is_none() && name != "_");
+            if value.is_none() && name != "_" {
+                has_unknown_variable.set(true);
+            }
             value
         };
         let text = interpolate(template, &value_of).text;
-        self.stage.has_missed |= has_missed.get();
+
+        self.stage.has_unknown_variable |= has_unknown_variable.get();
         self.expanded_bytes += text.len();
         text
     }
 
     /// The flags that buildah gets, each after a space. Records the stages that they name, and what is too new.
     fn kept_flags(&mut self, instruction: &Instruction) -> String {
-        let mut kept = String::new();
+        let mut flags = String::new();
         for flag in &instruction.flags {
             let (name, value) = flag.split_once('=').unwrap_or((flag, ""));
             if DROPPED_FLAGS.contains(&name) || DROPPED_FLAGS.contains(&flag.as_str()) {
                 continue;
             }
+
             if name == "--mount" {
-                kept.extend([" --mount=", &self.mount(value)]);
+                flags.extend([" --mount=", &self.mount(value)]);
             } else {
-                kept.extend([" ", flag]);
+                flags.extend([" ", flag]);
             }
+
             if ["--keep-git-dir", "--unpack"].contains(&name) {
                 self.refuse_on_oldest(instruction.line, &format!("`{flag}`"));
             }
             if name == "--chmod" && value.contains(['+', '-', '=']) && !value.contains('$') {
                 self.refuse(instruction.line, format!("buildah lacks `{flag}`: use a number such as 755"));
             }
+
             let option = |key| value.split(',').find_map(|option| option.strip_prefix(key));
-            if let Some(stage) = (name == "--from").then_some(value).or_else(|| option("from=")) {
+            let source_stage = if name == "--from" { Some(value) } else { option("from=") };
+            if let Some(stage) = source_stage {
                 let stage = self.with_global_arguments(stage).to_lowercase();
                 self.stage.uses.extend(self.indexes.get(&stage));
             }
-            let secret = option("env=").map(|_| ("--mount=type=secret,env=…", SECRET_VARIABLES_VERSION));
-            let newer = NEWER_FLAGS.into_iter().find(|(newer, _)| *newer == name).or(secret);
+
+            let secret_flag =
+                option("env=").is_some().then_some(("--mount=type=secret,env=…", SECRET_VARIABLES_VERSION));
+            let newer_flag = NEWER_FLAGS.into_iter().find(|(newer, _)| *newer == name).or(secret_flag);
             let installed = self.inputs.version;
-            if let Some((flag, needed)) = newer.filter(|(_, needed)| *needed > installed) {
+            if let Some((flag, needed)) = newer_flag
+                && needed > installed
+            {
                 let reason = format!(
                     "`{} {flag}` needs buildah 1.{needed}, but this node has 1.{installed}: {ALTERNATIVES}",
                     instruction.name
@@ -373,7 +413,7 @@ impl Rewriter<'_> {
                 self.refuse(instruction.line, reason);
             }
         }
-        kept
+        flags
     }
 
     /// The command of a `RUN`, on one line. It stays in the shell form, so that the image's `SHELL` runs it.
@@ -390,9 +430,12 @@ impl Rewriter<'_> {
                 }
             }
             documents => script.extend(
-                documents.iter().flat_map(|one| ["\n", one.text.as_deref().unwrap_or_default(), &one.delimiter]),
+                documents
+                    .iter()
+                    .flat_map(|document| ["\n", document.text.as_deref().unwrap_or_default(), &document.delimiter]),
             ),
         }
+
         // Newer versions of buildah would take `<<` for another here-document.
         let escapes = [("\\", r"\\"), ("\n", r"\n"), ("'", r"'\''"), ("<<", r"\0074\0074")];
         let escaped = escapes.iter().fold(script, |text, (from, to)| text.replace(from, to));
@@ -404,18 +447,20 @@ impl Rewriter<'_> {
         let mut sources: Vec<_> = words(&instruction.arguments).collect();
         let destination = sources.pop().unwrap_or_default();
         sources.retain(|word| !word.starts_with("<<"));
+
         let mut lines = Vec::new();
         if !sources.is_empty() {
             lines.push(format!("{}{flags} {} {destination}", instruction.name, sources.join(" ")));
         }
+
         // A later `--chown` wins.
-        let mut own_flags = vec!["--chown=0:0"];
-        own_flags.extend(words(flags).filter(|flag| flag.starts_with("--chown=") || flag.starts_with("--chmod=")));
+        let mut document_flags = vec!["--chown=0:0"];
+        document_flags.extend(words(flags).filter(|flag| flag.starts_with("--chown=") || flag.starts_with("--chmod=")));
         for document in &instruction.documents {
-            let is_odd = |one: char| !one.is_alphanumeric() && !"._-+@".contains(one);
+            let is_special = |character: char| !character.is_alphanumeric() && !"._-+@".contains(character);
             let text = self.content(document, instruction.line);
-            let path = self.store(&document.delimiter.replace(is_odd, "_"), text);
-            lines.push(format!("COPY --from={CONTEXT} {} {path} {destination}", own_flags.join(" ")));
+            let path = self.store(&document.delimiter.replace(is_special, "_"), text);
+            lines.push(format!("COPY --from={CONTEXT} {} {path} {destination}", document_flags.join(" ")));
         }
         lines
     }
@@ -426,17 +471,22 @@ impl Rewriter<'_> {
         if document.word.contains(QUOTES) {
             return text.to_owned();
         }
+
         let template = template(text, &[]);
         let has_references = template.replace("$$", "").contains('$');
-        if has_pattern(&template) || has_references && self.stage.has_pattern {
+        let may_use_pattern = has_references && self.stage.has_pattern;
+        if has_pattern(&template) || may_use_pattern {
             let reason =
                 "a here-document of COPY cannot use patterns such as `${NAME%suffix}`: write the file with RUN";
             self.refuse(line, reason.to_owned());
         }
+
         let content = template.split_inclusive('\n').map(|line| self.expand(line)).collect();
-        self.stage.needs_image |= self.stage.has_missed && has_references;
-        let is_set = |name: &str| self.stage.variables.get(name).map(|value| value.chars().take(1).collect());
-        let mut missing = template.lines().flat_map(|line| interpolate(line, &is_set).required);
+        self.stage.needs_image |= self.stage.has_unknown_variable && has_references;
+
+        let first_character_of =
+            |name: &str| self.stage.variables.get(name).map(|value| value.chars().take(1).collect());
+        let mut missing = template.lines().flat_map(|line| interpolate(line, &first_character_of).required);
         if self.stage.unknown_image.is_none() && missing.next().is_some() {
             self.refuse(line, "the here-document requires a variable that is not set".to_owned());
         }
@@ -452,8 +502,7 @@ impl Rewriter<'_> {
 
 /// True if a template removes or replaces a pattern in a variable.
 fn has_pattern(template: &str) -> bool {
-    let is_name = |one: char| one.is_ascii_alphanumeric() || one == '_';
+    let is_name = |character: char| character.is_ascii_alphanumeric() || character == '_';
     let references = template.replace("$$", "");
-    let mut modifiers = references.split("${").skip(1);
-    modifiers.any(|rest| rest.trim_start_matches(is_name).starts_with(['#', '%', '/']))
+    references.split("${").skip(1).any(|rest| rest.trim_start_matches(is_name).starts_with(['#', '%', '/']))
 }

@@ -63,11 +63,14 @@ fn a_changed_script_changes_its_instruction() {
 fn copy_gets_one_instruction_per_here_document_and_loses_link() {
     let result = rewritten("COPY --link=true a /\nADD --link --chown=5 b <<c.txt <<'../d' $D/\n1\nc.txt\n2\n../d\n");
 
-    let [one, two] = ["1\n", "2\n"].map(|text| common::digest::Digest::of(text.as_bytes()));
+    let [first_digest, second_digest] = ["1\n", "2\n"].map(|text| common::digest::Digest::of(text.as_bytes()));
     let copy = "COPY --from=pm-here-documents --chown=0:0 --chown=5";
     assert_eq!(
         result.text,
-        format!("FROM scratch\nCOPY a /\nADD --chown=5 b $D/\n{copy} {one}/c.txt $D/\n{copy} {two}/.._d $D/\n")
+        format!(
+            "FROM scratch\nCOPY a /\nADD --chown=5 b $D/\n{copy} {first_digest}/c.txt $D/\n\
+             {copy} {second_digest}/.._d $D/\n"
+        )
     );
 }
 
@@ -82,18 +85,18 @@ fn copy_expands_variables_unless_the_delimiter_is_quoted() {
 
     let result = rewrite(file, &inputs).unwrap();
 
-    let mut found = contents(&result);
-    found.sort_unstable();
-    assert_eq!(found, ["\"gs\" '$A b' [] two words given amd64 $uri\\\n", "$A \\$\n"]);
+    let mut documents = contents(&result);
+    documents.sort_unstable();
+    assert_eq!(documents, ["\"gs\" '$A b' [] two words given amd64 $uri\\\n", "$A \\$\n"]);
 }
 
 #[test]
 fn a_base_image_is_only_needed_for_variables_that_the_file_does_not_set() {
-    let own = "FROM node:22\nENV A=1\nCOPY <<EOF /a\n$A \\$B\nEOF\n";
+    let self_contained = "FROM node:22\nENV A=1\nCOPY <<EOF /a\n$A \\$B\nEOF\n";
     let inherited = "ARG TAG=22\nFROM node:$TAG\nENV PATH=/app:$PATH\nCOPY <<EOF /a\n$PATH\nEOF\n";
     let mut inputs = inputs();
 
-    assert!(rewrite(own, &inputs).unwrap().needed_images.is_empty());
+    assert!(rewrite(self_contained, &inputs).unwrap().needed_images.is_empty());
     let needed = rewrite(inherited, &inputs).unwrap().needed_images;
     assert_eq!(Vec::from_iter(needed), ["node:22"]);
 
@@ -153,7 +156,8 @@ fn mounts_get_absolute_targets_and_flags_that_buildah_knows() {
 
 #[test]
 fn a_relative_mount_is_in_the_directory_of_the_base_image() {
-    let (file, mut inputs) = ("FROM base\nWORKDIR b\nRUN --mount=target=c x\n", inputs());
+    let file = "FROM base\nWORKDIR b\nRUN --mount=target=c x\n";
+    let mut inputs = inputs();
     assert_eq!(rewrite(file, &inputs).unwrap().needed_images.len(), 1);
     let directory = [(WORKING_DIRECTORY.to_owned(), "/a".to_owned())];
     inputs.images.insert("base".to_owned(), directory.into());

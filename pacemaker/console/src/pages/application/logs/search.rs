@@ -37,16 +37,19 @@ pub(super) fn time(text: &str) -> Option<Timestamp> {
 
 /// The request that the page is about. The search field accepts the IDs that routers generate.
 fn request_id(filter: &Filter) -> Option<&str> {
-    let typed = filter.q.trim();
-    let is_id = typed.len() == 32 && typed.bytes().all(|byte| byte.is_ascii_hexdigit());
-    let linked = Some(filter.request.as_str()).filter(|id| !id.is_empty());
-    linked.or_else(|| is_id.then_some(typed))
+    if !filter.request.is_empty() {
+        return Some(filter.request.as_str());
+    }
+
+    let search_text = filter.q.trim();
+    let is_id = search_text.len() == 32 && search_text.bytes().all(|byte| byte.is_ascii_hexdigit());
+    is_id.then_some(search_text)
 }
 
 /// True if the page shows the newest output, and receives more.
 pub(super) fn is_live(filter: &Filter) -> bool {
-    let others = [&filter.show, &filter.until, &filter.at];
-    others.iter().all(|text| text.is_empty()) && request_id(filter).is_none()
+    let parameters = [&filter.show, &filter.until, &filter.at];
+    parameters.iter().all(|text| text.is_empty()) && request_id(filter).is_none()
 }
 
 fn search_of(filter: &Filter) -> LogSearch {
@@ -64,14 +67,17 @@ fn search_of(filter: &Filter) -> LogSearch {
 pub(super) async fn find(visitor: &Visitor, id: ApplicationId, filter: &Filter) -> PageResult<FoundLines> {
     let mut found = FoundLines::default();
     let mut search = search_of(filter);
+
     if let Some(request) = request_id(filter) {
         let around = LogSearch { request: Some(request.to_owned()), ..LogSearch::default() };
         match found.add(visitor, id, &around).await {
             // The typed text only looked like the ID of a request.
             Err(refusal) if refusal.is_missing() && filter.request.is_empty() => {}
-            added => return added.map(|()| found),
+            Err(refusal) => return Err(refusal),
+            Ok(()) => return Ok(found),
         }
     }
+
     if let Some(at) = time(&filter.at) {
         let before = LogSearch { until: Some(at), tail: Some(LINES_BEFORE), ..search.clone() };
         found.add(visitor, id, &before).await?;
@@ -81,6 +87,7 @@ pub(super) async fn find(visitor: &Visitor, id: ApplicationId, filter: &Filter) 
         search.tail = Some(RESULTS_MAX);
     }
     found.add(visitor, id, &search).await?;
+
     Ok(found)
 }
 
@@ -108,13 +115,15 @@ pub(super) async fn download(
     Query(filter): Query<Filter>,
 ) -> PageResult<Response> {
     let name = ApplicationPage::of(&visitor, id).await?.view.name;
-    let entries = visitor.search_logs(id, &search_of(&filter)).await?;
+    let search = search_of(&filter);
+    let entries = visitor.search_logs(id, &search).await?;
+
     let lines = entries.map_ok(|entry| match entry {
         LogEntry::Line(line) => format!("{} {} | {}\n", line.time, line.source(), line.line),
         LogEntry::Warning { warning } => format!("warning: {warning}\n"),
     });
-    let chunks = lines.ready_chunks(CHUNK_LINES);
-    let chunks = chunks.map(|lines| lines.into_iter().collect::<std::io::Result<String>>());
+    let chunks = lines.ready_chunks(CHUNK_LINES).map(|lines| lines.into_iter().collect::<std::io::Result<String>>());
+
     let headers = [
         (CONTENT_TYPE, "text/plain; charset=utf-8".to_owned()),
         (CONTENT_DISPOSITION, format!("attachment; filename=\"{name}.log\"")),

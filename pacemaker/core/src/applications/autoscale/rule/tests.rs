@@ -4,7 +4,7 @@ use common::application::ScaleSpec;
 use common::id::{ApplicationId, InstanceTypeName, VersionNumber};
 use common::time::{Span, Timestamp};
 
-use super::{Demand, ScaledType, Scaler};
+use super::{Demand, ScaledType, Scaler, ScalingDecision};
 
 fn scaled(requests: Option<u32>, latency: Option<Span>) -> ScaledType {
     ScaledType {
@@ -31,21 +31,27 @@ fn scaled(requests: Option<u32>, latency: Option<Span>) -> ScaledType {
     }
 }
 
-/// The changes of the quantity in two and a half hours, with their seconds. The rate varies by up to 10 % in both directions.
+/// The changes of the quantity in two and a half hours, with their seconds. The rate varies by up to 10 % in both
+/// directions.
 fn changes(mut scaled: ScaledType, rate: impl Fn(u64) -> u64, is_partial: bool) -> Vec<(u64, u32)> {
-    let (mut scaler, mut changes) = (Scaler::default(), Vec::new());
+    let mut scaler = Scaler::default();
+    let mut changes = Vec::new();
     for second in (0..9000_u64).step_by(2) {
         let noise = (second.saturating_mul(37) % 21).saturating_add(90);
         let offered = rate(second).saturating_mul(noise) / 100;
         let capacity = u64::from(scaled.running).saturating_mul(50);
         let latency = Span(if offered > capacity { 2000 } else { 30 });
         let demand = Demand { requests: offered.min(capacity), latency, is_partial, ..Demand::default() };
+
         scaled.running = scaled.quantity;
-        if let Some((quantity, _)) = scaler.decide(&scaled, demand, Timestamp(second.saturating_mul(1000))) {
+        if let Some(ScalingDecision { quantity, .. }) =
+            scaler.decide(&scaled, demand, Timestamp(second.saturating_mul(1000)))
+        {
             scaled.quantity = scaled.scale.clamp_quantity(quantity);
             changes.push((second, scaled.quantity));
         }
     }
+
     changes
 }
 
@@ -55,8 +61,10 @@ fn noisy_constant_demand_is_met_within_a_minute_and_never_oscillates() {
         for scaled in [scaled(Some(30), None), scaled(None, Some(Span(500)))] {
             let changes = changes(scaled, |_| rate, false);
 
-            let last_growth =
-                changes.windows(2).filter_map(|pair| pair.first().zip(pair.last())).rfind(|(a, b)| b.1 > a.1);
+            let last_growth = changes
+                .windows(2)
+                .filter_map(|pair| pair.first().zip(pair.last()))
+                .rfind(|(before, after)| after.1 > before.1);
             assert!(last_growth.is_none_or(|(_, (second, _))| *second < 90), "{rate}: {changes:?}");
             assert!(
                 u64::from(changes.last().map_or(1, |last| last.1)).saturating_mul(50) >= rate,
@@ -84,13 +92,15 @@ fn a_type_does_not_shrink_while_a_node_is_silent() {
 
 #[test]
 fn last_worker_stays_until_its_running_task_has_ended() {
-    let (mut worker, mut scaler) = (scaled(None, None), Scaler::default());
-    (worker.scale.min, worker.scale.backlog) = (0, 100);
+    let mut worker = scaled(None, None);
+    let mut scaler = Scaler::default();
+    worker.scale.min = 0;
+    worker.scale.backlog = 100;
     worker.scale.url = Some("/tasks".to_owned());
 
     let decisions = [(0, 1), (900_000, 1), (902_000, 0), (1_202_000, 0)].map(|(ms, backlog)| {
         let demand = Demand { backlog, ..Demand::default() };
-        scaler.decide(&worker, demand, Timestamp(ms)).map(|one| one.0)
+        scaler.decide(&worker, demand, Timestamp(ms)).map(|decision| decision.quantity)
     });
 
     assert_eq!(decisions, [None, None, None, Some(0)]);

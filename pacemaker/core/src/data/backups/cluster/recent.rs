@@ -16,7 +16,7 @@ use crate::state::State;
 use crate::text::truncate_message;
 use crate::transition::Transition;
 
-/// The backups that are kept: a rehearsal may still be reading the one before the newest.
+/// The number of backups that are kept: a rehearsal may still be reading the backup before the newest.
 const KEPT: usize = 2;
 
 /// Records the result of a backup after a change.
@@ -36,12 +36,17 @@ impl LogCommand for RecordRecentBackup {
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
-        let is_new = self.result.as_ref().is_ok_and(|backup| {
-            change.state.record_object(&BackupLocation::Bucket { number: backup.bucket, key: backup.object.clone() })
-        });
+        let is_new = match &self.result {
+            Ok(backup) => change
+                .state
+                .record_object(&BackupLocation::Bucket { number: backup.bucket, key: backup.object.clone() }),
+            Err(_) => false,
+        };
+
         let backups = &mut change.state.cluster_backups;
         let recent = backups.recent.get_or_insert_default();
         recent.failure = self.result.as_ref().err().map(|reason| truncate_message(reason));
+
         if is_new && let Ok(backup) = &self.result {
             recent.failure = (backup.missing > 0)
                 .then(|| format!("it lacks {} packages that no pacemaker could provide", backup.missing));
@@ -51,6 +56,7 @@ impl LogCommand for RecordRecentBackup {
             }
             recent.kept.drain(..recent.kept.len().saturating_sub(KEPT));
         }
+
         Ok(Outcome::Done)
     }
 }
@@ -61,14 +67,19 @@ impl State {
     /// Whatever users change is in the audit log, and whatever takes effect later is a step of a job.
     pub fn unsaved_change(&self, now: Timestamp) -> Option<Generation> {
         let backups = &self.cluster_backups;
-        let (_, last) = backups.every.zip(backups.kept.last())?;
+        // Without a schedule, changes are not backed up.
+        backups.every?;
+        let last = backups.kept.last()?;
+
         // A restored cluster waits for its first backup, which follows when the restores of its data have ended.
         let is_restoring = backups.paused_until.is_some_and(|until| now < until && last.at.after(INTERVAL_MIN) < until);
         if is_restoring || self.buckets.current != Some(last.bucket) || !self.supports(Feature::RecentClusterBackups) {
             return None;
         }
-        let jobs = self.jobs.values().map(|record| record.generation);
-        let change = jobs.chain(self.changes.back().map(|change| change.index)).max()?;
-        backups.recent.as_ref().is_none_or(|recent| recent.saved < change).then_some(change)
+
+        let job_changes = self.jobs.values().map(|record| record.generation);
+        let last_change = job_changes.chain(self.changes.back().map(|change| change.index)).max()?;
+        let is_unsaved = backups.recent.as_ref().is_none_or(|recent| recent.saved < last_change);
+        is_unsaved.then_some(last_change)
     }
 }

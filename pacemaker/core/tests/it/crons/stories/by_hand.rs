@@ -18,6 +18,7 @@ fn manual_run_starts_immediately_and_respects_the_overlap_policy() {
     };
     let view = world.state.cron_run_view(run).unwrap();
     assert_eq!(view.state, CronRunState::Waiting);
+
     world.run_for(SECOND);
     let refused = world.start_run(application, "tick").unwrap_err();
     world.run_for(10 * SECOND);
@@ -26,6 +27,7 @@ fn manual_run_starts_immediately_and_respects_the_overlap_policy() {
     assert_eq!(world.calls.len(), 1);
     assert_eq!(world.calls[0].sent, Timestamp(START));
     assert_eq!(world.phases(application, "tick"), [RunPhase::Succeeded]);
+
     let unknown = world.start_run(application, "tock").unwrap_err();
     assert_eq!(unknown.code, RejectionCode::CronNotFound);
     assert!(unknown.message.contains("`web/tick`"), "{unknown}");
@@ -57,7 +59,7 @@ fn suspended_cron_is_not_retried() {
     let mut tick = cron("tick", "0 * * * *");
     tick.retries = 5;
     let application = world.deploy(&with_crons("hello", vec![tick]));
-    world.failures = 1;
+    world.fails_one_in = 1;
     world.run_for(HOUR - 25 * SECOND);
 
     world.suspend(application, "tick");

@@ -1,4 +1,4 @@
-//! How many requests are under way at once, and who waits while there are too many.
+//! The limits on concurrent cron requests, and which slots wait when a limit is reached.
 
 use common::application::Overlap;
 use pacemaker_core::limits::CRON_RUNNING_PER_APPLICATION;
@@ -19,6 +19,7 @@ fn concurrent_cron_requests_are_limited_per_application() {
     let limit = usize::try_from(CRON_RUNNING_PER_APPLICATION).unwrap();
     assert_eq!(world.calls.len(), limit + 1);
     assert_eq!(world.called_slots("tick").len(), 1);
+
     world.run_for(10 * SECOND);
     assert_eq!(world.calls.len(), 101);
 }
@@ -69,7 +70,7 @@ fn queued_slots_survive_a_leader_change() {
     let limit = usize::try_from(CRON_RUNNING_PER_APPLICATION).unwrap();
     assert_eq!(world.calls.len(), limit);
 
-    // The second does not know it from the first alone.
+    // The leader changes twice, and the second successor must also know that the slots are queued.
     for _ in 0..2 {
         world.run_for(35 * SECOND);
         world.sleep_for(15 * SECOND);
@@ -107,7 +108,7 @@ fn slot_queued_under_a_fast_clock_still_counts_as_missed() {
     world.run_for(HOUR - 5 * MINUTE - 30 * SECOND);
     assert_eq!(world.calls.len(), 0);
 
-    // Nobody leads when the hour really comes.
+    // There is no leader when the hour arrives in real time.
     world.sleep_for(6 * MINUTE);
     world.step_clock(-10 * 60_000);
     world.elect();
@@ -173,7 +174,7 @@ fn one_application_cannot_use_all_cron_capacity() {
 
     world.run_for(HOUR + 2 * MINUTE);
 
-    // That is once before the others begin, and once beside them.
+    // `tick` runs once before the other crons begin, and once while they run.
     assert_eq!(world.called_slots("tick").len(), 2);
     assert_eq!(world.calls.len(), 2 + 5);
 }

@@ -55,7 +55,7 @@ fn retries_deliver_the_same_run_at_least_once() {
     let attempts: Vec<_> = world.calls.iter().map(|call| (call.run, call.attempt)).collect();
     let run = world.calls[0].run;
     assert_eq!(attempts, [(run, 1), (run, 2)]);
-    // The first request may have gone on until its timeout.
+    // The first request may have continued until its timeout.
     assert!(world.calls[1].sent >= world.calls[0].sent.after(Span::seconds(10)));
     assert_eq!(world.phases(application, "tick"), [RunPhase::Succeeded]);
 }
@@ -113,6 +113,7 @@ fn grant_that_reaches_a_leader_after_it_was_deposed_is_ignored() {
     let current = CronGrant { run: run.id, attempt: 2 };
     assert_eq!(world.state.cron_call(current, deposed), None);
     assert!(world.state.cron_call(current, world.leader).is_some());
+
     let reports = [1, 2].map(|attempt| CronReport {
         run: run.id,
         attempt,
@@ -127,6 +128,7 @@ fn grant_that_reaches_a_leader_after_it_was_deposed_is_ignored() {
     let stale = vec![run.id; 2];
     let outcome = world.apply(&command);
     assert_eq!(outcome, Ok(Outcome::CronRunsReported { stale }));
+
     world.run_for(10 * SECOND);
     assert_eq!(world.phases(application, "tick"), [RunPhase::Succeeded]);
     assert_eq!(world.calls.len(), 1);

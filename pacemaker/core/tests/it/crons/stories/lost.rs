@@ -1,4 +1,4 @@
-//! Requests whose outcome nobody tells, and reports that come too late.
+//! Requests whose outcome is never reported, and reports that come too late.
 
 use common::application::Overlap;
 use common::id::NodeId;
@@ -36,8 +36,10 @@ fn lost_request_is_not_replaced_while_it_may_still_be_running() {
 
     world.kill_leader();
     world.run_for(3 * MINUTE);
+
     let refused = world.start_run(application, "tick").unwrap_err();
     assert_eq!(refused.code, RejectionCode::Busy);
+
     world.run_for(3 * MINUTE);
 
     let [first, second, ..] = &world.calls[..] else {
@@ -102,7 +104,8 @@ fn restarted_pacemaker_abandons_its_earlier_runs() {
     world.restart(NodeId(1));
 
     assert_eq!(world.phases(application, "tick"), [RunPhase::Lost]);
-    // Its late answer is still the truth.
+
+    // A late report of the abandoned run still decides its outcome.
     world.run_for(2 * MINUTE);
     assert_eq!(world.phases(application, "tick"), [RunPhase::Succeeded]);
 }
@@ -113,10 +116,11 @@ fn stale_report_is_rejected_without_affecting_the_rest_of_its_batch() {
     let mut tick = cron("tick", "* * * * *");
     tick.retries = 1;
     let application = world.deploy(&with_crons("hello", vec![tick]));
-    world.failures = 1;
+    world.fails_one_in = 1;
     world.duration = (SECOND, SECOND);
     world.run_for(32 * SECOND + 500);
     let run = world.runs(application, "tick")[0].id;
+
     let report = |attempt, result| CronReport {
         run,
         attempt,

@@ -1,4 +1,4 @@
-//! Slots that come while an earlier run of the same cron goes on.
+//! Slots that are due while an earlier run of the same cron is still running.
 
 use common::application::Overlap;
 use common::time::{Span, Timestamp};

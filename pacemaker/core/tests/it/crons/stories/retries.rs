@@ -9,7 +9,7 @@ fn failed_attempts_are_retried_with_exponential_backoff() {
     let mut tick = cron("tick", "0 * * * *");
     tick.retries = 8;
     let application = world.deploy(&with_crons("hello", vec![tick]));
-    world.failures = 1;
+    world.fails_one_in = 1;
     world.duration = (0, 0);
 
     world.run_for(HOUR + 30 * MINUTE);
@@ -26,7 +26,7 @@ fn failed_attempts_are_retried_with_exponential_backoff() {
 fn cron_that_fails_three_times_in_a_row_is_shown_until_it_succeeds() {
     let mut world = CronWorld::new(1);
     let application = world.deploy(&with_crons("hello", vec![cron("tick", "* * * * *")]));
-    world.failures = 1;
+    world.fails_one_in = 1;
     world.run_for(2 * MINUTE);
     assert_eq!(world.state.failing_crons(), []);
 
@@ -39,7 +39,8 @@ fn cron_that_fails_three_times_in_a_row_is_shown_until_it_succeeds() {
     assert_eq!(failing[0].1.failures, 3);
     let view = world.state.application_view(application, common::public_url::RouterPorts::plain(80)).unwrap();
     assert_eq!(view.failing_crons, [failing[0].1.clone()]);
-    world.failures = 0;
+
+    world.fails_one_in = 0;
     world.run_for(MINUTE);
     assert_eq!(world.state.failing_crons(), []);
 }
@@ -50,7 +51,7 @@ fn retry_is_dropped_if_it_does_not_start_in_time() {
     let mut tick = cron("tick", "0 * * * *");
     tick.retries = 10;
     let application = world.deploy(&with_crons("hello", vec![tick]));
-    world.failures = 1;
+    world.fails_one_in = 1;
     world.run_for(HOUR - 20 * SECOND);
     let call_count = world.calls.len();
 

@@ -1,4 +1,4 @@
-//! When a slot is fired, what becomes of those that nobody fired, and what is kept of them.
+//! When a slot is fired, what happens to missed slots, and which runs the history keeps.
 
 use common::application::MissedPolicy;
 use common::time::Timestamp;
@@ -34,7 +34,7 @@ fn slots_missed_without_a_leader_share_one_record_and_the_schedule_resumes() {
     world.kill_leader();
     world.run_for(2 * MINUTE);
 
-    // The newest of them was half a minute old: as if it were on time.
+    // The newest slot was only half a minute old, so it is fired as if it were on time.
     let runs = world.runs(application, "tick");
     assert_eq!(runs[1].phase, RunPhase::Missed);
     assert_eq!(runs[1].count, 179);
@@ -75,6 +75,7 @@ fn first_slot_is_not_lost_when_log_time_is_ahead_of_the_wall_clock() {
     world.run_for(40 * SECOND);
 
     assert_eq!(world.called_slots("tick"), [first]);
+
     world.suspend(application, "tick");
     world.step_clock(50_000);
     world.upload_again();
@@ -95,11 +96,11 @@ fn history_of_a_cron_is_bounded_and_paged() {
     assert_eq!(world.runs(application, "tick").len(), CRON_RUNS_KEPT);
     let tick = key("tick");
     let page = world.state.cron_runs(application, Some(&tick), None, 20);
-    let next = world.state.cron_runs(application, Some(&tick), Some(page[19].id), 100);
-    assert_eq!((page.len(), next.len()), (20, 30));
-    assert!(page.iter().chain(&next).is_sorted_by(|one, next| one.id > next.id));
-    let all = world.state.cron_runs(application, None, None, 100);
-    assert_eq!(all.len(), 53);
+    let next_page = world.state.cron_runs(application, Some(&tick), Some(page[19].id), 100);
+    assert_eq!((page.len(), next_page.len()), (20, 30));
+    assert!(page.iter().chain(&next_page).is_sorted_by(|newer, older| newer.id > older.id));
+    let all_runs = world.state.cron_runs(application, None, None, 100);
+    assert_eq!(all_runs.len(), 53);
     assert_eq!(world.state.find_crons(application, "tick"), [tick]);
 }
 
@@ -108,8 +109,7 @@ fn a_missed_cron_is_an_alert_until_a_run_has_succeeded() {
     let mut world = CronWorld::new(1);
     let application = world.deploy(&with_crons("hello", vec![cron("tick", "*/10 * * * *")]));
     let is_reported = |world: &CronWorld| {
-        let mut alerts = world.state.alerts(world.wall()).into_iter();
-        alerts.any(|alert| alert.notification.title.ends_with("was missed"))
+        world.state.alerts(world.wall()).into_iter().any(|alert| alert.notification.title.ends_with("was missed"))
     };
     world.run_for(MINUTE);
     world.sleep_for(3 * HOUR);
@@ -134,6 +134,6 @@ fn alert_quotes_the_name_of_a_cron_for_the_shell() {
     world.kill_leader();
     world.run_for(MINUTE);
 
-    let mut alerts = world.state.alerts(world.wall()).into_iter();
-    assert!(alerts.any(|alert| alert.notification.text.contains("/a b'` shows")));
+    let alerts = world.state.alerts(world.wall());
+    assert!(alerts.into_iter().any(|alert| alert.notification.text.contains("/a b'` shows")));
 }

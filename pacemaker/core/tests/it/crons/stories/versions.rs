@@ -34,7 +34,7 @@ fn request_to_the_old_release_finishes_and_is_not_retried_if_its_cron_is_gone() 
     old.retries = 3;
     let application = world.deploy(&with_crons("hello", vec![old]));
     world.duration = (20 * SECOND, 20 * SECOND);
-    world.failures = 1;
+    world.fails_one_in = 1;
     world.run_for(40 * SECOND);
 
     world.deploy(&with_crons("hello", vec![cron("new", "@yearly")]));
@@ -51,7 +51,7 @@ fn retries_removed_by_the_new_release_are_not_attempted() {
     let mut tick = cron("tick", "0 * * * *");
     tick.retries = 10;
     let application = world.deploy(&with_crons("hello", vec![tick.clone()]));
-    world.failures = 1;
+    world.fails_one_in = 1;
     world.run_for(HOUR - 20 * SECOND);
     let call_count = world.calls.len();
     assert!(matches!(world.phases(application, "tick")[..], [RunPhase::Backoff { .. }]));
@@ -71,7 +71,7 @@ fn retries_added_by_the_new_release_do_not_apply_to_older_runs() {
     let mut world = CronWorld::new(1);
     let mut tick = cron("tick", "0 * * * *");
     let application = world.deploy(&with_crons("hello", vec![tick.clone()]));
-    world.failures = 1;
+    world.fails_one_in = 1;
     world.duration = (MINUTE, MINUTE);
     world.run_for(HOUR - 20 * SECOND);
     assert_eq!(world.phases(application, "tick"), [RunPhase::Running]);

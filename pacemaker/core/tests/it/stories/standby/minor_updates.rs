@@ -67,6 +67,7 @@ fn standby_is_updated_first_although_the_leader_changes_at_each_step() {
         assert_eq!(fixture.streaming_round(ServerStage::InSync), Some(ReplicationStep::UpdateStandby));
         assert!(matches!(fixture.catch_up(), Some(ReplicationStep::Promote(_))));
         assert_eq!(fixture.running_on(primary).id, old.id);
+
         (primary, standby) = (standby, primary);
         let new = fixture.running_on(primary);
         assert_eq!(fixture.catch_up(), Some(ReplicationStep::UpdateStandby));

@@ -1,6 +1,7 @@
 //! A seeded simulation of a branch, its CI and its webhooks, against the real commands.
 //!
-//! The oracle never reads a verdict. It knows which commits contain a bug, and what people have deployed and rolled back.
+//! The oracle never reads a verdict. It knows which commits contain a bug, and what people have deployed and rolled
+//! back.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -32,7 +33,7 @@ enum Change {
     Broken,
     /// Skips CI, and keeps the bug of its parent.
     Skipped,
-    /// The same, outside the application's folder.
+    /// Like `Skipped`, but changes only files outside the application's folder.
     Elsewhere,
 }
 
@@ -91,6 +92,7 @@ impl Project {
             last_fetched: 0,
             is_rolled_back: false,
         };
+
         project.push(Change::Good);
         project.connect();
         project.settle();
@@ -109,7 +111,8 @@ impl Project {
     }
 
     fn push(&mut self, change: Change) {
-        let (parent, index) = (self.head, self.commits.len());
+        let parent = self.head;
+        let index = self.commits.len();
         let (bug, files) = match change {
             Change::Good => (None, index),
             Change::Broken => (Some(index), index),
@@ -145,7 +148,8 @@ impl Project {
     }
 
     fn begin_look(&self) -> FinishedLook {
-        let (commit, state) = (self.commits[self.head], &self.world.state);
+        let commit = self.commits[self.head];
+        let state = &self.world.state;
         let mut result = ForgeResult::default();
         if self.is_token_revoked {
             result.error = Some(FetchError {
@@ -156,6 +160,7 @@ impl Project {
             result.commit = Some(self.head.to_string());
             result.renamed_to.clone_from(&self.renamed_to);
         }
+
         let action = state.repository(self.application).unwrap().watch.action();
         if let ForgeAction::ReadChecks { except } = action
             && result.error.is_none()
@@ -172,6 +177,7 @@ impl Project {
                 Change::Broken => result.checks.add(&check("failure")),
             }
         }
+
         FinishedLook { began: state.applied(), result, least_wait: Span::seconds(30) }
     }
 
@@ -194,9 +200,11 @@ impl Project {
 
     /// Carries out a fetch that no person has asked for, and judges it.
     fn fetch_unattended(&mut self) {
-        let (seed, last) = (self.seed, self.last_fetched);
+        let seed = self.seed;
+        let last = self.last_fetched;
         let is_undone = self.is_rolled_back && !self.is_live(last);
         let Some(index) = self.fetch() else { return };
+
         assert!(!is_undone || index != last, "seed {seed}: a rollback was undone");
         if self.waits_for_checks {
             let commit = self.commits[index];
@@ -215,6 +223,7 @@ impl Project {
         let index = self.index_of(wanted.commit.as_deref());
         let revision =
             Revision { commit: index.to_string(), author: String::new(), subject: String::new(), is_changed: false };
+
         let fails = self.failures_ahead > 0 && !self.is_live(index);
         if fails {
             self.failures_ahead -= 1;
@@ -233,10 +242,12 @@ impl Project {
             failure: fails.then(|| "the build failed".to_owned()),
             error: fails.then(|| FetchError::new("the build failed")),
         });
+
         self.fetched.insert(index);
         self.failed = fails.then_some(index);
         if !fails {
-            (self.last_fetched, self.is_rolled_back) = (index, false);
+            self.last_fetched = index;
+            self.is_rolled_back = false;
         }
         Some(index)
     }
@@ -314,9 +325,10 @@ impl Project {
 
     /// The newest commit must be live, or the status must give a reason that is true.
     fn check_status(&self) {
-        let (commit, cause) = (self.commits[self.head], self.cause());
+        let commit = self.commits[self.head];
+        let cause = self.cause();
         let was_fetched = self.fetched.contains(&self.head);
-        let is_true = match cause {
+        let is_explained = match cause {
             None => self.is_live(self.head),
             Some(HoldCause::RefusedToken) => self.is_token_revoked,
             Some(HoldCause::FailedChecks) => self.waits_for_checks && commit.change != Change::Good,
@@ -325,7 +337,7 @@ impl Project {
             Some(HoldCause::FailedDeployment) => self.failed == Some(self.head),
             Some(_) => false,
         };
-        assert!(is_true, "seed {}: {cause:?} for {commit:?}", self.seed);
+        assert!(is_explained, "seed {}: {cause:?} for {commit:?}", self.seed);
     }
 }
 
