@@ -12,6 +12,8 @@ use host::{blocking, remove_if_present, sync_directory};
 use super::member::{FORCED, Member, log, standby_signal};
 use crate::runtimes::server::postgres::{LIVE, major_of_data, program_for};
 
+/// The control file in a data directory.
+const CONTROL_FILE: &str = "global/pg_control";
 /// The line of the control file that identifies a database and all its copies.
 const SYSTEM: &str = "Database system identifier:";
 /// The most bytes between the start of a checkpoint's record and the next record, with the header of a page.
@@ -32,11 +34,11 @@ enum Divergence {
 }
 
 /// Turns the data of a former primary into a standby's data. Returns false if the data must be replaced instead. Data
-/// of a forced server, or of another database than the primary's, is set aside for good.
+/// of a forced server, or that may be of another database than the primary's, is set aside for good.
 pub(super) async fn rejoin(member: &Member, successor: &Lineage) -> io::Result<bool> {
     let data = &member.settings.data;
     let live = member.live_dir();
-    let is_foreign = control_field(&live, SYSTEM).is_some_and(|system| system != successor.system);
+    let is_foreign = may_be_foreign(&live, &successor.system);
     if live.exists() && (is_foreign || member.is_forced()) {
         let name = format!("{LIVE}.kept-{}", member.role().epoch);
         fs::rename(&live, data.join(&name))?;
@@ -73,6 +75,21 @@ pub(super) async fn rejoin(member: &Member, successor: &Lineage) -> io::Result<b
     Ok(false)
 }
 
+/// True if the data is of another database than `system`, or if its control file exists but cannot be read.
+fn may_be_foreign(data: &Path, system: &str) -> bool {
+    if matches!(data.join(CONTROL_FILE).try_exists(), Ok(false)) {
+        return false;
+    }
+
+    match control_field(data, SYSTEM) {
+        Ok(own_system) => own_system != system,
+        Err(error) => {
+            log(&format!("could not check which database this server's data belongs to: {error}"));
+            true
+        }
+    }
+}
+
 /// One of the programs of the data's version.
 fn tool(data: &Path, name: &str) -> io::Result<Command> {
     let mut command = Command::new(program_for(major_of_data(data)?)?.with_file_name(name));
@@ -80,11 +97,15 @@ fn tool(data: &Path, name: &str) -> io::Result<Command> {
     Ok(command)
 }
 
-/// A value from the data's control file; none if that is missing or damaged.
-fn control_field(data: &Path, name: &str) -> Option<String> {
-    let output = tool(data, "pg_controldata").ok()?.arg(data).output().ok()?;
+/// A value from the data's control file.
+fn control_field(data: &Path, name: &str) -> io::Result<String> {
+    let output = tool(data, "pg_controldata")?.arg(data).stderr(Stdio::piped()).output()?;
     let text = String::from_utf8_lossy(&output.stdout);
-    text.lines().find_map(|line| Some(line.strip_prefix(name)?.trim().to_owned()))
+    let value = text.lines().find_map(|line| Some(line.strip_prefix(name)?.trim().to_owned()));
+    value.ok_or_else(|| {
+        let cause = String::from_utf8_lossy(&output.stderr);
+        io::Error::other(format!("pg_controldata did not print `{name}` ({}) {}", output.status, cause.trim()))
+    })
 }
 
 fn compare(data: &Path, successor: &Lineage) -> io::Result<Divergence> {
@@ -94,10 +115,10 @@ fn compare(data: &Path, successor: &Lineage) -> io::Result<Divergence> {
     };
 
     // Without these fields, a clean handover cannot be proven, so the commits are counted instead.
-    let checkpoint = control_field(data, "Latest checkpoint location:").as_deref().and_then(position);
+    let checkpoint = control_field(data, "Latest checkpoint location:").ok().as_deref().and_then(position);
     let distance = position(fork).zip(checkpoint).and_then(|(fork, checkpoint)| fork.checked_sub(checkpoint));
     let has_handed_over = distance.is_some_and(|bytes| (1..=CHECKPOINT_MAX_BYTES).contains(&bytes));
-    if has_handed_over && control_field(data, "Database cluster state:").is_some_and(|state| state == "shut down") {
+    if has_handed_over && control_field(data, "Database cluster state:").is_ok_and(|state| state == "shut down") {
         return Ok(Divergence::None);
     }
 
@@ -149,5 +170,16 @@ mod tests {
         assert_eq!(end_of_timeline(history, 1).and_then(position), Some(0x300_0148));
         assert_eq!(end_of_timeline(history, 10).and_then(position), Some(0xA_0000_0050));
         assert_eq!(end_of_timeline(history, 11), None);
+    }
+
+    #[test]
+    fn data_with_an_unreadable_control_file_may_be_foreign() {
+        let empty = tempfile::tempdir().unwrap();
+        let damaged = tempfile::tempdir().unwrap();
+        fs::create_dir(damaged.path().join("global")).unwrap();
+        fs::write(damaged.path().join(CONTROL_FILE), "damaged").unwrap();
+
+        assert!(may_be_foreign(damaged.path(), "1"));
+        assert!(!may_be_foreign(empty.path(), "1"));
     }
 }
