@@ -1,6 +1,6 @@
 //! Finds the user of an image in its own `/etc/passwd` and `/etc/group`.
 
-use std::io;
+use std::io::{self, ErrorKind};
 use std::path::Path;
 
 use common::application::image::{ImageConfig, ImageSpec};
@@ -20,8 +20,8 @@ pub(crate) struct Account {
 
 /// Finds the user that the manifest or the image names.
 pub(crate) fn find(tree: &ImageTree, spec: &ImageSpec, config: &ImageConfig) -> io::Result<Account> {
-    let users = read_accounts(tree, "etc/passwd");
-    let groups = read_accounts(tree, "etc/group");
+    let users = read_accounts(tree, "etc/passwd")?;
+    let groups = read_accounts(tree, "etc/group")?;
 
     let wanted = spec.user.as_deref().unwrap_or_else(|| config.user());
     lookup(wanted, &users, &groups).ok_or_else(|| {
@@ -32,9 +32,12 @@ pub(crate) fn find(tree: &ImageTree, spec: &ImageSpec, config: &ImageConfig) -> 
 }
 
 /// Reads a list of users or groups. It is empty if the file is missing, as in images with a single program.
-fn read_accounts(tree: &ImageTree, path: &str) -> String {
-    let bytes = tree.resolve(Path::new(path), OFlags::NONBLOCK).and_then(read_small).unwrap_or_default();
-    String::from_utf8_lossy(&bytes).into_owned()
+fn read_accounts(tree: &ImageTree, path: &str) -> io::Result<String> {
+    match tree.resolve(Path::new(path), OFlags::NONBLOCK).and_then(read_small) {
+        Ok(bytes) => Ok(String::from_utf8_lossy(&bytes).into_owned()),
+        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => Ok(String::new()),
+        Err(error) => Err(io::Error::new(error.kind(), format!("could not read its /{path}: {error}"))),
+    }
 }
 
 fn lookup(wanted: &str, users: &str, groups: &str) -> Option<Account> {
@@ -101,5 +104,18 @@ mod tests {
         assert_eq!(account_of("node:video"), Some((1000, 44, vec![], "/home/node".to_owned())));
         assert_eq!(account_of("65532:7"), Some((65_532, 7, vec![], "/".to_owned())));
         assert_eq!((account_of("git"), account_of("70000")), (None, None));
+    }
+
+    #[test]
+    fn unreadable_list_of_users_does_not_count_as_missing() {
+        let root = tempfile::tempdir().unwrap();
+        std::fs::create_dir_all(root.path().join("etc/passwd")).unwrap();
+        let tree = ImageTree::open(root.path(), None, package::Limits::default()).unwrap();
+
+        let unreadable = read_accounts(&tree, "etc/passwd");
+        let missing = read_accounts(&tree, "etc/group");
+
+        assert_eq!(unreadable.unwrap_err().kind(), ErrorKind::IsADirectory);
+        assert_eq!(missing.unwrap(), "");
     }
 }
