@@ -47,6 +47,19 @@ pub(crate) fn mount_text(directory: &WorkDirectory, sandbox_path: &str, text: &s
     Ok(Mount::read(path, sandbox_path))
 }
 
+/// Reads a file of the node that a sandbox gets a copy of. Only a missing file counts as empty.
+pub(crate) fn read_node_file(path: impl AsRef<Path>) -> io::Result<String> {
+    let path = path.as_ref();
+    match fs::read(path) {
+        Ok(bytes) => Ok(String::from_utf8_lossy(&bytes).into_owned()),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(String::new()),
+        Err(error) => {
+            let message = format!("could not read the node's {}: {error}", path.display());
+            Err(io::Error::new(error.kind(), message))
+        }
+    }
+}
+
 /// The addresses in the machine's list of name servers.
 pub(crate) fn name_servers() -> Vec<IpAddr> {
     let text = fs::read_to_string(NAME_SERVERS).unwrap_or_default();
@@ -252,4 +265,20 @@ fn write_peers(directories: &Directories, wanted: &AllPeers, changed: &[Instance
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_missing_file_of_the_node_counts_as_empty() {
+        let directory = tempfile::tempdir().unwrap();
+
+        let missing = read_node_file(directory.path().join("resolv.conf"));
+        let unreadable = read_node_file(directory.path());
+
+        assert_eq!(missing.unwrap(), "");
+        assert_eq!(unreadable.unwrap_err().kind(), io::ErrorKind::IsADirectory);
+    }
 }

@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{Scripts, Shared, blocking, contained_process};
 use crate::instances::execute::own_network::OwnPorts;
-use crate::instances::network::{NAME_SERVERS, mount_text};
+use crate::instances::network::{NAME_SERVERS, mount_text, read_node_file};
 use crate::machine::directories::WorkDirectory;
 use crate::packages::image::needs_sandbox;
 use crate::process::environment::for_own_script;
@@ -52,8 +52,9 @@ impl Shared {
         let user = sandbox.user;
         let relative = work.strip_prefix(&sandbox.heart).unwrap_or(&work);
 
-        let servers = fs::read_to_string(NAME_SERVERS).unwrap_or_default();
-        let mount = make_root(&work.join("root"), user).and_then(|()| mount_text(directory, NAME_SERVERS, &servers));
+        let mount = make_root(&work.join("root"), user)
+            .and_then(|()| read_node_file(NAME_SERVERS))
+            .and_then(|servers| mount_text(directory, NAME_SERVERS, &servers));
         sandbox.mounts = vec![mount.map_err(|error| super::failure_of(super::FailureCode::Disk, &error))?];
         sandbox.home = "/".into();
         sandbox.files = Files::Own(relative.join("root"));

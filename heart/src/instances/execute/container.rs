@@ -21,7 +21,7 @@ use crate::failure::{disk_failure, failure};
 use crate::instances::keep;
 use crate::instances::keep::record::KeepRecord;
 use crate::instances::keep::recover::FileWriter;
-use crate::instances::network::{HOSTS, NAME_SERVERS, mount_text};
+use crate::instances::network::{HOSTS, NAME_SERVERS, mount_text, read_node_file};
 use crate::machine::directories::WorkDirectory;
 use crate::packages::image::{DEFAULT_PORT, accounts, needs_sandbox, own_port, saved_config, unusable, volumes};
 use crate::process::runs;
@@ -236,7 +236,7 @@ fn set_root(
     sandbox.kept = None;
 
     let files = [
-        (NAME_SERVERS, fs::read_to_string(NAME_SERVERS).unwrap_or_default()),
+        (NAME_SERVERS, read_node_file(NAME_SERVERS)?),
         (HOSTS, "127.0.0.1 localhost\n".to_owned()),
         ("/etc/hostname", process.hostname() + "\n"),
     ];
