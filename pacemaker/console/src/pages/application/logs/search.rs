@@ -9,7 +9,7 @@ use common::time::Timestamp;
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 
-use crate::api_calls::{PageResult, Visitor};
+use crate::api_calls::{PageResult, Refusal, Visitor};
 use crate::follow::Filter;
 use crate::pages::application::ApplicationPage;
 
@@ -52,21 +52,34 @@ pub(super) fn is_live(filter: &Filter) -> bool {
     parameters.iter().all(|text| text.is_empty()) && request_id(filter).is_none()
 }
 
-fn search_of(filter: &Filter) -> LogSearch {
-    LogSearch {
-        until: time(&filter.until),
+/// Parses a parameter of the page's address; none if it is empty.
+fn parameter<T>(name: &str, text: &str, parse: impl FnOnce(&str) -> Option<T>) -> PageResult<Option<T>> {
+    if text.is_empty() {
+        return Ok(None);
+    }
+
+    let Some(value) = parse(text) else {
+        let detail = format!("The value of `{name}` in the address is not valid. Correct it or remove it.");
+        return Err(Refusal::invalid("The logs could not be searched.", detail));
+    };
+    Ok(Some(value))
+}
+
+fn search_of(filter: &Filter) -> PageResult<LogSearch> {
+    Ok(LogSearch {
+        until: parameter("until", &filter.until, time)?,
         grep: Some(filter.q.clone()).filter(|text| !text.is_empty()),
-        instance_type: filter.instance_type.parse().ok(),
-        instance: filter.instance.parse().ok().map(InstanceId),
+        instance_type: parameter("type", &filter.instance_type, |text| text.parse().ok())?,
+        instance: parameter("instance", &filter.instance, |text| text.parse().ok().map(InstanceId))?,
         requests: filter.show == "requests",
         ..LogSearch::default()
-    }
+    })
 }
 
 /// The newest lines that match, or those around a linked line or a request.
 pub(super) async fn find(visitor: &Visitor, id: ApplicationId, filter: &Filter) -> PageResult<FoundLines> {
     let mut found = FoundLines::default();
-    let mut search = search_of(filter);
+    let mut search = search_of(filter)?;
 
     if let Some(request) = request_id(filter) {
         let around = LogSearch { request: Some(request.to_owned()), ..LogSearch::default() };
@@ -115,7 +128,7 @@ pub(super) async fn download(
     Query(filter): Query<Filter>,
 ) -> PageResult<Response> {
     let name = ApplicationPage::of(&visitor, id).await?.view.name;
-    let search = search_of(&filter);
+    let search = search_of(&filter)?;
     let entries = visitor.search_logs(id, &search).await?;
 
     let lines = entries.map_ok(|entry| match entry {
@@ -129,4 +142,26 @@ pub(super) async fn download(
         (CONTENT_DISPOSITION, format!("attachment; filename=\"{name}.log\"")),
     ];
     Ok((headers, Body::from_stream(chunks)).into_response())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn empty_parameters_do_not_filter() {
+        assert_eq!(search_of(&Filter::default()).unwrap(), LogSearch::default());
+    }
+
+    #[test]
+    fn invalid_parameters_are_refused() {
+        let filters = [
+            Filter { instance: "first".to_owned(), ..Filter::default() },
+            Filter { until: "yesterday".to_owned(), ..Filter::default() },
+        ];
+
+        for filter in filters {
+            assert!(search_of(&filter).is_err(), "{filter:?}");
+        }
+    }
 }
