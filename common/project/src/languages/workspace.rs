@@ -39,6 +39,9 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
     if let Some(Err(fault)) = source.text(PNPM).map(|text| parse_foreign(&text)) {
         draft.leave_out(format!("{PNPM}:{}: {}", fault.line, fault.message));
     }
+    for notice in invalid_member_notices(source.paths, source.read) {
+        draft.notice(notice);
+    }
     let Some(workspace) = Workspace::find(source) else {
         return false;
     };
@@ -221,6 +224,19 @@ fn member_directories<'a>(paths: &'a BTreeSet<String>, read: &dyn Fn(&str) -> Op
         .collect()
 }
 
+/// A notice for each member whose `package.json` is not valid JSON.
+fn invalid_member_notices(paths: &BTreeSet<String>, read: &dyn Fn(&str) -> Option<String>) -> Vec<String> {
+    member_directories(paths, read)
+        .into_iter()
+        .filter_map(|directory| {
+            let path = format!("{directory}/{FILE}");
+            let error = serde_json::from_str::<Value>(&read(&path)?).err()?;
+            let line = error.line();
+            Some(format!("{path}:{line} is not valid JSON, so its scripts and dependencies are left out: {error}"))
+        })
+        .collect()
+}
+
 /// The content of a `package.json`; null if the file is missing or invalid.
 fn parse(package: Option<String>) -> Value {
     serde_json::from_str(&package.unwrap_or_default()).unwrap_or_default()
@@ -244,4 +260,24 @@ fn patterns(read: &dyn Fn(&str) -> Option<String>) -> Patterns {
     let (excluded, included): (Vec<&str>, Vec<&str>) =
         listed.chain(listed_for_pnpm).partition(|glob| glob.starts_with('!'));
     Patterns::new(&included, &excluded)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn member_with_invalid_json_gets_a_notice() {
+        let files = BTreeMap::from([
+            ("package.json", r#"{"workspaces": ["apps/*"]}"#),
+            ("apps/api/package.json", "{\n,}"),
+            ("apps/web/package.json", "{}"),
+        ]);
+        let paths: BTreeSet<String> = files.keys().map(|path| (*path).to_owned()).collect();
+
+        let notices = invalid_member_notices(&paths, &|path| files.get(path).map(|text| (*text).to_owned()));
+
+        assert_eq!(notices.len(), 1);
+        assert!(notices.concat().starts_with("apps/api/package.json:2 is not valid JSON"), "{notices:?}");
+    }
 }
