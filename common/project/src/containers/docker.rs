@@ -23,7 +23,7 @@ use crate::plan::rules::Rule;
 
 pub(crate) use command::with_port;
 use command::{PortCommand, TranslatedRun, shell, translate_run};
-use file::{COPIED_MAX_BYTES, Instruction, Variables, read, variables};
+use file::{COPIED_MAX_BYTES, Instruction, Variables, parse_variables, read, variables};
 use layout::Layout;
 
 pub(crate) const FILE: &str = "Dockerfile";
@@ -271,7 +271,11 @@ fn translate(
             draft.notice(format!("{reason} has a here-document, which only the build of an image can use"));
         }
         "ARG" | "ENV" => {
-            for (variable, value) in variables(rest) {
+            let parsed = parse_variables(rest);
+            if let Err(error) = &parsed {
+                draft.notice(format!("{reason}: the variables of this `{name}` are not carried over: {error}"));
+            }
+            for (variable, value) in parsed.unwrap_or_default() {
                 let value = layout.rewrite_paths(&known_variables.expand(&value));
                 if name == "ENV" {
                     draft.set(&variable, value.clone());

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use common::application::image::dockerfile;
-use common::launch;
+use common::launch::{self, LaunchError};
 
 /// The most text that the references in one file may copy. A few lines that each double a value would fill the memory.
 pub(super) const COPIED_MAX_BYTES: usize = 1024 * 1024;
@@ -43,20 +43,25 @@ impl From<&dockerfile::Instruction> for Instruction {
     }
 }
 
-/// Parses `A=1 B="two words"`, or `A the rest of the line`.
+/// Like [`parse_variables`], but empty for an invalid line. The translation or the image's build reports that line.
 pub(super) fn variables(text: &str) -> Vec<(String, String)> {
+    parse_variables(text).unwrap_or_default()
+}
+
+/// Parses `A=1 B="two words"`, or `A the rest of the line`.
+pub(super) fn parse_variables(text: &str) -> Result<Vec<(String, String)>, LaunchError> {
     let first = text.split_whitespace().next().unwrap_or_default();
     if !first.contains('=') {
         let pair = text.split_once(char::is_whitespace);
-        return pair.map(|(name, value)| (name.to_owned(), value.trim().to_owned())).into_iter().collect();
+        return Ok(pair.map(|(name, value)| (name.to_owned(), value.trim().to_owned())).into_iter().collect());
     }
 
-    let words = launch::arguments(&text.replace('%', "%%"), None).unwrap_or_default();
-    words
+    let words = launch::arguments(&text.replace('%', "%%"), None)?;
+    Ok(words
         .iter()
         .filter_map(|word| word.split_once('='))
         .map(|(name, value)| (name.to_owned(), value.to_owned()))
-        .collect()
+        .collect())
 }
 
 /// The values that `ARG` and `ENV` have set so far.
@@ -140,5 +145,10 @@ mod tests {
         known_variables.values.insert("A".to_owned(), "1".to_owned());
         assert_eq!(known_variables.expand("$A/${A}/${B:-2}/$B."), "1/1/2/.");
         assert_eq!(variables("B two words"), [("B".to_owned(), "two words".to_owned())]);
+    }
+
+    #[test]
+    fn variables_with_an_open_quote_are_an_error() {
+        assert_eq!(parse_variables("A=1 B='two"), Err(LaunchError::OpenQuote { quote: '\'' }));
     }
 }
