@@ -166,7 +166,7 @@ impl<'a> Translation<'a> {
 
         let mut used_settings = BTreeSet::new();
         for (service, mounts) in services_with_mounts {
-            let (mut process, mut keys) = self.process(service, mounts)?;
+            let (mut process, mut keys) = self.process(service, mounts, draft)?;
             self.add_commands(service, &mut keys, draft)?;
             self.add_variables(service, &mut process, &mut keys, draft)?;
             self.connect(service, &mut process, &mut keys, draft)?;

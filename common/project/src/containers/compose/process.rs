@@ -57,7 +57,12 @@ impl Translation<'_> {
     }
 
     /// The type of a service, and the parameters of its image.
-    pub(super) fn process(&self, service: &Service, mut mounts: Mounts) -> Result<(Process, Keys), DetectionError> {
+    pub(super) fn process(
+        &self,
+        service: &Service,
+        mut mounts: Mounts,
+        draft: &mut Draft,
+    ) -> Result<(Process, Keys), DetectionError> {
         let mut keys = Keys::from([self.image(service, &mut mounts)?, ("interpolate", true.into())]);
         if keys.contains_key("image")
             && let Some(template) = self.image_template(service)
@@ -80,11 +85,14 @@ impl Translation<'_> {
 
         let mut process = Process::new(&service.name, Program::Image(Keys::new()), &service.cause);
         let replicas = text(&["deploy", "replicas"]).or_else(|| text(&["scale"]));
-        process.quantity = replicas.and_then(|count| count.parse().ok());
+        process.quantity = replicas.as_deref().and_then(|count| count.parse().ok());
 
         let memory = text(&["deploy", "resources", "limits", "memory"])
             .or_else(|| text(&["mem_limit"]))
             .map(|limit| limit.to_ascii_uppercase());
+        for reason in ignored_amounts(replicas.as_deref(), memory.as_deref()) {
+            draft.notice(format!("{}: `{}` {reason}", service.cause, service.name));
+        }
         if let Some(memory) = memory
             && is_memory(&memory)
         {
@@ -199,7 +207,34 @@ impl Translation<'_> {
     }
 }
 
+/// The reasons why a service's number of replicas or its memory limit is not carried over. An empty value is not set,
+/// and a limit of 0 or -1 means no limit.
+fn ignored_amounts(replicas: Option<&str>, memory: Option<&str>) -> Vec<&'static str> {
+    let mut reasons = Vec::new();
+    if replicas.is_some_and(|count| !count.is_empty() && count.parse::<u32>().is_err()) {
+        reasons.push("gets the default number of instances: `replicas` or `scale` is not a whole number");
+    }
+    if memory.is_some_and(|limit| !matches!(limit, "" | "0" | "-1") && !is_memory(limit)) {
+        reasons.push("runs without its memory limit: write a whole number with a unit, such as `1536M` (1M to 16T)");
+    }
+    reasons
+}
+
 /// A mapping of the texts that exist.
 fn mapping<const N: usize>(texts: [(&str, Option<String>); N]) -> Map<String, Value> {
     texts.into_iter().filter_map(|(key, text)| Some((key.to_owned(), Value::from(text?)))).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_amounts_that_are_lost_get_a_notice() {
+        assert!(ignored_amounts(Some("two"), None).concat().contains("`replicas`"));
+        assert!(ignored_amounts(None, Some("1.5G")).concat().contains("memory limit"));
+
+        assert!(ignored_amounts(Some("2"), Some("512M")).is_empty());
+        assert!(ignored_amounts(Some(""), Some("0")).is_empty());
+    }
 }
