@@ -23,7 +23,10 @@ impl BuildContext {
         if !source.join(&ignore_file).exists() {
             ignore_file = clean(directory).join(".dockerignore");
         }
-        let text = fs::read_to_string(source.join(&ignore_file)).unwrap_or_default();
+        // The ignore file is optional. If it exists and cannot be read, packing it fails, and names it.
+        let bytes = fs::read(source.join(&ignore_file)).unwrap_or_default();
+        // Docker accepts any bytes, so a comment in another encoding must not cancel the patterns.
+        let text = String::from_utf8_lossy(&bytes);
 
         let mut context = Self {
             source: source.canonicalize().unwrap_or_else(|_| source.to_owned()),
@@ -111,7 +114,7 @@ fn rules(directory: &Path, patterns: &str) -> Rules {
 /// Translates a `.dockerignore`, whose patterns start at the top, and whose exceptions reach into excluded directories.
 fn to_gitignore(dockerignore: &str) -> String {
     let mut lines = Vec::new();
-    for line in dockerignore.lines().map(str::trim) {
+    for line in dockerignore.trim_start_matches('\u{feff}').lines().map(str::trim) {
         let (sign, pattern) = line.split_at(usize::from(line.starts_with('!')));
         let pattern = clean(pattern.trim());
         let mut paths = pattern.ancestors().filter(|path| path.parent().is_some());
@@ -209,5 +212,16 @@ mod tests {
         assert!(contents.has(Path::new("web/.dockerignore")));
         assert_eq!(packed(&contents), "");
         assert!(list(source.path(), "target").has(Path::new("web/target/a.jar")));
+    }
+
+    /// E4
+    #[test]
+    fn dockerignore_in_latin_1_or_with_a_byte_order_mark_still_applies() {
+        let source = source(&[]);
+
+        for bytes in [&b"# Schl\xfcssel\r\n.env\r\n"[..], b"\xef\xbb\xbf.env\n"] {
+            fs::write(source.path().join("web/.dockerignore"), bytes).unwrap();
+            assert_eq!(packed(&list(source.path(), ".env")), "", "{bytes:?}");
+        }
     }
 }
