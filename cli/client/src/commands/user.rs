@@ -181,11 +181,30 @@ async fn remove(connection: &Connection, name: &UserName, keeps_tokens: bool, is
             " Remove them from their groups at the provider first: anyone in a group with a role can log in again."
         };
         let warning = format!("`{name}` will be logged out everywhere and lose all roles.{groups}{tokens}");
-        let yes_command = format!("pm user remove {name} --yes");
+        let yes_command = removal_command(name, keeps_tokens);
         confirm::ask(&warning, name.as_str(), &action, &yes_command)?;
     }
 
     let key = idempotency_key()?;
     connection.client.remove_user(name, keeps_tokens, &key).await.map_err(connection.failed(action))?;
     connection.print(&account, |account| format!("Removed `{}`.", account.name))
+}
+
+/// The command that repeats a removal without the confirmation prompt.
+fn removal_command(name: &UserName, keeps_tokens: bool) -> String {
+    let keep_flag = if keeps_tokens { " --keep-tokens" } else { "" };
+    format!("pm user remove {name}{keep_flag} --yes")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn suggested_removal_keeps_the_tokens_if_the_user_asked_for_that() {
+        let name: UserName = "alice".parse().unwrap();
+
+        assert_eq!(removal_command(&name, true), "pm user remove alice --keep-tokens --yes");
+        assert_eq!(removal_command(&name, false), "pm user remove alice --yes");
+    }
 }
