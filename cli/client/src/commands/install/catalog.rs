@@ -1,17 +1,19 @@
 //! Catalogs: the recipes that are part of `pm`, or those of a repository or directory.
 
-use std::fs;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use clap::Args;
 use common::api::ApplicationView;
 use common::manifest::{self, nearest};
 use common::origin::Origin;
 use common::recipe::Recipe;
+use host::printable;
 
 use crate::error::{CommandError, CommandResult, code};
 use crate::projects::origin::Project;
 use crate::projects::source::Source;
+use crate::terminal::progress::write_stderr;
 use crate::terminal::{session, value};
 
 /// The texts of the files in `manifests/catalog`, which `build.rs` lists.
@@ -107,7 +109,7 @@ fn read(location: &Path) -> CommandResult<Vec<Entry>> {
         // The files may be from strangers, so links must not lead outside.
         if let Ok(path) = file.map_err(failed)?.path().canonicalize()
             && path.starts_with(&root)
-            && is_recipe(&path)
+            && is_readable_recipe(&path)
         {
             let manifest = crate::projects::manifest::read(ACTION, &path, None)?;
             if let Some(recipe) = manifest.checked.recipe {
@@ -123,30 +125,45 @@ fn read(location: &Path) -> CommandResult<Vec<Entry>> {
     Ok(entries)
 }
 
+/// Like [`is_recipe`], but only warns about a file that cannot be read, because it may belong to another tool.
+fn is_readable_recipe(path: &Path) -> bool {
+    is_recipe(path).unwrap_or_else(|error| {
+        let error = CommandError::file(format!("read {}, which may be a recipe", path.display()), &error);
+        write_stderr(&printable(&format!("warning: {error}")));
+        false
+    })
+}
+
 /// True for a YAML file with a line that begins the section `recipe`, even if it has faults.
-fn is_recipe(path: &Path) -> bool {
+fn is_recipe(path: &Path) -> io::Result<bool> {
     let is_yaml = path
         .extension()
         .is_some_and(|extension| ["yml", "yaml"].iter().any(|yaml| extension.eq_ignore_ascii_case(yaml)));
     if !is_yaml {
-        return false;
+        return Ok(false);
     }
 
-    let Ok(metadata) = fs::metadata(path) else {
-        return false;
-    };
+    let metadata = fs::metadata(path)?;
     if !metadata.is_file() || metadata.len() > manifest::MANIFEST_MAX_BYTES as u64 {
-        return false;
+        return Ok(false);
     }
 
-    let bytes = fs::read(path).unwrap_or_default();
+    let bytes = fs::read(path)?;
     let text = common::text::decode(&bytes).unwrap_or_else(|fault| fault.readable);
-    text.split(['\n', '\r']).any(|line| line.starts_with("recipe:"))
+    Ok(text.split(['\n', '\r']).any(|line| line.starts_with("recipe:")))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_yaml_file_that_cannot_be_read_is_an_error() {
+        let directory = tempfile::tempdir().unwrap();
+
+        assert_eq!(is_recipe(&directory.path().join("gone.yml")).unwrap_err().kind(), io::ErrorKind::NotFound);
+        assert!(!is_recipe(&directory.path().join("gone.txt")).unwrap());
+    }
 
     #[test]
     fn clusters_know_the_version_of_every_built_in_recipe() {
