@@ -8,8 +8,8 @@ mod trial;
 use std::net::SocketAddr;
 
 use clap::Args;
-use common::api::isolation;
 use common::api::network::VIEW;
+use common::api::{NoQuery, isolation};
 use common::application::image::Capability;
 use common::assignment::Files;
 use common::id::NodeId;
@@ -112,8 +112,8 @@ async fn sandbox(connection: &Connection, node: &Node) -> Option<Finding> {
 }
 
 async fn examine(connection: &Connection, trial: &Trial, nodes: &[Node], arguments: &CheckArguments) -> Vec<Finding> {
-    // Older clusters have no firewall.
-    let firewall = connection.get(&VIEW, (), VIEW.action).await.ok();
+    let response = connection.client.get(&VIEW, (), &NoQuery {}).await;
+    let firewall = response.map_err(|error| firewall_problem(error.status(), &connection.failed(VIEW.action)(error)));
 
     let checks = nodes.iter().map(async |node| {
         let mut findings = Vec::new();
@@ -142,12 +142,20 @@ async fn examine(connection: &Connection, trial: &Trial, nodes: &[Node], argumen
         }
 
         if let Some(port) = instance.and_then(|instance| instance.port) {
-            findings.push(outside::bypass(node, port, nodes, firewall.as_ref()).await);
+            findings.push(outside::bypass(node, port, nodes, firewall.as_ref().map_err(String::as_str)).await);
         }
         findings
     });
 
     join_all(checks).await.into_iter().flatten().collect()
+}
+
+/// Explains why the firewall could not be read. `status` is the HTTP status, if a pacemaker refused the request.
+fn firewall_problem(status: Option<u16>, error: &CommandError) -> String {
+    if status == Some(404) {
+        return "the cluster is too old for a firewall: run `pm cluster upgrade`".to_owned();
+    }
+    error.to_string()
 }
 
 /// Interprets the lines that `trial.sh` has printed.
@@ -227,4 +235,19 @@ pub(crate) fn human(findings: &[Finding]) -> String {
         text += &format!("  {:<8}{check}\n{problems}", if problems.is_empty() { "ok" } else { "FAILED" });
     }
     text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_cluster_without_the_endpoint_is_too_old_for_a_firewall() {
+        let error = CommandError::failed("read the firewall", "the disk is full");
+
+        assert!(firewall_problem(Some(404), &error).contains("too old"));
+        for status in [None, Some(403), Some(503)] {
+            assert_eq!(firewall_problem(status, &error), "could not read the firewall: the disk is full");
+        }
+    }
 }

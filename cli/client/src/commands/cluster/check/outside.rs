@@ -86,8 +86,8 @@ pub(super) async fn request(node: &Node, url: &str) -> Result<(), String> {
 }
 
 /// Connects to the port of an instance, which the firewall should refuse. If the firewall admits this computer, the
-/// finding relies on what the cluster reports.
-pub(super) async fn bypass(node: &Node, port: u16, nodes: &[Node], firewall: Option<&NetworkView>) -> Finding {
+/// finding relies on what the cluster reports. The error in `firewall` says why it could not be read.
+pub(super) async fn bypass(node: &Node, port: u16, nodes: &[Node], firewall: Result<&NetworkView, &str>) -> Finding {
     let allowed = firewall.map_or(&[][..], |view| &view.allowed);
     let is_admitted = |source: IpAddr| {
         allowed.iter().any(|network| network.contains(source))
@@ -96,11 +96,11 @@ pub(super) async fn bypass(node: &Node, port: u16, nodes: &[Node], firewall: Opt
             })
     };
     let reported_problem = match firewall {
-        None => Some("the cluster is too old for a firewall: run `pm cluster upgrade`".to_owned()),
-        Some(view) if !view.is_closed => {
+        Err(problem) => Some(problem.to_owned()),
+        Ok(view) if !view.is_closed => {
             Some("the cluster's firewall is open: run `pm cluster firewall close`".to_owned())
         }
-        Some(view) => {
+        Ok(view) => {
             let failure = view.failures.get(&node.id).cloned();
             failure.or_else(|| older_clusters::firewall_failure(view, node.id))
         }
@@ -122,7 +122,7 @@ pub(super) async fn bypass(node: &Node, port: u16, nodes: &[Node], firewall: Opt
          visitors an admitted address: close the port there";
     let problem = if let Some(address) = open_address {
         Some(format!("{address} is open; {}", reported_problem.as_deref().unwrap_or(likely_cause)))
-    } else if firewall.is_some_and(|view| view.is_closed) {
+    } else if firewall.is_ok_and(|view| view.is_closed) {
         // This computer's own network may block high ports, so a failed connection does not prove that the
         // firewall works.
         reported_problem
