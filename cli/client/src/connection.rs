@@ -13,7 +13,7 @@ use std::fmt::Write as _;
 use std::sync::Mutex;
 
 use common::api::cluster::PROTOCOL;
-use common::api::{ApplicationView, ClusterStatus, ClusterView, Endpoint, Form, Json, Names, NoQuery};
+use common::api::{ApplicationView, ClusterStatus, ClusterView, Endpoint, Form, Json, Names, NoQuery, ProblemCode};
 use common::id::{ApplicationId, ApplicationName, NodeId, WorkspaceStub};
 use common::node::Node;
 use common::plan::PlanItem;
@@ -169,6 +169,23 @@ impl Connection {
         action: &str,
     ) -> CommandResult<A> {
         self.client.get(endpoint, names, &NoQuery {}).await.map_err(self.failed(action))
+    }
+
+    /// The response to a request that the command can do without. Prints a warning if the request has failed, unless
+    /// the pacemaker lacks the resource or a leader is being elected.
+    pub(crate) fn optional<T>(&self, response: Result<T, pacemaker_client::Error>, action: &str) -> Option<T> {
+        let error = match response {
+            Ok(value) => return Some(value),
+            Err(error) => error,
+        };
+
+        // An older pacemaker lacks the path, or has it only for other methods.
+        let is_missing = matches!(error.status(), Some(404 | 405));
+        let is_election = error.problem().is_some_and(|problem| problem.code == ProblemCode::NoLeader);
+        if !is_missing && !is_election {
+            self.warn(self.failed(action)(error).to_string());
+        }
+        None
     }
 
     /// Reads the cluster's identity and addresses.

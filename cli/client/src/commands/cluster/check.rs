@@ -63,7 +63,8 @@ pub(crate) async fn findings(connection: &Connection, arguments: &CheckArguments
 
     connection.progress.spin("running a trial instance …");
     // Older clusters have no isolation.
-    let isolation = connection.get(&isolation::VIEW, (), ACTION).await.ok().filter(|view| view.is_on);
+    let response = connection.client.get(&isolation::VIEW, (), &NoQuery {}).await;
+    let isolation = connection.optional(response, "check the isolation of applications").filter(|view| view.is_on);
     let closed = isolation.as_ref().map(|view| closed_addresses(&nodes, &view.opened));
     let trial = Trial::deploy(connection, hearts.clone().count(), &arguments.check_target, closed.as_deref()).await;
 
@@ -95,7 +96,8 @@ fn closed_addresses(nodes: &[Node], opened: &[SocketAddr]) -> Vec<SocketAddr> {
 
 /// The features of sandboxes that a node reports as missing.
 async fn sandbox(connection: &Connection, node: &Node) -> Option<Finding> {
-    let isolation = connection.client.node(node.id).await.ok()?.isolation?;
+    let response = connection.client.node(node.id).await;
+    let isolation = connection.optional(response, &format!("check the sandboxes of node {}", node.id))?.isolation?;
 
     let problem = if isolation.files == Files::Shared || !isolation.has_users {
         format!(

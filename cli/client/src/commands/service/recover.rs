@@ -90,7 +90,8 @@ pub(super) async fn archive(
     }
 
     let names = (application.id, service.name.clone());
-    connection.client.get(&ARCHIVE, names, &NoQuery {}).await.ok()
+    let response = connection.client.get(&ARCHIVE, names, &NoQuery {}).await;
+    connection.optional(response, &format!("read the archive of `{}`", service.name))
 }
 
 /// The lines about an archive in `pm service show`.

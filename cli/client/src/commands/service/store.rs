@@ -69,7 +69,7 @@ pub(crate) async fn show(connection: &Connection) -> CommandResult<StoreOutput> 
     let view = connection.get(&BUCKET, (), "show where backups are kept").await?;
     // Pacemakers of an older release do not list unknown backups.
     let response = connection.client.get(&UNKNOWN, (), &NoQuery {}).await;
-    let UnknownBackups { unknown, failures } = response.unwrap_or_default();
+    let UnknownBackups { unknown, failures } = connection.optional(response, UNKNOWN.action).unwrap_or_default();
 
     for failure in failures {
         connection.inform(&failure);

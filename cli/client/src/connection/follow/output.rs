@@ -32,35 +32,45 @@ impl<'a> JobOutput<'a> {
 
     /// Prints output as it arrives, and never returns: `follow_steps` notices the end of the job.
     pub(super) async fn stream(&self) {
-        while !self.read_chunk(true).await {}
+        // After a failure, `rest` reads from the same offset again, and reports what is still missing.
+        while matches!(self.read_chunk(true).await, Ok(false)) {}
         std::future::pending::<()>().await;
     }
 
     /// Prints the rest of the output once the job has ended.
     pub(super) async fn rest(&self) {
-        while !self.read_chunk(false).await {}
+        let outcome = loop {
+            match self.read_chunk(false).await {
+                Ok(false) => {}
+                outcome => break outcome,
+            }
+        };
 
         let partial = self.partial.take();
         if !partial.is_empty() {
             self.show(&partial);
         }
+
+        // Some jobs have no log, only steps, and a user may follow a job without the right to read its log.
+        if !outcome.as_ref().is_err_and(|error| error.status() == Some(403)) {
+            self.connection.optional(outcome, &format!("read all output of job {}", self.job));
+        }
     }
 
     /// Reads and prints a chunk of the log. Returns true at the end.
-    async fn read_chunk(&self, follow: bool) -> bool {
+    async fn read_chunk(&self, follow: bool) -> Result<bool, pacemaker_client::Error> {
         let client = &self.connection.client;
         match client.job_log(self.job, self.offset.get(), follow).await {
             Ok(chunk) => {
                 self.offset.set(chunk.next_offset);
                 self.push(&chunk.bytes);
-                chunk.is_end || (!follow && chunk.bytes.is_empty())
+                Ok(chunk.is_end || (!follow && chunk.bytes.is_empty()))
             }
             Err(error) if follow && error.is_unreachable() => {
                 host::delay(RETRY_INTERVAL).await;
-                false
+                Ok(false)
             }
-            // Some jobs have no log, only steps.
-            Err(_) => true,
+            Err(error) => Err(error),
         }
     }
 
