@@ -9,7 +9,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use tokio::net::TcpListener;
 use tokio::task::spawn_local;
@@ -20,6 +20,9 @@ use crate::worker::Worker;
 
 /// The wait after a connection could not be accepted, for lack of room or descriptors.
 const ACCEPT_RETRY: Duration = Duration::from_millis(50);
+
+/// The shortest time between two warnings of a worker about a port. A busy port reaches its limit many times a second.
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The open ports of one worker.
 #[derive(Default)]
@@ -48,7 +51,7 @@ impl TcpPorts {
             let is_first_attempt = !shared_listeners.contains_key(&port);
             match share(shared_listeners.entry(port).or_default(), SocketAddr::new(shared.address, port)) {
                 Ok(listener) => {
-                    let task = accept(Rc::clone(worker), listener, Rc::clone(&self.sockets));
+                    let task = accept(Rc::clone(worker), listener, port, Rc::clone(&self.sockets));
                     entry.insert(AbortOnDropHandle::new(spawn_local(task)));
                 }
                 Err(error) if is_first_attempt => {
@@ -69,17 +72,29 @@ fn share(shared_listener: &mut Option<std::net::TcpListener>, address: SocketAdd
     TcpListener::from_std(listener.try_clone()?)
 }
 
-async fn accept(worker: Rc<Worker>, listener: TcpListener, total_count: Rc<()>) {
+async fn accept(worker: Rc<Worker>, listener: TcpListener, port: u16, total_count: Rc<()>) {
     let tls = Arc::new(worker.shared.tls.config_without_http());
     let port_count = Rc::new(());
     let limit = worker.shared.limits.connections;
+    let mut last_warning: Option<Instant> = None;
     loop {
         // These connections cannot be evicted, so they must leave room for HTTP and for other ports.
         let has_capacity = Rc::strong_count(&total_count) <= limit / 2 && Rc::strong_count(&port_count) <= limit / 3;
-        let accepted = if has_capacity { listener.accept().await.ok() } else { None };
-        let Some((stream, remote)) = accepted else {
-            host::delay(ACCEPT_RETRY).await;
-            continue;
+        let accepted = if has_capacity {
+            listener.accept().await
+        } else {
+            Err(io::Error::other("the limit on TCP connections is reached"))
+        };
+        let (stream, remote) = match accepted {
+            Ok(accepted) => accepted,
+            Err(error) => {
+                if last_warning.is_none_or(|time| time.elapsed() >= WARNING_INTERVAL) {
+                    tracing::warn!(port, %error, "could not accept connections on a TCP port: retrying");
+                    last_warning = Some(Instant::now());
+                }
+                host::delay(ACCEPT_RETRY).await;
+                continue;
+            }
         };
 
         let worker = Rc::clone(&worker);

@@ -127,11 +127,19 @@ impl Root {
         let (file, metadata) = match self.open_and_stat(relative) {
             Ok((_, metadata)) if metadata.is_dir() => return SitePath::Directory,
             Ok((file, metadata)) if metadata.is_file() && !secret::is_php(relative) => (file, metadata),
-            Ok(_) | Err(_) => return SitePath::Nothing,
+            Ok(_) => return SitePath::Nothing,
+            Err(error) => {
+                log_unreadable(relative, &error);
+                return SitePath::Nothing;
+            }
         };
         match self.tag(&file, relative, FileVersion::of(&metadata)) {
             Ok(Some(tag)) => SitePath::File(OpenFile { size: metadata.len(), file, tag }),
-            Ok(None) | Err(_) => SitePath::Nothing,
+            Ok(None) => SitePath::Nothing,
+            Err(error) => {
+                log_unreadable(relative, &error);
+                SitePath::Nothing
+            }
         }
     }
 
@@ -244,6 +252,15 @@ impl Root {
             hasher.update(&chunk);
         }
         Ok(())
+    }
+}
+
+/// Logs why a file is treated as missing, unless the path does not name a file of the site.
+fn log_unreadable(relative: &str, error: &io::Error) {
+    let no_such_file =
+        [Errno::NOENT, Errno::NOTDIR, Errno::XDEV, Errno::LOOP, Errno::NAMETOOLONG, Errno::INVAL, Errno::NXIO];
+    if Errno::from_io_error(error).is_none_or(|errno| !no_such_file.contains(&errno)) {
+        super::log(&format!("paasmaker: could not read {relative:?}, so it is treated as missing: {error}"));
     }
 }
 

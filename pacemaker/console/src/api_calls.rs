@@ -127,6 +127,16 @@ impl Refusal {
     pub(crate) fn is_forbidden(&self) -> bool {
         self.0.status == StatusCode::FORBIDDEN.as_u16()
     }
+
+    /// Logs why a page is shown without some data, unless the data does not exist or the visitor may not see it.
+    pub(crate) fn log_if_unexpected(&self, data: &str) {
+        if self.is_final() {
+            return;
+        }
+
+        let Problem { code, detail, .. } = &self.0;
+        tracing::warn!(data, problem = %code, %detail, "could not load a part of a page of the console");
+    }
 }
 
 /// The result of building a page or processing a form.

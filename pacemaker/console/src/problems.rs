@@ -46,7 +46,11 @@ pub(crate) async fn load_status(visitor: &Visitor) -> Option<ClusterStatus> {
         return cached.status.clone();
     }
 
-    let status = visitor.best_effort(visitor.get(&STATUS, (), &NoQuery {})).await;
+    let request = async {
+        let status = visitor.get(&STATUS, (), &NoQuery {}).await;
+        status.inspect_err(|refusal| refusal.log_if_unexpected("cluster status"))
+    };
+    let status = visitor.best_effort(request).await;
 
     // A failure or timeout is cached too. Otherwise, all pages would queue at the lock while a pacemaker is down.
     *cache = Some(CachedStatus { loaded_at: Instant::now(), status: status.clone() });

@@ -188,10 +188,15 @@ impl BucketStore {
         Ok(())
     }
 
-    /// When an object was written; none if it does not exist.
-    pub(crate) async fn written(&self, key: &str) -> Option<Timestamp> {
-        let metadata = self.bucket.head(&self.object_path(key)).await.ok()?;
-        Some(time_of(&metadata))
+    /// When an object was written; none if it does not exist. If the key may not list the bucket, a missing object is
+    /// "denied".
+    pub(crate) async fn written(&self, key: &str) -> io::Result<Option<Timestamp>> {
+        use object_store::Error::{NotFound, PermissionDenied};
+        match self.bucket.head(&self.object_path(key)).await {
+            Ok(metadata) => Ok(Some(time_of(&metadata))),
+            Err(NotFound { .. } | PermissionDenied { .. }) => Ok(None),
+            Err(error) => Err(io_error(error)),
+        }
     }
 
     /// The bytes of an object, unchecked.

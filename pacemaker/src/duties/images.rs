@@ -95,7 +95,16 @@ fn registries(context: &ClusterContext, workspace: &WorkspaceStub) -> Result<Vec
             .registries(workspace)
             .map(|(view, sealed)| {
                 let text = context.sealer.open(&RegistryAccess::variable(&view.registry), &sealed.0)?;
-                Ok(serde_json::from_str(&text).ok())
+                let access = serde_json::from_str::<RegistryAccess>(&text).inspect_err(|error| {
+                    // Images of other registries must keep working. The error's text could quote the password.
+                    tracing::warn!(
+                        %workspace,
+                        registry = view.registry,
+                        cause = ?error.classify(),
+                        "could not parse the stored credentials of a registry: continuing without them"
+                    );
+                });
+                Ok(access.ok())
             })
             .filter_map(Result::transpose)
             .collect()

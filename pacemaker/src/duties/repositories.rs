@@ -240,7 +240,19 @@ impl Repositories {
         };
 
         // A task that has failed may have printed no result. Its error output is used below.
-        let mut outcome: FetchResult = serde_json::from_slice(&result.output).unwrap_or_default();
+        let parsed = serde_json::from_slice::<FetchResult>(&result.output);
+        if code == 0
+            && let Err(error) = &parsed
+        {
+            // The commit may have been deployed, so this is not a failure. The error's text could quote the output.
+            tracing::warn!(
+                cause = ?error.classify(),
+                output_bytes = result.output.len(),
+                "could not parse the result of a successful fetch: recording it without a commit"
+            );
+        }
+
+        let mut outcome = parsed.unwrap_or_default();
         if code != 0 && outcome.error.is_none() {
             let errors = String::from_utf8_lossy(&result.errors);
             outcome.error = Some(FetchError::from_older_text(&errors));

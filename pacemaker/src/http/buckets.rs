@@ -118,8 +118,14 @@ async fn matching_buckets(api: &Api, store: &BucketStore) -> BTreeSet<u32> {
 
     let mut matching = BTreeSet::new();
     for (number, key) in samples {
-        if store.written(&key).await.is_some() {
-            matching.insert(number);
+        match store.written(&key).await {
+            Ok(Some(_)) => {
+                matching.insert(number);
+            }
+            Ok(None) => {}
+            Err(error) => {
+                tracing::warn!(bucket = number, %error, "could not check whether the new bucket is a known bucket");
+            }
         }
     }
     matching
@@ -130,19 +136,30 @@ async fn adopt(api: Arc<Api>, call: Call<(), NoQuery, AdoptRequest>) -> ApiResul
     let KnownBuckets { buckets, cluster } = known_buckets(&api);
 
     let mut first_match = None;
+    let mut has_unreadable_bucket = false;
     // Only this cluster's backups can be adopted: another cluster deletes its backups itself.
     if key.starts_with(&format!("{cluster}/")) {
         for (number, bucket) in buckets {
             let written = match BucketStore::open(&bucket, &api.context.sealer, SHORT_TIMEOUT) {
                 Ok(store) => store.written(&key).await,
-                Err(_) => None,
+                Err(error) => Err(error),
             };
-            first_match = first_match.or_else(|| written.map(|at| (number, at)));
+            match written {
+                Ok(Some(at)) if first_match.is_none() => first_match = Some((number, at)),
+                Ok(_) => {}
+                Err(error) => {
+                    tracing::warn!(bucket = number, %error, "could not look for a backup in a bucket");
+                    has_unreadable_bucket = true;
+                }
+            }
         }
     }
 
     let (number, at) = first_match.ok_or_else(|| {
-        let reason = format!("No bucket has a backup `{key}` of this cluster.");
+        let mut reason = format!("No bucket has a backup `{key}` of this cluster.");
+        if has_unreadable_bucket {
+            reason.push_str(" However, not all buckets could be read. The log of the pacemaker has the details.");
+        }
         Failure::not_found("backup_not_found", reason)
     })?;
 

@@ -87,7 +87,11 @@ async fn status(api: Arc<Api>, _: Call) -> ApiResult<ClusterStatus> {
 
     // Without a leader, asking for the reports would only wait in vain.
     let reports = match status.leader {
-        Some(_) => api.leader.node_reports().await.unwrap_or_default(),
+        Some(_) => api.leader.node_reports().await.unwrap_or_else(|error| {
+            // The rest of the status is needed most while the leader is failing.
+            tracing::warn!(%error, "could not get the reports of nodes: the cluster's status omits their problems");
+            NodeReports::default()
+        }),
         None => NodeReports::default(),
     };
 

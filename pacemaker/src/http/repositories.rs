@@ -206,7 +206,14 @@ fn has_private_previews(state: &State, wanted: &ConnectRepository) -> bool {
 fn secrets_of(api: &Api, before: Option<&Repository>, wanted: &ConnectRepository) -> ApiResult<Secrets> {
     let (stored_keys, stored_hook) = before
         .filter(|before| before.url == wanted.url)
-        .and_then(|before| Secrets::open(&before.secrets, &api.context))
+        .and_then(|before| {
+            let stored = Secrets::open(&before.secrets, &api.context);
+            // Connecting again is the way to replace lost keys, so this must not fail.
+            if stored.is_none() {
+                tracing::warn!("could not decrypt the stored keys of a repository: using only the keys in the request");
+            }
+            stored
+        })
         .map(|stored| (stored.keys, stored.hook))
         .unzip();
 

@@ -27,6 +27,9 @@ const CONNECTIONS: &str = "SELECT COUNT(*), @@max_connections FROM information_s
 const COSTS: &str = "SELECT LEFT(sql_text, 10000), COUNT(*), CAST(SUM(TIME_TO_SEC(query_time)) * 1000 AS UNSIGNED) \
     FROM mysql.slow_log WHERE db = ? GROUP BY 1 ORDER BY 3 DESC LIMIT 5";
 
+/// The server's error code for a `KILL` of a session that has already ended.
+const UNKNOWN_THREAD: u16 = 1094;
+
 pub(super) struct Mysql;
 
 #[async_trait]
@@ -274,8 +277,12 @@ async fn end_sessions(connection: &mut Conn, login: &str, pattern: &str) -> io::
 
     for id in sessions {
         match connection.query_drop(format!("KILL {id}")).await {
-            // The session may have ended already.
-            Ok(()) | Err(mysql_async::Error::Server(_)) => {}
+            Ok(()) => {}
+            Err(mysql_async::Error::Server(error)) if error.code == UNKNOWN_THREAD => {}
+            // The account of an offered server may lack the right to end sessions. That must not block the change.
+            Err(mysql_async::Error::Server(error)) => {
+                tracing::warn!(login, session = id, %error, "could not end a MySQL session: it keeps its old rights");
+            }
             Err(error) => return Err(io_error(error)),
         }
     }

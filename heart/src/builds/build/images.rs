@@ -29,7 +29,7 @@ impl Shared {
             .env
             .iter()
             .filter(|(name, _)| name.starts_with(REGISTRY_PREFIX))
-            .filter_map(|(_, text)| serde_json::from_str(text).ok())
+            .filter_map(|(name, text)| parse_registry_access(name, text))
             .collect();
 
         // The images are collected where neither the source nor its commands can change them.
@@ -70,6 +70,23 @@ impl Shared {
             check(&code, image).map_err(|error| unusable(image, &error))?;
         }
         Ok(log_length)
+    }
+}
+
+/// Parses a registry's variable. An invalid variable does not fail the build, which may not need that registry.
+fn parse_registry_access(variable: &str, text: &str) -> Option<RegistryAccess> {
+    match serde_json::from_str(text) {
+        Ok(access) => Some(access),
+        Err(error) => {
+            // The text of the error may quote the password.
+            tracing::warn!(
+                variable,
+                cause = ?error.classify(),
+                column = error.column(),
+                "could not parse the settings of a registry: building without its login and mirror"
+            );
+            None
+        }
     }
 }
 

@@ -168,7 +168,18 @@ pub(crate) fn record_volumes(directory: &WorkDirectory, store: PathBuf, volumes:
 
 /// True if a restore has replaced a directory that an instance has mounted: the mount follows the old one. Blocks.
 pub(crate) fn has_stale_mounts(directory: &WorkDirectory) -> bool {
-    let record = KeepRecord::read(directory).unwrap_or_default();
+    let record = match KeepRecord::read(directory) {
+        Ok(record) => record,
+        Err(error) => {
+            // Reporting stale mounts would restart an instance that may be healthy.
+            tracing::warn!(
+                path = %directory.keep_record().display(),
+                %error,
+                "could not read the record of kept paths: restart the instance if its files were restored"
+            );
+            return false;
+        }
+    };
     File::open(&record.store).is_ok_and(|store| {
         record.directories.iter().any(|(path, inode)| inode_of_directory(&store, path) != Some(*inode))
     })

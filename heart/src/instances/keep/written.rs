@@ -158,7 +158,18 @@ pub(super) fn list_entries(
     limit: usize,
     enters: impl Fn(&Path) -> bool,
 ) -> Vec<(PathBuf, Metadata)> {
-    let kept = KeepRecord::read(directory).unwrap_or_default().paths;
+    let kept = match KeepRecord::read(directory) {
+        Ok(record) => record.paths,
+        Err(error) => {
+            // Listing too much is safer than listing nothing: an instance without data is deleted, not retained.
+            tracing::warn!(
+                path = %directory.keep_record().display(),
+                %error,
+                "could not read the record of kept paths: kept files may be reported as not kept"
+            );
+            Vec::new()
+        }
+    };
     let kept = BTreeSet::from_iter(kept.iter().map(KeptPath::relative));
     let is_unkept = |path: &Path| !kept.contains(&*strip_sidecar_suffix(path));
     walk(&directory.written(), limit, is_unkept, enters)

@@ -179,8 +179,17 @@ pub(crate) fn icu_version(runtime: &str, installed: &[Installed]) -> Option<Stri
 
 /// A fact about how a program was built; empty if it is unknown.
 fn pg_config(program: &Path, option: &str) -> String {
-    let output = Command::new(program.with_file_name("pg_config")).arg(option).output();
-    String::from_utf8_lossy(&output.map(|output| output.stdout).unwrap_or_default()).into_owned()
+    let tool = program.with_file_name("pg_config");
+    let cause = match Command::new(&tool).arg(option).output() {
+        Ok(output) if output.status.success() => return String::from_utf8_lossy(&output.stdout).into_owned(),
+        Ok(output) => format!("{} {}", output.status, String::from_utf8_lossy(&output.stderr)),
+        Err(error) => error.to_string(),
+    };
+
+    let warning = format!("could not run `{} {option}`, so TLS, ICU or query statistics may be off", tool.display());
+    // There is no other place to report a failure.
+    writeln!(io::stderr(), "paasmaker: {warning}: {}", cause.trim()).unwrap_or_default();
+    String::new()
 }
 
 /// Removes the incomplete copies that upgrades have left. The caller must hold the lock.

@@ -31,8 +31,12 @@ pub(super) fn secrets_of(application: &Application, sealer: &Sealer) -> Vec<Stri
 
     let mut texts: Vec<String> = Vec::new();
     for (name, secret) in sealed {
-        if let Ok(value) = sealer.open(name.as_str(), &secret.0) {
-            texts.extend(texts_to_mask(name.as_str(), &value));
+        match sealer.open(name.as_str(), &secret.0) {
+            Ok(value) => texts.extend(texts_to_mask(name.as_str(), &value)),
+            // One damaged secret of an old release must not make all logs unreadable.
+            Err(error) => {
+                tracing::warn!(application = %application.id, %error, "could not mask a secret in request paths");
+            }
         }
     }
 

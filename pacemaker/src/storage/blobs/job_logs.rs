@@ -120,6 +120,8 @@ impl JobLogs {
                 }
             }
         }
+
+        tracing::warn!(%job, "could not add a line to a job's log: another writer appended at the same time");
     }
 
     /// Opens the logs in the pacemaker's directory. Blocks.

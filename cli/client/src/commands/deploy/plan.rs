@@ -3,7 +3,7 @@
 
 use common::api::applications::{Observation, ProjectFacts, SuggestedService};
 use common::api::settings::SettingChange;
-use common::api::{ApplicationView, DeployRequest};
+use common::api::{ApplicationView, DeployRequest, ProblemCode};
 use common::id::ApplicationName;
 use common::origin::Origin;
 use common::plan::PlanItem;
@@ -14,7 +14,7 @@ use super::package::Package;
 use super::recognition::{ClusterSupport, recognize_for_cluster};
 use super::{Deployment, Skip, needs, settings};
 use crate::connection::Connection;
-use crate::error::CommandResult;
+use crate::error::{CommandResult, code};
 use crate::projects::manifest::{Manifest, notice_item, plan_heading};
 use crate::projects::origin::Project;
 
@@ -50,7 +50,7 @@ impl Plan {
         let supports_deployments = connection.supports(Feature::Deployments, &action).await?;
         let support = if supports_deployments { ClusterSupport::Current } else { ClusterSupport::Older };
         let manifest = recognize_for_cluster(connection, arguments, manifest, support).await?;
-        let before = connection.application(&name).await.ok();
+        let before = application_before(connection, &name).await;
 
         let mut items = items_of(connection, &manifest, before.as_ref());
         if support == ClusterSupport::Older {
@@ -153,6 +153,22 @@ impl Plan {
         }
         request
     }
+}
+
+/// The application as it is before the deployment. None if it does not exist yet, or cannot be read.
+async fn application_before(connection: &Connection, name: &ApplicationName) -> Option<ApplicationView> {
+    let error = match connection.application(name).await {
+        Ok(view) => return Some(view),
+        Err(error) => error,
+    };
+
+    // The deployment's own request reports a missing role, and may still succeed after an election.
+    let is_expected =
+        error.code == code::NOT_FOUND || error.code == ProblemCode::Forbidden || error.code == ProblemCode::NoLeader;
+    if !is_expected {
+        connection.warn(format!("planning `{name}` as a new application, which may get new secrets: {error}"));
+    }
+    None
 }
 
 /// The facts by which the cluster judges the start. None if a user wrote the manifest, which has `health` for that.

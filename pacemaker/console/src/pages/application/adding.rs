@@ -24,7 +24,7 @@ pub(super) async fn forms(visitor: &Visitor, app: &ApplicationPage) -> PageResul
     let filter = ApplicationFilter::default();
     let (offers, applications) =
         tokio::join!(visitor.get(&offers::LIST, (), &NoQuery {}), visitor.get(&LIST, (), &filter));
-    let offers = offers.unwrap_or_default();
+    let offers = offers.inspect_err(|refusal| refusal.log_if_unexpected("offers")).unwrap_or_default();
     let applications = applications?;
 
     let mut shareable = Vec::new();

@@ -35,7 +35,7 @@ async fn show(visitor: Visitor, names: (ApplicationId, ServiceName), _: NoQuery)
 
     // Only a managed PostgreSQL has an archive.
     let archive = visitor.get(&ARCHIVE, (id, service.clone()), &NoQuery {}).await;
-    let archive = archive.ok();
+    let archive = archive.inspect_err(|refusal| refusal.log_if_unexpected("archive")).ok();
 
     let form = |task: &str, button: &str, input: crate::fields::Field<'_>| {
         let question = format!("Change the data of {service}? What is replaced is kept as a backup for a week.");

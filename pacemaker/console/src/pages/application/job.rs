@@ -40,8 +40,13 @@ async fn show(visitor: Visitor, id: JobId, _: NoQuery) -> PageResult<Page> {
     let story = &view.story;
 
     // The job of a deletion outlives its application, so the application may be gone.
-    let app = ApplicationPage::of(&visitor, job.application).await.ok();
-    let heading_without_app = if job.application == CLUSTER { "Cluster" } else { "Deleted application" };
+    let app = ApplicationPage::of(&visitor, job.application).await;
+    let heading_without_app = match &app {
+        _ if job.application == CLUSTER => "Cluster",
+        Err(refusal) if !refusal.is_final() => "Could not load the application",
+        Ok(_) | Err(_) => "Deleted application",
+    };
+    let app = app.inspect_err(|refusal| refusal.log_if_unexpected("application")).ok();
     let title = title(job, app.as_ref().map(|app| &app.view));
     let (page, result) = match &app {
         Some(app) => {
@@ -161,7 +166,7 @@ fn retry_offer(app: &ApplicationPage, earlier: &Job) -> Markup {
 /// The rows with the answers that a recipe has made its first account from.
 async fn account(visitor: &Visitor, app: &ApplicationPage) -> Markup {
     let settings = visitor.get(&LIST, app.view.id, &SettingFilter::default()).await;
-    let settings = settings.unwrap_or_default();
+    let settings = settings.inspect_err(|refusal| refusal.log_if_unexpected("settings")).unwrap_or_default();
     html! {
         @for (suffix, label) in ACCOUNT {
             @for setting in settings.iter().filter(|setting| setting.name.as_str().ends_with(suffix)) {

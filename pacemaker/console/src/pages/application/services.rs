@@ -70,9 +70,9 @@ async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Pag
     let app = app?;
 
     // Viewers get no variables.
-    let settings = settings.unwrap_or_default();
+    let settings = settings.inspect_err(|refusal| refusal.log_if_unexpected("settings")).unwrap_or_default();
     // Moving a service requires the right to see nodes.
-    let mut nodes = nodes.unwrap_or_default();
+    let mut nodes = nodes.inspect_err(|refusal| refusal.log_if_unexpected("nodes")).unwrap_or_default();
     nodes.retain(|entry| app.may(UserRole::Operator) && entry.node.description.roles.contains(&Role::Heart));
     // If a server does not answer, only its sizes are missing.
     let sizes: BTreeMap<_, _> =

@@ -133,6 +133,10 @@ impl ScheduledBackups {
                 self.upload_packages(&store, &cluster, snapshot, &sizes).await?
             }
             // A key that may not list the bucket can still write whole archives.
+            Err(error) if shares_packages => {
+                tracing::warn!(bucket, %error, "could not list the bucket: uploading a whole cluster backup");
+                self.writer.archive_of(snapshot)?
+            }
             Ok(_) | Err(_) => self.writer.archive_of(snapshot)?,
         };
         let size = store.write(&object, bytes).await?.size;
